@@ -101,9 +101,7 @@ class StatusSource(Protocol):
 async def groups_in_steps(
     source: StatusSource, names: Sequence[str]
 ) -> AsyncIterator[list[dict[str, Any]]]:
-    """Yield the status entries of these groups in small batches, yielding to the loop in
-    between.
-    """
+    """Yield the status entries of these groups in batches, letting the loop run in between."""
     for first in range(0, len(names), _GROUPS_AT_ONCE):
         yield source.status(names[first : first + _GROUPS_AT_ONCE])["groups"]
         await asyncio.sleep(0)

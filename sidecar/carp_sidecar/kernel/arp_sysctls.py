@@ -49,9 +49,7 @@ class ArpSysctls:
         return self._original.get(parent.index) or ArpSettings.of(parent)
 
     def remember(self, before: Mapping[int, ArpSettings]) -> None:
-        """Store original settings by interface index, from macvlans that are about to be
-        removed.
-        """
+        """Store the original settings, by index, from macvlans that are about to be removed."""
         self._original |= before
 
     def changed(self, index: int, link: Link | None) -> tuple[bytes, ...]:

@@ -32,10 +32,9 @@ _MULTIPORT = struct.Struct("=xB15H")
 _EXTENSION = struct.Struct("=H29sx")
 """The header of a match or a target: its size and its name. Its data follow."""
 _RULES = {nft.IPV4: struct.Struct("=80xHxB4xHH20x"), nft.IPV6: struct.Struct("=128xH2xB7xHH24x")}
-"""The header of a rule: protocol, negation flags, offset of the target, and offset of the next
-rule.
+"""The header of a rule, which its matches follow.
 
-The matches follow the header.
+We read the protocol, the negation flags, and the offsets of the target and of the next rule.
 """
 _NOT_DESTINATION = 0x10
 _LARGEST_TABLE_BYTES = 16 << 20

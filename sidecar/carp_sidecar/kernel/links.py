@@ -111,9 +111,7 @@ class Address:
 
     @property
     def usable(self) -> bool:
-        """Whether it may be a source address: it is neither deprecated, tentative nor a
-        duplicate.
-        """
+        """Whether it may be a source address: it is not deprecated, tentative or a duplicate."""
         return not self.flags & (_IFA_F_DEPRECATED | _IFA_F_TENTATIVE | _IFA_F_DADFAILED)
 
     @property
@@ -134,9 +132,7 @@ class ChangeKind(Enum):
     """A field other than ``running`` has changed, such as the name, the MAC or the alias."""
     LINK_GONE = "link-gone"
     SETTINGS_CHANGED = "settings-changed"
-    """A sysctl of the device has changed. Of those that we use, the kernel reports only
-    rp_filter.
-    """
+    """A sysctl of the device has changed. Of ours, the kernel reports only rp_filter."""
     ADDRESS_ADDED = "address-added"
     ADDRESS_REMOVED = "address-removed"
 
@@ -205,9 +201,7 @@ class Links:
         return self._host_addresses.get(index, {}).values()
 
     def cards(self) -> Iterable[Link]:
-        """Return the devices that have no ``kind``, which are the NICs and the loopback
-        interface.
-        """
+        """Return the devices without a ``kind``: the NICs and the loopback interface."""
         return self._cards.values()
 
     def links_with_subnet_of(self, addresses: Collection[IPv4Address | IPv6Address]) -> list[Link]:

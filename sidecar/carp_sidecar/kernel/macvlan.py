@@ -171,7 +171,7 @@ def _find(routes: IPRoute, name: str) -> Link | None:
 
 
 def make_decoy(index: int, parent: Link, alias: str, routes: IPRoute) -> None:
-    """Create the decoy interface, which ``carp_sidecar.host.calico`` uses to steer Calico.
+    """Create the decoy interface that ``carp_sidecar.host.calico`` describes.
 
     The decoy is a macvlan in "source" mode, so it receives nothing even if another program sets it
     up. It has VHID 0, which no group can have. The name of a macvlan ends with the index of the

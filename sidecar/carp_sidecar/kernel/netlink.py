@@ -1,4 +1,5 @@
-"""The daemon's rtnetlink connection. It sends requests and keeps a snapshot of the links current.
+"""The daemon's rtnetlink connection, which sends requests and tracks the host's links.
+
 Theory of operation
 ===================
 
@@ -71,9 +72,8 @@ with thousands of addresses.
 """
 _SEND_LIMIT = 2048
 """The most requests in one send. If all fail, their errors of 768 bytes fit into the buffer."""
-# bytes
-_SEND_BUFFER = 1 << 20
-_RECEIVE_BUFFER = 4 << 20
+_SEND_BUFFER = 1 << 20  # bytes
+_RECEIVE_BUFFER = 4 << 20  # bytes
 _READ_SIZE = 48 << 10
 """In bytes. The kernel sends at most 32 KiB at once.
 
@@ -137,9 +137,7 @@ class Netlink:
         """The number of requests whose callback has not run yet."""
         self._tasks: deque[tuple[Task, Callable[[int], None] | None]] = deque()
         self._after_notifications: deque[Callable[[], None]] = deque()
-        """Callbacks to run when the snapshot shows everything that the kernel has reported so
-        far.
-        """
+        """Callbacks to run when the snapshot has caught up with the kernel."""
         self._answers: deque[Callable[[], None]] = deque()
         self._notifications: deque[Callable[[], None]] = deque()
         """This queue and ``_answers`` carry callbacks from the thread to the loop.

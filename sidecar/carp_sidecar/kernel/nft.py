@@ -1,30 +1,41 @@
-"""The nftables rules of the fence, as netlink bytes, and the packets that renew its leases. Pure; ``fence`` sends both.
+"""Encodes the nftables rules of the fence, and the packets that renew its leases.
+
+The fence silences a CARP master whose daemon (the sidecar) hangs or has died. This module only
+builds bytes, and ``carp_sidecar.host.fence`` sends them.
 
 Theory of operation
 ===================
 
-The kernel of a master that hangs continues to answer for the addresses. So each group has a *lease*, an element of the set ``lease``
-that the kernel removes after 2.5 advertisement intervals. Without its lease, nothing that concerns the group's addresses passes.
+The kernel of a master whose daemon hangs would go on answering for the virtual IPs. So each group
+has a *lease*, which is an element of the set ``lease`` that expires after 2.5 advertisement
+intervals. Without its lease, no packet to or from the group's addresses passes.
 
-A packet renews the lease, because an nftables transaction has to wait until other programs have finished theirs. After each advert the
-sidecar sends a packet to its own loopback interface. The packet holds the length of the lease in milliseconds, and its mark is the
-number of the group. A rule sees it and updates the element. Only a process with NET_RAW and NET_ADMIN can send such a packet.
+A packet renews the lease, because an nftables transaction would have to wait until other programs
+have finished theirs. After each advert, the daemon sends a packet to its own loopback interface.
+The payload is the length of the lease in milliseconds, and the firewall mark is the number of the
+group. A rule sees the packet and updates the element. Only a process with NET_RAW and NET_ADMIN can
+send such a packet.
 
-A set belongs to one family, so there are two tables of the same name, and each packet passes both:
+A set belongs to one family, so there are two tables of the same name, and each renewal passes both:
 
-- ``netdev`` drops IP packets and ARP requests for the addresses. It is hooked to the devices that hold addresses, so the traffic of
-  other devices is not slowed down. It also drops router advertisements at a virtual MAC, whose device would get a default route from
+- ``netdev`` drops IP packets and ARP requests for the addresses. It is hooked only to the devices
+  that hold addresses, so the traffic of other devices is not slowed down. It also drops router
+  advertisements on the macvlan of a virtual MAC, which would otherwise get a default route from
   them. The sysctl that prevents this cannot be written in a pod.
-- ``inet`` drops what this host sends from the addresses. That includes neighbor advertisements. It also drops all MLD reports with a
-  virtual MAC. The kernel sends them whether the sidecar lives or not, and switches would learn from them that the address is here.
-  And it refuses packets for addresses with closed host ports, so that they do not reach the programs of this host.
-  ``nft_portmap`` keeps those packets from the hostPorts of pods. Packets for closed NodePorts are
-  dropped before kube-proxy translates them.
+- ``inet`` drops what this host sends from the addresses, including neighbor advertisements. It also
+  drops all MLD reports from a virtual MAC. The kernel sends them whether the daemon is alive or
+  not, and switches would learn from them that the MAC is on this host.
 
-A backup has a lease that does not end, so that it can route packets to the addresses as if there were no fence. In a handover, the old
-master still answers packets, but not ARP or neighbor discovery. The answers would mislead clients and switches that know the successor.
+The table ``inet`` also closes ports. For a group with closed host ports, it rejects the packets
+that would reach the programs of this host, and ``nft_portmap`` keeps them from the hostPorts of
+pods. Packets for closed NodePorts are dropped before kube-proxy translates them.
 
-The comment above each rule is the line that ``nft list`` prints for it, for IPv4 and without the values of counters.
+A backup has a lease that never ends, so that it can route packets to the addresses as if there were
+no fence. During a handover, the old master still answers IP packets, but neither ARP nor neighbor
+discovery. Those answers would mislead clients and switches that already know the successor.
+
+The comment above each rule is the line that ``nft list`` prints for it, for IPv4 and without the
+values of counters.
 """
 
 __all__ = ["HANDOVER", "OPEN", "FencedGroup", "Tables", "errnos"]
@@ -42,57 +53,75 @@ from carp_protocol.timing import HANDOVER_LIMIT_S, PARKED_S
 from carp_sidecar.kernel.macvlan import DEVICE_PREFIX, device_name
 from carp_sidecar.kernel.requests import PROTOCOL_CARP
 
-OPEN, HANDOVER = 0, 1
-"""Instead of a lease's length: the lease does not end; packets are answered for a moment, but not ARP and neighbor discovery."""
-_HANDOVER_MS = round(1250 * HANDOVER_LIMIT_S)  # longer than an old master waits for its successor
-_ENDLESS_MS = 10 * 365 * 86_400_000  # an element without a timeout could not get one later
-_MOST_LEASES = 0xFFFF
+# Two special values that a renewal may carry instead of the length of a lease.
+OPEN = 0
+"""The lease never ends."""
+HANDOVER = 1
+"""IP packets still pass for a short time, but ARP and neighbor discovery do not."""
+_HANDOVER_MS = round(1250 * HANDOVER_LIMIT_S)
+"""This is longer than an old master waits for its successor."""
+_ENDLESS_MS = 10 * 365 * 86_400_000
+"""Ten years. An element that is created without a timeout could not be given one later."""
+_MAX_LEASES = 0xFFFF
 
-_RENEWAL = struct.Struct("!BBHHHBBH4s4sI")  # an IPv4 header and the length of the lease
+_RENEWAL = struct.Struct("!BBHHHBBH4s4sI")
+"""The packet that renews a lease: an IPv4 header, and the length of the lease."""
 
 # linux/netfilter.h, linux/netfilter/nf_tables.h
 _ARP_FAMILY = 3
 _INGRESS = {nft.NETDEV: 0, nft.INET: 5}  # NF_NETDEV_INGRESS, NF_INET_INGRESS
-_FIRST = {nft.NETDEV: -500, nft.INET: -499}
-"""Priorities at the ingress of a device. A renewal has to pass the table ``netdev`` before ``inet`` drops it."""
+_INGRESS_PRIORITY = {nft.NETDEV: -500, nft.INET: -499}
+"""A renewal has to pass the table ``netdev`` before the table ``inet`` drops it."""
 _RAW = -300
 _AFTER_MANGLE = -140
 _AFTER_IPVS = 150
 """IPVS takes its packets at priorities up to 100."""
-_NEWTABLE, _NEWSET, _GETELEMENT = 0, 9, 13
-_META_PROTOCOL, _META_OIFNAME = 1, 7
+_NEWTABLE = 0
+_NEWSET = 9
+_GETELEMENT = 13
+_META_PROTOCOL = 1
+_META_OIFNAME = 7
 _CT_DIRECTION = 1
 _REPLY = b"\x01"
 _AT_MOST = 3
 _AT_LEAST = 5
 _DESTINATION_PORT_AT = 2
-_UPDATE, _DELETE = 1, 2  # of a dynamic set
-_TCP_RESET, _ICMPX_UNREACHABLE = 1, 2  # the types of a refusal
-_ICMPX_PORT = 1  # the code of the second one
+# The operations on a dynamic set.
+_UPDATE = 1
+_DELETE = 2
+# The types of the expression "reject".
+_TCP_RESET = 1
+_ICMPX_UNREACHABLE = 2
+_ICMPX_PORT = 1  # the ICMP code for _ICMPX_UNREACHABLE
 
-# The numbers of attributes that only these rules need.
+# Attribute types that only these rules need.
 _TABLE_USERDATA = 6
-_DYNSET_SET_NAME, _DYNSET_OP, _DYNSET_SREG_KEY, _DYNSET_TIMEOUT = 1, 3, 4, 6
-_REJECT_TYPE, _REJECT_ICMP_CODE = 1, 2
-_VALUES_IN_HOST_ORDER = struct.pack(
-    "=BBI", 1, 4, 1
-)  # NFTNL_UDATA_SET_DATABYTEORDER, so that "nft list" shows marks correctly
+_DYNSET_SET_NAME = 1
+_DYNSET_OP = 3
+_DYNSET_SREG_KEY = 4
+_DYNSET_TIMEOUT = 6
+_REJECT_TYPE = 1
+_REJECT_ICMP_CODE = 2
+# NFTNL_UDATA_SET_DATABYTEORDER, so that "nft list" shows marks correctly.
+_VALUES_IN_HOST_ORDER = struct.pack("=BBI", 1, 4, 1)
 
 _ETHERTYPE_ARP = b"\x08\x06"
-_ARP_SENDER_AT, _ARP_TARGET_AT = 14, 24
-_ICMP, _TCP, _ICMPV6 = b"\x01", b"\x06", b"\x3a"
-_ROUTER_ADVERTISEMENT, _SOLICITATION, _NEIGHBOR_ADVERTISEMENT = (
-    b"\x86",
-    b"\x87",
-    b"\x88",
-)  # RFC 4861, 4.2 to 4.4
+_ARP_SENDER_AT = 14
+_ARP_TARGET_AT = 24
+_ICMP = b"\x01"
+_TCP = b"\x06"
+_ICMPV6 = b"\x3a"
+# ICMPv6 types (RFC 4861, 4.2 to 4.4).
+_ROUTER_ADVERTISEMENT = b"\x86"
+_SOLICITATION = b"\x87"
+_NEIGHBOR_ADVERTISEMENT = b"\x88"
 _NEIGHBOR_TARGET_AT = 8
 _LISTENER_REPORT = b"\x8f"  # RFC 3810, 5.2
 _ALL_NODES = IPv6Address("ff02::1").packed
 
 
-class _Ip(NamedTuple):
-    """What differs between the two versions."""
+class _IpVersion(NamedTuple):
+    """The constants that differ between IPv4 and IPv6."""
 
     version: int
     address: nft.Type
@@ -103,6 +132,7 @@ class _Ip(NamedTuple):
     ct_destination: int
 
     def of(self, addresses: Iterable[bytes]) -> list[bytes]:
+        """Return those of the packed addresses that have this IP version."""
         return [address for address in addresses if len(address) == self.address.size]
 
     def source(self) -> bytes:
@@ -113,33 +143,36 @@ class _Ip(NamedTuple):
 
     @property
     def groups(self) -> str:
-        """The map from each address to the chain of its group."""
+        """The name of the verdict map from each address to the chain of its group."""
         return f"groups{self.version}"
 
 
-_IPV4 = _Ip(
+_IPV4 = _IpVersion(
     4, nft.ADDRESS4, b"\x08\x00", nft.IPV4, source_at=12, destination_at=16, ct_destination=20
 )
-_IPV6 = _Ip(
+_IPV6 = _IpVersion(
     6, nft.ADDRESS6, b"\x86\xdd", nft.IPV6, source_at=8, destination_at=24, ct_destination=22
 )
 
 
 class FencedGroup(NamedTuple):
-    """What the kernel has to know of a group, long before it becomes master."""
+    """What the rules need to know about a group. They are written long before it is master."""
 
     number: int
-    """Unique on this host: 256 times the index of its interface, plus its VHID."""
+    """An ID that is unique on this host: 256 times the index of the interface, plus the VHID."""
     device: str
     """The name of the device that holds the addresses."""
     addresses: tuple[bytes, ...]
-    """Of both families, as the network writes them."""
+    """The packed virtual IPs of both families."""
     lease_ms: int
-    """0: it has no lease, and only a handover concerns it."""
+    """The length of its lease. With 0, the lease never ends, and only handovers use the rules."""
     closed: bool = False
-    """Programs of this host cannot be reached at the addresses."""
+    """Whether the programs of this host must be unreachable at the addresses."""
     reply_mark: int = 0
-    """The mark for replies in connections to the addresses, by which ``route_requests`` routes them; 0: none."""
+    """The firewall mark for replies from the addresses, or 0 for none.
+
+    The policy rules of ``route_requests`` route the replies by this mark.
+    """
     closed_ports: tuple[PortRange, ...] = ()
     """The NodePorts that cannot be reached at the addresses."""
     service_ports: tuple[ServicePorts, ...] = ()
@@ -147,69 +180,88 @@ class FencedGroup(NamedTuple):
 
     @property
     def has_own_device(self) -> bool:
+        """Whether the addresses are on the group's own macvlan."""
         parent, vhid = divmod(self.number, 256)
         return self.device == device_name(vhid, parent)
 
 
 def errnos(data: bytes) -> Iterator[int]:
-    """The errno of every acknowledgement in what the kernel sent; 0 is success."""
+    """Yield the errno of each acknowledgement in a netlink datagram. 0 means success."""
     return (number for _, number in acknowledgements(data))
 
 
-class _Part(NamedTuple):
-    """What one table has for one group. ``elements``: by IP version."""
+class _EncodedGroup(NamedTuple):
+    """The messages for one group in one table: its chain, and its map elements by IP version."""
 
     chain: bytes
-    elements: dict[_Ip, list[bytes]]
+    elements: dict[_IpVersion, list[bytes]]
 
 
 class Tables:
-    """The two tables of one sidecar. ``owner`` differs between the sidecars of a host, and ``nft list`` shows it as a comment."""
+    """Encodes the transactions and requests for the two tables of one daemon.
+
+    ``owner`` distinguishes the daemons of a host. The name of the tables is derived from it, and
+    ``nft list`` shows it as their comment.
+    """
 
     def __init__(self, owner: str) -> None:
         digest = hashlib.sha256(owner.encode())
         self.name = f"kubecarp-{digest.hexdigest()[:8]}"
-        self._loopback = b"\x7f" + digest.digest()[:3]  # where this sidecar sends its renewals
+        # Each daemon sends its renewals to its own address in 127.0.0.0/8.
+        self._loopback = b"\x7f" + digest.digest()[:3]
         comment = owner.encode() + b"\0"
         self._comment = nft.attribute(_TABLE_USERDATA, bytes([0, len(comment)]) + comment)
         self._netdev = nft.Table(nft.NETDEV, self.name)
         self._inet = nft.Table(nft.INET, self.name)
-        self._both = self._netdev, self._inet
-        self._parts: dict[FencedGroup, dict[nft.Table, _Part]] = {}
-        """They are kept, because one new address would otherwise encode thousands again."""
+        self._tables = self._netdev, self._inet
+        self._encoded: dict[FencedGroup, dict[nft.Table, _EncodedGroup]] = {}
+        """A cache, without which one new address would make us encode thousands again."""
         self._removals = [*self._netdev.remove(), *self._inet.remove()]
         self.remove = nft.transaction(self._removals)
         """The transaction that removes both tables, whether they exist or not."""
         arp = nft.Table(_ARP_FAMILY, self.name)
         self.find_old = arp.find()
-        """A request that fails unless 211f64c has left its tables, ``arp`` and ``inet``. It waits for no transaction."""
+        """A request that fails unless an early release has left its tables ``arp`` and ``inet``.
+
+        It never waits for a transaction.
+        """
         self.remove_old = nft.transaction([*arp.remove(), *self._inet.remove()])
-        """This is a transaction of its own, because a kernel without the family ``arp`` refuses all of it."""
+        """The transaction that removes those tables.
+
+        It is separate, because a kernel without the family ``arp`` refuses the whole transaction.
+        """
 
     def build(self, groups: Sequence[FencedGroup], masters: Iterable[int]) -> bytes:
-        """The transaction that replaces both tables. ``masters``: the numbers of groups whose addresses this host has."""
-        self._parts = {group: self._parts.get(group) or self._encode(group) for group in groups}
+        """Return the transaction that replaces both tables.
+
+        ``masters`` has the numbers of the groups whose addresses this host holds. Their leases
+        begin to run at once, and those of all other groups never end.
+        """
+        self._encoded = {group: self._encoded.get(group) or self._encode(group) for group in groups}
         masters = set(masters)
         leases = []
         for group in groups:
             lease_ends = group.lease_ms and group.number in masters
-            leases.append(
-                nft.element(
-                    _mark(group.number), lasts_ms=group.lease_ms if lease_ends else _ENDLESS_MS
-                )
-            )
-        made = [message for table in self._both for message in self._table(table, groups, leases)]
-        return nft.transaction([*self._removals, *made])
+            lasts_ms = group.lease_ms if lease_ends else _ENDLESS_MS
+            leases.append(nft.element(_mark(group.number), lasts_ms=lasts_ms))
+        additions = [
+            message for table in self._tables for message in self._table(table, groups, leases)
+        ]
+        return nft.transaction([*self._removals, *additions])
 
     def park(self, group: FencedGroup, interface: str) -> bytes:
-        """The transaction that lets the kernel begin a handover automatically when another host announces an address of the group.
+        """Return the transaction that parks a group, leaving it in service without a daemon.
 
-        A kernel sends no announcements without a sidecar, so it is not misled by a switch that reflects its own frames.
+        The rules let the kernel begin a handover by itself when another host announces an address
+        of the group. A host without a daemon sends no announcements, so a switch that reflects the
+        host's own frames cannot trigger them.
         """
         chain = f"parked-{group.number}"
         # update @handover { meta mark & NUMBER | NUMBER timeout 1m }
-        hand_over = _constant(group.number) + _change("handover", _UPDATE, PARKED_S * 1000)
-        messages = [_at_ingress(table, chain, interface) for table in self._both]
+        hand_over = _load_constant(group.number) + _change_element(
+            "handover", _UPDATE, PARKED_S * 1000
+        )
+        messages = [_at_ingress(table, chain, interface) for table in self._tables]
         for address in _IPV4.of(group.addresses):
             is_sender = nft.match(_arp_address(_ARP_SENDER_AT), address)
             is_target = nft.match(_arp_address(_ARP_TARGET_AT), address)
@@ -217,100 +269,96 @@ class Tables:
             messages.append(self._netdev.rule(chain, _is_arp(), is_sender, is_target, hand_over))
         for address in _IPV6.of(group.addresses):
             is_to_all = nft.match(_IPV6.destination(), _ALL_NODES)
-            is_target = nft.match(
-                nft.payload(nft.TRANSPORT_HEADER, _NEIGHBOR_TARGET_AT, len(address)), address
-            )
+            target = nft.payload(nft.TRANSPORT_HEADER, _NEIGHBOR_TARGET_AT, len(address))
+            is_target = nft.match(target, address)
+            is_advert = _is_icmpv6(self._inet, _NEIGHBOR_ADVERTISEMENT)
             # icmpv6 type nd-neighbor-advert ip6 daddr ff02::1 @th,64,128 ADDRESS update ...
-            messages.append(
-                self._inet.rule(
-                    chain,
-                    _is_icmpv6(self._inet, _NEIGHBOR_ADVERTISEMENT),
-                    is_to_all,
-                    is_target,
-                    hand_over,
-                )
-            )
+            messages.append(self._inet.rule(chain, is_advert, is_to_all, is_target, hand_over))
         return nft.transaction(messages)
 
     def find(self, numbers: Iterable[int]) -> list[bytes]:
-        """Requests that fail if one of the tables is gone, or lacks a lease of these numbers. They wait for no transaction."""
+        """Return requests that fail if a table is gone, or lacks the lease of one of these groups.
+
+        They never wait for a transaction.
+        """
         keys = [_mark(number) for number in numbers]
-        return [_find_elements(table, "lease", keys) for table in self._both]
+        return [_find_elements(table, "lease", keys) for table in self._tables]
 
     def find_address(self, address: bytes) -> bytes:
-        """A request that fails unless the tables fence this address. It waits for no transaction."""
+        """Return a request that fails unless the tables contain this packed address.
+
+        It never waits for a transaction.
+        """
         ip = _IPV4 if len(address) == _IPV4.address.size else _IPV6
         return _find_elements(self._inet, ip.groups, [address])
 
     def renewal(self, length_ms: int) -> bytes:
-        """The packet that gives the group whose number is its mark a lease of this length, or ``OPEN`` or ``HANDOVER``.
+        """Return the packet that sets a lease to ``length_ms``, ``OPEN`` or ``HANDOVER``.
 
-        Its checksum is wrong. If the tables are gone, the kernel drops it without a word in the log.
+        The sender selects the group with the packet's firewall mark. The checksum is deliberately
+        wrong, so that the kernel silently drops the packet if the tables are gone.
         """
-        return _RENEWAL.pack(
-            0x45,
-            0,
-            _RENEWAL.size,
-            0,
-            0,
-            1,
-            PROTOCOL_CARP,
-            0,
-            b"\x7f\0\0\x01",
-            self._loopback,
-            length_ms,
-        )
+        version_and_length = 0x45
+        ttl = 1
+        source = b"\x7f\0\0\x01"
+        header = (version_and_length, 0, _RENEWAL.size, 0, 0, ttl, PROTOCOL_CARP, 0)
+        return _RENEWAL.pack(*header, source, self._loopback, length_ms)
 
-    def _encode(self, group: FencedGroup) -> dict[nft.Table, _Part]:
+    def _encode(self, group: FencedGroup) -> dict[nft.Table, _EncodedGroup]:
         chain = _chain(group.number)
         elements = {
             ip: [nft.element(address, chain=chain) for address in ip.of(group.addresses)]
             for ip in (_IPV4, _IPV6)
         }
         return {
-            table: _Part(b"".join(_check(table, group.number)), elements) for table in self._both
+            table: _EncodedGroup(b"".join(_group_chain(table, group.number)), elements)
+            for table in self._tables
         }
 
     def _table(
         self, table: nft.Table, groups: Sequence[FencedGroup], leases: Sequence[bytes]
     ) -> Iterator[bytes]:
-        """The kernel needs each set and chain before the rule or element that names it."""
+        """Yield the messages that create one table.
+
+        The order matters, because a set or a chain must exist before a rule or an element names it.
+        """
         yield _request(table, _NEWTABLE, nft.CREATE, self._comment)
         for name in ("lease", "handover"):
-            yield table.set(name, nft.MARK, flags=nft.TIMEOUT | nft.DYNAMIC, size=_MOST_LEASES)
+            yield table.set(name, nft.MARK, flags=nft.TIMEOUT | nft.DYNAMIC, size=_MAX_LEASES)
         for ip in (_IPV4, _IPV6):
             yield table.set(ip.groups, ip.address, nft.VERDICT)
         yield from self._renewals(table, sorted({group.lease_ms for group in groups} - {0}))
-        parts = [self._parts[group][table] for group in groups]
-        yield from (part.chain for part in parts)
-        yield from (
-            _rules_of_netdev(table, groups)
-            if table == self._netdev
-            else _rules_of_inet(table, groups)
-        )
+        encoded = [self._encoded[group][table] for group in groups]
+        yield from (encoded_group.chain for encoded_group in encoded)
+        if table == self._netdev:
+            yield from _rules_of_netdev(table, groups)
+        else:
+            yield from _rules_of_inet(table, groups)
         yield from table.elements("lease", leases)
         for ip in (_IPV4, _IPV6):
             yield from table.elements(
-                ip.groups, [element for part in parts for element in part.elements[ip]]
+                ip.groups,
+                [element for encoded_group in encoded for element in encoded_group.elements[ip]],
             )
 
     def _renewals(self, table: nft.Table, lengths_ms: Sequence[int]) -> Iterator[bytes]:
-        """What a packet on the loopback interface changes. The table that sees it last drops it."""
+        """Yield the rules that apply renewal packets. The last table to see one drops it."""
         yield table.chain("renewals")
-        answer = _change("handover", _DELETE)
-        be_silent = _change("handover", _UPDATE, _HANDOVER_MS)
-        changes = {OPEN: (_ENDLESS_MS, answer), HANDOVER: (_HANDOVER_MS, be_silent)}
-        changes |= {length_ms: (length_ms, answer) for length_ms in lengths_ms}
+        end_handover = _change_element("handover", _DELETE)
+        begin_handover = _change_element("handover", _UPDATE, _HANDOVER_MS)
+        changes = {OPEN: (_ENDLESS_MS, end_handover), HANDOVER: (_HANDOVER_MS, begin_handover)}
+        changes |= {length_ms: (length_ms, end_handover) for length_ms in lengths_ms}
         for length_ms, (lasts_ms, change) in changes.items():
             has_length = nft.match(
                 nft.payload(nft.TRANSPORT_HEADER, 0, 4), struct.pack("!I", length_ms)
             )
-            # @th,0,32 0x1f4 update @lease { meta mark timeout 500ms } delete @handover { meta mark }
+            # @th,0,32 0x1f4 update @lease { meta mark timeout 500ms }
+            #     delete @handover { meta mark }
             yield table.rule(
                 "renewals",
                 has_length,
                 nft.meta(nft.META_MARK),
-                _change("lease", _UPDATE, lasts_ms),
+                _change_element("lease", _UPDATE, lasts_ms),
                 change,
             )
         if table == self._inet:
@@ -326,21 +374,23 @@ class Tables:
         )
 
 
-# ---- chains ---------------------------------------------------------------------------------------------------
+# ---- chains ----
 
 
-def _check(table: nft.Table, number: int) -> Iterator[bytes]:
-    """The chain that decides about everything that concerns one group."""
+def _group_chain(table: nft.Table, number: int) -> Iterator[bytes]:
+    """Yield the chain that decides whether a packet to or from one group's addresses may pass."""
     chain = _chain(number)
     yield table.chain(chain)
     # meta mark & NUMBER | NUMBER != @lease counter drop
-    yield table.rule(chain, _constant(number), nft.lookup("lease", inverted=True), _drop())
+    yield table.rule(chain, _load_constant(number), nft.lookup("lease", inverted=True), _drop())
     # meta protocol arp meta mark & NUMBER | NUMBER == @handover counter drop
     # icmpv6 type >= nd-neighbor-solicit meta mark & NUMBER | NUMBER == @handover counter drop
     is_about_neighbors = (
         _is_arp() if table.family == nft.NETDEV else _is_icmpv6(table, _SOLICITATION, _AT_LEAST)
     )
-    yield table.rule(chain, is_about_neighbors, _constant(number), nft.lookup("handover"), _drop())
+    yield table.rule(
+        chain, is_about_neighbors, _load_constant(number), nft.lookup("handover"), _drop()
+    )
 
 
 def _rules_of_netdev(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterator[bytes]:
@@ -363,14 +413,19 @@ def _rules_of_netdev(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterato
 
 
 def _rules_of_inet(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterator[bytes]:
-    """The rules for replies and for closed ports switch connection tracking on, so we write them only if a group needs them."""
+    """Yield the chains of the table ``inet``.
+
+    The rules for replies and for closed ports turn connection tracking on, so we write them only if
+    a group needs them.
+    """
     yield from _output(table)
-    if marks := {
+    marks = {
         address: group.reply_mark
         for group in groups
         if group.reply_mark
         for address in group.addresses
-    }:
+    }
+    if marks:
         yield from _replies(table, marks)
     if closed := [address for group in groups if group.closed for address in group.addresses]:
         yield from _input(table, closed)
@@ -397,9 +452,13 @@ def _output(table: nft.Table) -> Iterator[bytes]:
 
 
 def _input(table: nft.Table, closed: Sequence[bytes]) -> Iterator[bytes]:
-    """Refuses what the programs of this host would get at these addresses. What kube-proxy redirects does not come here any more."""
+    """Reject packets for programs of this host at these addresses.
+
+    Packets that kube-proxy has redirected to a pod do not reach this hook.
+    """
     yield table.base_chain("local", nft.LOCAL_IN, _AFTER_IPVS)
-    # If this host connects to a Service at one of its addresses, that address is the source too, and the answers come here.
+    # If this host connects to a Service at one of its own addresses, that address is also the
+    # source, and the replies arrive here.
     # ct direction reply accept
     yield table.rule("local", _is_reply(), nft.verdict(nft.ACCEPT))
     for protocol in (_ICMP, _ICMPV6):
@@ -411,9 +470,9 @@ def _input(table: nft.Table, closed: Sequence[bytes]) -> Iterator[bytes]:
         yield from table.elements(name, [nft.element(address) for address in ip.of(closed)])
         is_closed = _is_ip(table, ip) + ip.destination() + nft.lookup(name)
         # ip daddr @closed4 meta l4proto tcp counter reject with tcp reset
-        yield table.rule("local", is_closed, _has_protocol(_TCP), _refuse(_TCP_RESET))
+        yield table.rule("local", is_closed, _has_protocol(_TCP), _reject(_TCP_RESET))
         # ip daddr @closed4 counter reject
-        yield table.rule("local", is_closed, _refuse(_ICMPX_UNREACHABLE))
+        yield table.rule("local", is_closed, _reject(_ICMPX_UNREACHABLE))
 
 
 def _node_ports(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterator[bytes]:
@@ -452,7 +511,10 @@ def _node_ports_of_group(table: nft.Table, group: FencedGroup, chain: str) -> It
 
 
 def _replies(table: nft.Table, marks: dict[bytes, int]) -> Iterator[bytes]:
-    """Marks the replies in connections to these addresses, also if kube-proxy has redirected them to a pod or to this host."""
+    """Mark the replies in connections to these addresses.
+
+    This includes connections that kube-proxy has redirected to a pod or to this host.
+    """
     yield table.base_chain("replies-of-pods", nft.PRE_ROUTING, _AFTER_MANGLE)
     yield table.base_chain("replies-of-host", nft.LOCAL_OUT, _AFTER_MANGLE, kind="route")
     set_mark = nft.expression(
@@ -464,15 +526,19 @@ def _replies(table: nft.Table, marks: dict[bytes, int]) -> Iterator[bytes]:
         yield from table.elements(
             name, [nft.element(address, _mark(marks[address])) for address in ip.of(marks)]
         )
-        asked_address = nft.ct(ip.ct_destination, original=True)
+        original_destination = nft.ct(ip.ct_destination, original=True)
         for chain in ("replies-of-pods", "replies-of-host"):
             # ct direction reply meta mark set ct original ip daddr map @marks4
             yield table.rule(
-                chain, _is_reply(), asked_address, nft.lookup(name, into=nft.REGISTER), set_mark
+                chain,
+                _is_reply(),
+                original_destination,
+                nft.lookup(name, into=nft.REGISTER),
+                set_mark,
             )
 
 
-# ---- messages -------------------------------------------------------------------------------------------------
+# ---- messages ----
 
 
 def _request(table: nft.Table, kind: int, flags: int, *attributes: bytes) -> bytes:
@@ -501,7 +567,9 @@ def _map_to_marks(table: nft.Table, name: str, key: nft.Type) -> bytes:
 
 
 def _at_ingress(table: nft.Table, chain: str, device: str) -> bytes:
-    return table.base_chain(chain, _INGRESS[table.family], _FIRST[table.family], device=device)
+    return table.base_chain(
+        chain, _INGRESS[table.family], _INGRESS_PRIORITY[table.family], device=device
+    )
 
 
 def _chain(number: int) -> str:
@@ -512,10 +580,10 @@ def _mark(number: int) -> bytes:
     return struct.pack("=I", number)
 
 
-# ---- parts of rules -------------------------------------------------------------------------------------------
+# ---- parts of rules ----
 
 
-def _is_ip(table: nft.Table, ip: _Ip) -> bytes:
+def _is_ip(table: nft.Table, ip: _IpVersion) -> bytes:
     if table.family == nft.INET:
         return nft.match(nft.meta(nft.META_NFPROTO), bytes([ip.family]))
     return nft.match(nft.meta(_META_PROTOCOL), ip.ethertype)
@@ -543,7 +611,7 @@ def _has_port(protocol: str, ports: PortRange) -> bytes:
 
 
 def _is_icmpv6(table: nft.Table, kind: bytes, comparison: int = nft.EQUAL) -> bytes:
-    """Go on only with ICMPv6 messages of this type, or from this type on."""
+    """Match ICMPv6 messages of this type, or with ``_AT_LEAST``, of this or a higher type."""
     return (
         _is_ip(table, _IPV6)
         + _has_protocol(_ICMPV6)
@@ -555,17 +623,20 @@ def _is_reply() -> bytes:
     return nft.match(nft.ct(_CT_DIRECTION), _REPLY)
 
 
-def _constant(number: int) -> bytes:
-    """Bring a number into the register in a way that ``nft`` can write: mark & number | number."""
+def _load_constant(number: int) -> bytes:
+    """Load a number into the register, in a way that the ``nft`` command can print and parse.
+
+    It appears as ``meta mark & NUMBER | NUMBER``.
+    """
     return nft.masked(nft.meta(nft.META_MARK), bytes(4), _mark(number))
 
 
-def _to_group(ip: _Ip) -> bytes:
+def _to_group(ip: _IpVersion) -> bytes:
     return nft.lookup(ip.groups, into=nft.VERDICT_REGISTER)
 
 
-def _change(name: str, operation: int, lasts_ms: int = 0) -> bytes:
-    """Update or delete the element of a set whose key is in the register."""
+def _change_element(name: str, operation: int, lasts_ms: int = 0) -> bytes:
+    """Update or delete that element of a set whose key is in the register."""
     lasts = nft.attribute(_DYNSET_TIMEOUT, struct.pack("!Q", lasts_ms)) if lasts_ms else b""
     key = nft.number(_DYNSET_SREG_KEY, nft.REGISTER)
     return nft.expression(
@@ -577,8 +648,11 @@ def _drop() -> bytes:
     return nft.expression("counter") + nft.verdict(nft.DROP)
 
 
-def _refuse(kind: int) -> bytes:
-    """The client gets "connection refused" at once. The kernel limits how many ICMP errors it sends, so TCP clients get a reset instead."""
+def _reject(kind: int) -> bytes:
+    """Reject a packet, so that the client gets "connection refused" at once.
+
+    The kernel limits the rate of its ICMP errors, so TCP clients should get a reset instead.
+    """
     reject = nft.expression(
         "reject",
         nft.number(_REJECT_TYPE, kind),

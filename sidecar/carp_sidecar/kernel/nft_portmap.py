@@ -86,9 +86,7 @@ class Exemptions:
         self._prefix = f"{name} closes "
         self._comment = re.compile(re.escape(self._prefix.encode()) + rb"([0-9a-f.:/]+)\0")
         self._may_exist = True
-        """Whether any of our rules may exist. At the start, an earlier process may have left
-        some.
-        """
+        """Whether any of our rules may exist. An earlier process may have left some."""
 
     def keep(self, addresses: Iterable[bytes], *, only_add: bool = False) -> None:
         """Exempt these packed addresses in all chains that portmap has created so far.

@@ -137,9 +137,7 @@ _DROP = _instruction(_RETURN, 0)
 
 
 def _when(load: bytes, value: int, then: _Program, test: int = _IF_EQUAL) -> _Program:
-    """Run ``then`` if the value that ``load`` puts into A passes the test, and otherwise skip
-    it.
-    """
+    """Run ``then`` only if the value that ``load`` puts into A passes the test."""
     if len(then) <= _MAX_JUMP:
         return [load, _instruction(test, value, 0, len(then)), *then]
     return [load, _instruction(test, value, 1, 0), _instruction(_JUMP, len(then)), *then]

@@ -1,3 +1,1 @@
-"""Sends and receives the daemon's packets: CARP adverts, probes of other hosts and gratuitous
-ARP.
-"""
+"""Sends and receives the daemon's packets: CARP adverts, probes and gratuitous ARP."""
