@@ -1,1 +1,4 @@
-"""The API of kubecarp as code: names, schemas, and the objects as typed values. Knows neither kopf nor an API server."""
+"""kubecarp's Kubernetes API: its names, its schemas, and its objects as typed values.
+
+Nothing in this package talks to an API server.
+"""

@@ -1,4 +1,7 @@
-"""Conditions as the API conventions want them: the time of a transition changes only with the status."""
+"""Reads and builds status conditions according to the Kubernetes API conventions.
+
+In particular, ``lastTransitionTime`` changes only when the condition's status does.
+"""
 
 __all__ = ["Condition", "find_condition", "merge_conditions", "storable_text"]
 
@@ -8,23 +11,23 @@ from typing import Any
 
 from .reasons import ConditionType, PoolReason, Reason
 
-_LONGEST_MESSAGE = 1024
-"""Bytes. events.k8s.io/v1 refuses longer notes."""
+_MAX_MESSAGE_BYTES = 1024
+"""Messages are also used in Events, and events.k8s.io/v1 rejects longer ones."""
 
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """One condition, before it is known when it last changed."""
+    """A condition without its timestamp and generation, which ``merge_conditions`` adds."""
 
     type: ConditionType
     status: bool | None
-    """None: unknown."""
+    """None stands for the status Unknown."""
     reason: Reason | PoolReason
     message: str
 
 
 def find_condition(status: Mapping[str, Any], kind: ConditionType) -> Mapping[str, Any]:
-    """A condition of a status that was written; empty if it has none of this kind."""
+    """Return the condition of this type from a stored status, or {} if there is none."""
     return next(
         (
             condition
@@ -38,19 +41,19 @@ def find_condition(status: Mapping[str, Any], kind: ConditionType) -> Mapping[st
 def merge_conditions(
     before: Iterable[Mapping[str, Any]], now: Iterable[Condition], *, generation: int, time: str
 ) -> list[dict[str, Any]]:
-    """The conditions of a status, in the order of ``now``."""
-    known = {entry.get("type"): entry for entry in before}
+    """Serialize the conditions ``now``, keeping the timestamps of unchanged ones from ``before``."""
+    previous = {entry.get("type"): entry for entry in before}
     merged = []
     for condition in now:
         status = "Unknown" if condition.status is None else str(condition.status)
-        old = known.get(condition.type, {})
-        same = old.get("status") == status and old.get("lastTransitionTime")
+        old = previous.get(condition.type, {})
+        is_unchanged = old.get("status") == status and old.get("lastTransitionTime")
         merged.append(
             {
                 "type": str(condition.type),
                 "status": status,
                 "observedGeneration": generation,
-                "lastTransitionTime": old["lastTransitionTime"] if same else time,
+                "lastTransitionTime": old["lastTransitionTime"] if is_unchanged else time,
                 "reason": str(condition.reason),
                 "message": storable_text(condition.message),
             }
@@ -58,8 +61,8 @@ def merge_conditions(
     return merged
 
 
-def storable_text(text: str, longest: int = _LONGEST_MESSAGE) -> str:
-    """Text that the API server stores as it is sent: whole characters, and at most ``longest`` bytes."""
+def storable_text(text: str, longest: int = _MAX_MESSAGE_BYTES) -> str:
+    """Make text valid UTF-8 and cut it to ``longest`` bytes, so that it is stored as it is sent."""
     data = text.encode(errors="replace")
     if len(data) > longest:
         data = data[: longest - 3] + b"..."

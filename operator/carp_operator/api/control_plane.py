@@ -1,7 +1,8 @@
-"""What a cluster reveals about the address of its control plane, whichever program serves it.
+"""Describes the address of the Kubernetes control plane, whichever program serves it.
 
-No object names that address on every distribution. kubeadm publishes it in the ConfigMap
-``cluster-info``, and everywhere it has to be in the certificate of the API server.
+No Service may get that address, but no single object names it on every distribution. kubeadm
+publishes it in the ConfigMap ``cluster-info``, and on every distribution it has to be in the
+certificate of the API server.
 """
 
 __all__ = ["ApiEndpoint", "ControlPlane", "parse_endpoint", "read_cluster_info"]
@@ -15,7 +16,7 @@ from urllib.parse import urlsplit
 
 _HTTPS_PORT = 443
 _SERVER = re.compile(r"""\bserver"?: *["']?(https://[^\s"',}]+)""")
-"""The ConfigMap has a kubeconfig with one cluster, as YAML or JSON."""
+"""Finds the server in the ConfigMap, which has a kubeconfig with one cluster as YAML or JSON."""
 
 
 class ApiEndpoint(NamedTuple):
@@ -33,7 +34,7 @@ class ControlPlane:
     """The addresses that no pool hands out, because the control plane has them or may have them."""
 
     address: IPv4Address | IPv6Address | None = None
-    """The address in ``cluster-info``. A Service that has it must leave it."""
+    """The address in ``cluster-info``. A Service that has it must give it up."""
     likely: frozenset[IPv4Address | IPv6Address] = frozenset()
     """Addresses from the certificate and from DNS. They may be outdated, or come from a wildcard
     record, so a Service that has one only gets a warning."""
@@ -41,11 +42,12 @@ class ControlPlane:
 
     @property
     def addresses(self) -> frozenset[IPv4Address | IPv6Address]:
+        """The certain address and the likely ones."""
         return self.likely | {self.address} if self.address else self.likely
 
 
 def parse_endpoint(url: str) -> ApiEndpoint | None:
-    """The host and the port of a URL, or None if it has no valid ones."""
+    """Return the host and the port of a URL, or None if the URL is invalid."""
     try:
         parts = urlsplit(url)
         return ApiEndpoint(parts.hostname, parts.port or _HTTPS_PORT) if parts.hostname else None
@@ -54,6 +56,6 @@ def parse_endpoint(url: str) -> ApiEndpoint | None:
 
 
 def read_cluster_info(body: Mapping[str, Any]) -> ApiEndpoint | None:
-    """The endpoint in the ConfigMap ``cluster-info``, or None if it names none."""
-    found = _SERVER.search((body.get("data") or {}).get("kubeconfig", ""))
-    return parse_endpoint(found[1]) if found else None
+    """Return the endpoint in the ConfigMap ``cluster-info``, or None if it names none."""
+    server = _SERVER.search((body.get("data") or {}).get("kubeconfig", ""))
+    return parse_endpoint(server[1]) if server else None

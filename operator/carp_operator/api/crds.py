@@ -1,4 +1,7 @@
-"""The definitions as YAML, for the chart and for ``kubectl apply``: generated, so that code, chart and documentation agree."""
+"""Renders the CustomResourceDefinitions as YAML, for the Helm chart and for ``kubectl apply``.
+
+The files are generated, so that the code, the chart and the documentation always agree.
+"""
 
 __all__ = ["CRDS", "crds_yaml"]
 
@@ -12,7 +15,7 @@ CRDS = (group_crd(), node_crd(), pool_crd())
 
 
 def crds_yaml() -> dict[str, str]:
-    """Text of the definitions by file name."""
+    """Return the YAML text of each definition by file name."""
     return {
         f"{crd['spec']['names']['plural']}.yaml": yaml.safe_dump(
             crd, sort_keys=False, allow_unicode=True, width=120

@@ -1,11 +1,11 @@
-"""What can be wrong with an object of the API server."""
+"""The exceptions of the operator and of ``kubectl carp``."""
 
 __all__ = ["BadObject", "OperatorError"]
 
 
 class OperatorError(Exception):
-    """Root of everything the operator and ``kubectl carp`` raise on purpose; the text is for the user."""
+    """The base class of all expected errors. The message is meant for the user."""
 
 
 class BadObject(OperatorError):
-    """An object that the schema should have refused; the text says which field and why."""
+    """A Kubernetes object cannot be parsed. The message says which field is wrong, and why."""

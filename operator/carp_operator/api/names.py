@@ -1,4 +1,7 @@
-"""Every name that kubecarp uses in a cluster: one place, because users' scripts and RBAC rules depend on them."""
+"""The names that kubecarp uses in a cluster: its API group, labels, annotations and conditions.
+
+They are all in one place, because users' scripts and RBAC rules depend on them.
+"""
 
 __all__ = [
     "ADDRESSES_ANNOTATION",
@@ -47,92 +50,109 @@ __all__ = [
 GROUP = "kubecarp.io"
 VERSION = "v1alpha1"
 CATEGORY = "kubecarp"
-"""``kubectl get kubecarp`` shows groups and nodes. Not ``carp``: a category of that name would hide the short name of CarpGroup."""
+"""The category of our resources, as in ``kubectl get kubecarp``. It is not ``carp``, because that
+would hide the short name of CarpGroup."""
 
 CONTROLLER = "kubecarp-operator"
-"""The name of the operator in Events, and in a label of each object that it makes."""
+"""The name of the operator in Events, and in a label of each object that it creates."""
 FIELD_MANAGER = "kubecarp-operator"
-"""Of everything that it applies."""
+"""The field manager of all of the operator's writes."""
 LEASE_NAME = "kubecarp-operator"
-"""The Lease of the replica that is the leader."""
+"""The Lease with which the operator's replicas elect a leader."""
 MANAGED_BY = {"app.kubernetes.io/managed-by": CONTROLLER}
 
 MAINTENANCE_ANNOTATION = f"{GROUP}/maintenance"
-"""On a Node, ``"true"``: the node hands over what it has and takes nothing while another member can."""
+"""On a Node. If ``"true"``, the node hands over its addresses, and takes none while another member
+can serve them."""
 ROTATE_KEY_ANNOTATION = f"{GROUP}/rotate-key"
-"""On a CarpGroup: every new text makes a new key, once."""
+"""On a CarpGroup. Each new value rotates the group's key once."""
 HANDOVER_ANNOTATION = f"{GROUP}/handover"
-"""On a CarpGroup, the time now (RFC 3339): its master hands over, once for each new text."""
+"""On a CarpGroup. Set it to the current time (RFC 3339) to make the master hand over once."""
 HANDOVER_TO_ANNOTATION = f"{GROUP}/handover-to"
-"""The node that should take over then; without it, the best of the others does."""
+"""On a CarpGroup: the node to hand over to. Without it, the best backup takes over."""
 HANDOVER_FORCE_ANNOTATION = f"{GROUP}/handover-force"
-"""The same time again: that handover also goes to a member that cannot serve. A later one does not inherit this."""
+"""On a CarpGroup. If it has the same time as the handover annotation, that handover may go to a
+member that cannot serve. A later handover has another time, so it is not forced by accident."""
 
 LOAD_BALANCER_CLASS = f"{GROUP}/carp"
-"""In ``spec.loadBalancerClass`` of a Service: it gets its address from kubecarp and from no other program."""
+"""The ``spec.loadBalancerClass`` of a Service that should get its address only from kubecarp."""
 ADDRESSES_ANNOTATION = f"{GROUP}/addresses"
-"""On a Service: the address that it asks for, or one of each IP version with a comma."""
+"""On a Service: the address that it requests, or one of each family, separated by a comma."""
 POOL_ANNOTATION = f"{GROUP}/pool"
-"""On a Service: the CarpPool from which it wants its address."""
+"""On a Service: the CarpPool from which it requests its address."""
 SHARE_ANNOTATION = f"{GROUP}/share"
-"""On Services of one namespace: those with the same text may share an address."""
+"""On a Service: its sharing key. Services in a namespace with the same key may share an address."""
 LAST_ADDRESSES_ANNOTATION = f"status.{GROUP}/addresses"
-"""On a Service, by the operator: its addresses, for a restore without statuses. 0.2.0 rejects unknown names that begin with the group."""
+"""On a Service, written by the operator: its addresses, so that they survive a restore without the
+status. The prefix differs because 0.2.0 rejects unknown annotations under kubecarp.io/."""
 SERVICES_ANNOTATION = f"{GROUP}/services"
-"""On a CarpGroup that the operator makes: which Services have its addresses, as JSON."""
+"""On a CarpGroup generated for Services: which Services have its addresses, as JSON."""
 ASSIGNED_CONDITION = f"{GROUP}/AddressAssigned"
-"""In the status of a Service: whether it has its address, and why not."""
+"""The condition of a Service that says whether it has its address, and why not."""
 UNSERVED_CONDITION = f"{GROUP}/Unserved"
-"""In the status of a Service, only while clients get no answer at its address."""
+"""The condition that a Service has only while clients get no answer at its address."""
 POOL_LABEL = f"{GROUP}/pool"
-"""On a CarpGroup that the operator makes for Services: the CarpPool of its addresses."""
+"""On a CarpGroup generated for Services: the CarpPool that its addresses come from."""
 GROUP_LABEL = f"{GROUP}/group"
-"""On a CarpGroup or a Secret that the operator makes: the name of the group. A user's copy has the label too, but another name."""
+"""On a CarpGroup or a Secret that the operator creates: the name of the group. A user's copy can be
+recognized because its name differs from this label."""
 ADDRESS_LABEL_PREFIX = f"address.{GROUP}/"
-"""Of the labels on a Node that name the virtual addresses that it has."""
+"""The prefix of the labels that show which virtual IPs a Node currently has."""
 
-SPREAD_ON, SPREAD_OFF = "Nodes", "None"
-"""Several nodes serve an address, or its master alone."""
+SPREAD_ON = "Nodes"
+"""The address is spread: several nodes serve it."""
+SPREAD_OFF = "None"
+"""The master serves the address alone."""
 SPREAD_ANNOTATION = f"{GROUP}/spread"
-"""On a Service: one of these two words, which overrides ``spec.spread`` of its CarpPool."""
+"""On a Service: one of these two values, which overrides ``spec.spread`` of its CarpPool."""
 SPREAD_CONDITION = f"{GROUP}/Spread"
-"""In the status of a Service that wants it: whether several nodes serve its address, and why not."""
+"""The condition of a Service that says whether its address is spread as requested, and why not."""
 SPREAD_LABEL = f"{GROUP}/spread"
-"""On a CarpGroup that the operator makes, while it has a spread address. Agents watch only these groups."""
+"""On a generated CarpGroup that has a spread address. The nodes watch only these groups."""
 SPREAD_ADDRESSES_ANNOTATION = f"{GROUP}/spread-addresses"
-"""On the same groups: these addresses, with commas. They are not in the spec, because a change there would reach every sidecar."""
+"""On the same groups: the spread addresses, separated by commas. They are not in the spec, because
+a change there would reconfigure every member."""
 
 MARK_LABEL = f"{GROUP}/mark"
-"""On a pod, ``"false"``: the operator never sets it to not ready."""
+"""On a pod. If ``"false"``, the operator never marks it as not ready when its host goes silent."""
 MARKS_PODS_ANNOTATION = f"{GROUP}/marks-pods"
-"""On the Lease: the last leader that marked pods. It names the holder, because a version that does not know it leaves it in place."""
+"""On the Lease: the last leader that had pod marking enabled. The value is the leader's identity,
+because an older version that takes over the Lease leaves the annotation in place."""
 
 ENDPOINT_CHECK = "endpoint"
-"""The health check of a group for a Service with ``externalTrafficPolicy: Local``. That it fails on most nodes is no fault."""
+"""The name of the health check that asks whether a node has a ready pod of a Service with
+``externalTrafficPolicy: Local``. It is normal for this check to fail on most nodes."""
 KUBE_PROXY_CHECK = "kube-proxy"
-"""The health check of a group for Services with ``externalTrafficPolicy: Cluster``."""
+"""The name of the health check for Services with ``externalTrafficPolicy: Cluster``."""
 
 KEY_RING_TYPE = f"{GROUP}/key-ring"
+"""The type of the Secrets in which the operator stores the keys of groups."""
 
+# A demotion is a penalty in the CARP election: a less demoted member wins, whatever its rank.
 MAINTENANCE_DEMOTION = 200
-"""More than a failing health check (128): a user who asks for maintenance wants the node left alone."""
+"""More than a failing health check (128), because a node in maintenance should be left alone."""
 EXCLUDED_DEMOTION = 50
-"""For groups that are made for Services, of nodes with this label: the last choice, and still better than none."""
+"""For a node with ``EXCLUDE_LABEL`` in a group for Services. Such a node is the last choice, but
+still better than no master."""
 EXCLUDE_LABEL = "node.kubernetes.io/exclude-from-external-load-balancers"
 CORDON_DEMOTION = 100
-"""Less than a failing health check: a cordoned node is still better than a broken one."""
+"""Less than a failing health check, because a cordoned node is still better than a broken one."""
 
 MAX_GROUPS_OF_A_NODE = 1024
-"""A list in an object needs a bound; four interfaces full of VHIDs are beyond what one host carries."""
+"""Lists in a schema need a bound. This is four interfaces with all VHIDs in use, which is more than
+one host can carry."""
 
 
 def key_ring_name(group: str) -> str:
-    """The Secret that holds the keys of a group."""
+    """Return the name of the Secret that holds the keys of a group."""
     return f"kubecarp-key-{group}"
 
 
 def address_label(address: str) -> str:
-    """The label of the Node that has the address. A label cannot have a colon, or a hyphen at one of its ends."""
+    """Return the label for the Node that has this address.
+
+    A label name cannot contain a colon, and cannot begin or end with a hyphen.
+    """
     if address.startswith(":"):
         address = "0" + address
     if address.endswith(":"):

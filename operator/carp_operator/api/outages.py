@@ -1,4 +1,7 @@
-"""That clients get no answer, as ``status.unserved`` of a CarpGroup and a condition of a Service record it."""
+"""Reads and writes outages, the reasons why clients get no answer at an address.
+
+They are stored in ``status.unserved`` of a CarpGroup, and as a condition of each affected Service.
+"""
 
 __all__ = ["MAX_OUTAGES", "Outage", "outage_of", "read_outages", "read_unserved"]
 
@@ -10,7 +13,7 @@ from .conditions import storable_text
 from .names import UNSERVED_CONDITION
 
 MAX_OUTAGES = 128
-"""Of one group, which has up to 32 addresses. Services may share them."""
+"""The limit for one group. A group has up to 32 addresses, and several Services may share each."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,30 +22,34 @@ class Outage:
 
     reason: str
     message: str
-    """With the remedy."""
+    """What is wrong, and how to fix it."""
     service: str = ""
-    """As namespace/name. Empty: all addresses of the group."""
+    """The affected Service as namespace/name. Empty if all addresses of the group are affected."""
 
     def entry(self) -> dict[str, str]:
-        return {"reason": str(self.reason), "message": storable_text(self.message)} | (
-            {"service": self.service} if self.service else {}
-        )
+        """Serialize the outage for ``status.unserved``."""
+        entry = {"reason": str(self.reason), "message": storable_text(self.message)}
+        if self.service:
+            entry["service"] = self.service
+        return entry
 
 
 def read_outages(status: Mapping[str, Any]) -> list[Outage]:
-    """Those in the status of a group."""
+    """Return the outages in the status of a group."""
     return [
-        Outage(one.get("reason", ""), one.get("message", ""), one.get("service", ""))
-        for one in status.get("unserved") or ()
+        Outage(entry.get("reason", ""), entry.get("message", ""), entry.get("service", ""))
+        for entry in status.get("unserved") or ()
     ]
 
 
 def outage_of(service: str, outages: Iterable[Outage]) -> Outage | None:
-    """The first of a group's outages that concerns one of its Services."""
+    """Return the first of a group's outages that affects this Service."""
     return next((outage for outage in outages if outage.service in ("", service)), None)
 
 
 def read_unserved(service: Mapping[str, Any]) -> Mapping[str, Any] | None:
-    """The condition in a Service of the API server, if it has it."""
+    """Return the condition kubecarp.io/Unserved of a Service object, if it has one."""
     conditions = (service.get("status") or {}).get("conditions") or ()
-    return next((one for one in conditions if one.get("type") == UNSERVED_CONDITION), None)
+    return next(
+        (condition for condition in conditions if condition.get("type") == UNSERVED_CONDITION), None
+    )

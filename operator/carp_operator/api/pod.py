@@ -1,4 +1,8 @@
-"""Pods and their entries in EndpointSlices as typed values: what the operator needs to mark the pods of a silent host."""
+"""Parses pods and EndpointSlices, as far as the operator needs them to mark pods.
+
+When a host stops answering, the operator *marks* its pods: it sets their Ready condition to False,
+which takes them out of their Services.
+"""
 
 __all__ = [
     "MARK_REASON",
@@ -18,25 +22,29 @@ from typing import Any, NamedTuple
 from .names import MARK_LABEL
 
 MARK_REASON = "HostSilent"
-"""Of the condition Ready of a marked pod. The admission policy of the chart accepts no other."""
+"""The reason in the Ready condition of a marked pod. The chart's admission policy allows no
+other."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pod:
-    """One version of a pod."""
+    """The fields of a pod that decide whether to mark it."""
 
     namespace: str
     name: str
     uid: str
     version: str
+    """The resourceVersion."""
     is_ready: bool = True
     is_marked: bool = False
     opts_out: bool = False
+    """True if a label forbids marking the pod."""
     is_ours: bool = False
+    """True if the pod is part of kubecarp itself."""
 
 
 class ServicePort(NamedTuple):
-    """What a client connects to. The ports and IP versions of one Service can have different pods."""
+    """One port of a Service in one address family. Each of these can have different pods."""
 
     namespace: str
     service: str
@@ -47,7 +55,10 @@ class ServicePort(NamedTuple):
 
 
 class Endpoint(NamedTuple):
-    """An address that gets new connections of a port. Pod and host are empty if it is outside the cluster."""
+    """A backend that receives new connections for a port.
+
+    ``pod_uid`` and ``host`` are empty if the backend is outside the cluster.
+    """
 
     port: ServicePort
     pod_uid: str
@@ -55,6 +66,7 @@ class Endpoint(NamedTuple):
 
 
 def read_pod(body: Mapping[str, Any]) -> Pod:
+    """Parse a Pod object."""
     metadata = body["metadata"]
     labels = metadata.get("labels") or {}
     conditions = {
@@ -74,12 +86,11 @@ def read_pod(body: Mapping[str, Any]) -> Pod:
 
 
 def read_endpoints(body: Mapping[str, Any]) -> Iterator[Endpoint]:
-    """Those of an EndpointSlice that are ready."""
+    """Yield the ready endpoints of an EndpointSlice."""
     metadata = body["metadata"]
     service = (metadata.get("labels") or {}).get("kubernetes.io/service-name")
-    if (
-        not service
-    ):  # A slice without this label belongs to no Service, so no client of one depends on it.
+    # A slice without this label belongs to no Service, so no client of a Service depends on it.
+    if not service:
         return
     ready = [
         entry for entry in body.get("endpoints") or () if _is_ready(entry.get("conditions") or {})
@@ -103,7 +114,7 @@ def _endpoint(port: ServicePort, entry: Mapping[str, Any]) -> Endpoint:
 
 
 def read_local_services(bodies: Iterable[Mapping[str, Any]]) -> Iterator[tuple[str, str]]:
-    """The namespace and the name of each Service for which a node sends some clients only to its own pods."""
+    """Yield the namespace and name of each Service that has a traffic policy of Local."""
     for body in bodies:
         spec = body.get("spec") or {}
         if "Local" in (spec.get("internalTrafficPolicy"), spec.get("externalTrafficPolicy")):
@@ -111,14 +122,14 @@ def read_local_services(bodies: Iterable[Mapping[str, Any]]) -> Iterator[tuple[s
 
 
 def read_unready_services(bodies: Iterable[Mapping[str, Any]]) -> Iterator[tuple[str, str]]:
-    """The namespace and the name of each Service whose pods stay in DNS while they are not ready."""
+    """Yield the namespace and name of each Service whose pods stay in DNS while not ready."""
     for body in bodies:
         if (body.get("spec") or {}).get("publishNotReadyAddresses"):
             yield body["metadata"]["namespace"], body["metadata"]["name"]
 
 
 def _is_ready(conditions: Mapping[str, bool]) -> bool:
-    """With ``publishNotReadyAddresses`` every entry is called ready, so the other two conditions have to agree."""
+    """With ``publishNotReadyAddresses``, ``ready`` is always true, so check the other two as well."""
     return (
         conditions.get("ready") is not False
         and conditions.get("serving") is not False

@@ -1,4 +1,9 @@
-"""Short words for OpenAPI v3 schemas: every field has a description and a bound, as a structural schema with CEL rules needs."""
+"""Helpers that build the OpenAPI v3 schemas of our CustomResourceDefinitions.
+
+Every field gets a description, which ``kubectl explain`` shows, and a size limit, which the API
+server needs to estimate the cost of CEL validation rules. Extra keyword arguments are copied into
+the schema, except for ``rules``, which takes a list of CEL rules.
+"""
 
 __all__ = [
     "DURATION",
@@ -26,14 +31,14 @@ from .names import CATEGORY, GROUP, VERSION
 Schema = dict[str, Any]
 
 DURATION = r"^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$"
-"""Durations as people write them: 200ms, 1s, 1m30s."""
+"""The pattern of durations such as 200ms, 1s and 1m30s."""
 MAX_CIDR_LENGTH = 49
-"""The longest text of an IPv6 address with its prefix length."""
+"""The maximum length of an IPv6 address with its prefix length, in characters."""
 RULES = "x-kubernetes-validations"
 
 
 def rule(expression: str, message: str, **more: Any) -> Schema:
-    """One CEL rule and the sentence a user reads when it does not hold."""
+    """Build a CEL rule, with the message that a user sees if it is violated."""
     return {"rule": expression, "message": message, **more}
 
 
@@ -43,14 +48,17 @@ def _described(description: str, more: dict[str, Any]) -> Schema:
 
 
 def text(description: str, *, longest: int = 253, **more: Any) -> Schema:
+    """Build the schema of a string with at most ``longest`` characters."""
     return {"type": "string", "maxLength": longest, **_described(description, more)}
 
 
 def time(description: str) -> Schema:
+    """Build the schema of an RFC 3339 timestamp."""
     return {"type": "string", "format": "date-time", **_described(description, {})}
 
 
 def integer(description: str, lowest: int, highest: int, **more: Any) -> Schema:
+    """Build the schema of an integer from ``lowest`` to ``highest``."""
     kind = "int32" if highest < 2**31 else "int64"
     return {
         "type": "integer",
@@ -62,29 +70,35 @@ def integer(description: str, lowest: int, highest: int, **more: Any) -> Schema:
 
 
 def boolean(description: str, **more: Any) -> Schema:
+    """Build the schema of a boolean."""
     return {"type": "boolean", **_described(description, more)}
 
 
 def record(
     description: str, properties: dict[str, Schema], *, required: tuple[str, ...] = (), **more: Any
 ) -> Schema:
+    """Build the schema of an object with these properties."""
     needed = {"required": list(required)} if required else {}
     return {"type": "object", **_described(description, more), **needed, "properties": properties}
 
 
 def items(description: str, item: Schema, *, most: int, **more: Any) -> Schema:
+    """Build the schema of a list with at most ``most`` items."""
     return {"type": "array", "maxItems": most, **_described(description, more), "items": item}
 
 
 def atomic_list(description: str, item: Schema, *, most: int, **more: Any) -> Schema:
-    """A list with one writer, who replaces it as a whole: nothing is recorded for each of its fields, which would triple the object."""
+    """Build the schema of a list that a single writer replaces as a whole.
+
+    The API server then tracks no owner for each field, which would triple the size of the object.
+    """
     return items(description, item, most=most, **{"x-kubernetes-list-type": "atomic"}, **more)
 
 
 def map_list(
     description: str, item: Schema, *, keys: tuple[str, ...], most: int, **more: Any
 ) -> Schema:
-    """A list whose entries are known by ``keys``: server-side apply merges it entry by entry."""
+    """Build the schema of a list that server-side apply merges item by item, matched by ``keys``."""
     return items(
         description,
         item,
@@ -95,7 +109,10 @@ def map_list(
 
 
 def definition(kind: str, short: str | None, schema: Schema, columns: list[Schema]) -> Schema:
-    """A cluster-scoped CustomResourceDefinition, ready to apply; ``schema`` is that of the whole object, without its metadata."""
+    """Build a cluster-scoped CustomResourceDefinition.
+
+    ``short`` is its short name, and ``schema`` describes the whole object except for its metadata.
+    """
     singular = kind.lower()
     metadata = {
         "apiVersion": {"type": "string"},
@@ -105,7 +122,8 @@ def definition(kind: str, short: str | None, schema: Schema, columns: list[Schem
     whole_object = schema | {"properties": metadata | schema["properties"]}
     status = schema["properties"]["status"]
     if "conditions" in status["properties"]:
-        # Flux and Helm take an object without a status for ready, and a new one has none until the operator has seen it.
+        # Flux and Helm consider an object without a status to be ready, and a new object has none
+        # until the operator has seen it.
         whole_object["properties"]["status"] = status | {"default": {"observedGeneration": 0}}
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
@@ -140,20 +158,23 @@ IS_ADDRESS = rule(
     "isIP(self) || isCIDR(self)", "not an IP address; write it as 192.0.2.10 or 2001:db8::10"
 )
 _EXPRESSION = record(
-    "One requirement.",
+    "A requirement on one label.",
     {
-        "key": text("The label's key.", longest=317),
+        "key": text("The key of the label.", longest=317),
         "operator": text(
             "How the label relates to the values.",
             longest=12,
             enum=["In", "NotIn", "Exists", "DoesNotExist"],
         ),
-        "values": items("For In and NotIn: the values.", text("A value.", longest=63), most=64),
+        "values": items(
+            "The values for the operators In and NotIn.", text("A value.", longest=63), most=64
+        ),
     },
     required=("key", "operator"),
     rules=[
         rule(
-            "self.operator in ['In', 'NotIn'] ? has(self.values) && self.values.size() > 0 : !has(self.values) || self.values.size() == 0",
+            "self.operator in ['In', 'NotIn'] ? has(self.values) && self.values.size() > 0 : "
+            "!has(self.values) || self.values.size() == 0",
             "In and NotIn need values; Exists and DoesNotExist take none",
         )
     ],
@@ -161,11 +182,11 @@ _EXPRESSION = record(
 LABEL_SELECTOR: dict[str, Schema] = {
     "matchLabels": {
         "type": "object",
-        "description": "Labels a node must have, with these values.",
+        "description": "The labels that an object must have, with exactly these values.",
         "maxProperties": 64,
         "additionalProperties": {"type": "string", "maxLength": 63},
     },
     "matchExpressions": items(
-        "Requirements a node's labels must meet, all of them.", _EXPRESSION, most=64
+        "Requirements on the labels of an object. All of them must be met.", _EXPRESSION, most=64
     ),
 }

@@ -1,4 +1,4 @@
-"""Label selectors, with the meaning of metav1.LabelSelector: matchLabels and matchExpressions, all of them."""
+"""Label selectors with the semantics of Kubernetes' metav1.LabelSelector."""
 
 __all__ = ["Selector"]
 
@@ -11,15 +11,15 @@ from .errors import BadObject
 
 @dataclass(frozen=True, slots=True)
 class Selector:
-    """Requirements on labels; without any it selects everything."""
+    """Requirements on labels, all of which must be met. An empty selector matches everything."""
 
     requirements: tuple[tuple[str, str, frozenset[str]], ...] = ()
-    """Key, operator and values."""
+    """Each requirement is a key, an operator and a set of values."""
 
     @classmethod
     def from_spec(cls, spec: Mapping[str, Any]) -> Self:
-        """Raises BadObject for an operator that does not exist."""
-        found = [
+        """Parse matchLabels and matchExpressions. Raise BadObject for an unknown operator."""
+        requirements = [
             (str(key), "In", frozenset({str(value)}))
             for key, value in (spec.get("matchLabels") or {}).items()
         ]
@@ -27,18 +27,20 @@ class Selector:
             operator = entry.get("operator")
             if operator not in _OPERATORS:
                 raise BadObject(
-                    f"nodeSelector has the operator {operator!r}; the operators are {', '.join(_OPERATORS)}"
+                    f"nodeSelector has the operator {operator!r}; the operators are "
+                    f"{', '.join(_OPERATORS)}"
                 )
-            found.append(
+            requirements.append(
                 (
                     str(entry.get("key", "")),
                     operator,
                     frozenset(map(str, entry.get("values") or ())),
                 )
             )
-        return cls(tuple(found))
+        return cls(tuple(requirements))
 
     def matches(self, labels: Mapping[str, str]) -> bool:
+        """Return whether these labels meet all requirements."""
         return all(
             _OPERATORS[operator](labels.get(key), values)
             for key, operator, values in self.requirements

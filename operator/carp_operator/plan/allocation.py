@@ -1,7 +1,9 @@
-"""Who gets which VHID and which addresses, when several groups want the same.
+"""Allocates VHIDs and addresses to CarpGroups, and resolves conflicts between groups.
 
-What runs goes on running: a group keeps the VHID and the addresses it runs with against everybody. What is new goes to the older
-object (creation time, then uid). So the outcome depends on nothing but the objects, and two operators come to the same.
+A VHID (virtual host ID) identifies a CARP group, and must be unique on its network. A group always
+keeps the VHID and the addresses that it already runs with. If several groups newly ask for the same
+one, the oldest group gets it (by creation time, then by UID). The result therefore depends only on
+the objects in the cluster, and two operators reach the same result.
 """
 
 __all__ = ["Claim", "CurrentAllocation", "VhidCandidates", "allocate", "vhid_candidates"]
@@ -20,37 +22,41 @@ from .world import Refusal, World
 
 @dataclass(frozen=True, slots=True)
 class CurrentAllocation:
-    """What a group has already."""
+    """The VHID, addresses and networks that a group already uses."""
 
     vhid: int | None = None
-    """It stays reserved while no node can run the group."""
+    """The VHID stays reserved even while no node can run the group."""
     addresses: frozenset[str] = frozenset()
     networks: frozenset[str] = frozenset()
-    """Where it runs; empty if it runs nowhere."""
+    """The networks on which the group runs. Empty if it runs nowhere."""
 
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """What one group wants, and where."""
+    """The request of one group for a VHID and its addresses."""
 
     group: CarpGroup
     networks: frozenset[str]
+    """The networks on which the group needs its VHID."""
     running: CurrentAllocation = CurrentAllocation()
 
 
 @dataclass(frozen=True, slots=True)
 class VhidCandidates:
-    """The VHIDs for groups that name none."""
+    """The VHIDs from which the operator chooses for a group whose spec names none."""
 
     order: Sequence[int]
+    """All VHIDs of the configured range, in the order in which they are tried."""
     in_use: Mapping[str, AbstractSet[int]] = field(default_factory=dict)
-    """By network: those that nodes receive adverts for, such as from a router or another cluster."""
+    """For each network, the VHIDs that foreign routers or other clusters advertise there."""
 
 
 def vhid_candidates(world: World) -> VhidCandidates:
-    """Routers count up from 1, so the operator counts down, from a number in the upper half of its range.
+    """Return the VHIDs to choose from, in an order that makes collisions unlikely.
 
-    That number follows from the uids of the Nodes. So two clusters most likely differ even if neither has advertised yet.
+    Routers are usually numbered upwards from 1, so the operator counts downwards from a starting
+    point in the upper half of its range. That point is derived from the UIDs of the Nodes. Two
+    clusters on one network therefore most likely differ, even if neither has sent an advert yet.
     """
     in_use: defaultdict[str, set[int]] = defaultdict(set)
     for carp_node in world.carp_nodes.values():
@@ -59,9 +65,8 @@ def vhid_candidates(world: World) -> VhidCandidates:
                 in_use[network] |= interface.vhids_in_use
     upwards = range(world.first_vhid, world.last_vhid + 1)
     uid = min((node.uid for node in world.nodes.values()), default="")
-    if (
-        not uid
-    ):  # `kubectl carp render` has no cluster, and has to give the same numbers in every release.
+    # `kubectl carp render` has no cluster, and must choose the same VHIDs in every release.
+    if not uid:
         return VhidCandidates(upwards, in_use)
     downwards = upwards[::-1]
     start = zlib.crc32(uid.encode()) % ((len(downwards) + 1) // 2)
@@ -74,16 +79,16 @@ def allocate(
     supply: VhidCandidates,
     refused: Mapping[str, Refusal],
 ) -> dict[str, int | Refusal]:
-    """The VHID of each group, or why it gets none.
+    """Return the VHID of each group by name, or the reason why the group is refused.
 
-    ``node_addresses``: nodes by their own addresses. ``refused``: groups that get nothing for another reason; what they run with
-    stays theirs.
+    ``node_addresses`` maps the nodes' own addresses to their names. ``refused`` has the groups that
+    are already refused for another reason. They get nothing new, but keep what they run with.
     """
     ordered = sorted(
         claims, key=lambda claim: (claim.group.created, claim.group.uid, claim.group.name)
     )
     addresses = _running_addresses(ordered)
-    vhids = _Vhids(ordered)
+    vhids = _VhidTable(ordered)
     result: dict[str, int | Refusal] = {}
     for claim in ordered:
         group = claim.group
@@ -91,7 +96,8 @@ def allocate(
         if group.name in refused:
             outcome: int | Refusal = refused[group.name]
         elif group.is_ours:
-            # It reserves its VHID first. So a conflict means that it will run as soon as the former group releases the address.
+            # A group for Services reserves its VHID even if another group has its address. An
+            # address conflict then means that it will run as soon as that address is released.
             vhid = vhids.take(claim, supply)
             outcome = vhid if isinstance(vhid, Refusal) else conflict or vhid
         else:
@@ -103,15 +109,14 @@ def allocate(
 
 
 def _running_addresses(ordered: Sequence[Claim]) -> dict[str, str]:
-    """Groups by the addresses they run with; the oldest first, should two say the same."""
+    """Map each address in use to its group. If two groups list an address, the older one wins."""
     running: dict[str, str] = {}
     for claim in ordered:
         for address in claim.running.addresses:
             running.setdefault(address, claim.group.name)
     for claim in ordered:
-        if (
-            claim.group.is_ours
-        ):  # No user's group takes the address of a Service while it is between two groups.
+        # A user's group must not take the address of a Service while it moves between two groups.
+        if claim.group.is_ours:
             for address in claim.group.address_texts:
                 running.setdefault(address, claim.group.name)
     return running
@@ -120,95 +125,97 @@ def _running_addresses(ordered: Sequence[Claim]) -> dict[str, str]:
 def _address_refusal(
     claim: Claim, addresses: Mapping[str, str], node_addresses: Mapping[str, str]
 ) -> Refusal | None:
+    """Refuse the group if one of its addresses belongs to another group or to a node."""
     group = claim.group
     for address in sorted(group.address_texts):
-        holder = addresses.get(address)
-        if holder not in (None, group.name):
+        other_group = addresses.get(address)
+        if other_group not in (None, group.name):
             remedy = (
                 "it moves here when that group has released it"
                 if group.is_ours
                 else "remove it from one of the two"
             )
             return Refusal(
-                Reason.ADDRESS_CONFLICT, f"{address} belongs to CarpGroup {holder}; {remedy}"
+                Reason.ADDRESS_CONFLICT, f"{address} belongs to CarpGroup {other_group}; {remedy}"
             )
-        # Cloud controllers list the virtual addresses of a master among those of its Node. Services never get a node's own.
+        # Cloud controllers list the virtual addresses of a master among the addresses of its Node,
+        # so only new addresses are checked. Services never get a node's address anyway.
         is_new = address not in claim.running.addresses and not group.is_ours
         if is_new and (node := node_addresses.get(address)) is not None:
             return Refusal(
                 Reason.NODE_ADDRESS,
-                f"{address} is the own address of node {node}; a virtual address must be one that no host has",
+                f"{address} is the own address of node {node}; a virtual address must be one that "
+                "no host has",
             )
     return None
 
 
-class _Vhids:
-    """Which VHIDs are taken on which network: from the start those that run, then those that ran."""
+class _VhidTable:
+    """Records which group has which VHID on each network.
+
+    It starts with the VHIDs of running groups, followed by those of groups that ran earlier.
+    """
 
     def __init__(self, ordered: Iterable[Claim]) -> None:
         self._taken: defaultdict[str, dict[int, str]] = defaultdict(dict)
-        had = [(claim, claim.running.vhid) for claim in ordered if claim.running.vhid is not None]
-        for claim, vhid in sorted(had, key=lambda item: not item[0].running.networks):
+        for claim in sorted(ordered, key=lambda claim: not claim.running.networks):
+            if claim.running.vhid is None:
+                continue
             for network in claim.running.networks or claim.networks:
-                self._taken[network].setdefault(vhid, claim.group.name)
+                self._taken[network].setdefault(claim.running.vhid, claim.group.name)
 
-    def take(self, claim: Claim, supply: VhidCandidates) -> int | Refusal:
-        """Take the VHID that the group names, else the one that it had, else the first free one. Or say why it gets none."""
-        given = claim.group.vhid
-        had = claim.running.vhid
-        if given and had and given != had:
-            message = f"the group runs with VHID {had}, which cannot change to {given}; delete the group and create it again"
-            return Refusal(Reason.VHID_CHANGED, message)
-        wanted = given or had
-        holder = self._other_holder(claim, wanted) if wanted else None
-        is_only_reserved = not given and not claim.running.networks
-        if holder and is_only_reserved:
-            wanted = holder = None  # The group runs nowhere, so another VHID disturbs no client.
-        if wanted is None:
-            wanted = self._first_free(claim, supply)
-        if wanted is None:
+    def take(self, claim: Claim, candidates: VhidCandidates) -> int | Refusal:
+        """Reserve the VHID in the spec, else the group's current one, else the first free one."""
+        requested = claim.group.vhid
+        current = claim.running.vhid
+        if requested and current and requested != current:
             message = (
-                f"every VHID from {min(supply.order)} to {max(supply.order)} is taken on {', '.join(sorted(claim.networks))}; "
-                "put further addresses into an existing group (it holds 32), or use another network"
+                f"the group runs with VHID {current}, which cannot change to {requested}; delete "
+                "the group and create it again"
+            )
+            return Refusal(Reason.VHID_CHANGED, message)
+        vhid = requested or current
+        other_group = self._conflicting_group(claim, vhid) if vhid else None
+        is_only_reserved = not requested and not claim.running.networks
+        if other_group and is_only_reserved:
+            # The group runs nowhere, so a different VHID disturbs no client.
+            vhid = None
+            other_group = None
+        if vhid is None:
+            vhid = self._first_free(claim, candidates)
+        if vhid is None:
+            message = (
+                f"every VHID from {min(candidates.order)} to {max(candidates.order)} is taken on "
+                f"{', '.join(sorted(claim.networks))}; put further addresses into an existing "
+                "group (it holds 32), or use another network"
             )
             return Refusal(Reason.VHIDS_EXHAUSTED, message)
-        if holder:
-            shared = ", ".join(
-                sorted(
-                    network
-                    for network in claim.networks
-                    if self._taken[network].get(wanted) == holder
-                )
-            )
-            cure = (
-                "delete one of the two groups and create it again"
-                if had
-                else "create it again without vhid to get a free one"
-            )
-            return Refusal(
-                Reason.VHID_CONFLICT,
-                f"VHID {wanted} belongs to CarpGroup {holder} on {shared}; {cure}",
-            )
+        if other_group:
+            shared = [
+                network
+                for network in sorted(claim.networks)
+                if self._taken[network].get(vhid) == other_group
+            ]
+            conflict = f"VHID {vhid} belongs to CarpGroup {other_group} on {', '.join(shared)}"
+            if current:
+                remedy = "delete one of the two groups and create it again"
+            else:
+                remedy = "create it again without vhid to get a free one"
+            return Refusal(Reason.VHID_CONFLICT, f"{conflict}; {remedy}")
         for network in claim.networks:
-            self._taken[network][wanted] = claim.group.name
-        return wanted
+            self._taken[network][vhid] = claim.group.name
+        return vhid
 
-    def _first_free(self, claim: Claim, supply: VhidCandidates) -> int | None:
-        """One that no other group has on the networks of the claim, and that no router or other cluster advertises there."""
-        in_use = {vhid for network in claim.networks for vhid in supply.in_use.get(network, ())}
-        return next(
-            (
-                vhid
-                for vhid in supply.order
-                if vhid not in in_use and not self._other_holder(claim, vhid)
-            ),
-            None,
-        )
+    def _first_free(self, claim: Claim, candidates: VhidCandidates) -> int | None:
+        """Return a VHID that no other group and no foreign router uses on the claim's networks."""
+        in_use = {vhid for network in claim.networks for vhid in candidates.in_use.get(network, ())}
+        for vhid in candidates.order:
+            if vhid not in in_use and not self._conflicting_group(claim, vhid):
+                return vhid
+        return None
 
-    def _other_holder(self, claim: Claim, vhid: int) -> str | None:
-        """Another group that has it on a network of the claim."""
-        holders = {self._taken[network].get(vhid) for network in claim.networks} - {
-            None,
-            claim.group.name,
-        }
-        return min(filter(None, holders), default=None)
+    def _conflicting_group(self, claim: Claim, vhid: int) -> str | None:
+        """Return the name of another group that has this VHID on one of the claim's networks."""
+        groups = {self._taken[network].get(vhid) for network in claim.networks}
+        groups.discard(claim.group.name)
+        return min(filter(None, groups), default=None)

@@ -1,4 +1,9 @@
-"""Which hosts the detours avoid. A Node gets one Event when the first of them begins, and one when the last has ended."""
+"""Reports, as Events on a Node, that other nodes avoid it because it does not answer.
+
+Each node can run the *detour*, a component that probes the other hosts and steers new connections
+away from the pods of a host that has stopped answering. A Node gets one Event when the first node
+begins to avoid it, and one when the last node has stopped.
+"""
 
 __all__ = ["Avoidance", "avoidance_events", "find_avoided"]
 
@@ -12,30 +17,36 @@ from .events import Event
 
 
 class Avoidance(NamedTuple):
-    """Since when a host is avoided, and which node was the first."""
+    """The earliest report that a host is avoided."""
 
     since: str
     first: str
+    """The node that reported it."""
     has_rules: bool = True
-    """False if the first node only reports, as it does without kube-proxy."""
+    """False if that node only reports the host and redirects nothing, as it does without
+    kube-proxy."""
 
 
 def find_avoided(
     nodes: Mapping[str, Node], carp_nodes: Mapping[str, CarpNode]
 ) -> dict[str, Avoidance]:
-    """By host. The report of a node that is not ready may be old, so it does not count."""
-    found: dict[str, Avoidance] = {}
+    """Return the avoided hosts by name.
+
+    The report of a node that is not ready may be stale, so it does not count.
+    """
+    avoided: dict[str, Avoidance] = {}
     for name, carp_node in carp_nodes.items():
         for host, since in carp_node.detour.avoided.items():
             if host in nodes and name in nodes and nodes[name].ready:
                 avoidance = Avoidance(since, name, has_rules=not carp_node.detour.reason)
-                found[host] = min(avoidance, found.get(host, avoidance))
-    return found
+                avoided[host] = min(avoidance, avoided.get(host, avoidance))
+    return avoided
 
 
 def avoidance_events(
     nodes: Mapping[str, Node], before: Mapping[str, Avoidance], now: Mapping[str, Avoidance]
 ) -> Iterator[Event]:
+    """Yield an Event for each host that is avoided in only one of ``before`` and ``now``."""
     for host in sorted((before.keys() ^ now.keys()) & nodes.keys()):
         since, first, has_rules = now.get(host) or before[host]
         if host in now:

@@ -1,7 +1,12 @@
-"""What ran before runs on: an address leaves a place only if the user removed it, or the next place can serve it.
+"""Chooses the members of a group so that a change never takes working addresses offline.
 
-This module says what "can serve" means. The planner asks it before a group leaves its nodes, and ``service_groups`` before a group gets
-other settings or an address leaves its group.
+The rule is that an address leaves the nodes that serve it only if the user has removed it, or if
+its next nodes can serve it. This module defines what "can serve" means. The planner checks it
+before a group moves to other nodes. ``service_groups`` checks it before a group gets other
+settings, and before an address moves to another group.
+
+An *entry* is the configuration of one group in the spec of a CarpNode. The *sidecar* is the CARP
+daemon that runs the entries on a node.
 """
 
 __all__ = [
@@ -28,24 +33,26 @@ from .networks import find_interface, networks_of, placement_of_entry
 from .ranks import MAX_MEMBERS, RankBalancer, shuffled
 from .world import Refusal, World
 
-_SHARED_MEMBERS = 8
-"""Healthy members of a group that Services share. Each new Service is written into the CarpNode of every member."""
+_SERVICE_GROUP_MEMBERS = 8
+"""The number of healthy members of a group that Services share. It is limited because each new
+Service causes a write to the CarpNode of every member."""
 _MASTER_AND_BACKUP = 2
 
 
 class _Health(IntEnum):
-    """How well a node would serve a group."""
+    """How well a node would serve a group. Lower values are better."""
 
     HEALTHY = 0
     DEMOTED = 1
-    """It is cordoned, in maintenance or excluded from load balancers."""
+    """The node is cordoned, in maintenance or excluded from load balancers."""
     UNPLUGGED = 2
-    """Its interface is down. Only members report that, so such a member stays, or it would be chosen again."""
+    """The node's interface is down. Only members report that, so such a node has to stay a member.
+    Otherwise it would look healthy and be chosen again."""
     DEAD = 3
 
 
 def working_nodes(world: World) -> set[str]:
-    """The nodes that are ready and whose sidecar runs."""
+    """Return the nodes that are ready and whose sidecar runs."""
     return {node for node in world.nodes if _works(world, node)}
 
 
@@ -69,7 +76,10 @@ def _health(world: World, group: CarpGroup, node: str) -> _Health:
 
 
 def _has_link(world: World, group: CarpGroup, node: str, interface: Interface | None) -> bool:
-    """If the interface is not in the list of the node, only its sidecar knows."""
+    """Return whether the group's interface is up on this node.
+
+    If the interface is not in the node's list, only the report about the group can tell.
+    """
     carp_node = world.carp_nodes[node]
     if interface:
         return group.config.ignore_carrier or interface.name not in carp_node.links_down
@@ -78,7 +88,7 @@ def _has_link(world: World, group: CarpGroup, node: str, interface: Interface | 
 
 
 def refuse_unservable(world: World, group: CarpGroup, membership: Membership) -> Refusal | None:
-    """None if a node that the group selects can have its addresses now."""
+    """Refuse the group unless one of its selected nodes can serve its addresses now."""
     for node, interface in membership.nodes.items():
         if (
             _works(world, node)
@@ -86,36 +96,43 @@ def refuse_unservable(world: World, group: CarpGroup, membership: Membership) ->
             and _has_link(world, group, node, interface)
         ):
             return None
-    sentence = (
-        "every node that could be a member is not ready, runs no sidecar, has no link on the interface or has priority 0; "
-        "repair one of them, or correct nodeSelector and interface"
+    message = (
+        "every node that could be a member is not ready, runs no sidecar, has no link on the "
+        "interface or has priority 0; repair one of them, or correct nodeSelector and interface"
     )
-    return membership.refusal() or Refusal(Reason.NO_ELIGIBLE_NODE, sentence)
+    return membership.refusal() or Refusal(Reason.NO_ELIGIBLE_NODE, message)
 
 
 def refuse_placement(world: World, group: CarpGroup, membership: Membership) -> Refusal | None:
-    """Why the group does not go to these members: there are none, or it would leave a working place for places that do not work."""
+    """Refuse the group if it has no members, or would move from working nodes to failed ones."""
     refusal = refuse_unservable(world, group, membership)
     if refusal is None or not membership.nodes:
         return refusal
     for node, entry in world.entries(group).items():
         if not _works(world, node):
             continue
-        former = find_interface(placement_of_entry(entry), world.carp_nodes[node].interfaces)
-        if node not in membership.nodes or (
-            former != membership.nodes[node] and _has_link(world, group, node, former)
+        current_interface = find_interface(
+            placement_of_entry(entry), world.carp_nodes[node].interfaces
+        )
+        if node not in membership.nodes:
+            return refusal
+        if current_interface != membership.nodes[node] and _has_link(
+            world, group, node, current_interface
         ):
             return refusal
     return None
 
 
 def desired_member_count(group: CarpGroup) -> int:
-    """A group that follows pods needs all nodes, because a pod may start on any of them while no operator runs.
+    """Return how many healthy members the group should have.
 
-    A group with a spread address gets all nodes too. But with unicast, each further member would change the entries of the others.
+    A group whose master needs a local pod gets all nodes, because a pod may start on any of them
+    while no operator runs. A group with a spread address, which several nodes serve at once, gets
+    all nodes too. The exception is unicast, where each further member would change the entries of
+    all the others.
     """
     wants_all = group.follows_pods or (group.spread and group.peer_mode is PeerMode.MULTICAST)
-    return _SHARED_MEMBERS if group.made and not wants_all else MAX_MEMBERS
+    return _SERVICE_GROUP_MEMBERS if group.made and not wants_all else MAX_MEMBERS
 
 
 def choose_members(
@@ -125,39 +142,45 @@ def choose_members(
     present: Iterable[str],
     balance: RankBalancer,
 ) -> set[str]:
-    """The members among ``candidates``. Only healthy nodes count towards the limit, and none of those that are ``present`` leaves."""
-    wanted = desired_member_count(group)
-    if len(candidates) <= wanted:
+    """Choose the members of a group among ``candidates``.
+
+    Only healthy nodes count towards the desired number. The current members, ``present``, normally
+    stay.
+    """
+    desired_count = desired_member_count(group)
+    if len(candidates) <= desired_count:
         return set(candidates)
     health = {node: _health(world, group, node) for node in candidates}
-    members = _fill(group, health, health.keys() & present, wanted, balance)
-    # A node that restarts keeps its rank. It loses it only when so many are away that the group has doubled.
-    surplus = max(0, len(members) - min(2 * wanted, MAX_MEMBERS))
+    members = _add_members(group, health, health.keys() & present, desired_count, balance)
+    # A node that restarts keeps its membership and its rank. It loses them only when so many
+    # members are away that the group has doubled in size.
+    surplus = max(0, len(members) - min(2 * desired_count, MAX_MEMBERS))
     master = group.status.master.node if group.status.master else ""
-    idle = [
+    removable = [
         node
         for node in members
         if health[node] in (_Health.DEMOTED, _Health.DEAD) and node != master
     ]
-    idle.sort(key=lambda node: (-health[node], node))
-    return members.difference(idle[:surplus])
+    removable.sort(key=lambda node: (-health[node], node))
+    return members.difference(removable[:surplus])
 
 
-def _fill(
+def _add_members(
     group: CarpGroup,
     health: Mapping[str, _Health],
     present: Iterable[str],
-    wanted: int,
+    desired_count: int,
     balance: RankBalancer,
 ) -> set[str]:
-    """Add nodes until ``wanted`` members are healthy. If there are too few of those, the next best fill the places."""
+    """Add nodes until enough members are healthy, or use the next best if too few nodes are."""
     members = set(present)
     for worst in _Health:
         good_enough = {node for node in health if health[node] <= worst}
-        missing = wanted - len(members & good_enough)
+        missing = desired_count - len(members & good_enough)
         if missing > 0:
             others = shuffled(group.name, good_enough - members)
             least_busy = balance.first_of(others)
+            # Move the node that is the preferred master of the fewest groups to the front.
             others.sort(key=least_busy.__ne__)
             members.update(others[:missing])
     return members
@@ -166,33 +189,35 @@ def _fill(
 def substitute_members(
     world: World, group: CarpGroup, held: Mapping[str, Mapping[str, Any]]
 ) -> set[str]:
-    """Nodes that join the running version of a refused group, so that it does not die with its members. ``held``: its entries.
+    """Return nodes to add to the running version of a refused group whose members are failing.
 
-    The former selector is unknown, so they have to match the present one, and be on the network where the group runs.
+    Without them, the group would go offline with its last member. ``held`` has the group's current
+    entries by node. The node selector of the running version is unknown, so a substitute has to
+    match the current selector and be on the network where the group runs.
     """
-    if (
-        not held or group.unreadable
-    ):  # Nothing runs that a node could join, or no selector says which nodes may.
+    # Either nothing runs that a node could join, or no selector says which nodes may join.
+    if not held or group.unreadable:
         return set()
-    if group.follows_pods:  # It has all nodes already, each with a check of its own.
+    # Such a group already has all nodes, each with its own health check.
+    if group.follows_pods:
         return set()
     health = {node: _health(world, group, node) for node in held}
     healthy_members = list(health.values()).count(_Health.HEALTHY)
     if healthy_members >= _MASTER_AND_BACKUP:
         return set()
-    # One entry stands for all. We take that of the first node by name, so that every plan takes the same.
-    place = placement_of_entry(held[min(held)])
+    # Any entry would do. We take that of the first node by name, so that every plan agrees.
+    placement = placement_of_entry(held[min(held)])
     networks = networks_of(
-        place, [find_interface(place, world.carp_nodes[node].interfaces) for node in held]
+        placement, [find_interface(placement, world.carp_nodes[node].interfaces) for node in held]
     )
     for node in working_nodes(world) - held.keys():
-        interface = find_interface(place, world.carp_nodes[node].interfaces)
-        # A node with priority 0 never becomes master, so it could not stand in.
+        interface = find_interface(placement, world.carp_nodes[node].interfaces)
+        # A node with priority 0 never becomes master, so it is useless as a substitute.
         is_allowed = (
             group.node_selector.matches(world.nodes[node].labels)
             and group.priorities.get(node) != 0
         )
-        if interface and is_allowed and networks & networks_of(place, [interface]):
+        if interface and is_allowed and networks & networks_of(placement, [interface]):
             health[node] = _health(world, group, node)
-    members = _fill(group, health, held, _MASTER_AND_BACKUP, RankBalancer())
+    members = _add_members(group, health, held, _MASTER_AND_BACKUP, RankBalancer())
     return members - held.keys()

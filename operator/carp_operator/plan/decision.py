@@ -1,4 +1,9 @@
-"""What one group should run: on which nodes, with which ranks and keys. Or, when its newest version is refused, what goes on running."""
+"""Decides what one group should run: on which nodes, with which ranks and with which keys.
+
+The result is one *entry* for each member: the configuration of the group in the spec of that node's
+CarpNode. A member's *rank* is its CARP advskew, and the lowest one wins the election. If the newest
+version of a group is refused, the entries of the previous version stay in place.
+"""
 
 __all__ = ["Decision", "decide", "keep_running_version"]
 
@@ -29,20 +34,22 @@ from .world import KeyRing, Member, Refusal, World
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """What was decided for one group."""
+    """The desired members, entries and keys of one group."""
 
     refusal: Refusal | None
+    """Why the newest version is refused, or None if it is accepted."""
     members: Mapping[str, Member]
-    """Best rank first."""
+    """The members by node, best rank first."""
     entries: Mapping[str, Entry]
-    """What each member's CarpNode should hold; empty: nothing runs."""
+    """The desired entry of each member. Empty if the group runs nowhere."""
     ring: KeyRing | None
-    """The key ring to have; None: none is needed."""
+    """The desired keys, or None if the group needs none."""
     stored: Mapping[str, int] = field(default_factory=dict)
-    """The ranks that stood in the CarpNodes when this was decided."""
+    """The ranks that the CarpNodes had when this decision was made."""
 
     @property
     def rotating(self) -> bool:
+        """Whether a key rotation is in progress."""
         return self.ring is not None and len(self.ring.keys) > 1
 
 
@@ -56,24 +63,32 @@ def decide(
     balance: RankBalancer | None,
     leader: Decision | None = None,
 ) -> Decision:
-    """For a group that is accepted. ``before``: what was decided last, to restore what a person has changed or deleted.
+    """Decide what an accepted group should run.
 
-    ``leader``: the decision for the group whose ranks this one has to have, because both are in one sync group.
+    ``before`` is the previous decision, which is used to restore what a person has edited or
+    deleted. ``leader`` is the decision for another group of the same sync group. Such groups fail
+    over together, so this group copies its ranks.
     """
-    held = world.entries(group)
-    stored = {node: entry["advskew"] for node, entry in held.items() if "advskew" in entry}
-    known = _known_ranks(stored, held, before)
+    actual = world.entries(group)
+    stored = {node: entry["advskew"] for node, entry in actual.items() if "advskew" in entry}
+    current_ranks = _known_ranks(stored, actual, before)
     priorities = group.priorities
     if leader:
-        # The advskew of a node with a priority is 255 minus that priority, so this gives each node the rank that it has there.
+        # An advskew is 255 minus the priority, so these priorities reproduce the leader's ranks.
         priorities = {node: 255 - member.advskew for node, member in leader.members.items()}
-    # A node with a priority gets a place even if the group limits its members. Not so with priority 0, which never becomes master.
-    named = [node for node, priority in priorities.items() if priority]
+    # A node with a priority is a member even if the group limits its size. That does not apply to
+    # priority 0, which never becomes master.
+    prioritized = [node for node, priority in priorities.items() if priority]
     chosen = choose_members(
-        world, group, membership.nodes, [*known, *named], balance or RankBalancer()
+        world, group, membership.nodes, [*current_ranks, *prioritized], balance or RankBalancer()
     )
     ranks = rank_members(
-        group.name, chosen, priorities, before=known, waiting=membership.waiting, balance=balance
+        group.name,
+        chosen,
+        priorities,
+        before=current_ranks,
+        waiting=membership.waiting,
+        balance=balance,
     )
     members = {
         node: Member(
@@ -86,43 +101,46 @@ def decide(
     }
     last_ring = before.ring if before else None
     ring = world.rings.get(group.name, last_ring)
-    # A rotation takes its next step only when all members run the present ring. So the entries are made with that one first.
-    entries = (
-        entries_for(group, vhid, members, ring, world.nodes, held, world.node_ports) if ring else {}
-    )
-    # This is the key of the user's Secret, or None if we make the key. A Refusal would have kept the group from being accepted.
-    source = source_key(group, world.secrets)
+    # A key rotation advances only when all members run the current ring. To check that, we first
+    # build the entries with the current ring.
+    entries = {}
+    if ring:
+        entries = entries_for(group, vhid, members, ring, world.nodes, actual, world.node_ports)
+    # This is the key from the user's Secret, or None if we generate the key. It is never a Refusal
+    # here, because the group is accepted.
+    user_key = source_key(group, world.secrets)
     changed_ring = next_ring(
         group,
         ring,
-        source if isinstance(source, bytes) else None,
-        known=_known_keys(world, group.name),
-        settled=_settled(world, group.name, entries),
+        user_key if isinstance(user_key, bytes) else None,
+        known=_key_names_in_use(world, group.name),
+        settled=_is_rolled_out(world, group.name, entries),
         make=lambda: make_key(group.mode),
     )
     if changed_ring is not None:
         ring = changed_ring
-        entries = entries_for(group, vhid, members, ring, world.nodes, held, world.node_ports)
+        entries = entries_for(group, vhid, members, ring, world.nodes, actual, world.node_ports)
     return Decision(None, members, entries, ring, stored)
 
 
 def _known_ranks(
-    stored: Mapping[str, int], held: Mapping[str, Mapping[str, Any]], before: Decision | None
+    stored: Mapping[str, int], actual: Mapping[str, Mapping[str, Any]], before: Decision | None
 ) -> dict[str, int]:
-    """The ranks that the group has. Those that another operator has written count, and those that a person has are undone."""
+    """Return the current ranks of the group.
+
+    A rank that another operator has written is adopted, but a manual edit is reverted. Only an
+    entry written by an operator has a version that matches its content.
+    """
     if before is None:
         return dict(stored)
-    known = {node: member.advskew for node, member in before.members.items()}
-    news = {
+    decided = {node: member.advskew for node, member in before.members.items()}
+    adopted = {
         node: rank
         for node, rank in stored.items()
-        if rank not in (known.get(node), before.stored.get(node))
+        if rank not in (decided.get(node), before.stored.get(node))
+        and has_valid_version(actual[node])
     }
-    return {
-        **stored,
-        **known,
-        **{node: rank for node, rank in news.items() if has_valid_version(held[node])},
-    }
+    return {**stored, **decided, **adopted}
 
 
 def keep_running_version(
@@ -133,8 +151,9 @@ def keep_running_version(
     before: Decision | None,
     balance: RankBalancer | None,
 ) -> Decision:
-    """For a group whose newest version is refused: what runs goes on as it is."""
-    entries, members = {}, {}
+    """Decide for a group whose newest version is refused: its running version stays in place."""
+    entries = {}
+    members = {}
     for node, entry in _running_entries(world, group).items():
         demotion = demotion_of(group, world.nodes[node])
         entries[node] = refresh_entry(entry, demotion, group.uid, world.rings.get(group.name))
@@ -146,57 +165,58 @@ def keep_running_version(
         )
     ranked = dict(sorted(members.items(), key=lambda item: (item[1].advskew, item[0])))
     if balance is not None:
-        balance.note(group.name, *[*ranked, "", ""][:2])
-    lost = before.ring if before and entries and refusal.reason is not Reason.SECRET_TAKEN else None
-    return Decision(
-        refusal, ranked, entries, world.rings.get(group.name, lost) if entries else None
-    )
+        first, second, *_ = [*ranked, "", ""]
+        balance.note(group.name, first, second)
+    if not entries:
+        return Decision(refusal, ranked, entries, None)
+    # If the Secret with the keys was deleted, we restore it, unless a user's Secret has its name.
+    last_ring = before.ring if before and refusal.reason is not Reason.SECRET_TAKEN else None
+    return Decision(refusal, ranked, entries, world.rings.get(group.name, last_ring))
 
 
 def _running_entries(world: World, group: CarpGroup) -> Mapping[str, Mapping[str, Any]]:
-    """The entries of the version that runs, for its members and for nodes that stand in for them."""
-    held = world.entries(group)
+    """Return the entries of the running version, for its members and for their substitutes."""
+    actual = world.entries(group)
     if group.is_ours:
-        # An address is missing here only if its Service is gone or its next group waits for it.
-        held = {
-            node: rest
-            for node, entry in held.items()
-            if (rest := with_addresses(entry, group.addresses))
+        # A group for Services drops an address only if its Service is gone or its next group is
+        # waiting for it. So that change is applied even to the running version.
+        actual = {
+            node: reduced
+            for node, entry in actual.items()
+            if (reduced := with_addresses(entry, group.addresses))
         }
-    joining = substitute_members(world, group, held) if group.name in world.rings else set()
+    joining = substitute_members(world, group, actual) if group.name in world.rings else set()
     if not joining:
-        return held
-    place = placement_of_entry(held[min(held)])
-    priorities = {node: 255 - entry.get("advskew", 0) for node, entry in held.items()}
+        return actual
+    placement = placement_of_entry(actual[min(actual)])
+    priorities = {node: 255 - entry.get("advskew", 0) for node, entry in actual.items()}
     members = {
         node: Member(
             node=node,
             advskew=advskew,
-            interface=find_interface(place, world.carp_nodes[node].interfaces),
+            interface=find_interface(placement, world.carp_nodes[node].interfaces),
         )
-        for node, advskew in rank_members(group.name, [*held, *joining], priorities).items()
+        for node, advskew in rank_members(group.name, [*actual, *joining], priorities).items()
     }
-    return with_members(replace(group, addresses=place.addresses), held, members, world.nodes)
+    return with_members(replace(group, addresses=placement.addresses), actual, members, world.nodes)
 
 
-def _known_keys(world: World, group: str) -> frozenset[str]:
-    """Names of keys that some node may still have."""
-    entries: list[Mapping[str, Any]] = [
-        one.spec_groups[group] for one in world.carp_nodes.values() if group in one.spec_groups
-    ]
-    found: set[str] = set()
-    for entry in entries:
-        authentication = entry.get("authentication") or {}
-        found |= {authentication.get("sign", ""), *(authentication.get("accept") or ())}
-    return frozenset(found)
+def _key_names_in_use(world: World, group: str) -> frozenset[str]:
+    """Return the names of the group's keys that some node may still have."""
+    names: set[str] = set()
+    for carp_node in world.carp_nodes.values():
+        if group in carp_node.spec_groups:
+            authentication = carp_node.spec_groups[group].get("authentication") or {}
+            names |= {authentication.get("sign", ""), *(authentication.get("accept") or ())}
+    return frozenset(names)
 
 
-def _settled(world: World, group: str, entries: Mapping[str, Entry]) -> bool:
-    """Whether every member runs exactly its entry, and no other node runs the group."""
+def _is_rolled_out(world: World, group: str, entries: Mapping[str, Entry]) -> bool:
+    """Return whether every member runs exactly its entry, and no other node runs the group."""
     reports = {
-        name: one.groups[group]
-        for name, one in world.carp_nodes.items()
-        if name in world.nodes and group in one.groups
+        name: carp_node.groups[group]
+        for name, carp_node in world.carp_nodes.items()
+        if name in world.nodes and group in carp_node.groups
     }
     return reports.keys() == entries.keys() and all(
         report.version == entries[name]["version"] for name, report in reports.items()

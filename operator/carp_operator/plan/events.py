@@ -1,6 +1,7 @@
-"""What happened, reported once: the difference between the status before and the status now, as Events.
+"""Builds the Kubernetes Events of a CarpGroup by comparing its previous and its new state.
 
-An Event's name follows from what it says, so an operator that restarts, or a second one, writes the same object again.
+The name of an Event is derived from its content. So a restarted operator, or a second one, writes
+the same object again and creates no duplicate.
 """
 
 __all__ = ["Event", "handover_events", "key_events", "transition_events", "warning_events"]
@@ -10,7 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from carp_operator.api.group import CarpGroup
+from carp_operator.api.group import CarpGroup, MasterRecord
 from carp_operator.api.names import key_ring_name
 from carp_operator.api.node import GroupReport
 from carp_operator.api.reasons import ConditionType, EventReason, Reason
@@ -18,19 +19,21 @@ from carp_operator.api.reasons import ConditionType, EventReason, Reason
 from .status import WarningKey
 from .world import KeyRing, key_number
 
-_PLANNED = {
+_HANDOVER_CAUSES = {
     "master-bowed-out": "the master before handed over",
     "master-demoted": "the master before is demoted",
     "preempted-worse-master": "it is better than the master before",
 }
-_UNPLANNED = {
+"""Messages for the reason codes with which a node reports that it became master as planned."""
+_FAILOVER_CAUSES = {
     "nobody-there": "nobody else answered",
     "no-successor": "no other node took over from it",
     "master-timed-out": "no advert of the master within the dead time",
     "master-host-dead": "the host of the master does not answer",
     "master-process-dead": "the sidecar of the master is gone",
 }
-_COMPLAINTS = {
+"""Messages for the reason codes of a takeover that was not planned."""
+_WARNING_REASONS = {
     Reason.ADDRESS_TAKEN: EventReason.ADDRESS_CONFLICT,
     Reason.AUTHENTICATION_FAILED: EventReason.AUTHENTICATION_FAILED,
     Reason.HEALTH_CHECK_FAILED: EventReason.HEALTH_CHECK_FAILED,
@@ -39,26 +42,28 @@ _COMPLAINTS = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Event:
-    """One Event about a group, a Service or a Node."""
+    """A Kubernetes Event about a CarpGroup, a Service or a Node."""
 
     group: str = ""
-    """The name of the object."""
+    """The name of the object, even if that is a Service or a Node."""
     uid: str
     kind: str = "CarpGroup"
     namespace: str = ""
-    """Of a Service."""
+    """Set only for a Service."""
     reason: EventReason
     action: str
-    """Imperative, as the API wants it."""
+    """A verb in the imperative, as the Events API expects."""
     note: str
     warning: bool = False
     node: str = ""
-    """The Node it is related to."""
+    """The name of a related Node, if there is one."""
     when: str = ""
-    """What distinguishes this occurrence from another one with the same words."""
+    """A value, usually a time, that distinguishes this occurrence from others with the same
+    text."""
 
     @property
     def name(self) -> str:
+        """The name of the Event object, which is the same for equal occurrences."""
         digest = hashlib.sha256(
             f"{self.uid}\0{self.reason}\0{self.note}\0{self.when}".encode()
         ).hexdigest()
@@ -68,67 +73,68 @@ class Event:
 def transition_events(
     group: CarpGroup, now: Mapping[str, Any], reports: Mapping[str, GroupReport], outside: str = ""
 ) -> list[Event]:
-    """What the new status says that the one before did not. ``outside``: the address of a master that is no node."""
-    found = [_master_event(group, now, reports, outside)]
+    """Return Events for the differences between the group's stored status and the status ``now``.
+
+    ``outside`` is the address of a master that is not a node of the cluster, if there is one.
+    """
     before = _conditions(group.status.raw)
     after = _conditions(now)
-    found.append(
-        _accepted_event(group, before.get(ConditionType.ACCEPTED), after[ConditionType.ACCEPTED])
-    )
-    found.append(
-        _split_event(group, before.get(ConditionType.SPLIT_BRAIN), after[ConditionType.SPLIT_BRAIN])
-    )
-    return [event for event in found if event]
+    accepted = ConditionType.ACCEPTED
+    split_brain = ConditionType.SPLIT_BRAIN
+    events = [
+        _master_event(group, now, reports, outside),
+        _accepted_event(group, before.get(accepted), after[accepted]),
+        _split_brain_event(group, before.get(split_brain), after[split_brain]),
+    ]
+    return [event for event in events if event]
 
 
 def warning_events(
     group: CarpGroup, before: Mapping[WarningKey, str], now: Mapping[WarningKey, str], time: str
 ) -> list[Event]:
-    """An Event for every complaint that was not there before."""
+    """Return an Event for each warning of a member that is in ``now`` but not in ``before``."""
     return [
-        _event(group, _COMPLAINTS[key[0]], "Watch", note, key[1], when=time, warning=True)
-        for key, note in now.items()
-        if key not in before
+        _event(group, _WARNING_REASONS[reason], "Watch", note, node=node, when=time, warning=True)
+        for (reason, node, subject), note in now.items()
+        if (reason, node, subject) not in before
     ]
 
 
 def key_events(group: CarpGroup, before: KeyRing | None, now: KeyRing) -> list[Event]:
-    """What a new key ring means to a user: a key was made, or its replacement is complete."""
-    place = f"Secret {key_ring_name(group.name)} in the operator's namespace"
+    """Return an Event if the group has got its first key, or if a key rotation is complete."""
+    secret = f"Secret {key_ring_name(group.name)} in the operator's namespace"
     if before is None or before.owner != now.owner:
-        source = f"is a copy of the one in Secret {group.secret}" if group.secret else "was made"
-        return [
-            _event(
-                group,
-                EventReason.KEY_CREATED,
-                "MakeKey",
-                f"the key {source}; it is {now.sign} of {place}",
-                "",
-                when=now.owner,
-            )
-        ]
-    if gone := sorted(before.keys.keys() - now.keys.keys(), key=key_number):
-        note = f"every member signs with {now.sign} of {place}; {', '.join(gone)} is not accepted any more"
-        return [_event(group, EventReason.KEY_ROTATED, "RotateKey", note, "", when=now.owner)]
+        origin = f"is a copy of the one in Secret {group.secret}" if group.secret else "was made"
+        note = f"the key {origin}; it is {now.sign} of {secret}"
+        return [_event(group, EventReason.KEY_CREATED, "MakeKey", note, when=now.owner)]
+    if dropped := sorted(before.keys.keys() - now.keys.keys(), key=key_number):
+        note = (
+            f"every member signs with {now.sign} of {secret}; {', '.join(dropped)} is not "
+            "accepted any more"
+        )
+        return [_event(group, EventReason.KEY_ROTATED, "RotateKey", note, when=now.owner)]
     return []
 
 
 def handover_events(
     group: CarpGroup, before: Mapping[str, str], now: Mapping[str, str]
 ) -> list[Event]:
-    """An Event for every refusal of the handover that was asked for; refusals by node."""
+    """Return an Event for each node that has newly refused the requested handover.
+
+    ``before`` and ``now`` map nodes to their error messages.
+    """
     return [
         _event(
             group,
             EventReason.HANDOVER_REFUSED,
             "HandOver",
-            f"{node} did not hand over: {why}",
-            node,
+            f"{node} did not hand over: {error}",
+            node=node,
             when=group.handover.id,
             warning=True,
         )
-        for node, why in now.items()
-        if group.handover and before.get(node) != why
+        for node, error in now.items()
+        if group.handover and before.get(node) != error
     ]
 
 
@@ -137,97 +143,90 @@ def _conditions(status: Mapping[str, Any]) -> dict[str, Mapping[str, Any]]:
 
 
 def _master_event(
-    group: CarpGroup, now: Mapping[str, Any], reports: Mapping[str, GroupReport], outside: str
+    group: CarpGroup, status: Mapping[str, Any], reports: Mapping[str, GroupReport], external: str
 ) -> Event | None:
-    """The Event for a change of the master; None if it is the same as before."""
-    before = group.status.master
-    master = now.get("master") or {}
+    """Return the Event for a change of the master, or None if there is nothing to report."""
+    previous = group.status.master
+    master = status.get("master") or {}
     node = master.get("node", "")
+    addresses = status["summary"]["addresses"]
     if not node:
-        if before is None:
+        if previous is None:
             return None
-        if outside:  # This is the address of a master that is not a node, so the group has not lost its master.
-            note = f"{outside}, a member that is no node of the cluster, has {now['summary']['addresses']}, after {before.node}"
-            return _event(
-                group, EventReason.MASTER_ELECTED, "Elect", note, before.node, when=before.since
-            )
-        # The kernel of a parked master still serves the addresses while its sidecar is replaced, so clients have lost nothing.
-        if before.node in reports and reports[before.node].parked:
-            return None
-        note = f"{before.node} is not master any more, and no other member is"
-        # The status does not count the claim of a node that is not ready. But that node may still serve, so the note admits the doubt.
-        still_claims_it = before.node in reports and reports[before.node].state == "Master"
-        if still_claims_it:
-            note = f"it is unknown whether {before.node} is still master: its node is not ready or gone, and no other member is"
-        return _event(
-            group,
-            EventReason.MASTER_LOST,
-            "Elect",
-            note,
-            before.node,
-            when=before.since,
-            warning=True,
+        if not external:
+            return _master_lost_event(group, previous, reports.get(previous.node))
+        note = (
+            f"{external}, a member that is no node of the cluster, has {addresses}, after "
+            f"{previous.node}"
         )
-    if before is not None and before.node == node:
+        reason = EventReason.MASTER_ELECTED
+        return _event(group, reason, "Elect", note, node=previous.node, when=previous.since)
+    if previous is not None and previous.node == node:
         return None
-    since = master.get("since", "")
-    why = reports[node].reason if node in reports else ""
-    planned = (
-        why in _PLANNED and before is not None
-    )  # The Event of a handover needs a former master.
-    reason = EventReason.HANDOVER if planned else EventReason.MASTER_ELECTED
-    because = {**_UNPLANNED, **_PLANNED}.get(
-        why, why
-    )  # A reason that this version does not know is shown as it is.
-    after = f", after {before.node}" if before else ""
-    detail = f": {because}" if because else ""
+
+    code = reports[node].reason if node in reports else ""
+    is_handover = code in _HANDOVER_CAUSES and previous is not None
+    reason = EventReason.HANDOVER if is_handover else EventReason.MASTER_ELECTED
+    note = f"{node} has {addresses}"
+    if previous:
+        note += f", after {previous.node}"
+    # A reason code that this version does not know is shown as it is.
+    if cause := (_FAILOVER_CAUSES | _HANDOVER_CAUSES).get(code, code):
+        note += f": {cause}"
+    return _event(group, reason, "Elect", note, node=node, when=master.get("since", ""))
+
+
+def _master_lost_event(
+    group: CarpGroup, previous: MasterRecord, report: GroupReport | None
+) -> Event | None:
+    """Return the Event for a group without a master. ``report`` is from the previous master."""
+    # The addresses are parked: the kernel still serves them while the CARP daemon is replaced, so
+    # clients have lost nothing.
+    if report and report.parked:
+        return None
+    note = f"{previous.node} is not master any more, and no other member is"
+    # The status ignores the report of a node that is not ready. But that node may still serve the
+    # addresses, so the note says that we do not know.
+    if report and report.state == "Master":
+        note = (
+            f"it is unknown whether {previous.node} is still master: its node is not ready or "
+            "gone, and no other member is"
+        )
+    reason = EventReason.MASTER_LOST
     return _event(
-        group,
-        reason,
-        "Elect",
-        f"{node} has {now['summary']['addresses']}{after}{detail}",
-        node,
-        when=since,
+        group, reason, "Elect", note, node=previous.node, when=previous.since, warning=True
     )
 
 
 def _accepted_event(
     group: CarpGroup, before: Mapping[str, Any] | None, now: Mapping[str, Any]
 ) -> Event | None:
+    """Return the Event for a change of the Accepted condition. A valid new group gets none."""
     if before and (before["status"], before["reason"]) == (now["status"], now["reason"]):
         return None
-    when = _turn(group, before)
+    when = _transition_id(group, before)
     if now["status"] == "False":
-        return _event(
-            group,
-            EventReason.NOT_ACCEPTED,
-            "Accept",
-            f"{now['reason']}: {now['message']}",
-            "",
-            when=when,
-            warning=True,
-        )
-    return (
-        _event(group, EventReason.ACCEPTED, "Accept", now["message"], "", when=when)
-        if before
-        else None
-    )
+        note = f"{now['reason']}: {now['message']}"
+        return _event(group, EventReason.NOT_ACCEPTED, "Accept", note, when=when, warning=True)
+    if not before:
+        return None
+    return _event(group, EventReason.ACCEPTED, "Accept", now["message"], when=when)
 
 
-def _split_event(
+def _split_brain_event(
     group: CarpGroup, before: Mapping[str, Any] | None, now: Mapping[str, Any]
 ) -> Event | None:
-    was, is_now = before is not None and before["status"] == "True", now["status"] == "True"
-    if was == is_now:
+    was_split = before is not None and before["status"] == "True"
+    is_split = now["status"] == "True"
+    if was_split == is_split:
         return None
-    reason = EventReason.SPLIT_BRAIN if is_now else EventReason.SPLIT_BRAIN_HEALED
-    return _event(
-        group, reason, "Elect", now["message"], "", when=_turn(group, before), warning=is_now
-    )
+    reason = EventReason.SPLIT_BRAIN if is_split else EventReason.SPLIT_BRAIN_HEALED
+    when = _transition_id(group, before)
+    return _event(group, reason, "Elect", now["message"], when=when, warning=is_split)
 
 
-def _turn(group: CarpGroup, before: Mapping[str, Any] | None) -> str:
-    """Distinguishes changes of a condition. It stays the same if an Event is written again because writing failed."""
+def _transition_id(group: CarpGroup, before: Mapping[str, Any] | None) -> str:
+    """Identify one change of a condition. The result stays the same if a write is retried."""
     return f"{group.generation} {before['lastTransitionTime'] if before else ''}"
 
 
@@ -236,8 +235,8 @@ def _event(
     reason: EventReason,
     action: str,
     note: str,
-    node: str,
     *,
+    node: str = "",
     when: str,
     warning: bool = False,
 ) -> Event:

@@ -1,14 +1,16 @@
-"""Keys: made once, replaced without a gap.
+"""Creates the keys with which a group signs its adverts, and rotates them without downtime.
 
-A new key goes round in three steps, and a step is taken only when every member runs the one before:
+The keys of a group form its *key ring*, which is stored in a Secret. A rotation has three steps,
+and each begins only when every member runs the previous one:
 
     accept   all members sign with the old key and accept both
     send     all members sign with the new key and accept both
-    drop     the old key goes
+    drop     the old key is removed
 
-So at no moment does a member sign with a key that another would refuse. Where the rotation stands is in the ring itself:
-one key, nothing happens; two keys and the old one signs, `accept`; two keys and the new one signs, `send`. An operator
-that dies between two steps goes on where it was.
+So no member ever signs with a key that another member would reject. The ring itself shows the
+current step. With one key, no rotation is in progress. With two keys, the step is ``accept`` if the
+old key signs, and ``send`` if the new key signs. An operator that restarts between two steps
+therefore continues where it stopped.
 """
 
 __all__ = ["KEY_FIELDS", "NodeKeys", "keys_for", "next_ring", "source_key"]
@@ -30,22 +32,30 @@ from .world import KeyRing, Refusal, World, key_number
 
 _FIELDS = {Mode.STRICT: ("key",), Mode.COMPATIBLE: ("password", "key")}
 KEY_FIELDS = frozenset({"key", "password"})
-"""Entries of a user's Secret that are ever looked at."""
+"""The only entries of a user's Secret that the operator reads."""
 
 
 def source_key(
     group: CarpGroup, secrets: Mapping[str, Mapping[str, bytes]], ring: KeyRing | None = None
 ) -> bytes | Refusal | None:
-    """The key in the Secret that the user named, as a ring holds it; None if none is named, or why there can be no ring.
+    """Return the key from the Secret that the group names, in the format of a key ring.
 
-    ``ring``: the one that the group has.
+    Return None if the group names no Secret, and a Refusal if the group cannot get usable keys.
+    ``ring`` is the group's current key ring.
     """
-    own = key_ring_name(group.name)
-    if own in secrets:  # These are the Secrets of users. The operator's own arrive as rings.
-        message = f"Secret {own} is not the operator's, and the group's keys go by this name; delete it, or name the group otherwise"
+    ring_name = key_ring_name(group.name)
+    # ``secrets`` has only the Secrets of users. The operator's own are read as key rings.
+    if ring_name in secrets:
+        message = (
+            f"Secret {ring_name} is not the operator's, and the group's keys go by this name; "
+            "delete it, or name the group otherwise"
+        )
         return Refusal(Reason.SECRET_TAKEN, message)
     if ring is not None and ring.owner == group.uid and not ring.is_usable:
-        message = f"Secret {own} has no entry {ring.sign!r}, which should sign; restore it, or delete it to have a new key made"
+        message = (
+            f"Secret {ring_name} has no entry {ring.sign!r}, which should sign; restore it, or "
+            "delete it to have a new key made"
+        )
         return Refusal(Reason.UNREADABLE, message)
     if group.secret is None:
         return None
@@ -53,13 +63,14 @@ def source_key(
     if secret is None:
         return Refusal(
             Reason.SECRET_NOT_FOUND,
-            f"Secret {group.secret} is not in the operator's namespace; create it there, or leave secretRef out to have a key made",
+            f"Secret {group.secret} is not in the operator's namespace; create it there, or leave "
+            "secretRef out to have a key made",
         )
     return _key_in(secret, group)
 
 
 def _key_in(secret: Mapping[str, bytes], group: CarpGroup) -> bytes | Refusal:
-    """The key in a user's Secret, as a ring holds it: a Strict key in hex digits, a Compatible password as it is."""
+    """Read the key in a user's Secret: a Strict key as hex digits, a Compatible password as is."""
     fields = _FIELDS[group.mode]
     data = next((secret_bytes(secret[name]) for name in fields if name in secret), None)
     if data is None:
@@ -71,7 +82,8 @@ def _key_in(secret: Mapping[str, bytes], group: CarpGroup) -> bytes | Refusal:
         if group.mode is Mode.COMPATIBLE:
             _check_text(key)
     except ValueError as error:
-        # ``read_key`` has one error for all faults, but a password that is too long has a reason of its own.
+        # ``read_key`` raises the same error for every problem, but a password that is too long has
+        # its own reason code.
         password = data.split(b"\n", 1)[0].strip(b"\r")
         too_long = group.mode is Mode.COMPATIBLE and len(password) > PASSWORD_LENGTH
         return Refusal(
@@ -82,7 +94,7 @@ def _key_in(secret: Mapping[str, bytes], group: CarpGroup) -> bytes | Refusal:
 
 
 def _check_text(password: bytes) -> None:
-    """A password goes through documents on its way to the sidecar."""
+    """Raise ValueError unless the password is text, because it reaches the nodes in documents."""
     try:
         printable = "\0" not in password.decode()
     except UnicodeDecodeError:
@@ -102,10 +114,11 @@ def next_ring(
     settled: bool,
     make: Callable[[], bytes],
 ) -> KeyRing | None:
-    """The ring after one step; None when there is nothing to do.
+    """Return the key ring after its next step, or None if it does not change.
 
-    ``known``: names of keys that members may still have, so that a name never stands for two keys. ``settled``: every
-    member runs what the ring says now. ``make``: a new random key.
+    ``source`` is the key from the user's Secret, if there is one. ``known`` has the names of the
+    keys that members may still have, so that a name is never reused for a different key.
+    ``settled`` says that every member runs the current ring. ``make`` returns a new random key.
     """
     if ring is None or not ring.is_usable or ring.owner != group.uid:
         name = _new_name(known | (ring.keys.keys() if ring else frozenset()))
@@ -113,7 +126,7 @@ def next_ring(
             sign=name, keys={name: source or make()}, rotated_for=group.rotate_key, owner=group.uid
         )
     if len(ring.keys) == 1:
-        return _begin(group, ring, source, known, make)
+        return _begin_rotation(group, ring, source, known, make)
     if not settled:
         return None
     if ring.sign != ring.newest:
@@ -121,35 +134,40 @@ def next_ring(
     return replace(ring, keys={ring.sign: ring.keys[ring.sign]})
 
 
-def _begin(
+def _begin_rotation(
     group: CarpGroup,
     ring: KeyRing,
     source: bytes | None,
-    known: frozenset[str],
+    names_in_use: frozenset[str],
     make: Callable[[], bytes],
 ) -> KeyRing | None:
-    asked = group.rotate_key != ring.rotated_for and bool(group.rotate_key)
-    changed = source is not None and source != ring.keys[ring.sign]
-    if not changed and (source is not None or not asked):
-        return None  # a key that the user gave is replaced by the user
-    name = _new_name(known | ring.keys.keys())
+    """Add a new key if the user's Secret has changed, or if the user has requested a rotation."""
+    is_requested = group.rotate_key != ring.rotated_for and bool(group.rotate_key)
+    source_changed = source is not None and source != ring.keys[ring.sign]
+    # A key from the user's Secret is rotated only by changing that Secret.
+    if not source_changed and (source is not None or not is_requested):
+        return None
+    name = _new_name(names_in_use | ring.keys.keys())
     return replace(ring, keys={**ring.keys, name: source or make()}, rotated_for=group.rotate_key)
 
 
 @dataclass(frozen=True, slots=True)
 class NodeKeys:
-    """What one node has to know."""
+    """The keys that one node needs for its groups."""
 
     public_key: str = ""
-    """With it, the keys are encrypted for the node."""
+    """The node's public key, with which the operator encrypts the keys."""
     keys: Mapping[tuple[str, str], bytes] = field(default_factory=dict, repr=False)
-    """By the UID of the CarpGroup and the name of the key there."""
+    """The keys, by the UID of their CarpGroup and their name in its ring."""
     rings: frozenset[str] = frozenset()
-    """The versions of the Secrets that they are from."""
+    """The versions of the Secrets that the keys come from."""
 
     @property
     def version(self) -> str:
-        """Says nothing about the keys themselves. Empty if there are none."""
+        """A digest that changes with the keys but reveals nothing about them.
+
+        Empty without keys.
+        """
         parts = [
             self.public_key,
             *sorted(self.rings),
@@ -159,21 +177,25 @@ class NodeKeys:
 
 
 def keys_for(world: World, node: str, entries: Iterable[Mapping[str, Any]]) -> NodeKeys:
-    """The keys that a node needs to run these entries of its CarpNode; none while its agent has not reported a public key."""
+    """Return the keys that a node needs to run ``entries``, the groups in its CarpNode.
+
+    The result is empty until the node has reported a public key.
+    """
     carp_node = world.carp_nodes.get(node)
     if carp_node is None or not carp_node.public_key:
         return NodeKeys()
-    found, rings = {}, set()
+    keys = {}
+    ring_versions = set()
     for entry in entries:
-        ring, authentication = world.rings.get(entry["name"]), entry["authentication"]
-        if ring is not None and ring.owner == authentication.get("owner"):
-            for name in {
-                authentication["sign"],
-                *authentication.get("accept", ()),
-            } & ring.keys.keys():
-                found[ring.owner, name] = ring.keys[name]
-                rings.add(f"{ring.owner}@{ring.version}")
-    return NodeKeys(carp_node.public_key, found, frozenset(rings))
+        ring = world.rings.get(entry["name"])
+        authentication = entry["authentication"]
+        if ring is None or ring.owner != authentication.get("owner"):
+            continue
+        needed = {authentication["sign"], *authentication.get("accept", ())}
+        for name in needed & ring.keys.keys():
+            keys[ring.owner, name] = ring.keys[name]
+            ring_versions.add(f"{ring.owner}@{ring.version}")
+    return NodeKeys(carp_node.public_key, keys, frozenset(ring_versions))
 
 
 def _new_name(taken: frozenset[str] | set[str]) -> str:

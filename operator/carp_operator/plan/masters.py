@@ -1,14 +1,21 @@
-"""Who is master, when reports are all there is: some are old, some come from nodes that are gone, and some contradict each other.
+"""Determines the master of a group from the reports of its nodes.
 
-A report is as old as the last change, because an agent writes none while nothing changes. So:
+The reports can be stale, can come from nodes that are gone, and can contradict each other. A node
+reports only when something changes, so the age of a report says nothing. A node *claims* to be
+master if its last report says so, and the claims are evaluated by these rules:
 
-- A node that Kubernetes calls not ready counts as master only while a live member receives its adverts.
-- Of several that call themselves master, the one that said so last is. The others may be dead, or their report may be on its way.
-- After a second the operator asks all of them (a roll call: their CarpNode's generation grows, and a living agent answers). Two that
-  answer and are still master make a split brain. Who does not answer for five seconds is gone, long before Kubernetes says so.
+- If Kubernetes considers a node not ready, its claim counts only while a live member receives its
+  adverts.
+- Of several claims, the newest wins. The other nodes may be dead, or their next report may be on
+  its way.
+- If several claims remain after a second, the operator holds a *roll call*. It raises a counter in
+  the CarpNode of each claimant, which a live node answers with a fresh report. Two nodes that
+  answer and are still master are a split brain. A node that does not answer within five seconds is
+  considered gone, long before Kubernetes says so.
 
-The clocks of nodes may differ by any amount. So the operator remembers when it learnt of a claim itself, and every time that it compares
-is of its own clock. What nodes say about time only orders claims that it sees for the first time, until the roll call has settled it.
+The clocks of the nodes may differ by any amount. So the operator records when it first saw each
+claim, and compares only times from its own clock. The nodes' timestamps merely order claims that
+appear at the same time, until a roll call settles the matter.
 """
 
 __all__ = [
@@ -29,9 +36,11 @@ from carp_operator.api.node import CarpNode, GroupReport, Node
 from carp_operator.api.reasons import ConditionType
 
 SETTLE_S = 1.0
-"""A handover overlaps by milliseconds and reports are written at most once a second: sooner a second master means nothing."""
+"""How long two claims may coexist before a roll call. In a handover, two masters overlap for
+milliseconds, and each node reports at most once a second."""
 ROLL_CALL_TIMEOUT_S = 5.0
-"""A living agent answers a roll call within about a second. Until then the newest claim counts without an answer."""
+"""A live node answers a roll call within about a second. Until this timeout, the newest claim
+counts without an answer."""
 _LONG_AGO = float("-inf")
 _LINK_LOCAL = "fe80:"
 _NO_ADDRESS = ("0.0.0.0", "::")
@@ -40,44 +49,45 @@ _STEPPED_DOWN = {"Handover", "Backup"}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MasterClaims:
-    """Who calls itself master, and what the operator has done to find out who is. Losing it costs another roll call."""
+    """The state that ``find_masters`` keeps between calls. Losing it costs one more roll call."""
 
     said: tuple[tuple[str, str], ...] = ()
-    """Every node that reports that it is master, and since when by its own clock, as a text; whom the operator heard last comes first."""
+    """Each node that claims to be master, with the timestamp in its report. The claim that the
+    operator saw last comes first."""
     masters: tuple[str, ...] = ()
-    """Those whose claims still hold."""
+    """The nodes whose claims are still credible, in the same order."""
     changed_at: float = _LONG_AGO
-    """When one was added to ``masters``, or the last one stepped down."""
+    """When a node was last added to ``masters``, or the last master stepped down."""
     calls: Mapping[str, tuple[int, float]] = field(default_factory=dict)
-    """By node: the roll call it was sent, and when."""
+    """For each node in a roll call, the value of the counter and the time of the call."""
     answered: frozenset[str] = frozenset()
-    """Who was still master afterwards."""
+    """The nodes that answered the roll call and were still master."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MasterStatus:
-    """The outcome."""
+    """The result of ``find_masters``."""
 
     node: str = ""
-    """The master; empty: none of the nodes."""
+    """The name of the master. Empty if no node is master."""
     rivals: tuple[str, ...] = ()
-    """Others that are master too, proven."""
+    """Other nodes that have confirmed in a roll call that they are master too."""
     unresponsive: tuple[str, ...] = ()
-    """Others that called themselves master once, and did not answer the roll call: they, or their agents, are gone."""
+    """Other nodes that claimed to be master, but did not answer the roll call."""
     external: str = ""
-    """If no node is master: the address of another host from which members receive adverts."""
+    """If no node is master, the address of a host outside the cluster that sends adverts."""
     changing: bool = False
-    """No master, and the last one has just stepped down: the report of the next one is on its way."""
+    """True if the master has just stepped down and the report of its successor is expected."""
     roll_calls: Mapping[str, int] = field(default_factory=dict)
-    """Roll calls to raise, by node."""
+    """The roll call counters to write, by node."""
     again_in_s: float | None = None
-    """Look again by then, although nothing may have been reported."""
+    """The delay after which to evaluate again, even without a new report."""
     claims: MasterClaims = field(default_factory=MasterClaims, compare=False)
-    """What to remember until then."""
+    """The state to pass to the next call."""
 
 
 def claims_from_status(status: GroupStatus) -> MasterClaims:
-    """What an operator before this one knew, as far as it is in the status."""
+    """Recover what the previous operator knew about the masters from the group's status."""
     masters = {
         member["node"]
         for member in status.raw.get("members") or ()
@@ -95,15 +105,21 @@ def find_masters(
     now: float,
     before: MasterClaims | None = None,
 ) -> MasterStatus:
-    """``reports`` of one group by node; ``now`` in seconds by the clock that was used for ``before``, the claims of the last outcome."""
-    heard = _heard(reports, nodes)
-    claims = _update(before or MasterClaims(), reports, nodes, carp_nodes, heard, now)
+    """Evaluate the reports of one group, which are given by node.
+
+    ``before`` is the ``claims`` field of the previous result. ``now`` is in seconds, and must come
+    from the same clock as in the previous call.
+    """
+    advert_sources = _advert_sources(reports, nodes)
+    claims = _update_claims(
+        before or MasterClaims(), reports, nodes, carp_nodes, advert_sources, now
+    )
     settled_in_s = claims.changed_at + SETTLE_S - now
     is_settling = settled_in_s > 0
     again_in_s = settled_in_s if is_settling else None
     if not claims.masters:
-        external = _stranger(heard, nodes, carp_nodes)
-        # An advert without a source address may be that of a node whose report is on its way.
+        external = _external_master(advert_sources, nodes, carp_nodes)
+        # An advert without a source address may come from a node that has not reported yet.
         may_be_a_node = external in _NO_ADDRESS and is_settling
         if external and not may_be_a_node:
             return MasterStatus(external=external, claims=claims)
@@ -111,7 +127,8 @@ def find_masters(
     newest, *others = claims.masters
     if not others:
         return MasterStatus(node=newest, claims=claims)
-    if is_settling:  # The others have probably stepped down, and their reports are on their way.
+    # The others have probably stepped down, and their reports are on their way.
+    if is_settling:
         return MasterStatus(node=newest, again_in_s=again_in_s, claims=claims)
     return _decide_by_roll_call(claims, nodes, carp_nodes, now)
 
@@ -119,14 +136,16 @@ def find_masters(
 def _decide_by_roll_call(
     claims: MasterClaims, nodes: Mapping[str, Node], carp_nodes: Mapping[str, CarpNode], now: float
 ) -> MasterStatus:
-    """Several nodes have claimed to be master for too long. Ask them, and judge by the answers so far."""
+    """Hold a roll call among conflicting claimants, and decide by the answers so far."""
     newest = claims.masters[0]
-    # A roll call is written into the CarpNode, and the operator writes none whose Node is gone.
+    # A roll call is written into a CarpNode, which the operator does only if the Node exists.
     reachable = [name for name in claims.masters if name in carp_nodes and name in nodes]
-    claims = _call(claims, {name: carp_nodes[name] for name in reachable}, now)
-    # A call is raised again in every plan until the CarpNode shows it, because writing may fail.
+    claims = _advance_roll_call(claims, {name: carp_nodes[name] for name in reachable}, now)
+    # The write may fail, so every plan repeats it until the CarpNode shows the counter.
     roll_calls = {
-        name: call for name, (call, _) in claims.calls.items() if carp_nodes[name].roll_call < call
+        name: counter
+        for name, (counter, _) in claims.calls.items()
+        if carp_nodes[name].roll_call < counter
     }
     waits_s = {
         name: called_at + ROLL_CALL_TIMEOUT_S - now
@@ -138,11 +157,10 @@ def _decide_by_roll_call(
         return MasterStatus(
             node=newest, roll_calls=roll_calls, again_in_s=waits_s[newest], claims=claims
         )
-    proven = [name for name in claims.masters if name in claims.answered]
-    master = (
-        proven[0] if proven else newest
-    )  # If no node answers, the newest claim is still the best guess.
-    rivals = tuple(sorted(name for name in proven if name != master))
+    confirmed = [name for name in claims.masters if name in claims.answered]
+    # If no node answers, the newest claim is still the best guess.
+    master = confirmed[0] if confirmed else newest
+    rivals = tuple(sorted(name for name in confirmed if name != master))
     unresponsive = tuple(
         sorted(name for name, wait_s in waits_s.items() if wait_s <= 0 and name != master)
     )
@@ -157,28 +175,30 @@ def _decide_by_roll_call(
     )
 
 
-def _update(
+def _update_claims(
     before: MasterClaims,
     reports: Mapping[str, GroupReport],
     nodes: Mapping[str, Node],
     carp_nodes: Mapping[str, CarpNode],
-    heard: set[str],
+    advert_sources: set[str],
     now: float,
 ) -> MasterClaims:
-    """The claims as the reports are now. One that is new makes it a new question, which everybody has to answer."""
+    """Update the claims from the current reports. A new claim restarts the roll call."""
     master_since = {
         name: report.since for name, report in reports.items() if report.state == "Master"
     }
-    # Known claims keep their order, and new ones go before them. So the clocks of the nodes order only the new ones.
-    known = [(name, since) for name, since in before.said if master_since.get(name) == since]
-    new = sorted(master_since.items() - set(known), key=_latest_first)
-    said = (*new, *known)
-    masters = _credible([name for name, _ in said], nodes, carp_nodes, heard)
+    # Unchanged claims keep their order, and new ones go in front. So the clocks of the nodes order
+    # only the new claims.
+    unchanged = [(name, since) for name, since in before.said if master_since.get(name) == since]
+    new = sorted(master_since.items() - set(unchanged), key=_latest_first)
+    ordered = (*new, *unchanged)
+    masters = _credible_claimants([name for name, _ in ordered], nodes, carp_nodes, advert_sources)
     became_master_again = {name for name, _ in new} & {name for name, _ in before.said}
     has_new_claim = set(masters) - set(before.masters) or became_master_again.intersection(masters)
     if has_new_claim:
-        return MasterClaims(said=said, masters=masters, changed_at=now)
-    # No remembered time may lie in the future. Otherwise a clock that is set back would prolong the waits.
+        return MasterClaims(said=ordered, masters=masters, changed_at=now)
+    # No remembered time may lie in the future. Otherwise a clock that is set back would prolong the
+    # waits.
     changed_at = min(before.changed_at, now)
     calls = {
         name: (call, min(called_at, now))
@@ -186,14 +206,15 @@ def _update(
         if name in masters
     }
     if before.masters and not masters:
-        # After a master that has stepped down, the report of its successor is on its way. We do not wait after one that is gone.
+        # If the master has stepped down, we wait for the report of its successor. If the master is
+        # gone, we do not wait.
         stepped_down = any(
-            name in reports and reports[name].state in _STEPPED_DOWN and _alive(name, nodes)
+            name in reports and reports[name].state in _STEPPED_DOWN and _is_ready(name, nodes)
             for name in before.masters
         )
         changed_at = now if stepped_down else _LONG_AGO
     return MasterClaims(
-        said=said,
+        said=ordered,
         masters=masters,
         changed_at=changed_at,
         calls=calls,
@@ -206,65 +227,80 @@ def _latest_first(claim: tuple[str, str]) -> tuple[float, str]:
     return -(parse_time(since) or 0.0), name
 
 
-def _credible(
+def _credible_claimants(
     claimants: list[str],
     nodes: Mapping[str, Node],
     carp_nodes: Mapping[str, CarpNode],
-    heard: set[str],
+    advert_sources: set[str],
 ) -> tuple[str, ...]:
-    """Those whose node is ready, or whose adverts a live member receives."""
+    """Return the claimants that are ready, or whose adverts a live member receives."""
     credible = tuple(
         name
         for name in claimants
-        if _alive(name, nodes) or heard & _sources(name, nodes, carp_nodes)
+        if _is_ready(name, nodes) or advert_sources & _node_addresses(name, nodes, carp_nodes)
     )
-    # IPv6 adverts come from link-local addresses, which no report lists: so the node that claims it counts.
-    if not credible and any(source.startswith(_LINK_LOCAL) for source in heard):
+    # IPv6 adverts come from link-local addresses, which we cannot match to a node. So we assume
+    # that they come from a claimant.
+    if not credible and any(source.startswith(_LINK_LOCAL) for source in advert_sources):
         return tuple(claimants)
     return credible
 
 
-def _call(claims: MasterClaims, carp_nodes: Mapping[str, CarpNode], now: float) -> MasterClaims:
-    """Asks everybody once, and notes who has answered. A question counts from when it was written."""
+def _advance_roll_call(
+    claims: MasterClaims, carp_nodes: Mapping[str, CarpNode], now: float
+) -> MasterClaims:
+    """Call each of these nodes once, and record which of them have answered."""
     calls = dict(claims.calls)
     for name in carp_nodes.keys() - claims.answered:
-        call, at = calls.get(name) or (max(int(now * 1000), carp_nodes[name].roll_call + 1), now)
-        calls[name] = call, at if carp_nodes[name].roll_call >= call else now
+        stored_counter = carp_nodes[name].roll_call
+        if name not in calls:
+            calls[name] = (max(int(now * 1000), stored_counter + 1), now)
+        counter, _ = calls[name]
+        if stored_counter < counter:
+            # The timeout starts only when the counter has been written.
+            calls[name] = (counter, now)
     answered = {
         name
-        for name, (call, _) in calls.items()
+        for name, (counter, _) in calls.items()
         if name in carp_nodes
-        and carp_nodes[name].roll_call >= call
-        and carp_nodes[name].has_answered(call)
+        and carp_nodes[name].roll_call >= counter
+        and carp_nodes[name].has_answered(counter)
     }
-    # Every change of a CarpNode is another question, so who has answered once need not do it again.
+    # Earlier answers are kept, because an old agent seems not to have answered after any later
+    # change of its CarpNode.
     return replace(claims, calls=calls, answered=claims.answered | answered)
 
 
-def _stranger(
-    heard: set[str], nodes: Mapping[str, Node], carp_nodes: Mapping[str, CarpNode]
-) -> str:
-    """An address that is heard and belongs to no node."""
-    unknown = {source for source in heard if not source.startswith(_LINK_LOCAL)}
-    for name in nodes.keys() | carp_nodes.keys() if unknown else ():
-        unknown -= _sources(name, nodes, carp_nodes)
-    return min(unknown, default="")
+def _external_master(
+    advert_sources: set[str], nodes: Mapping[str, Node], carp_nodes: Mapping[str, CarpNode]
+) -> str | None:
+    """Return a source of adverts that is not the address of any node."""
+    foreign = {source for source in advert_sources if not source.startswith(_LINK_LOCAL)}
+    if not foreign:
+        return None
+    for name in nodes.keys() | carp_nodes.keys():
+        foreign -= _node_addresses(name, nodes, carp_nodes)
+    return min(foreign, default=None)
 
 
-def _alive(name: str, nodes: Mapping[str, Node]) -> bool:
+def _is_ready(name: str, nodes: Mapping[str, Node]) -> bool:
     return name in nodes and nodes[name].ready
 
 
-def _heard(reports: Mapping[str, GroupReport], nodes: Mapping[str, Node]) -> set[str]:
-    """Addresses from which live members receive the adverts of a master."""
+def _advert_sources(reports: Mapping[str, GroupReport], nodes: Mapping[str, Node]) -> set[str]:
+    """Return the addresses from which live members receive the adverts of a master."""
     return {
         report.master_source.partition("%")[0]
         for name, report in reports.items()
-        if _alive(name, nodes) and report.master_source and not report.master_is_local
+        if _is_ready(name, nodes) and report.master_source and not report.master_is_local
     }
 
 
-def _sources(name: str, nodes: Mapping[str, Node], carp_nodes: Mapping[str, CarpNode]) -> set[str]:
-    found = set(nodes[name].addresses) if name in nodes else set()
+def _node_addresses(
+    name: str, nodes: Mapping[str, Node], carp_nodes: Mapping[str, CarpNode]
+) -> set[str]:
+    internal_ips = set(nodes[name].addresses) if name in nodes else set()
     interfaces = carp_nodes[name].interfaces if name in carp_nodes else ()
-    return found | {str(address.ip) for interface in interfaces for address in interface.addresses}
+    return internal_ips | {
+        str(address.ip) for interface in interfaces for address in interface.addresses
+    }

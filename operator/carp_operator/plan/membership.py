@@ -1,8 +1,9 @@
-"""Which nodes are members of a group, and on which interface. Every "no" has a reason.
+"""Determines which nodes can be members of a group, on which interface, and why the rest cannot.
 
-A node joins when its labels are selected and its agent has reported an interface that fits. It leaves when it is not selected any more, or
-when the group moves to another network; an interface that is missing for a while, or a report that is, changes nothing: the sidecar knows
-better than a cache.
+A node joins when the group's selector matches its labels and the node has reported a suitable
+interface. It leaves when the selector no longer matches, or when the group moves to another
+network. An interface or a report that is missing for a while changes nothing, because the CARP
+daemon on the node knows its interfaces better than the operator's cache does.
 """
 
 __all__ = ["Membership", "runs_here", "select_members"]
@@ -19,27 +20,35 @@ from carp_operator.api.reasons import Reason
 from .networks import find_interface, placement_of, placement_of_entry, why_node_address_is_needed
 from .world import Refusal, World
 
-_NOT_SELECTED, _NOT_REPORTING = (
-    "not selected by nodeSelector",
-    "without an agent that reports (does the DaemonSet run there?)",
-)
+# Each of these reasons completes a message such as "3 nodes not selected by nodeSelector".
+_NOT_SELECTED = "not selected by nodeSelector"
+_NOT_REPORTING = "without an agent that reports (does the DaemonSet run there?)"
 _UNREADABLE = "where the group did not run when it became unreadable"
+
+
+@dataclass(frozen=True, slots=True)
+class _Ineligible:
+    """The result for a node that cannot be a member."""
+
+    reason: str
 
 
 @dataclass(slots=True)
 class Membership:
-    """Nodes that can run a group, with the interface they would use, and why the others cannot."""
+    """The nodes that can run a group, and the reasons why the other nodes cannot."""
 
     nodes: dict[str, Interface | None] = field(default_factory=dict)
+    """The interface that each eligible node would use, or None while it is missing."""
     refused: dict[str, str] = field(default_factory=dict)
+    """The reason for each node that is not eligible."""
 
     @property
     def waiting(self) -> list[str]:
-        """Nodes that may become members when their agents report."""
+        """The nodes that may become members once they have reported their interfaces."""
         return [node for node, reason in self.refused.items() if reason == _NOT_REPORTING]
 
     def refusal(self) -> Refusal | None:
-        """Why no node can run it; None if one can."""
+        """Return why no node can run the group, or None if one can."""
         if self.nodes:
             return None
         reasons = sorted(self.refused.values())
@@ -51,19 +60,24 @@ class Membership:
         return Refusal(reason, f"no node can be a member: {counted or 'the cluster has no nodes'}")
 
     def judge(self, group: CarpGroup, world: World, names: Iterable[str]) -> bool:
-        """Look at these nodes again. Returns whether one of them is a member, or was one, or has another reason."""
-        touched = False
+        """Evaluate these nodes again, and return whether the result can affect the group.
+
+        It can if one of the nodes is or was eligible, or is now ineligible for another reason.
+        """
+        is_affected = False
         for name in names:
-            reason, known = self.refused.pop(name, None), name in self.nodes
+            previous_reason = self.refused.pop(name, None)
+            was_eligible = name in self.nodes
             self.nodes.pop(name, None)
             if name in world.nodes:
-                verdict = _judge(group, world, name)
-                if isinstance(verdict, str):
-                    self.refused[name] = verdict
+                result = _evaluate(group, world, name)
+                if isinstance(result, _Ineligible):
+                    self.refused[name] = result.reason
                 else:
-                    self.nodes[name] = verdict
-            touched = touched or known or name in self.nodes or self.refused.get(name) != reason
-        return touched
+                    self.nodes[name] = result
+            if was_eligible or name in self.nodes or self.refused.get(name) != previous_reason:
+                is_affected = True
+        return is_affected
 
 
 def _count(number: int) -> str:
@@ -71,43 +85,53 @@ def _count(number: int) -> str:
 
 
 def select_members(group: CarpGroup, world: World) -> Membership:
+    """Evaluate all nodes of the cluster for one group."""
     membership = Membership()
     membership.judge(group, world, world.nodes)
     return membership
 
 
-def _judge(group: CarpGroup, world: World, name: str) -> Interface | str | None:
-    """The interface, None if the member has none now, or why it is no member."""
+def _evaluate(group: CarpGroup, world: World, name: str) -> Interface | _Ineligible | None:
+    """Return the interface that the node would use, or why the node is not eligible.
+
+    The result is None for a node that stays a member although its interface is missing.
+    """
     carp_node = world.carp_nodes.get(name)
     entry = world.entry(group, name)
-    if group.unreadable:  # Its selector and its interface are unknown, so it stays where it runs.
-        return (
-            find_interface(placement_of_entry(entry), carp_node.interfaces)
-            if carp_node and entry
-            else _UNREADABLE
-        )
+    if group.unreadable:
+        # The selector and the interface are unknown, so the group stays where it runs.
+        if carp_node and entry:
+            return find_interface(placement_of_entry(entry), carp_node.interfaces)
+        return _Ineligible(_UNREADABLE)
     if not group.node_selector.matches(world.nodes[name].labels):
-        return _NOT_SELECTED
+        return _Ineligible(_NOT_SELECTED)
     if carp_node:
-        place = placement_of(group)
-        if interface := find_interface(place, carp_node.interfaces):
+        placement = placement_of(group)
+        if interface := find_interface(placement, carp_node.interfaces):
             return interface
-        # With routes of its own, a group can use an interface without an address. So this search finds one that lacks only that.
-        if bare := find_interface(replace(place, has_routes=True), carp_node.interfaces):
-            # A member that has lost its address may get it back. But a change must not take the routes from one that depends on them.
+        # A group with its own routes can use an interface without an address. So this second search
+        # finds an interface that lacks nothing but an address.
+        if bare := find_interface(replace(placement, has_routes=True), carp_node.interfaces):
+            # A member that has lost its address may get it back. But an edit of the group must not
+            # take the routes away from a member that depends on them.
             has_lost_address = runs_here(group, entry) and "network" not in (entry or ())
-            return (
-                None
-                if has_lost_address
-                else f"without an address on {bare.name}, so {why_node_address_is_needed(group)}"
-            )
+            if has_lost_address:
+                return None
+            consequence = why_node_address_is_needed(group)
+            return _Ineligible(f"without an address on {bare.name}, so {consequence}")
     if runs_here(group, entry):
-        return None  # It stays a member, because its interface or its report may be missing only for a while.
-    return _wanted(group) if carp_node and carp_node.reported else _NOT_REPORTING
+        # The node stays a member, because its interface or its report may come back.
+        return None
+    if carp_node and carp_node.reported:
+        return _Ineligible(_describe_missing_interface(group))
+    return _Ineligible(_NOT_REPORTING)
 
 
 def runs_here(group: CarpGroup, entry: Mapping[str, Any] | None) -> bool:
-    """Whether the entry is on the network where the group is now. A group that cannot be read is where it runs."""
+    """Return whether a CarpNode's entry for the group is on the network that its spec names.
+
+    If the spec cannot be read, every existing entry counts.
+    """
     if group.unreadable:
         return entry is not None
     return (
@@ -119,13 +143,16 @@ def runs_here(group: CarpGroup, entry: Mapping[str, Any] | None) -> bool:
 
 
 def _is_address(text: str, address: IPv4Address | IPv6Address) -> bool:
-    """The first release wrote an address as the user had spelled it."""
+    """Compare by value too, because the first release stored addresses as the user spelled them."""
     return text == str(address) or address in read_addresses([text])
 
 
-def _wanted(group: CarpGroup) -> str:
+def _describe_missing_interface(group: CarpGroup) -> str:
     if group.interface:
         return f"without an interface {group.interface}"
     if group.interface_pattern:
         return f"without an interface whose name matches {group.interface_pattern!r}"
-    return f"without an interface whose subnet holds {group.addresses[0]} (name one in spec.interface to use it all the same)"
+    return (
+        f"without an interface whose subnet holds {group.addresses[0]} (name one in "
+        "spec.interface to use it all the same)"
+    )

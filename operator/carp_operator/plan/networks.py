@@ -1,4 +1,7 @@
-"""Where a group sends its adverts: on which interface of a node, and on which networks. VHIDs must be unique there, and only there."""
+"""Works out on which interface of a node, and on which networks, a group sends its adverts.
+
+The networks matter because a VHID has to be unique on each network, but not across networks.
+"""
 
 __all__ = [
     "Placement",
@@ -23,19 +26,25 @@ from carp_protocol.config_reader import pattern_problem
 
 @dataclass(frozen=True, slots=True)
 class Placement:
-    """What the interface is found by: its name, a pattern, or else the subnet that holds the first address."""
+    """The settings of a group that select its interface on a node.
+
+    The interface is found by its name, by a pattern, or else by the subnet that contains the
+    group's first address.
+    """
 
     interface: str | None
     pattern: str | None
     addresses: tuple[IPv4Address | IPv6Address, ...]
-    """Empty if none of them can be read."""
+    """The group's addresses. Empty if none of them can be parsed."""
     has_routes: bool = False
-    """The group brings the routes to its clients, so it can use an interface without an address."""
+    """True if the group has its own routes to clients, so that its interface needs no address."""
     subnets: tuple[str, ...] = ()
-    """Those of ``network``. They identify a VLAN that has another name, or an address, on other nodes."""
+    """The subnets in ``spec.network``. They identify a VLAN that has another name, or an address,
+    on other nodes."""
 
 
 def placement_of(group: CarpGroup) -> Placement:
+    """Return the placement that the group's spec asks for."""
     subnets = tuple(map(str, group.config.network.subnets))
     return Placement(
         group.interface,
@@ -47,19 +56,26 @@ def placement_of(group: CarpGroup) -> Placement:
 
 
 def why_node_address_is_needed(group: CarpGroup) -> str:
-    """Why the group cannot use an interface without an address, as a phrase with the remedy; empty if it can."""
+    """Explain what would go wrong if the group used an interface without an address.
+
+    The result is part of a message and includes the remedy. It is empty if nothing would.
+    """
     network = group.config.network
-    if not network or not all(
+    has_routes = bool(network) and all(
         network.serves(address) or address.is_link_local for address in group.addresses
-    ):
-        return "clients would get no answer (write the subnet of each address into network.subnets, and its router into network.routes)"
+    )
+    if not has_routes:
+        return (
+            "clients would get no answer (write the subnet of each address into network.subnets, "
+            "and its router into network.routes)"
+        )
     if group.peer_mode is PeerMode.UNICAST:
         return "unicast adverts would not arrive (set peers.mode to Multicast)"
     return ""
 
 
 def placement_of_entry(entry: Mapping[str, Any]) -> Placement:
-    """Where an entry of a CarpNode runs."""
+    """Return the placement of a group as it is configured in a CarpNode."""
     subnets = tuple((entry.get("network") or {}).get("subnets") or ())
     return Placement(
         entry.get("interface"),
@@ -71,27 +87,29 @@ def placement_of_entry(entry: Mapping[str, Any]) -> Placement:
 
 
 def find_interface(place: Placement, interfaces: Sequence[Interface]) -> Interface | None:
-    """The interface that a sidecar takes, by the same rule as its own; ``interfaces`` by name."""
+    """Return the interface that the CARP daemon on a node would choose, by the same rule.
+
+    ``interfaces`` must be sorted by name.
+    """
     if place.interface:
-        return next(
-            (
-                one
-                for one in interfaces
-                if one.name == place.interface and (one.addresses or place.has_routes)
-            ),
-            None,
-        )
+        for interface in interfaces:
+            if interface.name == place.interface and (interface.addresses or place.has_routes):
+                return interface
+        return None
     if place.pattern:
         if pattern_problem(place.pattern):
-            return None  # it would be refused, and searching it could take minutes
+            # The daemon would refuse this pattern, and matching it could take minutes.
+            return None
         interfaces = [
-            one
-            for one in interfaces
-            if re.search(place.pattern, one.name) and (one.addresses or place.has_routes)
+            candidate
+            for candidate in interfaces
+            if re.search(place.pattern, candidate.name)
+            and (candidate.addresses or place.has_routes)
         ]
     if not place.addresses:
         return None
-    # The narrowest subnet that holds the first address wins. A pattern needs no such subnet, and then its first match is taken.
+    # The narrowest subnet that contains the first address wins. If a pattern is given and no subnet
+    # contains the address, the first match is used.
     best = interfaces[0] if place.pattern and interfaces else None
     longest_prefix = -1
     first_address = place.addresses[0]
@@ -104,11 +122,15 @@ def find_interface(place: Placement, interfaces: Sequence[Interface]) -> Interfa
 
 
 def networks_of(place: Placement, interfaces: Iterable[Interface | None]) -> frozenset[str]:
-    """Names of its broadcast domains: the subnets of its members' interfaces; or the place itself while no member has reported any."""
-    reported = frozenset[str]().union(
-        *(one.networks or {f"interface {one.name}", *place.subnets} for one in interfaces if one)
-    )
-    if reported:
-        return reported
-    first = "".join(map(str, place.addresses[:1]))
-    return frozenset({f"interface {place.interface or place.pattern or 'of ' + first}"})
+    """Return names for the broadcast domains of a group whose members use these interfaces.
+
+    The names are normally the subnets of the interfaces. Until a member has reported an interface,
+    a name is derived from the placement.
+    """
+    networks: set[str] = set()
+    for interface in filter(None, interfaces):
+        networks |= interface.networks or {f"interface {interface.name}", *place.subnets}
+    if networks:
+        return frozenset(networks)
+    first_address = "".join(map(str, place.addresses[:1]))
+    return frozenset({f"interface {place.interface or place.pattern or 'of ' + first_address}"})

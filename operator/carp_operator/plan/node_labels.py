@@ -1,4 +1,7 @@
-"""Which Nodes get or lose the label of a virtual address. The labels follow the statuses of the groups. No IO."""
+"""Computes the labels that show which Node currently has each virtual address.
+
+The labels follow the master in the status of each CarpGroup.
+"""
 
 __all__ = ["label_changes"]
 
@@ -13,18 +16,22 @@ from carp_operator.api.node import Node
 def label_changes(
     groups: Iterable[CarpGroup], nodes: Iterable[Node]
 ) -> list[tuple[str, dict[str, str | None]]]:
-    """A merge patch for the labels of each Node that needs one. Removals come first, so that no label is on two nodes."""
-    wanted: defaultdict[str, set[str]] = defaultdict(set)
+    """Return pairs of a Node's name and a merge patch for its labels.
+
+    Removals come first, so that no label is ever on two Nodes.
+    """
+    desired: defaultdict[str, set[str]] = defaultdict(set)
     for group in groups:
         if group.status.master:
-            wanted[group.status.master.node].update(map(address_label, group.status.addresses))
+            desired[group.status.master.node].update(map(address_label, group.status.addresses))
     removals: list[tuple[str, dict[str, str | None]]] = []
     additions: list[tuple[str, dict[str, str | None]]] = []
     for node in nodes:
-        if stale := node.address_labels.keys() - wanted[node.name]:
+        if stale := node.address_labels.keys() - desired[node.name]:
             removals.append((node.name, dict.fromkeys(stale)))
-        if missing := [
-            label for label in wanted[node.name] if node.address_labels.get(label) != "true"
-        ]:
+        missing = [
+            label for label in desired[node.name] if node.address_labels.get(label) != "true"
+        ]
+        if missing:
             additions.append((node.name, dict.fromkeys(missing, "true")))
     return removals + additions

@@ -1,6 +1,30 @@
-"""From the world as it is to everything that should be written: ``Planner.plan`` shows the steps.
+"""Computes what the operator has to write so that every CarpGroup runs as its spec says.
 
-``memory`` knows which groups a change concerns, so that a plan computes no others.
+Theory of operation
+===================
+
+A CarpGroup is a set of virtual IP addresses that one node, the master, serves at a time. The nodes
+elect the master among themselves with CARP, so the operator takes no part in a failover. Its job is
+to configure the nodes and to summarize their reports. Both go through the CarpNode object of each
+node. Its spec has one *entry*, a complete configuration, for each group that the node should run.
+Its status has one *report* for each group that the node does run.
+
+``Planner.plan`` takes a snapshot of the cluster (``World``) and returns the writes that would bring
+the cluster to the desired state (``Plan``). It does no IO; the controller applies the plan. One
+plan covers all groups, because groups compete for addresses and for VHIDs, the numbers that
+identify CARP groups on a network. A plan has five steps:
+
+1. Find the nodes that can run each group, and the networks that it uses (``membership``).
+2. Give each group its VHID and its addresses, or refuse it (``allocation``).
+3. Choose the members, their ranks and their keys, and build their entries (``decision``). If the
+   newest version of a group is refused, the previous version keeps running.
+4. Derive the status and the Events of each group from the reports (``masters``, ``status``).
+5. Compare the desired entries with the CarpNodes, and list the CarpNodes that differ.
+
+Everything that must last is stored in the cluster's objects, so a restarted operator continues
+where the previous one stopped. The planner also caches its last results (``planner_cache``), so
+that it recomputes only the groups that a change can affect. It never assumes that a write has
+succeeded: whatever one plan wrote is compared again in the next.
 """
 
 __all__ = ["CarpNodeWrite", "Plan", "Planner"]
@@ -36,112 +60,129 @@ from .status import StatusInput, build_status, member_warnings, outages_of
 from .world import Changes, KeyRing, Refusal, World
 
 _AFTER_EVERY_ADVSKEW = 256
+"""A sort key that is greater than every valid advskew."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CarpNodeWrite:
-    """A CarpNode that should be applied."""
+    """The desired spec of one CarpNode."""
 
     name: str
     owner_uid: str
+    """The UID of the Node, which owns the CarpNode."""
     groups: tuple[Entry, ...]
     roll_call: int = 0
+    """A counter that the operator raises to make the node send a fresh report."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
-    """Everything to write, in the order in which to write it."""
+    """Everything that the operator has to write, in the order in which to write it."""
 
     rings: tuple[tuple[CarpGroup, KeyRing], ...] = ()
+    """The keys to store in the Secret of each group."""
     carp_nodes: tuple[CarpNodeWrite, ...] = ()
     statuses: tuple[tuple[str, dict[str, Any]], ...] = ()
+    """Pairs of a group's name and its new status."""
     events: tuple[Event, ...] = ()
     again_in_s: float | None = None
+    """The delay after which to plan again even if nothing changes, or None if no timer is
+    needed."""
 
 
 @dataclass(slots=True)
 class _Draft:
-    """A plan that is being made."""
+    """Collects the parts of a plan while it is being computed."""
 
     now: float
     rings: list[tuple[CarpGroup, KeyRing]] = field(default_factory=list)
     statuses: list[tuple[str, dict[str, Any]]] = field(default_factory=list)
     events: list[Event] = field(default_factory=list)
-    calls: dict[str, int] = field(default_factory=dict)
-    """Roll calls to raise, by node."""
-    touched: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
-    """By node: groups whose entries there may have to be written."""
+    roll_calls: dict[str, int] = field(default_factory=dict)
+    """The new value of the roll call counter, by node."""
+    dirty_entries: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
+    """For each node, the groups whose entries may have to be written."""
     again_in_s: float | None = None
 
-    def look_again(self, in_s: float | None) -> None:
-        if in_s is not None:
-            self.again_in_s = in_s if self.again_in_s is None else min(in_s, self.again_in_s)
+    def plan_again_in(self, delay_s: float) -> None:
+        """Request another plan after this delay at the latest."""
+        self.again_in_s = delay_s if self.again_in_s is None else min(delay_s, self.again_in_s)
+
+
+class _InvalidHandover(Exception):
+    """A handover request names a node that cannot be the successor."""
 
 
 class Planner:
-    """``plan`` it again whenever something changed. ``make_key`` gives a new key of a mode, as a ring holds it.
+    """Plans all CarpGroups. Call ``plan`` whenever something in the cluster has changed.
 
-    ``balanced``: a new group gets its ranks with regard to those of the others; if not, they follow from the names of group and nodes.
+    ``make_key`` returns a new random key for an authentication mode, in the format of a key ring.
+    If ``balanced`` is true, new groups are ranked so that their masters are distributed evenly over
+    the nodes. Otherwise the ranks depend only on the names of the group and the nodes.
     """
 
     def __init__(self, make_key: Callable[[Mode], bytes], *, balanced: bool = True) -> None:
         self._make_key = make_key
-        self._balance = RankBalancer() if balanced else None
-        self._memory = PlannerCache()
+        self._balancer = RankBalancer() if balanced else None
+        self._cache = PlannerCache()
         self._avoided: dict[str, Avoidance] = {}
-        """Empty at first, because the operator before this one may have died with the host. An Event that it has written stays one."""
+        """The hosts that other nodes avoided at the last plan. It starts empty, because the
+        previous operator may have died with such a host before it wrote the Event. If it did write
+        the Event, ours has the same name and is no duplicate."""
 
     def plan(self, world: World, changes: Changes, now: float) -> Plan:
-        """What to write, in five steps. Each takes only the groups that ``changes`` may concern. ``now`` in seconds since 1970."""
-        memory = self._memory
+        """Return the writes that bring ``world`` to the desired state.
+
+        Each step handles only the groups that ``changes`` can affect. ``now`` is a Unix time.
+        """
+        cache = self._cache
         draft = _Draft(now)
-        deleted = memory.groups.keys() - world.groups.keys()
+        deleted = cache.groups.keys() - world.groups.keys()
         for name in deleted:
-            self._mark_nodes(world, name, draft)
-            memory.forget(name)
-            if self._balance:
-                self._balance.forget(name)
+            self._mark_entries_dirty(world, name, draft)
+            cache.forget(name)
+            if self._balancer:
+                self._balancer.forget(name)
 
-        # 1. Which nodes can run each group, and on which networks?
-        claiming = self._update_claims(world, changes)
-        # A former address or network is free only when no CarpNode holds it any more, so that can change only when one was written.
-        may_release = memory.releasing() if changes.written else set()
-        running_changed = self._update_running(world, (changes.statuses | may_release) - claiming)
+        # 1. Find the nodes that can run each group, and the networks that it uses.
+        updated = self._update_claims(world, changes)
+        # A group releases a former address or network when the last CarpNode stops listing it,
+        # which can happen only when a CarpNode was written.
+        may_release = cache.releasing() if changes.written else set()
+        usage_changed = self._update_usage(world, (changes.statuses | may_release) - updated)
 
-        # 2. Which VHID does each group get, or why none? This depends on all groups.
-        must_allocate = claiming or deleted or changes.nodes or running_changed
-        allocated = self._allocate(world) if must_allocate else set()
+        # 2. Allocate VHIDs and addresses. The result for one group depends on all the others.
+        must_allocate = updated or deleted or changes.nodes or usage_changed
+        reallocated = self._allocate(world) if must_allocate else set()
 
-        # 3. What should each member run: with which rank, and which keys?
-        reported = memory.need_status(world, changes)
-        may_go_on = {
-            name for name in reported if memory.may_take_next_step(world, world.groups[name])
-        }
-        undecided = (
-            claiming | allocated | may_go_on | memory.ranked_by_others(world, changes.written)
-        )
-        # Some groups take further nodes when members fail, so a report can change who is a member.
-        undecided |= {name for name in reported if memory.groups[name].depends_on_health}
-        undecided |= memory.in_sync_with(
-            undecided
-        )  # The groups of a sync group have the same ranks.
-        for name in memory.in_order(undecided):
+        # 3. Choose the members, ranks and keys.
+        stale_statuses = cache.need_status(world, changes)
+        undecided = updated | reallocated | cache.ranked_by_others(world, changes.written)
+        for name in stale_statuses:
+            # A report can advance a handover or a key rotation. And some groups add members when
+            # others fail, so a report can also change the membership.
+            may_advance = cache.may_take_next_step(world, world.groups[name])
+            if may_advance or cache.groups[name].depends_on_health:
+                undecided.add(name)
+        # The groups of a sync group fail over together, so they must have the same ranks.
+        undecided |= cache.in_sync_with(undecided)
+        for name in cache.in_order(undecided):
             self._decide(world, name, draft)
 
-        # 4. What has a user to know?
-        for name in sorted(undecided | reported):
+        # 4. Derive statuses and Events from the reports.
+        for name in sorted(undecided | stale_statuses):
             self._update_status(world, name, draft)
         avoided = find_avoided(world.nodes, world.carp_nodes)
-        avoided_before = self._avoided
+        draft.events.extend(avoidance_events(world.nodes, self._avoided, avoided))
         self._avoided = avoided
-        draft.events.extend(avoidance_events(world.nodes, avoided_before, avoided))
 
-        # 5. Which CarpNodes differ from all this?
+        # 5. List the CarpNodes that differ from the desired state. Those that the last plan wrote
+        # are compared again, because a write may have failed.
         for name in undecided:
-            self._mark_nodes(world, name, draft)
-        # The CarpNodes that the last plan wrote are compared again, because writing may have failed.
-        writes = self._writes(world, changes.written | changes.nodes | memory.written, draft)
-        memory.written = {write.name for write in writes}
+            self._mark_entries_dirty(world, name, draft)
+        dirty_nodes = changes.written | changes.nodes | cache.written
+        writes = self._carp_node_writes(world, dirty_nodes, draft)
+        cache.written = {write.name for write in writes}
         return Plan(
             rings=tuple(draft.rings),
             carp_nodes=writes,
@@ -150,143 +191,155 @@ class Planner:
             again_in_s=draft.again_in_s,
         )
 
-    # ---- who gets what ----------------------------------------------------------------------------------------
+    # ---- steps 1 and 2: membership and allocation ------------------------------------------------
 
     def _update_claims(self, world: World, changes: Changes) -> set[str]:
-        """Look at each group whose spec or whose nodes changed. Returns their names."""
-        claiming = (changes.groups & world.groups.keys()) | (
-            world.groups.keys() - self._memory.groups.keys()
-        )
-        for name in claiming:
-            self._update_group(world, world.groups[name], select_members(world.groups[name], world))
+        """Update each group whose spec or whose nodes have changed, and return their names."""
+        cache = self._cache
+        new_groups = world.groups.keys() - cache.groups.keys()
+        updated = (changes.groups & world.groups.keys()) | new_groups
+        for name in updated:
+            group = world.groups[name]
+            self._update_claim(world, group, select_members(group, world))
+
         working = working_nodes(world)
         links_down = {name: carp_node.links_down for name, carp_node in world.carp_nodes.items()}
-        nodes_changed = bool(changes.nodes) or (working, links_down) != (
-            self._memory.working,
-            self._memory.links_down,
-        )
-        self._memory.working, self._memory.links_down = working, links_down
-        for name in self._memory.groups.keys() - claiming if nodes_changed else ():
-            known = self._memory.groups[name]
-            touched = known.membership.judge(world.groups[name], world, changes.nodes)
+        health_changed = working != cache.working or links_down != cache.links_down
+        cache.working = working
+        cache.links_down = links_down
+        if not changes.nodes and not health_changed:
+            return updated
+
+        for name in cache.groups.keys() - updated:
+            cached = cache.groups[name]
+            is_affected = cached.membership.judge(world.groups[name], world, changes.nodes)
             if (
-                touched
-                or known.depends_on_health
-                or not known.membership.nodes
-                or not known.entries.keys().isdisjoint(changes.nodes)
+                is_affected
+                or cached.depends_on_health
+                or not cached.membership.nodes
+                or not cached.entries.keys().isdisjoint(changes.nodes)
             ):
-                claiming.add(name)
-                self._update_group(world, world.groups[name], known.membership)
-        return claiming
+                updated.add(name)
+                self._update_claim(world, world.groups[name], cached.membership)
+        return updated
 
-    def _update_running(self, world: World, names: Iterable[str]) -> bool:
-        """Note what these groups run with by now. Returns whether anything changed."""
-        news = False
+    def _update_usage(self, world: World, names: Iterable[str]) -> bool:
+        """Record which VHID, addresses and networks these groups use. Return whether any differ."""
+        has_changed = False
         for name in names:
-            group, known = world.groups.get(name), self._memory.groups.get(name)
-            if group is not None and known is not None:
-                running = _running(world, group, known.membership, known.claim.networks)
-                news = news or running != known.claim.running
-                known.claim = Claim(group, known.claim.networks, running)
-        return news
+            group = world.groups.get(name)
+            cached = self._cache.groups.get(name)
+            if group is not None and cached is not None:
+                networks = cached.claim.networks
+                current = _current_allocation(world, group, cached.membership, networks)
+                has_changed = has_changed or current != cached.claim.running
+                cached.claim = Claim(group, networks, current)
+        return has_changed
 
-    def _update_group(self, world: World, group: CarpGroup, membership: Membership) -> None:
-        known = self._memory.groups.get(group.name)
-        invalid = known.invalid if known and known.claim.group is group else refuse_invalid(group)
-        place = placement_of(group)
-        # Without a member: where it would be, so that its VHID is there when a member comes back.
-        interfaces = membership.nodes.values() or [
-            find_interface(place, one.interfaces) for one in world.carp_nodes.values()
-        ]
-        networks = networks_of(place, interfaces)
-        claim = Claim(group, networks, _running(world, group, membership, networks))
-        if known is None:
-            self._memory.groups[group.name] = CachedGroup(membership, claim, invalid)
-        else:
-            known.membership, known.claim, known.invalid = membership, claim, invalid
-        source = source_key(group, world.secrets, world.rings.get(group.name))
-        objection = invalid or refuse_placement(world, group, membership)
-        self._memory.groups[group.name].objection = objection or (
-            source if isinstance(source, Refusal) else None
+    def _update_claim(self, world: World, group: CarpGroup, membership: Membership) -> None:
+        """Cache what the group asks for, and any refusal that does not depend on other groups."""
+        cached = self._cache.groups.get(group.name)
+        invalid = (
+            cached.invalid if cached and cached.claim.group is group else refuse_invalid(group)
         )
+        placement = placement_of(group)
+        # A group without members claims the networks where it would run, so that its VHID is still
+        # free when a member comes back.
+        interfaces = membership.nodes.values() or [
+            find_interface(placement, node.interfaces) for node in world.carp_nodes.values()
+        ]
+        networks = networks_of(placement, interfaces)
+        claim = Claim(group, networks, _current_allocation(world, group, membership, networks))
+        if cached is None:
+            cached = CachedGroup(membership, claim, invalid)
+            self._cache.groups[group.name] = cached
+        else:
+            cached.membership = membership
+            cached.claim = claim
+            cached.invalid = invalid
+        key = source_key(group, world.secrets, world.rings.get(group.name))
+        key_refusal = key if isinstance(key, Refusal) else None
+        cached.objection = invalid or refuse_placement(world, group, membership) or key_refusal
 
     def _allocate(self, world: World) -> set[str]:
-        """Returns the groups that get another VHID than before, or another refusal."""
-        refused = {
-            name: known.objection for name, known in self._memory.groups.items() if known.objection
+        """Allocate all VHIDs again, and return the groups whose VHID or refusal has changed."""
+        groups = self._cache.groups
+        claims = [cached.claim for cached in groups.values()]
+        refused = {name: cached.objection for name, cached in groups.items() if cached.objection}
+        node_addresses = {
+            address: node.name for node in world.nodes.values() for address in node.addresses
         }
-        own = {address: node.name for node in world.nodes.values() for address in node.addresses}
-        outcomes = allocate(
-            (known.claim for known in self._memory.groups.values()),
-            own,
-            vhid_candidates(world),
-            refused,
-        )
-        changed = {
-            name
-            for name, outcome in outcomes.items()
-            if self._memory.groups[name].outcome != outcome
-        }
+        outcomes = allocate(claims, node_addresses, vhid_candidates(world), refused)
+        changed = {name for name, outcome in outcomes.items() if groups[name].outcome != outcome}
         for name in changed:
-            self._memory.groups[name].outcome = outcomes[name]
+            groups[name].outcome = outcomes[name]
         return changed
 
-    # ---- what should run --------------------------------------------------------------------------------------
+    # ---- step 3: members, ranks and keys ---------------------------------------------------------
 
     def _decide(self, world: World, name: str, draft: _Draft) -> None:
-        group, known = world.groups[name], self._memory.groups[name]
-        if isinstance(known.outcome, int):
+        """Build the desired entries of one group, and add any change of its keys to the draft."""
+        group = world.groups[name]
+        cached = self._cache.groups[name]
+        if isinstance(cached.outcome, int):
             decision = decide(
                 world,
                 group,
-                known.outcome,
-                known.membership,
-                known.decision,
+                cached.outcome,
+                cached.membership,
+                cached.decision,
                 self._make_key,
-                self._balance,
-                self._memory.leader_of(group),
+                self._balancer,
+                self._cache.leader_of(group),
             )
         else:
-            assert known.outcome is not None
+            assert cached.outcome is not None
             decision = keep_running_version(
-                world, group, known.outcome, known.membership, known.decision, self._balance
+                world, group, cached.outcome, cached.membership, cached.decision, self._balancer
             )
-        held = world.rings.get(name)
-        known.has_next_key_step = held is not None and decision.ring not in (None, held)
-        if decision.ring is not None and decision.ring != held:
+        stored_ring = world.rings.get(name)
+        cached.has_next_key_step = stored_ring is not None and decision.ring not in (
+            None,
+            stored_ring,
+        )
+        if decision.ring is not None and decision.ring != stored_ring:
             draft.rings.append((group, decision.ring))
-            draft.events += key_events(group, held, decision.ring)
-        self._mark_nodes(world, name, draft)
-        known.decision = decision
-        self._memory.set_entries(name, decision.entries)
+            draft.events += key_events(group, stored_ring, decision.ring)
+        self._mark_entries_dirty(world, name, draft)
+        cached.decision = decision
+        self._cache.set_entries(name, decision.entries)
 
-    def _mark_nodes(self, world: World, name: str, draft: _Draft) -> None:
-        """The CarpNodes that hold the group, or should hold it, have to be compared."""
-        for node in self._memory.groups[name].entries:
-            draft.touched[node].add(name)
+    def _mark_entries_dirty(self, world: World, name: str, draft: _Draft) -> None:
+        """Have step 5 compare the group's entry in every CarpNode that has or should have one."""
+        for node in self._cache.groups[name].entries:
+            draft.dirty_entries[node].add(name)
         for node, carp_node in world.carp_nodes.items():
             if name in carp_node.spec_groups:
-                draft.touched[node].add(name)
+                draft.dirty_entries[node].add(name)
 
-    # ---- what is ----------------------------------------------------------------------------------------------
+    # ---- step 4: statuses, Events and handovers --------------------------------------------------
 
     def _update_status(self, world: World, name: str, draft: _Draft) -> None:
-        """Add what the reports of one group call for to the draft: its status, Events, roll calls, a handover and the next look."""
+        """Evaluate the reports of one group.
+
+        This can add a status, Events, roll calls, a handover and a timer to the draft.
+        """
         group = world.groups[name]
-        known = self._memory.groups[name]
-        assert known.decision is not None
+        cached = self._cache.groups[name]
+        assert cached.decision is not None
         time = format_time(draft.now)
         reports = {
-            node: one.groups[name] for node, one in world.carp_nodes.items() if name in one.groups
+            node: carp_node.groups[name]
+            for node, carp_node in world.carp_nodes.items()
+            if name in carp_node.groups
         }
-        claims_before = known.masters or claims_from_status(
-            group.status
-        )  # An operator that has just started has only the status.
-        masters = find_masters(reports, world.nodes, world.carp_nodes, draft.now, claims_before)
-        known.masters = masters.claims
-        given = StatusInput(
+        # An operator that has just started knows the previous masters only from the status.
+        previous_claims = cached.masters or claims_from_status(group.status)
+        masters = find_masters(reports, world.nodes, world.carp_nodes, draft.now, previous_claims)
+        cached.masters = masters.claims
+        inputs = StatusInput(
             group=group,
-            decision=known.decision,
+            decision=cached.decision,
             reports=reports,
             masters=masters,
             nodes=world.nodes,
@@ -297,33 +350,37 @@ class Planner:
                 if name in altered
             },
         )
-        lasting_outages = known.patience.lasting(outages_of(given), group, draft.now)
-        status = build_status(given, time, lasting_outages)
-        known.status = status
-        known.unconfirmed = (
-            True  # The next plan checks whether the API server has it, because writing may fail.
-        )
-        # The old master may report before the new one. A status written in between would show an ordinary handover as a lost master.
+        lasting_outages = cached.patience.lasting(outages_of(inputs), group, draft.now)
+        status = build_status(inputs, time, lasting_outages)
+        cached.status = status
+        # The write may fail, so the next plan checks that the API server has this status.
+        cached.unconfirmed = True
+        # The old master may report before the new one does. A status written in between would show
+        # an ordinary handover as the loss of the master.
         awaits_successor = (
-            masters.changing and group.status.master is not None and bool(known.decision.members)
+            masters.changing and group.status.master is not None and bool(cached.decision.members)
         )
         if lacks_status(world, name, status) and not awaits_successor:
             draft.statuses.append((name, status))
             draft.events += transition_events(group, status, reports, masters.external)
-        complaints = member_warnings(given)
-        # At the first look nothing counts as new, or every restart of the operator would repeat the Events.
-        complaints_before = complaints if known.complaints is None else known.complaints
-        draft.events += warning_events(group, complaints_before, complaints, time)
-        known.complaints = complaints
-        for node, call in masters.roll_calls.items():
-            draft.calls[node] = max(call, draft.calls.get(node, 0))
-        expires_in_s = self._hand_over(world, group, reports, masters.node, draft)
-        deadlines = (masters.again_in_s, expires_in_s, known.patience.again_in_s(draft.now))
-        known.has_deadline = any(in_s is not None for in_s in deadlines)
-        for in_s in deadlines:
-            draft.look_again(in_s)
 
-    def _hand_over(
+        warnings = member_warnings(inputs)
+        # In the first plan no warning counts as new. Otherwise every restart of the operator would
+        # repeat the Events.
+        previous_warnings = warnings if cached.complaints is None else cached.complaints
+        draft.events += warning_events(group, previous_warnings, warnings, time)
+        cached.complaints = warnings
+
+        for node, roll_call in masters.roll_calls.items():
+            draft.roll_calls[node] = max(roll_call, draft.roll_calls.get(node, 0))
+        expires_in_s = self._forward_handover(world, group, reports, masters.node, draft)
+        timers = (masters.again_in_s, expires_in_s, cached.patience.again_in_s(draft.now))
+        delays_s = [delay_s for delay_s in timers if delay_s is not None]
+        cached.has_deadline = bool(delays_s)
+        if delays_s:
+            draft.plan_again_in(min(delays_s))
+
+    def _forward_handover(
         self,
         world: World,
         group: CarpGroup,
@@ -331,126 +388,146 @@ class Planner:
         master: str,
         draft: _Draft,
     ) -> float | None:
-        """Put a handover that a user asked for into the master's entry. Returns the seconds until it is too late."""
+        """Put the user's handover request, if there is one, into the entry of the master.
+
+        Return the seconds until the request expires, or None if no request is pending.
+        """
         request = group.handover
-        known = self._memory.groups[group.name]
-        if request is None or known.decision is None:
-            known.refusals = {}
+        cached = self._cache.groups[group.name]
+        decision = cached.decision
+        if request is None or decision is None:
+            cached.refusals = {}
             return None
-        is_first_plan = known.refusals is None
-        asked_id, asked_at = known.asked
-        if asked_id != request.id:
-            # Clocks may differ, but a new request that comes while the operator runs is from now.
-            # ``was_new`` is False if the time was old already when it was written, as in a manifest that is applied again.
+        is_first_plan = cached.refusals is None
+        last_request_id, requested_at = cached.asked
+        if last_request_id != request.id:
+            # The user's clock may differ from ours, so a request that arrives while the operator
+            # runs is dated now. That does not apply if its time was already old when it was
+            # written, as in a manifest that is applied again.
             saw_it_arrive = request.was_new and not is_first_plan
-            asked_at = draft.now if saw_it_arrive else request.at
-            known.asked = request.id, asked_at
-            known.asked_master = ""
-        left_s = HANDOVER_TTL_S - abs(
-            draft.now - asked_at
-        )  # A request from the future is as void as an old one.
-        receipts = {
+            requested_at = draft.now if saw_it_arrive else request.at
+            cached.asked = (request.id, requested_at)
+            cached.asked_master = ""
+        # A request that is dated too far in the future is ignored, like an old one.
+        remaining_s = HANDOVER_TTL_S - abs(draft.now - requested_at)
+        responses = {
             node: report for node, report in reports.items() if report.handover_id == request.id
         }
-        # The successor may report before the old master does. If it got the request too, it would hand the addresses back.
-        master_has_changed = known.asked_master not in ("", master)
-        is_open = left_s > 0 and not receipts and not master_has_changed
+        # The successor may report before the old master does. If the successor got the request too,
+        # it would hand the addresses back.
+        master_has_changed = cached.asked_master not in ("", master)
+        is_pending = remaining_s > 0 and not responses and not master_has_changed
 
-        refusals = {
+        errors = {
             node: report.handover_refusal
-            for node, report in receipts.items()
+            for node, report in responses.items()
             if report.handover_refusal
         }
-        wrong_target = _wrong_target(request, master, known.decision, group.mode) if is_open else ""
-        if wrong_target:
-            refusals[master] = wrong_target
-        # At the first look nothing counts as new, or every restart of the operator would repeat the Events.
-        refusals_before = refusals if known.refusals is None else known.refusals
-        draft.events += handover_events(group, refusals_before, refusals)
-        known.refusals = refusals
-        if not is_open or wrong_target or master not in known.decision.entries:
+        if is_pending:
+            try:
+                _check_successor(request, master, decision, group.mode)
+            except _InvalidHandover as error:
+                errors[master] = str(error)
+                is_pending = False
+        # In the first plan no error counts as new. Otherwise every restart of the operator would
+        # repeat the Events.
+        previous_errors = errors if cached.refusals is None else cached.refusals
+        draft.events += handover_events(group, previous_errors, errors)
+        cached.refusals = errors
+        if not is_pending or master not in decision.entries:
             return None
 
-        source = _advert_source(world, group, known.decision, reports, request.to)
-        entry = with_handover(known.decision.entries[master], request, source)
-        self._memory.set_entries(group.name, {**known.decision.entries, master: entry})
-        known.asked_master = master
-        return left_s
+        successor_address = _advert_source(world, group, decision, reports, request.to)
+        entry = with_handover(decision.entries[master], request, successor_address or "")
+        self._cache.set_entries(group.name, {**decision.entries, master: entry})
+        cached.asked_master = master
+        return remaining_s
 
-    # ---- what to write ----------------------------------------------------------------------------------------
+    # ---- step 5: the CarpNodes to write ----------------------------------------------------------
 
-    def _writes(self, world: World, whole: set[str], draft: _Draft) -> tuple[CarpNodeWrite, ...]:
-        """CarpNodes that differ from what they should be. The node that should become master comes first, so that it does.
+    def _carp_node_writes(
+        self, world: World, dirty_nodes: set[str], draft: _Draft
+    ) -> tuple[CarpNodeWrite, ...]:
+        """Return the CarpNodes that differ from their desired state.
 
-        ``whole``: CarpNodes of which every entry is compared.
+        All entries of ``dirty_nodes`` are compared, but only the dirty entries of other nodes. The
+        node with the best rank is written first, so that it starts first and becomes master.
         """
         writes = []
-        concerned = whole | draft.touched.keys() | draft.calls.keys()
-        # A CarpNode that we cannot read is not written, so that what runs there goes on.
+        affected = dirty_nodes | draft.dirty_entries.keys() | draft.roll_calls.keys()
+        # A CarpNode that we cannot read is not written, so that its groups keep running.
         writable = world.nodes.keys() - world.unreadable_nodes
-        for node in concerned & writable:
+        for node in affected & writable:
             current = world.carp_nodes.get(node)
-            owner = world.nodes[node].uid
-            wanted = entries_for_agent(current, self._memory.entries[node])
-            held = current.spec_groups if current else {}
-            names = held.keys() | wanted.keys() if node in whole else draft.touched[node]
-            differing = [name for name in names if held.get(name) != wanted.get(name)]
-            # An old CustomResourceDefinition drops new fields. Such an entry differs however often it is written.
+            owner_uid = world.nodes[node].uid
+            desired = entries_for_agent(current, self._cache.entries[node])
+            actual = current.spec_groups if current else {}
+            if node in dirty_nodes:
+                names = actual.keys() | desired.keys()
+            else:
+                names = draft.dirty_entries[node]
+            differing = [name for name in names if actual.get(name) != desired.get(name)]
+            # An outdated CustomResourceDefinition drops new fields. Such an entry would differ
+            # however often we wrote it.
             altered = world.altered_entries.get(node, {})
             differing = [
                 name
                 for name in differing
                 if name not in altered
-                or not altered[name].explains(wanted.get(name), held.get(name))
+                or not altered[name].explains(desired.get(name), actual.get(name))
             ]
-            # The number of a roll call never goes down, or the node would seem not to have been asked.
-            call = max(draft.calls.get(node, 0), current.roll_call if current else 0)
+            # The counter never goes down, or it would look as if the node had not been called.
+            roll_call = max(draft.roll_calls.get(node, 0), current.roll_call if current else 0)
             if current and current.answered_roll_call is not None:
+                # A node that has become ready again must prove that its report is fresh.
                 # See ``CarpNode.has_reported_since_ready``.
-                call = max(call, world.nodes[node].ready_since_ms)
-            is_same = (
-                current
+                roll_call = max(roll_call, world.nodes[node].ready_since_ms)
+            # The keys are compared last, because that needs a pass over all entries of the node.
+            is_up_to_date = (
+                current is not None
                 and not differing
-                and current.owner_uid == owner
-                and current.roll_call == call
+                and current.owner_uid == owner_uid
+                and current.roll_call == roll_call
+                and current.keys.version == keys_for(world, node, desired.values()).version
             )
-            # The keys come last, because comparing them takes a look at every entry of the node.
-            if (
-                current
-                and is_same
-                and current.keys.version == keys_for(world, node, wanted.values()).version
-            ):
+            if is_up_to_date:
                 continue
             best_advskew = min(
-                (wanted[name]["advskew"] for name in differing if name in wanted),
+                (desired[name]["advskew"] for name in differing if name in desired),
                 default=_AFTER_EVERY_ADVSKEW,
             )
             write = CarpNodeWrite(
                 name=node,
-                owner_uid=owner,
-                groups=tuple(wanted[name] for name in sorted(wanted)),
-                roll_call=call,
+                owner_uid=owner_uid,
+                groups=tuple(desired[name] for name in sorted(desired)),
+                roll_call=roll_call,
             )
             writes.append((best_advskew, node, write))
         return tuple(write for _, _, write in sorted(writes, key=lambda item: item[:2]))
 
 
-def _running(
+def _current_allocation(
     world: World, group: CarpGroup, membership: Membership, networks: frozenset[str]
 ) -> CurrentAllocation:
-    """What the group has, by its status and by what stands in CarpNodes: either may be written without the other."""
+    """Return the VHID, addresses and networks that the group uses now.
+
+    Both its status and its entries count, because either may have been written without the other.
+    """
     entries = world.entries(group)
     outdated = {
         node: entry
         for node, entry in entries.items()
         if node not in membership.nodes or not runs_here(group, entry)
     }
-    runs_as_wanted_somewhere = len(outdated) < len(entries)
-    occupied: frozenset[str] = networks if runs_as_wanted_somewhere else frozenset()
-    # A group that moves uses its VHID on the former network until the last entry there is gone.
+    has_current_entry = len(outdated) < len(entries)
+    occupied: frozenset[str] = networks if has_current_entry else frozenset()
+    # A group that moves to another network uses its VHID on the former one until its last entry
+    # there is gone.
     for node, entry in outdated.items():
-        place = placement_of_entry(entry)
-        occupied |= networks_of(place, [find_interface(place, world.carp_nodes[node].interfaces)])
+        placement = placement_of_entry(entry)
+        occupied |= networks_of(
+            placement, [find_interface(placement, world.carp_nodes[node].interfaces)]
+        )
     vhid = group.status.vhid or next((entry["vhid"] for entry in entries.values()), None)
     address_lists = {tuple(entry["addresses"]) for entry in entries.values()}
     texts = {text for address_list in address_lists for text in address_list}
@@ -464,22 +541,27 @@ def _advert_source(
     decision: Decision,
     reports: Mapping[str, GroupReport],
     node: str,
-) -> str:
-    """The address from which the adverts of a member come, by which the master knows it; empty if it is unknown."""
-    # The member's own report comes first, because with IPv6 the source is a link-local address, which no list of interfaces has.
+) -> str | None:
+    """Return the source address of a member's adverts, by which the master identifies it."""
+    # The member's own report is preferred, because IPv6 adverts come from a link-local address,
+    # which the node's list of interfaces does not contain.
     report = reports.get(node)
     if report and report.source:
         return report.source
     member = decision.members.get(node)
-    return source_address(group, member.interface, world.nodes.get(node)) if member else ""
+    return source_address(group, member.interface, world.nodes.get(node)) if member else None
 
 
-def _wrong_target(request: HandoverRequest, master: str, decision: Decision, mode: Mode) -> str:
-    """Why the master cannot hand over to the node that was named; empty if it can."""
+def _check_successor(request: HandoverRequest, master: str, decision: Decision, mode: Mode) -> None:
+    """Raise _InvalidHandover if the master cannot hand over to the node that the user named."""
     if not master or not request.to:
-        return ""
+        return
     if mode is Mode.COMPATIBLE:
-        return "in Compatible mode no member can be named; the best of the others takes over if none is"
+        raise _InvalidHandover(
+            "in Compatible mode no member can be named; the best of the others takes over if none "
+            "is"
+        )
     if request.to not in decision.members:
-        return f"{request.to} is not a member of the group"
-    return f"{request.to} has the addresses already" if request.to == master else ""
+        raise _InvalidHandover(f"{request.to} is not a member of the group")
+    if request.to == master:
+        raise _InvalidHandover(f"{request.to} has the addresses already")

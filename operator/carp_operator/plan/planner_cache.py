@@ -1,7 +1,10 @@
-"""The last results of the planner, and the groups that a change concerns.
+"""Caches the planner's last results, and finds the groups that a change can affect.
 
-A plan of 1000 groups on 100 nodes takes 1.3 s if it computes everything, and a report of one node concerns one group. Without this
-memory a plan takes longer and says the same: what has to last stands in the objects.
+Planning 1000 groups on 100 nodes from scratch takes 1.3 s, but a typical report from a node affects
+only one group. Without the cache, a plan takes longer and has the same result, because everything
+that must last is stored in the cluster's objects.
+
+An *entry* is the configuration of one group in the spec of a CarpNode.
 """
 
 __all__ = ["CachedGroup", "PlannerCache", "lacks_status"]
@@ -26,79 +29,84 @@ from .world import Changes, Refusal, World
 
 @dataclass(slots=True)
 class CachedGroup:
-    """One group at the last look."""
+    """What the last plan computed for one group."""
 
     membership: Membership
     claim: Claim
     invalid: Refusal | None
-    """Why a sidecar would refuse its configuration."""
+    """Why the group's configuration is invalid, or None if it is valid."""
     objection: Refusal | None = None
-    """Why it gets nothing, whatever the other groups have."""
+    """Why the group is refused regardless of the other groups, or None."""
     outcome: int | Refusal | None = None
-    """Its VHID, or why it gets none."""
+    """The group's VHID, or why it gets none. None until the first allocation."""
     decision: Decision | None = None
     entries: dict[str, Entry] = field(default_factory=dict)
-    """What each member's CarpNode should hold: the decision, and a handover if a user asked for one."""
+    """The desired entry of each member: that of the decision, plus any requested handover."""
     status: Mapping[str, Any] | None = None
-    """The status that it should have."""
+    """The desired status."""
     unconfirmed: bool = False
-    """The last plan wrote its status or its key ring, and the API server has not shown them yet."""
+    """True until the API server shows the status and the key ring that the last plan computed."""
     has_next_key_step: bool = False
-    """Its key ring was changed, so its rotation may go on."""
+    """True if the key ring was just changed, so that its rotation may be able to continue."""
     masters: MasterClaims | None = None
-    """Which members called themselves master."""
+    """Which members claimed to be master."""
     has_deadline: bool = False
-    """Its status may change without any report."""
+    """True if a timer may change the status without any new report."""
     complaints: Mapping[WarningKey, str] | None = None
-    """What Events have said already."""
+    """The warnings that Events have already reported. None before the first plan."""
     refusals: Mapping[str, str] | None = None
-    """Why nodes refused the handover that was asked for, by node."""
+    """The error of each node that refused the requested handover. None before the first plan."""
     asked: tuple[str, float] = ("", 0.0)
-    """The id of that handover, and when it was asked for, by the clock of the operator."""
+    """The ID of the last handover request, and its time by the operator's clock."""
     asked_master: str = ""
-    """The node to which that handover was passed on."""
+    """The node to which that request was forwarded. Empty if it has not been forwarded."""
     patience: OutageDebouncer = field(default_factory=OutageDebouncer)
+    """Delays the group's outages until they have lasted long enough to report."""
 
     @property
     def depends_on_health(self) -> bool:
-        """Whether other nodes join when members fail. Most groups have every node that they can have."""
+        """Whether other nodes join when members fail. Most groups have all eligible nodes."""
         if isinstance(self.outcome, Refusal):
             return bool(self.entries)
         return len(self.membership.nodes) > desired_member_count(self.claim.group)
 
 
 class PlannerCache:
-    """All groups, and what all CarpNodes should hold."""
+    """The cached results for all groups, and the desired entries of all CarpNodes."""
 
     def __init__(self) -> None:
         self.groups: dict[str, CachedGroup] = {}
         self.entries: defaultdict[str, dict[str, Entry]] = defaultdict(dict)
-        """By node and group."""
+        """The desired entries, by node and then by group."""
         self.written: set[str] = set()
-        """CarpNodes that the last plan wrote. Writing may have failed."""
+        """The CarpNodes that the last plan wrote. Those writes may have failed."""
         self.working: set[str] = set()
-        """The nodes that worked at the last look."""
+        """The nodes that were working at the last plan."""
         self.links_down: dict[str, frozenset[str]] = {}
-        """By node, at the last look."""
+        """The interfaces of each node that were down at the last plan."""
 
     def set_entries(self, name: str, entries: Mapping[str, Entry]) -> None:
-        """A group should have these entries, by node, and no others."""
-        known = self.groups[name]
-        for node in known.entries.keys() - entries.keys():
+        """Replace the desired entries of a group, which are given by node."""
+        cached = self.groups[name]
+        for node in cached.entries.keys() - entries.keys():
             del self.entries[node][name]
         for node, entry in entries.items():
             self.entries[node][name] = entry
-        known.entries = dict(entries)
+        cached.entries = dict(entries)
 
     def forget(self, name: str) -> None:
-        """A group was deleted."""
+        """Remove a deleted group."""
         self.set_entries(name, {})
         del self.groups[name]
 
     def in_order(self, names: Iterable[str]) -> list[str]:
-        """Groups that run come first, because the ranks of new ones depend on theirs; then the oldest. In a sync group, one leads."""
+        """Sort groups into the order in which to decide them.
 
-        def place(name: str) -> tuple[object, ...]:
+        The other groups of a sync group copy the ranks of its leader, so they come last. Running
+        groups come before new ones, whose ranks depend on theirs. Otherwise the oldest is first.
+        """
+
+        def sort_key(name: str) -> tuple[object, ...]:
             claim = self.groups[name].claim
             return (
                 self._leader(claim.group) != name,
@@ -108,43 +116,42 @@ class PlannerCache:
                 name,
             )
 
-        return sorted(names, key=place)
+        return sorted(names, key=sort_key)
 
     def _leader(self, group: CarpGroup) -> str:
-        """The oldest accepted group of a sync group, which may be the group itself."""
-        if not group.config.sync_group:
+        """Return the oldest accepted group of the same sync group, which may be ``group``."""
+        sync_group = group.config.sync_group
+        if not sync_group:
             return group.name
-        claims = [
-            known.claim.group
-            for known in self.groups.values()
-            if not isinstance(known.outcome, Refusal)
+        accepted = [
+            cached.claim.group
+            for cached in self.groups.values()
+            if cached.claim.group.config.sync_group == sync_group
+            and not isinstance(cached.outcome, Refusal)
         ]
-        tied = [one for one in claims if one.config.sync_group == group.config.sync_group]
-        return min(tied, key=lambda one: (one.created, one.uid), default=group).name
+        return min(accepted, key=lambda other: (other.created, other.uid), default=group).name
 
     def leader_of(self, group: CarpGroup) -> Decision | None:
-        """What was decided for the group that decides the ranks of this one; None if it has its own."""
+        """Return the decision whose ranks this group must copy, or None if it has its own ranks."""
         leader = self._leader(group)
         return None if leader == group.name else self.groups[leader].decision
 
     def in_sync_with(self, names: Iterable[str]) -> set[str]:
-        """All groups of the sync groups that these are in."""
-        synced = {self.groups[name].claim.group.config.sync_group for name in names} - {""}
-        return (
-            {
-                name
-                for name, known in self.groups.items()
-                if known.claim.group.config.sync_group in synced
-            }
-            if synced
-            else set()
-        )
+        """Return all groups that are in a sync group with one of these groups."""
+        sync_groups = {self.groups[name].claim.group.config.sync_group for name in names} - {""}
+        if not sync_groups:
+            return set()
+        return {
+            name
+            for name, cached in self.groups.items()
+            if cached.claim.group.config.sync_group in sync_groups
+        }
 
-    # ---- which groups a change concerns -----------------------------------------------------------------------
+    # ---- which groups a change affects -----------------------------------------------------------
 
     def releasing(self) -> set[str]:
-        """Groups that still have an address or a network that they should not have. It is free when no CarpNode holds it."""
-        claims = {name: known.claim for name, known in self.groups.items()}
+        """Return the groups that still use an address or a network that they no longer ask for."""
+        claims = {name: cached.claim for name, cached in self.groups.items()}
         return {
             name
             for name, claim in claims.items()
@@ -153,44 +160,50 @@ class PlannerCache:
         }
 
     def need_status(self, world: World, changes: Changes) -> set[str]:
-        """A node reported something, a deadline may have passed, or the API server lacks what the last plan wrote."""
-        found = changes.reports & self.groups.keys()
-        for name, known in self.groups.items():
-            if known.unconfirmed or name in changes.statuses:
-                ring = known.decision.ring if known.decision else None
-                known.unconfirmed = lacks_status(world, name, known.status) or ring not in (
-                    None,
-                    world.rings.get(name),
-                )
-            if known.unconfirmed or known.has_deadline:
-                found.add(name)
-        return found
+        """Return the groups whose status has to be computed again.
+
+        That is the case if a node has reported something, if a timer may have expired, or if the
+        API server lacks what the last plan wrote.
+        """
+        stale = changes.reports & self.groups.keys()
+        for name, cached in self.groups.items():
+            if cached.unconfirmed or name in changes.statuses:
+                ring = cached.decision.ring if cached.decision else None
+                lacks_ring = ring not in (None, world.rings.get(name))
+                cached.unconfirmed = lacks_status(world, name, cached.status) or lacks_ring
+            if cached.unconfirmed or cached.has_deadline:
+                stale.add(name)
+        return stale
 
     def may_take_next_step(self, world: World, group: CarpGroup) -> bool:
-        """Whether a report may let a handover or a key rotation go on."""
-        known, held = self.groups[group.name], world.rings.get(group.name)
-        ring, rotating = (
-            (known.decision.ring, known.decision.rotating) if known.decision else (None, False)
-        )
-        return (
-            group.handover is not None
-            or known.has_next_key_step
-            or rotating
-            or ring not in (None, held)
-        )
+        """Return whether a new report could advance a handover or a key rotation of the group."""
+        cached = self.groups[group.name]
+        if group.handover is not None or cached.has_next_key_step:
+            return True
+        decision = cached.decision
+        if decision is None:
+            return False
+        return decision.rotating or decision.ring not in (None, world.rings.get(group.name))
 
     def ranked_by_others(self, world: World, written: Iterable[str]) -> set[str]:
-        """Groups with other ranks in these CarpNodes than were decided: another operator acts too, or a person edited a CarpNode."""
-        found = set()
+        """Return the groups whose ranks in the ``written`` CarpNodes are not the desired ones.
+
+        That happens if a second operator is active, or if a person has edited a CarpNode.
+        """
+        changed = set()
         for node in set(written) & world.carp_nodes.keys():
-            wanted = self.entries[node]
+            desired = self.entries[node]
             for name, entry in world.carp_nodes[node].spec_groups.items():
-                if name in wanted and wanted[name].get("advskew") != entry.get("advskew"):
-                    found.add(name)
-        return found
+                if name in desired and desired[name].get("advskew") != entry.get("advskew"):
+                    changed.add(name)
+        return changed
 
 
 def lacks_status(world: World, group: str, status: Mapping[str, Any] | None) -> bool:
-    """Whether the group has another status than this one."""
-    held, altered = world.groups[group].status.raw, world.altered_statuses.get(group)
-    return held != status and (altered is None or not altered.explains(status, held))
+    """Return whether ``status`` has to be written to the group.
+
+    It does not if the API server already has it, or is known to drop the part that differs.
+    """
+    actual = world.groups[group].status.raw
+    altered = world.altered_statuses.get(group)
+    return actual != status and (altered is None or not altered.explains(status, actual))

@@ -1,4 +1,8 @@
-"""What the status of a CarpPool says: how full it is, and which Services have an address that it does not have any more."""
+"""Computes the status of each CarpPool.
+
+The status says how full the pool is, whether its addresses can be served, and which Services still
+have an address that was removed from the pool.
+"""
 
 __all__ = ["pool_statuses"]
 
@@ -17,9 +21,9 @@ from .service_addresses import Address, Assignment, Pools
 from .service_feasibility import FeasibilityCheck
 from .service_groups import Layout
 
-_SHOWN = 32
-_LARGEST = 2**53
-"""The largest number that every JSON parser keeps."""
+_MAX_LISTED_SERVICES = 32
+_MAX_JSON_INTEGER = 2**53
+"""The largest integer that every JSON parser represents exactly."""
 
 
 def pool_statuses(
@@ -31,103 +35,110 @@ def pool_statuses(
     trial: FeasibilityCheck,
     time: str,
 ) -> dict[str, dict[str, Any]]:
-    """The whole status of each pool. ``unwritten``: groups that are not ``stored`` as the layout has them. ``time`` is now, RFC 3339."""
+    """Return the complete status of each pool by name.
+
+    ``layout`` has the desired CarpGroups for Services, and ``stored`` the existing ones.
+    ``unwritten`` names the groups that still have to be created or updated. ``time`` is the current
+    time in RFC 3339 format.
+    """
     assigned: defaultdict[str, set[Address]] = defaultdict(set)
     outside: defaultdict[str, set[str]] = defaultdict(set)
-    for key, one in assignments.items():
-        for address in one.addresses:
+    for key, assignment in assignments.items():
+        for address in assignment.addresses:
             if owner := pools.owner(address):
                 assigned[owner.name].add(address)
             else:
                 outside[pools.made.get(address, "")].add(key)
-    objections = _objections(layout, pools)
+    errors = _group_errors(layout, pools)
     statuses = {}
     for pool in pools.pools:
         names = {name for name, group in layout.groups.items() if group.place.pool == pool.name}
-        objection = (
-            objections.get(pool.name, "") if names else _objection_in_advance(pool, pools, trial)
-        )
-        ready = _ready(pool, pools, objection)
+        error = errors.get(pool.name) if names else _predict_error(pool, pools, trial)
+        ready = _ready_condition(pool, pools, error)
         groups = [stored[name] for name in names & stored.keys()]
-        obstacle = pool_rollout_condition(pool, ready, groups, names.intersection(unwritten), trial)
+        rollout = pool_rollout_condition(pool, ready, groups, names.intersection(unwritten), trial)
         statuses[pool.name] = _status(
-            pool, ready, obstacle, len(assigned[pool.name]), sorted(outside[pool.name]), time
+            pool, ready, rollout, len(assigned[pool.name]), sorted(outside[pool.name]), time
         )
     return statuses
 
 
-def _objections(layout: Layout, pools: Pools) -> dict[str, str]:
-    """By pool: why one of its groups cannot serve with its settings."""
-    objections = {}
+def _group_errors(layout: Layout, pools: Pools) -> dict[str, str]:
+    """Return, by pool, why one of its groups cannot serve with the pool's settings."""
+    errors = {}
     for group in layout.groups.values():
         if not group.objection:
             continue
         if group.is_behind:
-            objections[group.place.pool] = (
+            errors[group.place.pool] = (
                 f"{group.objection}; its groups go on with their former settings"
             )
-        elif any(
-            map(pools.owner, group.addresses)
-        ):  # An address that has left the pools says nothing about them.
-            objections[group.place.pool] = group.objection
-    return objections
+        # An address that is no longer in any pool says nothing about the pool.
+        elif any(map(pools.owner, group.addresses)):
+            errors[group.place.pool] = group.objection
+    return errors
 
 
-def _objection_in_advance(pool: CarpPool, pools: Pools, trial: FeasibilityCheck) -> str:
-    """Why the first Service of the pool could not be served. It tries both ends of each range, and one that works is enough."""
-    objection = ""
-    for version, address_at in ((4, IPv4Address), (6, IPv6Address)):
+def _predict_error(pool: CarpPool, pools: Pools, check: FeasibilityCheck) -> str | None:
+    """Return why the first Service of an unused pool could not be served, or None if it could.
+
+    Both ends of each range are tried, and one address that works is enough.
+    """
+    error = None
+    for version, address_type in ((4, IPv4Address), (6, IPv6Address)):
         for span in pools.usable(pool, version):
-            numbers = range(span.first, span.last + 1)
-            for direction in (numbers, numbers[::-1]):
+            upwards = range(span.first, span.last + 1)
+            for numbers in (upwards, upwards[::-1]):
+                addresses = (address_type(number) for number in numbers)
                 free = next(
-                    (
-                        address_at(number)
-                        for number in direction
-                        if address_at(number) not in pools.reserved
-                    ),
-                    None,
+                    (address for address in addresses if address not in pools.reserved), None
                 )
-                if free and not (objection := trial.objection(pool.group, [free])):
-                    return ""
-    return objection
+                if free is None:
+                    continue
+                error = check.objection(pool.group, [free])
+                if not error:
+                    return None
+    return error
 
 
 def _status(
     pool: CarpPool,
     ready: Condition,
-    obstacle: Condition | None,
+    rollout: Condition | None,
     assigned: int,
     outside: list[str],
     time: str,
 ) -> dict[str, Any]:
-    total = min(_LARGEST, sum(one.size for one in pool.ranges))
+    total = min(_MAX_JSON_INTEGER, sum(span.size for span in pool.ranges))
     return {
         "observedGeneration": pool.generation,
         "total": total,
         "assigned": assigned,
         "summary": f"{assigned}/{total}",
-        "outside": outside[:_SHOWN],
+        "outside": outside[:_MAX_LISTED_SERVICES],
         "outsideCount": len(outside),
         "conditions": with_rollout_condition(
-            pool.status, [ready], obstacle, generation=pool.generation, time=time
+            pool.status, [ready], rollout, generation=pool.generation, time=time
         ),
     }
 
 
-def _ready(pool: CarpPool, pools: Pools, objection: str) -> Condition:
-    if objection:
-        return Condition(ConditionType.READY, False, PoolReason.GROUP_REFUSED, objection)
+def _ready_condition(pool: CarpPool, pools: Pools, error: str | None) -> Condition:
+    if error:
+        return Condition(ConditionType.READY, False, PoolReason.GROUP_REFUSED, error)
     older = pools.pools[: pools.pools.index(pool)]
     for other in older:
-        if any(one.overlap(another) for one in pool.ranges for another in other.ranges):
-            sentence = f"CarpPool {other.name}, which is older, has some of its addresses too, and keeps them; remove them from one of the two"
-            return Condition(ConditionType.READY, True, PoolReason.OVERLAPS, sentence)
+        if any(span.overlap(older_span) for span in pool.ranges for older_span in other.ranges):
+            message = (
+                f"CarpPool {other.name}, which is older, has some of its addresses too, and keeps "
+                "them; remove them from one of the two"
+            )
+            return Condition(ConditionType.READY, True, PoolReason.OVERLAPS, message)
     if not any(pools.usable(pool, version) for version in (4, 6)):
-        sentence = pools.why_no_network("its addresses", "correct them")
-        return Condition(ConditionType.READY, False, PoolReason.NO_NETWORK, sentence)
-    if sentence := pools.why_all_reserved(pool, 4, 6):
-        return Condition(ConditionType.READY, False, PoolReason.RESERVED, sentence)
+        message = pools.why_no_network("its addresses", "correct them")
+        return Condition(ConditionType.READY, False, PoolReason.NO_NETWORK, message)
+    if message := pools.why_all_reserved(pool, 4, 6):
+        return Condition(ConditionType.READY, False, PoolReason.RESERVED, message)
     return Condition(
         ConditionType.READY, True, PoolReason.SERVING, "Services can have its addresses"
     )

@@ -1,8 +1,14 @@
-"""The rank of every member: named priorities as they are, the others below them.
+"""Assigns a rank to every member of a group.
 
-A group keeps the ranks that stand in the CarpNodes, so nothing moves because another group or node comes or goes. A member that is new to
-the group takes a rank that is free: one that a node has left, else one below the others. If that makes it the best, it is the node that is
-the best of the fewest groups; the second best follows in the same way, so that the groups of a node that dies spread over the others.
+A rank is a CARP advskew from 0 to 255. The member with the lowest number is the best, and wins the
+election. A node with an explicit priority has the rank 255 minus that priority, and all other nodes
+get worse ranks.
+
+A group keeps the ranks that its CarpNodes have, so no address moves when another group or node
+comes or goes. A new member takes a rank that another node has left, or else one that is worse than
+all others. If the best rank is free, it goes to the node that is the best in the fewest groups. The
+second rank is balanced in the same way, so that the groups of a failed node are distributed over
+the others.
 """
 
 __all__ = ["MAX_MEMBERS", "WIDEST_STEP", "RankBalancer", "rank_members", "shuffled"]
@@ -13,29 +19,35 @@ from collections.abc import Iterable, Mapping
 from types import MappingProxyType
 
 MAX_MEMBERS = 255
-"""advskew 0 to 254; 255 never becomes master."""
+"""One member for each advskew from 0 to 254. A member with 255 never becomes master."""
 WIDEST_STEP = 16
-"""Between neighbours, so that an advert of the better one silences the worse before it acts; of more than 16 between the best."""
-_LOWEST = 254
+"""The preferred distance between two ranks. It lets the advert of the better member arrive before
+the worse member takes over. In a group of more than 16, only the best are this far apart."""
+_WORST_RANK = 254
 _NO_RANKS: Mapping[str, int] = MappingProxyType({})
 
 
 class RankBalancer:
-    """Which node is the best of which group, and which one the second best. It follows from the ranks, so losing it costs nothing."""
+    """Counts how often each node is the best or second best of a group, to even out the load.
+
+    The counts follow from the ranks, so they need not be stored.
+    """
 
     def __init__(self) -> None:
         self._order: dict[str, tuple[str, str]] = {}
-        """The best and the second best node by group; empty if there is none."""
+        """The best and the second best node of each group. A name is empty if there is none."""
         self._first: Counter[str] = Counter()
         self._second: Counter[str] = Counter()
         self._pairs: Counter[tuple[str, str]] = Counter()
 
     def note(self, group: str, first: str, second: str) -> None:
+        """Record the best and the second best node of a group."""
         self.forget(group)
         self._order[group] = first, second
         self._count(first, second, 1)
 
     def forget(self, group: str) -> None:
+        """Remove a group from the counts."""
         if group in self._order:
             self._count(*self._order.pop(group), -1)
 
@@ -45,10 +57,14 @@ class RankBalancer:
         self._pairs[first, second] += change
 
     def first_of(self, nodes: Iterable[str]) -> str:
-        """The one that should be the best of the next group. Of equal ones it is the first; empty if there is none."""
+        """Return the node that is the best in the fewest groups, or "" if ``nodes`` is empty.
+
+        In a tie, the earlier node wins.
+        """
         return min(nodes, key=lambda node: self._first[node], default="")
 
     def second_of(self, nodes: Iterable[str], first: str) -> str:
+        """Return the node that is the backup of ``first`` in the fewest groups, or ""."""
         return min(
             nodes, key=lambda node: (self._pairs[first, node], self._second[node]), default=""
         )
@@ -63,21 +79,28 @@ def rank_members(
     waiting: Iterable[str] = (),
     balance: RankBalancer | None = None,
 ) -> dict[str, int]:
-    """advskew by node, best first; no two alike but for priority 0. Of more than 255 nodes only the best are members.
+    """Return the advskew of each member, best first.
 
-    ``before``: the ranks that the group has. ``waiting``: nodes that may still become members, because their agents have not reported yet.
-    The best rank is left free for one of them if it is its turn; otherwise the node whose agent is the first to report would be the best
-    of all groups. ``balance`` is brought up to date; without one the order is a hash of group and node.
+    All ranks differ, except for nodes with priority 0. If there are more than 255 nodes, only the
+    best become members. ``before`` has the group's current ranks.
+
+    ``waiting`` has the nodes that may still become members, but have not reported yet. If it is the
+    turn of such a node to be the best, the best rank is kept free for it. Otherwise the first node
+    to report would become the best of all groups.
+
+    ``balance`` is updated with the result. Without it, a hash of group and node decides the order.
     """
     balance = RankBalancer() if balance is None else balance
     balance.forget(group)
     nodes = set(nodes)
     waiting = set(waiting)
 
-    # 1. A node with a priority has the rank that follows from it. Priority 0 takes no rank, because it never becomes master.
-    named = {node: 255 - priorities[node] for node in nodes | waiting if node in priorities}
-    taken = {advskew for advskew in named.values() if advskew <= _LOWEST}
-    # Nodes that are named and not there may come later. Then no other rank has to change, unless there are too many nodes.
+    # 1. A node with a priority has the rank that follows from it. Priority 0 takes no rank, because
+    # it never becomes master.
+    explicit = {node: 255 - priorities[node] for node in nodes | waiting if node in priorities}
+    taken = {advskew for advskew in explicit.values() if advskew <= _WORST_RANK}
+    # A node that has a priority but is absent may join later. We reserve its rank, so that no other
+    # rank has to change then, unless there are too many nodes.
     has_room_for_absent = len(nodes) + len(priorities) <= MAX_MEMBERS
     reserved = (
         {255 - priority for priority in priorities.values() if priority}
@@ -86,40 +109,50 @@ def rank_members(
     )
 
     # 2. The other members keep their ranks, so that no address moves.
-    unnamed = nodes - named.keys()
-    ranks = _kept({node: before[node] for node in unnamed if node in before}, taken, len(unnamed))
-    newcomers = shuffled(group, unnamed - ranks.keys())
+    without_priority = nodes - explicit.keys()
+    ranks = _kept_ranks(
+        {node: before[node] for node in without_priority if node in before},
+        taken,
+        len(without_priority),
+    )
+    newcomers = shuffled(group, without_priority - ranks.keys())
 
-    # 3. If a full step is free above the best member, the node that is the best of the fewest groups gets it.
+    # 3. If there is room for a rank a full step better than the best member, it goes to the node
+    # that is the best in the fewest groups.
     best_rank, first = min(
-        ((rank, node) for node, rank in (named | ranks).items()), default=(_LOWEST + 1, "")
+        ((rank, node) for node, rank in (explicit | ranks).items()), default=(_WORST_RANK + 1, "")
     )
     top_rank = max(reserved, default=-WIDEST_STEP) + WIDEST_STEP
-    # If a priority has taken a rank, the user has chosen the best node, so nothing is balanced or kept free.
+    # If a priority has taken a rank, the user has chosen the best node, so nothing is balanced or
+    # kept free.
     is_top_free = not taken and best_rank >= top_rank + WIDEST_STEP
     if is_top_free:
-        candidates = shuffled(group, {*newcomers, *waiting} - named.keys())
+        candidates = shuffled(group, {*newcomers, *waiting} - explicit.keys())
         first = balance.first_of(candidates) or first
     first_is_awaited = not taken and first in waiting
-    places = _places(len(newcomers), reserved, set(ranks.values()), spare=first_is_awaited)
+    free_ranks = _ranks_for_newcomers(
+        len(newcomers), reserved, set(ranks.values()), spare=first_is_awaited
+    )
     if first in newcomers:
         newcomers.remove(first)
-        ranks[first] = places.pop(0)
+        ranks[first] = free_ranks.pop(0)
 
-    # 4. If the second place is free too, it is balanced, so that the groups of a node that dies spread over the others.
-    ranked = named | ranks
+    # 4. If the second rank is free too, it is balanced, so that the groups of a failed node are
+    # distributed over the others.
+    ranked = explicit | ranks
     others = [node for node, _ in _best_first(ranked) if node != first]
     second = others[0] if others else ""
-    newcomer_is_second = newcomers and places and (not others or places[0] < ranked[second])
+    newcomer_is_second = newcomers and free_ranks and (not others or free_ranks[0] < ranked[second])
     if newcomer_is_second:
         second = balance.second_of(newcomers, first)
         newcomers.remove(second)
-        ranks[second] = places.pop(0)
+        ranks[second] = free_ranks.pop(0)
     balance.note(group, first, second)
 
-    # 5. The other newcomers take the remaining places. A node for which none is left is no member, and nor is one that is waiting.
-    ranks |= {node: rank for node, rank in named.items() if node in nodes}
-    ranks |= dict(zip(newcomers, places, strict=False))
+    # 5. The other newcomers take the remaining ranks. A node for which no rank is left does not
+    # become a member, and neither does a waiting node.
+    ranks |= {node: rank for node, rank in explicit.items() if node in nodes}
+    ranks |= dict(zip(newcomers, free_ranks, strict=False))
     return dict(_best_first(ranks)[:MAX_MEMBERS])
 
 
@@ -128,67 +161,77 @@ def _best_first(ranks: Mapping[str, int]) -> list[tuple[str, int]]:
 
 
 def shuffled(group: str, nodes: Iterable[str]) -> list[str]:
-    """In an order that differs from group to group."""
+    """Sort the nodes into a pseudo-random order that is stable for each group."""
     return sorted(nodes, key=lambda node: hashlib.sha256(f"{group}\0{node}".encode()).digest())
 
 
-def _kept(before: Mapping[str, int], taken: set[int], count: int) -> dict[str, int]:
-    """The ranks that members go on with: those they have, unless priorities have changed so that they are not below the named ones."""
-    before = {node: rank for node, rank in before.items() if rank <= _LOWEST}
-    ranks, highest = set(before.values()), max(taken, default=-WIDEST_STEP)
-    has_room = count <= _LOWEST - max(highest, -1)
-    if (
-        len(ranks) == len(before)
-        and not ranks & taken
-        and (not has_room or min(ranks, default=_LOWEST) > highest)
-    ):
+def _kept_ranks(before: Mapping[str, int], taken: set[int], count: int) -> dict[str, int]:
+    """Return the ranks of the existing members that have no explicit priority.
+
+    They keep their ranks, unless these collide with or beat a rank in ``taken``, which has the
+    explicit ones. Then they get new ranks in the same order. ``count`` includes the newcomers.
+    """
+    before = {node: rank for node, rank in before.items() if rank <= _WORST_RANK}
+    ranks = set(before.values())
+    worst_taken = max(taken, default=-WIDEST_STEP)
+    are_unique = len(ranks) == len(before) and not ranks & taken
+    has_room = count <= _WORST_RANK - max(worst_taken, -1)
+    are_worse = min(ranks, default=_WORST_RANK) > worst_taken
+    if are_unique and (are_worse or not has_room):
         return before
     order = sorted(before, key=lambda node: (before[node], node))
-    return dict(zip(order, _free(len(order), taken), strict=False))
+    return dict(zip(order, _free_ranks(len(order), taken), strict=False))
 
 
-def _places(count: int, taken: set[int], kept: set[int], *, spare: bool) -> list[int]:
-    """``count`` ranks, the best first: gaps that others have left, then those below. ``spare``: the best one stays free."""
+def _ranks_for_newcomers(count: int, taken: set[int], kept: set[int], *, spare: bool) -> list[int]:
+    """Return ``count`` free ranks, best first: gaps that former members left, then worse ranks.
+
+    If ``spare`` is true, the best free rank is skipped.
+    """
     if not count:
         return []
     start = max(taken, default=-WIDEST_STEP) + WIDEST_STEP
     gaps = [
         rank
         for rank in range(start, max(kept, default=0), WIDEST_STEP)
-        if all(abs(rank - one) >= WIDEST_STEP for one in kept)
+        if all(abs(rank - other) >= WIDEST_STEP for other in kept)
     ]
     gaps = gaps[: count + spare]
-    below = _free(count + spare - len(gaps), taken | kept | set(gaps))
-    return sorted(gaps + below)[spare:]
+    worse = _free_ranks(count + spare - len(gaps), taken | kept | set(gaps))
+    return sorted(gaps + worse)[spare:]
 
 
-def _free(count: int, taken: set[int]) -> list[int]:
-    """Free ranks, the best first: below the named ones as long as there is room, else between. Fewer if there are fewer."""
-    above = max(taken, default=-WIDEST_STEP)
-    if count <= _LOWEST - max(above, -1):
-        # Who takes over is nearly always one of the best: they are a full step apart, and the others share what is left.
-        wide = min(count, (_LOWEST - above - count) // (WIDEST_STEP - 1))
-        last = above + WIDEST_STEP * wide
-        return [above + WIDEST_STEP * place for place in range(1, wide + 1)] + [
-            last + place for place in range(1, count - wide + 1)
-        ]
-    found: list[int] = []
+def _free_ranks(count: int, taken: set[int]) -> list[int]:
+    """Return up to ``count`` free ranks, best first.
+
+    They are worse than all ranks in ``taken`` if there is room, and lie between them otherwise.
+    """
+    worst_taken = max(taken, default=-WIDEST_STEP)
+    if count <= _WORST_RANK - max(worst_taken, -1):
+        # The successor is nearly always one of the best members. So as many of these as possible
+        # are a full step apart, and the rest get consecutive ranks.
+        wide_count = min(count, (_WORST_RANK - worst_taken - count) // (WIDEST_STEP - 1))
+        wide = [worst_taken + WIDEST_STEP * index for index in range(1, wide_count + 1)]
+        last_wide = worst_taken + WIDEST_STEP * wide_count
+        consecutive = [last_wide + index for index in range(1, count - wide_count + 1)]
+        return wide + consecutive
+    ranks: list[int] = []
     for step in range(WIDEST_STEP, 0, -1):
-        found = _from_below(count, taken, step)
-        if len(found) == count:
+        ranks = _worst_free_ranks(count, taken, step)
+        if len(ranks) == count:
             break
-    return found[::-1]
+    return ranks[::-1]
 
 
-def _from_below(count: int, taken: set[int], step: int) -> list[int]:
-    """At most ``count`` ranks, the lowest first, of which each is at least ``step`` away from every other one."""
-    found: list[int] = []
-    rank = _LOWEST
-    while rank >= 0 and len(found) < count:
+def _worst_free_ranks(count: int, taken: set[int], step: int) -> list[int]:
+    """Return up to ``count`` ranks, worst first, each at least ``step`` away from all others."""
+    ranks: list[int] = []
+    rank = _WORST_RANK
+    while rank >= 0 and len(ranks) < count:
         near = [other for other in taken if abs(other - rank) < step]
         if near:
             rank = min(near) - step
         else:
-            found.append(rank)
+            ranks.append(rank)
             rank -= step
-    return found
+    return ranks

@@ -1,7 +1,9 @@
-"""Whether the newest generation of a group or a pool runs, in the form that deployment tools read.
+"""Tells deployment tools whether the newest generation of a CarpGroup or CarpPool is running.
 
-``kubectl wait`` ignores a condition whose observedGeneration is behind. Flux and Helm 4 use kstatus, which ignores that field, but waits
-while Reconciling is True and fails if Stalled is. So both forms are written, and Ready can stay True while the addresses work.
+The tools read different things. ``kubectl wait`` ignores a condition whose observedGeneration is
+outdated. Flux and Helm 4 use kstatus, which ignores that field, but waits while the condition
+Reconciling is True and fails if Stalled is True. We write both forms, so that Ready can stay True
+as long as the addresses work.
 """
 
 __all__ = [
@@ -22,23 +24,26 @@ from carp_operator.api.reasons import ConditionType, PoolReason, Reason
 
 from .service_feasibility import FeasibilityCheck
 
-_OBSTACLES = (ConditionType.STALLED, ConditionType.RECONCILING)
+_ROLLOUT_CONDITIONS = (ConditionType.STALLED, ConditionType.RECONCILING)
 
 
 def stalled(reason: Reason | PoolReason, message: str) -> Condition:
-    """The newest generation will not run until a user changes something."""
+    """Build the condition for a generation that will not run until a user changes something."""
     return Condition(ConditionType.STALLED, True, reason, message)
 
 
 def reconciling(reason: Reason | PoolReason, message: str) -> Condition:
-    """The newest generation may still come to run."""
+    """Build the condition for a generation that does not run yet, but still may."""
     return Condition(ConditionType.RECONCILING, True, reason, message)
 
 
 def has_rolled_out(status: Mapping[str, Any], generation: int) -> bool:
-    """Whether this generation has run already. A node that joins or a Service that is added later begins no new rollout."""
+    """Return whether the status shows that this generation has already been rolled out.
+
+    A node that joins later, or a Service that is added later, does not start a new rollout.
+    """
     return status.get("observedGeneration") == generation and not any(
-        find_condition(status, kind) for kind in _OBSTACLES
+        find_condition(status, kind) for kind in _ROLLOUT_CONDITIONS
     )
 
 
@@ -50,15 +55,19 @@ def with_rollout_condition(
     generation: int,
     time: str,
 ) -> list[dict[str, Any]]:
-    """The conditions of the status that follows ``before``. ``obstacle``: why this generation does not run; None if it does."""
-    known = before.get("conditions") or ()
+    """Return the conditions for the status that replaces ``before``.
+
+    ``obstacle`` is the Stalled or Reconciling condition, or None if this generation runs. While
+    there is one, a true Ready condition keeps an older observedGeneration.
+    """
+    previous = before.get("conditions") or ()
     if obstacle is None:
-        return merge_conditions(known, conditions, generation=generation, time=time)
-    merged = merge_conditions(known, [*conditions, obstacle], generation=generation, time=time)
-    ran_last = find_condition(before, ConditionType.READY).get("observedGeneration", 0)
+        return merge_conditions(previous, conditions, generation=generation, time=time)
+    merged = merge_conditions(previous, [*conditions, obstacle], generation=generation, time=time)
+    last_ready_generation = find_condition(before, ConditionType.READY).get("observedGeneration", 0)
     for condition in merged:
         if condition["type"] == ConditionType.READY and condition["status"] == "True":
-            condition["observedGeneration"] = max(0, min(ran_last, generation - 1))
+            condition["observedGeneration"] = max(0, min(last_ready_generation, generation - 1))
     return merged
 
 
@@ -69,12 +78,18 @@ def pool_rollout_condition(
     unwritten: Iterable[str],
     trial: FeasibilityCheck,
 ) -> Condition | None:
-    """A pool runs when the ``groups`` that are made from it do. ``unwritten``: those of them that still have to be created or changed."""
-    # A refusal ends without a user if nodes have only not reported yet or do not work. Then a deployment tool should wait, not fail.
+    """Return the Stalled or Reconciling condition of a pool, or None if it is rolled out.
+
+    A pool is rolled out when the ``groups`` that are generated from it are. ``unwritten`` names
+    those that still have to be created or updated.
+    """
+    # If nodes have not reported yet or are down, the refusal can end without any user action. A
+    # deployment tool should then wait instead of failing.
     if ready.reason is PoolReason.GROUP_REFUSED and not trial.waits_for_nodes(pool.group):
         return stalled(ready.reason, ready.message)
     if not ready.status:
-        return reconciling(ready.reason, ready.message)  # The agents may be starting.
+        # kubecarp's pods may still be starting.
+        return reconciling(ready.reason, ready.message)
     waiting = set(unwritten)
     for group in sorted(groups, key=lambda group: group.name):
         status = group.status.raw

@@ -1,7 +1,16 @@
-"""Which Service gets which address. A Service keeps the address that its status names, until a user asks for another one.
+"""Assigns addresses from the CarpPools to Services of type LoadBalancer.
 
-Services without a status get what is recorded for them, as after a restore. Services that ask for an address choose next, and then the
-others, the oldest first. This file has the order of these steps. ``service_register`` has the rules that all of them obey.
+A Service keeps the address in its status until a user asks for another one. The assignment is
+computed from scratch in every plan, in three steps:
+
+1. Each Service gets back the addresses that it already has. If it has lost its status, as after a
+   restore from a backup, it gets the addresses that are recorded for it.
+2. Services that request each other's addresses exchange them.
+3. Each Service gets the addresses that it still lacks. Services that request a specific address
+   choose first, and otherwise older Services choose before newer ones.
+
+This module defines the order of the steps. ``service_allocator`` has the rules that all steps obey.
+Services with the same *sharing key* (the annotation kubecarp.io/share) may share an address.
 """
 
 __all__ = ["Address", "AddressProblem", "Assignment", "Pools", "assign"]
@@ -25,13 +34,13 @@ from .service_warnings import find_warning
 
 @dataclass(frozen=True, slots=True)
 class Assignment:
-    """What one Service gets."""
+    """The result of the assignment for one Service."""
 
     addresses: tuple[Address, ...] = ()
     waiting: AddressProblem | None = None
-    """For its address, or for that of another IP version."""
+    """Why the Service lacks an address that it needs or has requested, or None if it lacks none."""
     remark: AddressProblem | None = None
-    """What is wrong although it has its addresses. Only a user can change that."""
+    """A warning about a Service that does have its addresses. Only a user can resolve it."""
 
 
 def assign(
@@ -40,267 +49,313 @@ def assign(
     namespaces: Mapping[str, Mapping[str, str]],
     classes: Container[str] = ("",),
 ) -> dict[str, Assignment]:
-    """By key of the Service. ``namespaces``: their labels. ``classes``: the loadBalancerClass of a Service that gets its first address.
+    """Assign addresses, and return the result for each Service by its namespace/name.
 
-    A Service that has an address of another program is left out, unless a user wants it to get another one. No other Service gets the
-    addresses of those that are left out.
+    ``namespaces`` maps each namespace to its labels. A Service gets its first address only if its
+    loadBalancerClass is in ``classes``.
+
+    A Service that has an address from another load balancer is left out of the result, unless a
+    user has asked to reassign it. Its addresses are not given to any other Service.
     """
-    awaited = {record.service for record in pools.records.kept}
-    everyone = sorted(services, key=_seniority)
-    ours: list[Service] = []
-    others: dict[Address, str] = {}
-    for service in everyone:
-        if _is_ours(
-            service,
-            pools,
-            is_wanted=service.load_balancer_class in classes or service.key in awaited,
-        ):
-            ours.append(with_foreign_requests(service, pools))
+    in_backup = {record.service for record in pools.records.kept}
+    oldest_first = sorted(services, key=_creation_order)
+    managed: list[Service] = []
+    foreign_addresses: dict[Address, str] = {}
+    for service in oldest_first:
+        is_eligible = service.load_balancer_class in classes or service.key in in_backup
+        if _is_managed(service, pools, is_eligible=is_eligible):
+            managed.append(with_foreign_requests(service, pools))
         elif service.is_load_balancer:
-            others |= dict.fromkeys(service.addresses, f"an address of Service {service.key}")
+            foreign_addresses |= dict.fromkeys(
+                service.addresses, f"an address of Service {service.key}"
+            )
 
-    register = AddressAllocator(pools, namespaces, others, everyone)
-    steps = _Steps(register)
-    steps.give_back(ours)
-    steps.exchange(ours)
-    waiting = steps.complete(ours)
-    return {service.key: _assignment(register, service, why) for service, why in waiting}
+    allocator = AddressAllocator(pools, namespaces, foreign_addresses, oldest_first)
+    steps = _AssignmentSteps(allocator)
+    steps.restore(managed)
+    steps.exchange(managed)
+    problems = steps.complete(managed)
+    return {service.key: _assignment(allocator, service, problem) for service, problem in problems}
 
 
-def _seniority(service: Service) -> tuple[str, str, str]:
-    """The older of two Services has the smaller one."""
+def _creation_order(service: Service) -> tuple[str, str, str]:
+    """Return a sort key that puts older Services first."""
     return service.created, service.uid, service.key
 
 
-def _is_ours(service: Service, pools: Pools, *, is_wanted: bool) -> bool:
+def _is_managed(service: Service, pools: Pools, *, is_eligible: bool) -> bool:
+    """Return whether kubecarp is responsible for the addresses of this Service."""
     if not service.is_load_balancer or service.load_balancer_class not in ("", LOAD_BALANCER_CLASS):
         return False
     if service.reassigned:
         return True
     if service.addresses and all(address in pools.made for address in service.addresses):
         return True  # We serve it already, so its class does not matter any more.
-    return is_wanted and not service.is_foreign and all(map(pools.is_ours, service.addresses))
+    return is_eligible and not service.is_foreign and all(map(pools.is_ours, service.addresses))
 
 
 def _assignment(
-    register: AddressAllocator, service: Service, waiting: AddressProblem | None
+    allocator: AddressAllocator, service: Service, problem: AddressProblem | None
 ) -> Assignment:
-    given = register.given(service)
-    addresses = tuple(given[version] for version in service.versions if version in given)
-    return Assignment(addresses, waiting, find_warning(register, service, addresses))
+    assigned = allocator.given(service)
+    addresses = tuple(assigned[version] for version in service.versions if version in assigned)
+    return Assignment(addresses, problem, find_warning(allocator, service, addresses))
 
 
-class _Steps:
-    """Each public method is one step for all Services, which come the oldest first."""
+class _AssignmentSteps:
+    """The three steps of ``assign``. Each public method takes all Services, oldest first."""
 
-    def __init__(self, register: AddressAllocator) -> None:
-        self._register = register
-        self._records = register.pools.records
-        self._search = AddressSearch(register)
+    def __init__(self, allocator: AddressAllocator) -> None:
+        self._allocator = allocator
+        self._records = allocator.pools.records
+        self._search = AddressSearch(allocator)
 
-    # ---- what Services have already ---------------------------------------------------------------------------
+    # ---- step 1: the addresses that Services already have ----------------------------------------
 
-    def give_back(self, services: list[Service]) -> None:
-        """The sources that users cannot write come first."""
-        # Of two that cannot keep one address, it stays with the one that asks for it, or else with the one that still wants to share it.
-        for service in sorted(
-            services,
-            key=lambda one: (
-                set(one.addresses).isdisjoint(read_addresses(one.requests)),
-                not one.share,
-            ),
-        ):
-            self._recall_from_status(service)
+    def restore(self, services: list[Service]) -> None:
+        """Give each Service its previous addresses. Sources that users cannot edit come first."""
+
+        # If two Services can no longer share an address, it stays with the one that requests it, or
+        # else with the one that still has a sharing key.
+        def precedence(service: Service) -> tuple[bool, bool]:
+            requests_own = not set(service.addresses).isdisjoint(read_addresses(service.requests))
+            return not requests_own, not service.share
+
+        for service in sorted(services, key=precedence):
+            self._restore_from_status(service)
         for service in services:
-            self._recall_from_groups(service)
+            self._restore_from_groups(service)
         for service in services:
-            self._recall_from_annotation(service)
+            self._restore_from_annotation(service)
 
-    def _recall_from_status(self, service: Service) -> None:
-        for address in filter(self._register.pools.is_ours, service.addresses):
-            self._give_back(service, address)
+    def _restore_from_status(self, service: Service) -> None:
+        for address in filter(self._allocator.pools.is_ours, service.addresses):
+            self._restore(service, address)
 
-    def _recall_from_groups(self, service: Service) -> None:
-        """What a restored group keeps for it. Or what it has asked for and got, if the operator died in the middle of an exchange."""
+    def _restore_from_groups(self, service: Service) -> None:
+        """Restore the addresses that CarpGroups have recorded for the Service.
+
+        A record counts if its group comes from a backup. It also counts if the Service requests the
+        address, because the operator may have died in the middle of an exchange.
+        """
         records = self._records.of(service)
         requested = read_addresses(service.requests) if service.addresses else ()
-        for address in sorted(records, key=lambda one: one not in service.last_addresses):
-            is_restored = records[address].kept_until and address not in self._register.reserved
-            is_exchanged = address in requested and not self._register.refuse(address, service)
+        for address in sorted(
+            records, key=lambda candidate: candidate not in service.last_addresses
+        ):
+            is_restored = records[address].kept_until and address not in self._allocator.reserved
+            is_exchanged = address in requested and not self._allocator.refuse(address, service)
             if is_restored or is_exchanged:
-                self._give_back(service, address)
+                self._restore(service, address)
 
-    def _recall_from_annotation(self, service: Service) -> None:
-        """Users can write the annotation, and they copy it with a manifest. So it gives only what the Service could ask for."""
-        if service.reassigned or service.namespace not in self._register.namespaces:
+    def _restore_from_annotation(self, service: Service) -> None:
+        """Restore the addresses that the operator has recorded in the Service's annotation.
+
+        Users can edit the annotation, and they copy it along with a manifest. So it restores only
+        addresses that the Service would be allowed to request.
+        """
+        if service.reassigned or service.namespace not in self._allocator.namespaces:
             return
-        for address in self._missed(service):
+        for address in self._missing_last_addresses(service):
             is_outdated = (
-                self._register.is_in_another_pool(address, service) and not service.has_waited
+                self._allocator.is_in_another_pool(address, service) and not service.has_waited
             )
-            if not is_outdated and not self._register.refuse(address, service):
-                self._give_back(service, address)
+            if not is_outdated and not self._allocator.refuse(address, service):
+                self._restore(service, address)
 
-    def _missed(self, service: Service) -> list[Address]:
-        """The addresses in its annotation that it lacks. If it had all that it asked for, another request is a new one, and wins."""
+    def _missing_last_addresses(self, service: Service) -> list[Address]:
+        """Return the addresses in the Service's annotation that it should get back.
+
+        If the Service had everything that it requested when the annotation was written, then a
+        request for a different address is newer than the annotation and overrides it.
+        """
         requested = () if service.has_waited else read_addresses(service.requests)
-        lacking = set(service.versions) - self._register.given(service).keys()
-        missed = []
+        missing_families = set(service.versions) - self._allocator.given(service).keys()
+        missing = []
         for address in service.last_addresses:
             asks_for_another = any(
-                one.version == address.version and one != address for one in requested
+                other.version == address.version and other != address for other in requested
             )
-            if address.version in lacking and not asks_for_another:
-                missed.append(address)
-        return missed
+            if address.version in missing_families and not asks_for_another:
+                missing.append(address)
+        return missing
 
-    def _give_back(self, service: Service, address: Address) -> None:
-        if address in self._register.pools.withdrawn:
+    def _restore(self, service: Service, address: Address) -> None:
+        if address in self._allocator.pools.withdrawn:  # It belongs to the control plane.
             return
         is_needed = (
             address.version in service.versions
-            and address.version not in self._register.given(service)
+            and address.version not in self._allocator.given(service)
         )
         if is_needed and all(
-            may_stay_together(service, user) for user in self._register.users.get(address, ())
+            may_stay_together(service, other) for other in self._allocator.users.get(address, ())
         ):
-            self._register.give(service, address)
+            self._allocator.give(service, address)
 
-    # ---- what they get ----------------------------------------------------------------------------------------
+    # ---- steps 2 and 3: new addresses ------------------------------------------------------------
 
     def exchange(self, services: list[Service]) -> None:
-        """Move the Services that ask for each other's addresses."""
-        moves = list(filter(None, map(self._wanted_move, services)))
-        for move in find_exchanges(moves, self._register.users):
+        """Move the Services that request each other's addresses."""
+        moves = list(filter(None, map(self._requested_move, services)))
+        for move in find_exchanges(moves, self._allocator.users):
             for address in move.wants:
-                self._register.give(move.service, address)
+                self._allocator.give(move.service, address)
 
-    def _wanted_move(self, service: Service) -> Move | None:
-        """None unless it wants to leave an address, and only other Services can be in its way."""
-        wishes = read_requests(service)
-        if isinstance(wishes, AddressProblem) or service.namespace not in self._register.namespaces:
+    def _requested_move(self, service: Service) -> Move | None:
+        """Return the move that the Service requests, if only other Services can block it."""
+        requests = read_requests(service)
+        if (
+            isinstance(requests, AddressProblem)
+            or service.namespace not in self._allocator.namespaces
+        ):
             return None
-        given = self._register.given(service)
-        wants = frozenset(wishes.values()).difference(given.values())
-        leaves = frozenset(given[address.version] for address in wants if address.version in given)
-        is_refused = any(self._register.refuse_address(address, service) for address in wants)
+        assigned = self._allocator.given(service)
+        wants = frozenset(requests.values()).difference(assigned.values())
+        leaves = frozenset(
+            assigned[address.version] for address in wants if address.version in assigned
+        )
+        is_refused = any(self._allocator.refuse_address(address, service) for address in wants)
         return Move(service, leaves, wants) if leaves and not is_refused else None
 
     def complete(self, services: list[Service]) -> list[tuple[Service, AddressProblem | None]]:
-        """Give each the addresses that it lacks, or asks for by now, or say why not. Until then it keeps the one that it has."""
-        # Those that want a certain address choose first, or chance could give it to another Service.
-        former = self._register.pools.former
+        """Give each Service the addresses that it lacks or newly requests.
+
+        Return each Service with the reason why that failed, or with None. A Service keeps its
+        current address until it can get the new one.
+        """
+        # Services that want a specific address choose first. Otherwise another Service could get
+        # that address by chance.
+        former = self._allocator.pools.former
         ordered = sorted(
             services, key=lambda service: (not service.requests, not former.get(service.key))
         )
         for service in ordered:
-            if not (
-                service.reassigned and service.wants_to_share
-            ):  # It may be about to leave its address for that of another.
-                self._register.invite(service)
+            # No Service should join one that may be about to move to another shared address.
+            may_move = service.reassigned and service.wants_to_share
+            if not may_move:
+                self._allocator.invite(service)
         outcomes = []
         for service in ordered:
             outcomes.append((service, self._complete(service)))
-            self._register.invite(service)
+            self._allocator.invite(service)
         return outcomes
 
     def _complete(self, service: Service) -> AddressProblem | None:
-        if service.namespace not in self._register.namespaces:
-            return None  # The news of a new namespace is on the way, and with it who may use which pool.
-        wishes = read_requests(service)
-        if isinstance(wishes, AddressProblem):
-            return wishes
-        if service.key in self._records.patient and (waiting := self._wait_for_backup(service)):
-            return waiting
-        for version in self._register.given(service).keys() - wishes.keys():
-            self._join(service, version)
-        return self._fill(service, wishes)
+        if service.namespace not in self._allocator.namespaces:
+            # The namespace is not in our cache yet, and its labels decide which pools apply.
+            return None
+        requests = read_requests(service)
+        if isinstance(requests, AddressProblem):
+            return requests
+        if service.key in self._records.patient and (problem := self._wait_for_backup(service)):
+            return problem
+        for version in self._allocator.given(service).keys() - requests.keys():
+            self._join_shared_address(service, version)
+        return self._assign_missing(service, requests)
 
     def _wait_for_backup(self, service: Service) -> AddressProblem | None:
-        """Its pool may not be restored yet. And what it waited for before may belong to a Service that is not restored yet."""
-        unknown = [
+        """Return why a restored Service should wait for the rest of the backup, if it should.
+
+        Its pool may not have been restored yet. And if it was waiting for an address before the
+        backup, that address may belong to a Service that has not been restored yet.
+        """
+        without_pool = [
             address
-            for address in self._missed(service)
-            if not self._register.pools.is_usable(address)
+            for address in self._missing_last_addresses(service)
+            if not self._allocator.pools.is_usable(address)
         ]
-        if not unknown and not service.has_waited:
+        if not without_pool and not service.has_waited:
             return None
         awaited = (
-            f"a CarpPool with its former address {unknown[0]}" if unknown else "the other Services"
+            f"a CarpPool with its former address {without_pool[0]}"
+            if without_pool
+            else "the other Services"
         )
-        sentence = f"it comes from a backup, and waits up to two minutes for {awaited}; {reassign_hint(service)} to end the wait"
-        return AddressProblem(ServiceReason.RESTORING, sentence)
+        message = (
+            f"it comes from a backup, and waits up to two minutes for {awaited}; "
+            f"{reassign_hint(service)} to end the wait"
+        )
+        return AddressProblem(ServiceReason.RESTORING, message)
 
-    def _join(self, service: Service, version: int) -> None:
-        """Move it from its address to a Service with the same text, unless it is with one already.
+    def _join_shared_address(self, service: Service, version: int) -> None:
+        """Move the Service to the address of another Service with the same sharing key.
 
-        It moves only on request, or after its own text was edited. Otherwise an upgrade, or a change of another Service, could change
-        its address. After an edit it joins only an older Service, because clients have known the address of that one for longer.
+        It moves only if a user asks for that or has edited its key. Otherwise an upgrade, or a
+        change of another Service, could change its address. After an edit it joins only an older
+        Service, because clients have known the older address for longer.
         """
-        # ``wants_to_share`` means that the text is in our annotation. Those of other programs only permit sharing.
-        if not service.wants_to_share or not (
-            service.reassigned or self._records.has_new_share(service)
-        ):
+        # Only our own annotation asks for sharing. Those of other load balancers merely permit it.
+        if not service.wants_to_share:
             return
-        neighbors = self._register.holders(self._register.given(service)[version])
+        if not service.reassigned and not self._records.has_new_share(service):
+            return
+        neighbors = self._allocator.holders(self._allocator.given(service)[version])
         if any(other is not service and other.share == service.share for other in neighbors):
             return
-        sharers = self._register.sharers(service)
+        sharers = self._allocator.sharers(service)
         if not service.reassigned:
-            sharers = [other for other in sharers if _seniority(other) < _seniority(service)]
+            sharers = [
+                other for other in sharers if _creation_order(other) < _creation_order(service)
+            ]
         if shared := self._find_shared(service, version, sharers):
-            self._register.give(service, shared)
+            self._allocator.give(service, shared)
 
-    def _fill(self, service: Service, wishes: Mapping[int, Address]) -> AddressProblem | None:
-        """Give it an address of each IP version in which it has none, or not the right one."""
-        found: list[Address] = []
-        refused: dict[int, AddressProblem] = {}
+    def _assign_missing(
+        self, service: Service, requests: Mapping[int, Address]
+    ) -> AddressProblem | None:
+        """Assign an address in each family where the Service has none, or has the wrong one."""
+        chosen: list[Address] = []
+        problems: dict[int, AddressProblem] = {}
         for version in service.versions:
-            wish = wishes.get(version)
-            if not self._lacks(service, version, wish):
+            requested = requests.get(version)
+            if not self._needs_address(service, version, requested):
                 continue
-            choice = self._choose(service, version, wish)
+            choice = self._choose(service, version, requested)
             if isinstance(choice, AddressProblem):
-                refused[version] = choice
+                problems[version] = choice
             else:
-                found.append(choice)
-        # Without PreferDualStack, a Service gets an address of each of its versions or none. So nothing was given in the loop.
-        if refused and service.needs_all:
-            return next(iter(refused.values()))
-        for address in found:
-            self._register.give(service, address)
-        # With PreferDualStack, one address is enough. So a refusal counts only if the Service has none, or wanted a change.
-        given = self._register.given(service)
-        for version, refusal in refused.items():
-            if not given or version in wishes or version in given:
-                return refusal
+                chosen.append(choice)
+        # Without PreferDualStack, a Service gets an address in each of its families or none at all.
+        # That is why the loop above assigns nothing yet.
+        if problems and service.needs_all:
+            return next(iter(problems.values()))
+        for address in chosen:
+            self._allocator.give(service, address)
+        # With PreferDualStack, one address is enough. So a problem is reported only if the Service
+        # has no address, or wanted a specific or a different one.
+        assigned = self._allocator.given(service)
+        for version, problem in problems.items():
+            if not assigned or version in requests or version in assigned:
+                return problem
         return None
 
-    def _lacks(self, service: Service, version: int, wish: Address | None) -> bool:
-        """Whether it needs an address, or another one than it has."""
-        address = self._register.given(service).get(version)
+    def _needs_address(self, service: Service, version: int, requested: Address | None) -> bool:
+        """Return whether the Service needs a first or a different address in this family."""
+        address = self._allocator.given(service).get(version)
         if address is None:
             return True
-        if wish:
-            return address != wish
-        return self._register.has_to_leave(address, service)
+        if requested:
+            return address != requested
+        return self._allocator.has_to_leave(address, service)
 
     def _choose(
-        self, service: Service, version: int, wish: Address | None
+        self, service: Service, version: int, requested: Address | None
     ) -> Address | AddressProblem:
-        register = self._register
-        if wish:
-            return register.refuse(wish, service) or wish
-        if shared := self._find_shared(service, version, register.sharers(service)):
+        """Choose the requested address, else a shared one, else an externalIP, else a free one."""
+        allocator = self._allocator
+        if requested:
+            return allocator.refuse(requested, service) or requested
+        if shared := self._find_shared(service, version, allocator.sharers(service)):
             return shared
-        candidates = register.candidates(service)
+        candidates = allocator.candidates(service)
         if isinstance(candidates, AddressProblem):
             return candidates
-        for address in service.external_ips:  # Envoy Gateway writes the address of a Gateway there.
+        # Envoy Gateway writes the address of a Gateway into externalIPs.
+        for address in service.external_ips:
             if (
                 address.version == version
-                and register.suits(address, service)
-                and not register.refuse(address, service)
+                and allocator.suits(address, service)
+                and not allocator.refuse(address, service)
             ):
                 return address
         return self._search.find(candidates, version, service)
@@ -308,13 +363,12 @@ class _Steps:
     def _find_shared(
         self, service: Service, version: int, sharers: Iterable[Service]
     ) -> Address | None:
-        """The address of the first of these Services that has room for this one."""
+        """Return the first address of ``sharers`` that the Service can share."""
+        allocator = self._allocator
         for other in sharers:
-            address = self._register.given(other).get(version)
+            address = allocator.given(other).get(version)
             if address is None or other is service:
                 continue
-            if self._register.has_room(address, service) and self._register.may_join(
-                address, service
-            ):
+            if allocator.has_room(address, service) and allocator.may_join(address, service):
                 return address
         return None

@@ -1,4 +1,8 @@
-"""Which Service has which address while a plan is being made, and the rules for whether a Service may have an address."""
+"""Tracks which Service has which address during one plan, and decides who may have an address.
+
+``service_addresses`` uses these rules to assign addresses to LoadBalancer Services. Services in one
+namespace with the same *sharing key* (the annotation kubecarp.io/share) may share an address.
+"""
 
 __all__ = ["AddressAllocator"]
 
@@ -16,7 +20,11 @@ from .service_sharing import can_share, common_port, why_not_shared
 
 
 class AddressAllocator:
-    """``namespaces``: their labels. ``others``: the addresses of Services that another program serves, and whose they are."""
+    """The address assignments of one plan, and the rules for adding to them.
+
+    ``namespaces`` maps each namespace to its labels. ``others`` has the addresses that another load
+    balancer serves, each with a description for messages. ``everyone`` lists all Services.
+    """
 
     def __init__(
         self,
@@ -29,31 +37,34 @@ class AddressAllocator:
         self.namespaces = namespaces
         self.reserved = {**pools.reserved, **others}
         self.kept = {record.address: record for record in pools.records.still_kept()}
-        """For Services of a backup that have not come yet."""
+        """The addresses that are reserved for Services of a backup that are not restored yet."""
         self.users: dict[Address, list[Service]] = {}
-        """With the Services that leave the address."""
-        self._given: defaultdict[str, dict[int, Address]] = defaultdict(dict)
+        """The Services at each address, including those that are moving away from it."""
+        self._assigned: defaultdict[str, dict[int, Address]] = defaultdict(dict)
         self._external: defaultdict[Address, list[Service]] = defaultdict(list)
         """The Services that have each address in their externalIPs."""
         for service in everyone:
             for address in service.external_ips:
                 self._external[address].append(service)
         self._sharers: defaultdict[tuple[str, str], dict[str, Service]] = defaultdict(dict)
-        """By namespace and text for sharing."""
+        """The Services that others may join, by namespace and sharing key."""
 
-    # ---- who has what -----------------------------------------------------------------------------------------
+    # ---- current assignments ---------------------------------------------------------------------
 
     def give(self, service: Service, address: Address) -> None:
-        """It stays a user of its former address, because its status still names that."""
-        self._given[service.key][address.version] = address
+        """Assign an address to a Service.
+
+        The Service stays in ``users`` of its former address, because its status still has that.
+        """
+        self._assigned[service.key][address.version] = address
         self.users.setdefault(address, []).append(service)
 
     def given(self, service: Service) -> Mapping[int, Address]:
-        """Its addresses by IP version."""
-        return self._given[service.key]
+        """Return the addresses assigned to a Service, by IP version."""
+        return self._assigned[service.key]
 
     def holders(self, address: Address) -> list[Service]:
-        """Without the Services that leave it."""
+        """Return the Services at an address, except those that are moving away from it."""
         return [
             user
             for user in self.users.get(address, ())
@@ -61,46 +72,53 @@ class AddressAllocator:
         ]
 
     def invite(self, service: Service) -> None:
-        """Other Services may join it from now on."""
+        """Allow other Services with the same sharing key to join this Service from now on."""
         if service.share and self.given(service):
             self._sharers[service.namespace, service.share].setdefault(service.key, service)
 
     def sharers(self, service: Service) -> Sequence[Service]:
-        """The Services with its text for sharing that can be joined, in the order of their invitations. It may be among them."""
+        """Return the Services with the same sharing key, in the order of their ``invite`` calls.
+
+        The result may include ``service`` itself.
+        """
         return list(self._sharers[service.namespace, service.share].values())
 
     def is_taken(self, address: Address) -> bool:
+        """Return whether the address is assigned or reserved."""
         return address in self.users or address in self.reserved or address in self.kept
 
     def is_free(self, address: Address) -> bool:
-        """Whether any Service can get it."""
+        """Return whether any Service could get the address, whatever its ports are."""
         return not self.is_taken(address) and address not in self._external
 
-    # ---- who may have what ------------------------------------------------------------------------------------
+    # ---- rules -----------------------------------------------------------------------------------
 
     def has_room(self, address: Address, service: Service) -> bool:
+        """Return whether the Service can share the address with all Services that use it."""
         return all(
             can_share(service, user) for user in self.users.get(address, ()) if user is not service
         )
 
     def refuse(self, address: Address, service: Service) -> AddressProblem | None:
-        """Why a Service cannot have the address that it asks for."""
-        if refusal := self.refuse_address(address, service):
-            return refusal
+        """Return why the Service cannot have an address that it requests, or None if it can."""
+        if problem := self.refuse_address(address, service):
+            return problem
         if not self.has_room(address, service):
-            owner = self.users[address][0].key
+            other = self.users[address][0].key
             return AddressProblem(
                 ServiceReason.ADDRESS_TAKEN,
-                f"Service {owner} has {address}; ask for another address. Two Services of a namespace can share one if both have the same "
-                "annotation kubecarp.io/share, different ports, and the same externalTrafficPolicy; with Local, the same selector as well",
+                f"Service {other} has {address}; ask for another address. Two Services of a "
+                "namespace can share one if both have the same annotation kubecarp.io/share, "
+                "different ports, and the same externalTrafficPolicy; with Local, the same "
+                "selector as well",
             )
         return None
 
     def refuse_address(self, address: Address, service: Service) -> AddressProblem | None:
-        """Why it could not have the address even if the Services that have it left."""
-        if what := self.reserved.get(address):
+        """Return why the Service could not have the address even if all other Services left it."""
+        if description := self.reserved.get(address):
             return AddressProblem(
-                ServiceReason.ADDRESS_TAKEN, f"{address} is {what}; ask for another address"
+                ServiceReason.ADDRESS_TAKEN, f"{address} is {description}; ask for another address"
             )
         pool = self.pools.owner(address)
         if pool is None:
@@ -108,8 +126,8 @@ class AddressAllocator:
                 ServiceReason.NOT_IN_POOL,
                 f"{address} is in no CarpPool; ask for another address, or add it to a pool",
             )
-        if refusal := self._refuse_pool(pool, service):
-            return refusal
+        if problem := self._refuse_pool(pool, service):
+            return problem
         if not self.pools.is_usable(address):
             return AddressProblem(
                 ServiceReason.NO_NETWORK,
@@ -118,25 +136,37 @@ class AddressAllocator:
         if clash := self.external_clash(address, service):
             return AddressProblem(ServiceReason.ADDRESS_TAKEN, f"{clash}; ask for another address")
         if (kept := self.kept.get(address)) and address not in self.users:
-            sentence = f"{address} is kept for Service {kept.service} of a backup until {format_time(kept.kept_until)}"
+            message = (
+                f"{address} is kept for Service {kept.service} of a backup until "
+                f"{format_time(kept.kept_until)}"
+            )
             return AddressProblem(
                 ServiceReason.ADDRESS_TAKEN,
-                f"{sentence}; ask for another address, or delete the CarpGroup that has it",
+                f"{message}; ask for another address, or delete the CarpGroup that has it",
             )
         return None
 
     def external_clash(self, address: Address, service: Service) -> str:
-        """kube-proxy takes the ports of a Service at its externalIPs too. Empty if none of those is a port of this Service."""
+        """Describe a port conflict with a Service that lists the address in its externalIPs.
+
+        kube-proxy forwards a Service's ports at its externalIPs too. Return "" if none conflicts.
+        """
         for other in self._external.get(address, ()):
             if other.key != service.key and (port := common_port(service, other)):
-                return f"{address} is in the externalIPs of Service {other.key}, which has port {port} too"
+                return (
+                    f"{address} is in the externalIPs of Service {other.key}, which has port "
+                    f"{port} too"
+                )
         return ""
 
     def _refuse_pool(self, pool: CarpPool, service: Service) -> AddressProblem | None:
-        """Why a Service may not have an address of the pool."""
+        """Return why the pool's selectors exclude the Service, or None if they match."""
         if not pool.namespaces.matches(self.namespaces.get(service.namespace, {})):
-            sentence = f"CarpPool {pool.name} is not for the namespace {service.namespace} (namespaceSelector)"
-            return AddressProblem(ServiceReason.NOT_ALLOWED, sentence)
+            message = (
+                f"CarpPool {pool.name} is not for the namespace {service.namespace} "
+                "(namespaceSelector)"
+            )
+            return AddressProblem(ServiceReason.NOT_ALLOWED, message)
         if not pool.services.matches(service.labels):
             return AddressProblem(
                 ServiceReason.NOT_ALLOWED,
@@ -145,7 +175,7 @@ class AddressAllocator:
         return None
 
     def candidates(self, service: Service) -> list[CarpPool] | AddressProblem:
-        """The pools in the order in which they are tried."""
+        """Return the pools to try for the Service, in order, or why there are none."""
         if service.pool:
             named = self.pools.named(service.pool)
             if named is None:
@@ -154,18 +184,21 @@ class AddressAllocator:
                     f"there is no CarpPool {service.pool}; correct the annotation kubecarp.io/pool",
                 )
             return self._refuse_pool(named, service) or [named]
-        open_to_it = [
+        allowed = [
             pool
             for pool in self.pools.pools
             if pool.auto_assign and not self._refuse_pool(pool, service)
         ]
-        if not open_to_it:
-            sentence = "no CarpPool is for this Service; make one, or name one in the annotation kubecarp.io/pool"
-            return AddressProblem(ServiceReason.NO_POOL, sentence)
-        return sorted(open_to_it, key=lambda pool: (-pool.priority, pool.name))
+        if not allowed:
+            message = (
+                "no CarpPool is for this Service; make one, or name one in the annotation "
+                "kubecarp.io/pool"
+            )
+            return AddressProblem(ServiceReason.NO_POOL, message)
+        return sorted(allowed, key=lambda pool: (-pool.priority, pool.name))
 
     def suits(self, address: Address, service: Service) -> bool:
-        """Whether a pool that is for the Service has the address."""
+        """Return whether the address is in one of the pools that would be tried for the Service."""
         candidates = self.candidates(service)
         owner = self.pools.owner(address)
         return not isinstance(candidates, AddressProblem) and any(
@@ -173,12 +206,15 @@ class AddressAllocator:
         )
 
     def is_in_another_pool(self, address: Address, service: Service) -> bool:
-        """Whether the Service names a pool, and another one has the address."""
+        """Return whether the Service names a pool, and the address belongs to a different one."""
         owner = self.pools.owner(address)
         return owner is not None and service.pool not in ("", owner.name)
 
     def has_to_leave(self, address: Address, service: Service) -> bool:
-        """For a Service that asks for no address. Only its user can make it leave, with an annotation or with a command."""
+        """Return whether a Service that requests no specific address has to give this one up.
+
+        Only a user can cause that, with an annotation or with ``kubectl carp reassign``.
+        """
         if self.is_in_another_pool(address, service):
             return True
         return service.reassigned and (
@@ -186,33 +222,39 @@ class AddressAllocator:
         )
 
     def may_join(self, address: Address, service: Service) -> bool:
-        """Whether a Service may share the address: not where its pool is for others."""
+        """Return whether the Service may move to an address that other Services already use."""
         owner = self.pools.owner(address)
         if owner and self._refuse_pool(owner, service):
             return False
         return not self.has_to_leave(address, service) and not self.find_fault(address, service)
 
     def find_fault(self, address: Address, service: Service) -> AddressProblem | None:
-        """Why clients may not reach the Service at this address."""
+        """Return why clients might not reach the Service at this address, or None."""
         is_requested = address in read_addresses(service.requests)
-        way_out = (
+        remedy = (
             "ask for another address"
             if is_requested
             else f"{reassign_hint(service)} for another address"
         )
-        if what := self.pools.of_hosts.get(address):
-            sentence = f"{address} is also {what}; change the address of that host and keep DHCP out of the pool, or {way_out}"
-            return AddressProblem(ServiceReason.ADDRESS_IN_USE, sentence)
+        if description := self.pools.of_hosts.get(address):
+            message = (
+                f"{address} is also {description}; change the address of that host and keep DHCP "
+                f"out of the pool, or {remedy}"
+            )
+            return AddressProblem(ServiceReason.ADDRESS_IN_USE, message)
         for other in self.holders(address):
-            if other is not service and (why := why_not_shared(service, other)):
-                sentence = f"Service {other.key} has {address} too, but {why}; edit one of them, or {way_out}"
-                return AddressProblem(ServiceReason.SHARING_CONFLICT, sentence)
+            if other is not service and (conflict := why_not_shared(service, other)):
+                message = (
+                    f"Service {other.key} has {address} too, but {conflict}; edit one of them, or "
+                    f"{remedy}"
+                )
+                return AddressProblem(ServiceReason.SHARING_CONFLICT, message)
         if clash := self.external_clash(address, service):
             return AddressProblem(
-                ServiceReason.SHARING_CONFLICT, f"{clash}; remove it there, or {way_out}"
+                ServiceReason.SHARING_CONFLICT, f"{clash}; remove it there, or {remedy}"
             )
         if address in self.pools.control_plane:
             fault = "the certificate or a DNS name of the API server has this address too"
-            sentence = f"{fault}; if it is the address of the control plane, {way_out}"
-            return AddressProblem(ServiceReason.CONTROL_PLANE_ADDRESS, sentence)
+            message = f"{fault}; if it is the address of the control plane, {remedy}"
+            return AddressProblem(ServiceReason.CONTROL_PLANE_ADDRESS, message)
         return None

@@ -1,4 +1,7 @@
-"""Holds back the writes to Services that another controller keeps undoing. No IO."""
+"""Backs off from writing to a Service when another controller keeps undoing our writes.
+
+This applies the policy of ``undone_writes`` to the status and the annotation of Services.
+"""
 
 __all__ = ["ServiceWriteBackoff", "StatusWrite"]
 
@@ -19,18 +22,22 @@ _W = TypeVar("_W", bound=StatusWrite)
 
 
 class ServiceWriteBackoff:
-    """For one plan, call ``begin`` and then ``allowed``. Call ``note`` after each successful write."""
+    """Filters the planned writes to Services.
+
+    In each plan, call ``begin`` and then ``allowed``. Call ``note`` after each successful write.
+    """
 
     def __init__(self) -> None:
         self._writes = UndoneWrites()
         self.waits_s: list[float] = []
-        """How long each write has to wait that the last plan has held back."""
+        """The remaining delay of each write that the last plan held back."""
 
     def begin(self) -> None:
+        """Start a new plan."""
         self.waits_s = []
 
     def allowed(self, writes: Iterable[_W], now: float) -> list[_W]:
-        """The writes that may be sent now."""
+        """Return the writes that may be sent now."""
         allowed = []
         for write in writes:
             wait_s = self._writes.wait_s(*_describe(write), now)
@@ -41,9 +48,10 @@ class ServiceWriteBackoff:
         return allowed
 
     def note(self, write: StatusWrite, now: float) -> Event | None:
-        """Record a successful write. Returns a warning if it shows a new fight."""
+        """Record a successful write. Return a warning Event if it starts a backoff."""
         service = write.service
-        # Each `kubectl carp reassign` replaces our condition, and may get the same answer.
+        # Each `kubectl carp reassign` replaces our condition and may get the same answer again.
+        # That is not a conflict with another controller.
         if service.reassigned or not self._writes.note(*_describe(write), now):
             return None
         return Event(
@@ -59,7 +67,10 @@ class ServiceWriteBackoff:
 
 
 def _describe(write: StatusWrite) -> tuple[Hashable, object]:
-    """The place and the content of a write. The time is new whenever a condition was removed."""
+    """Return the target and the content of a write, so that repeated writes compare equal.
+
+    The timestamp is left out, because it is new whenever the condition was removed.
+    """
     condition = {
         name: value
         for name, value in (write.condition or {}).items()

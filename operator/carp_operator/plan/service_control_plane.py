@@ -1,7 +1,8 @@
-"""Decides which addresses of the control plane are closed to Services. No IO.
+"""Decides which addresses of the Kubernetes control plane no Service may get.
 
-A pool's group refuses every port that no Service has, so a Service at that address cuts off the
-API. The exception is a Service through which the API is reached: it has to keep its address.
+The CarpGroup of a pool rejects traffic to every port that no Service uses. So giving the control
+plane's address to a Service would cut off the API server. The exception is a Service through which
+the API server is reached, which has to keep its address.
 """
 
 __all__ = ["closed_addresses"]
@@ -18,7 +19,7 @@ from .service_pools import Address
 def closed_addresses(
     control_plane: ControlPlane, services: Iterable[Service]
 ) -> frozenset[Address]:
-    """The addresses of the control plane, except those at which a Service leads to the API."""
+    """Return the control plane's addresses, except those of Services that lead to the API server."""
     closed = set(control_plane.addresses)
     for service in services:
         is_kubernetes = service.key == "default/kubernetes"

@@ -1,4 +1,8 @@
-"""Services that ask for each other's addresses. Each would wait for another forever, so they move together."""
+"""Finds Services that request each other's addresses.
+
+Each of them would wait forever for another one to release its address, so they have to move in a
+single step.
+"""
 
 __all__ = ["Move", "find_exchanges"]
 
@@ -15,47 +19,53 @@ Address = IPv4Address | IPv6Address
 
 @dataclass(frozen=True, slots=True)
 class Move:
-    """A Service asks for other addresses, and only Services that have them can be in its way."""
+    """A request of one Service for other addresses, which only other Services can block."""
 
     service: Service
     leaves: frozenset[Address]
+    """The addresses that the Service would release."""
     wants: frozenset[Address]
+    """The addresses that the Service requests."""
 
 
 def find_exchanges(moves: Sequence[Move], users: Mapping[Address, Sequence[Service]]) -> list[Move]:
-    """The moves that are possible together, but not one after the other. ``moves``: the oldest Service first."""
-    obstacles = {move.service.key: _obstacles(move, users) for move in moves}
-    # A move with no Service in its way needs no exchange. It happens in the next step, like any other request.
-    circle = [move for move in moves if obstacles[move.service.key]]
+    """Return the moves that are possible together, but not one after the other.
+
+    ``moves`` is sorted with the oldest Service first. ``users`` has the Services at each address.
+    """
+    blockers = {move.service.key: _blockers(move, users) for move in moves}
+    # A move that nothing blocks needs no exchange. It is handled later, like any other request.
+    cycle = [move for move in moves if blockers[move.service.key]]
     while True:
-        # A move is part of a circle if all that are in its way leave, and if another move waits for it. Each move that fails this test
-        # can break the circle of others, so we repeat it until all pass.
-        left = {(move.service.key, address) for move in circle for address in move.leaves}
-        awaited = {key for move in circle for key, _ in obstacles[move.service.key]}
-        rest = [
+        # A move is part of a cycle if all Services that block it move away, and if another move
+        # waits for it. Dropping a move that fails this test can break the cycle of others, so we
+        # repeat the test until all moves pass.
+        released = {(move.service.key, address) for move in cycle for address in move.leaves}
+        awaited = {key for move in cycle for key, _ in blockers[move.service.key]}
+        remaining = [
             move
-            for move in circle
-            if obstacles[move.service.key] <= left and move.service.key in awaited
+            for move in cycle
+            if blockers[move.service.key] <= released and move.service.key in awaited
         ]
-        if len(rest) == len(circle):
-            rest = _without_rivals(circle)
-        if len(rest) == len(circle):
-            return circle
-        circle = rest
+        if len(remaining) == len(cycle):
+            remaining = _without_rivals(cycle)
+        if len(remaining) == len(cycle):
+            return cycle
+        cycle = remaining
 
 
-def _obstacles(move: Move, users: Mapping[Address, Sequence[Service]]) -> set[tuple[str, Address]]:
-    """Each Service that is in its way, with the address that it would have to leave."""
+def _blockers(move: Move, users: Mapping[Address, Sequence[Service]]) -> set[tuple[str, Address]]:
+    """Return each Service that blocks the move, with the address that it would have to release."""
     return {
-        (user.key, address)
+        (other.key, address)
         for address in move.wants
-        for user in users.get(address, ())
-        if not can_share(move.service, user)
+        for other in users.get(address, ())
+        if not can_share(move.service, other)
     }
 
 
 def _without_rivals(moves: Sequence[Move]) -> list[Move]:
-    """Of two Services that want one address and cannot share it, the older one stays."""
+    """If two Services request one address and cannot share it, keep only the older one's move."""
     chosen: list[Move] = []
     for move in moves:
         if all(

@@ -1,4 +1,8 @@
-"""Whether a group for Services can serve an address: asked before the group is written, and read from its status afterwards."""
+"""Checks whether a CarpGroup generated for Services can serve an address.
+
+Before the group is written, the check simulates it against the current nodes. Afterwards it also
+reads the group's status. This keeps an address from moving to a group that would not run.
+"""
 
 __all__ = ["FeasibilityCheck", "accepted_condition", "settings_of"]
 
@@ -20,81 +24,94 @@ from .membership import select_members
 from .networks import why_node_address_is_needed
 from .service_addresses import Address
 from .subnets import Subnets
-from .world import World
+from .world import Refusal, World
 
 _CHECKS_OF_THE_OPERATOR = (ENDPOINT_CHECK, KUBE_PROXY_CHECK)
 
 
 class FeasibilityCheck:
-    """Lasts for one plan. It looks at the nodes once for all addresses that have the same settings and subnet."""
+    """Answers these questions for one plan.
+
+    Results are cached, so the nodes are evaluated once for all addresses that have the same group
+    settings and subnet.
+    """
 
     def __init__(self, world: World, subnets: Subnets) -> None:
         self._world = world
         self._subnets = subnets
-        self._models: dict[tuple[object, ...], CarpGroup] = {}
-        self._objections: dict[tuple[object, ...], str] = {}
-        self._refusals: dict[str, str] = {}
+        self._templates: dict[tuple[object, ...], CarpGroup] = {}
+        self._simulations: dict[tuple[object, ...], Refusal | None] = {}
+        self._errors_by_group: dict[str, str] = {}
 
     def objection(self, settings: Mapping[str, Any], addresses: Iterable[Address]) -> str:
-        """Why no node could serve one of the addresses in a group with these settings; empty if there is no reason."""
-        text = json.dumps(settings, sort_keys=True)
-        for address in addresses:
-            if objection := self._objection_to(address, settings, text):
-                return objection
-        return ""
+        """Explain why a group with these settings could not serve one of the addresses.
 
-    def _objection_to(self, address: Address, settings: Mapping[str, Any], text: str) -> str:
-        """``text``: the settings as JSON."""
-        # An address that makes a group invalid must not speak for others, nor they for it.
-        # A route in the settings names its router after "via", so this search finds every address that might be one.
-        may_be_router = "via" in text and str(address) in text
-        is_odd = (
+        Return "" if it could serve them all.
+        """
+        settings_json = json.dumps(settings, sort_keys=True)
+        refusals = (self._simulate(address, settings, settings_json) for address in addresses)
+        return next((refusal.message for refusal in refusals if refusal), "")
+
+    def _simulate(
+        self, address: Address, settings: Mapping[str, Any], settings_json: str
+    ) -> Refusal | None:
+        """Return the refusal that a group with these settings and this address would get."""
+        # Some addresses make a group invalid, so they must not share a cached result with others.
+        # One of them is the router of a route, which the settings name after "via". The text search
+        # finds every address that might be such a router.
+        may_be_router = "via" in settings_json and str(address) in settings_json
+        is_special = (
             address.is_multicast or address.is_loopback or address.is_unspecified or may_be_router
         )
-        kind = text, address if is_odd else address.version
-        if kind not in self._models:
-            self._models[kind] = _model(settings, address)
-        model = self._models[kind]
-        need = (
-            why_node_address_is_needed(replace(model, addresses=(address,)))
-            if model.config.network
-            else ""
-        )
-        # Addresses that agree in these three have the same members, so we look at the nodes once for all of them.
-        case = kind, self._subnets.holding(address), need
-        if case not in self._objections:
-            group = replace(model, addresses=(address,))
-            refusal = refuse_invalid(group) or refuse_unservable(
-                self._world, group, select_members(group, self._world)
-            )
-            self._objections[case] = refusal.message if refusal else ""
-        return self._objections[case]
+        template_key = (settings_json, address if is_special else address.version)
+        if template_key not in self._templates:
+            self._templates[template_key] = _template_group(settings, address)
+        template = self._templates[template_key]
+        node_address_need = None
+        if template.config.network:
+            node_address_need = why_node_address_is_needed(replace(template, addresses=(address,)))
+        # Addresses that agree in these three values have the same members.
+        key = (template_key, self._subnets.holding(address), node_address_need)
+        if key not in self._simulations:
+            group = replace(template, addresses=(address,))
+            refusal = refuse_invalid(group)
+            if refusal is None:
+                refusal = refuse_unservable(self._world, group, select_members(group, self._world))
+            self._simulations[key] = refusal
+        return self._simulations[key]
 
     def waits_for_nodes(self, settings: Mapping[str, Any]) -> bool:
-        """Whether an objection may end without a user: a selected node has not reported yet, or none of them works."""
+        """Return whether a refusal of these settings may end without any user action.
+
+        It may if a selected node has not reported yet, or if no selected node is working.
+        """
         world = self._world
-        selector = _model(settings, IPv4Address("192.0.2.1")).node_selector  # Any address will do.
+        any_address = IPv4Address("192.0.2.1")
+        selector = _template_group(settings, any_address).node_selector
         selected = {name for name, node in world.nodes.items() if selector.matches(node.labels)}
         reported = {name for name, carp_node in world.carp_nodes.items() if carp_node.interfaces}
-        return bool(selected) and (
-            not selected <= reported or selected.isdisjoint(working_nodes(world))
-        )
+        if not selected:
+            return False
+        return not selected <= reported or selected.isdisjoint(working_nodes(world))
 
     def refusal(self, group: CarpGroup) -> str:
-        """Why a stored group cannot take an address. That the former group still has the address is no reason."""
-        if group.name not in self._refusals:
+        """Explain why an existing group cannot take addresses, or return "" if it can.
+
+        An address conflict does not count, because it only means that the former group of a moving
+        address has not released it yet.
+        """
+        if group.name not in self._errors_by_group:
             accepted = accepted_condition(group)
-            if (
-                accepted.get("status") == "False"
-                and accepted.get("reason") != Reason.ADDRESS_CONFLICT
-            ):
-                self._refusals[group.name] = accepted["message"]
+            is_refused = accepted.get("status") == "False"
+            if is_refused and accepted.get("reason") != Reason.ADDRESS_CONFLICT:
+                error = accepted["message"]
             else:
-                self._refusals[group.name] = self.objection(settings_of(group), group.addresses)
-        return self._refusals[group.name]
+                error = self.objection(settings_of(group), group.addresses)
+            self._errors_by_group[group.name] = error
+        return self._errors_by_group[group.name]
 
     def can_take(self, group: CarpGroup, address: Address) -> bool:
-        """Whether the group will run with the address as soon as no other group has it."""
+        """Return whether the group will run with the address as soon as no other group has it."""
         return (
             address in group.addresses
             and bool(accepted_condition(group))
@@ -103,7 +120,7 @@ class FeasibilityCheck:
 
 
 def accepted_condition(group: CarpGroup) -> Mapping[str, Any]:
-    """The planner's answer to the newest version of the group; empty while there is none."""
+    """Return the Accepted condition for the group's newest generation, or {} if there is none yet."""
     status = group.status.raw
     if status.get("observedGeneration") != group.generation:
         return {}
@@ -111,7 +128,7 @@ def accepted_condition(group: CarpGroup) -> Mapping[str, Any]:
 
 
 def settings_of(group: CarpGroup) -> dict[str, Any]:
-    """What a group that was made for Services has got from its pool."""
+    """Return the fields that a generated group has copied from its pool."""
     assert group.made is not None
     settings = dict(group.made.spec)
     settings.pop("addresses", None)
@@ -120,7 +137,8 @@ def settings_of(group: CarpGroup) -> dict[str, Any]:
     return settings | {"healthChecks": own_checks} if own_checks else settings
 
 
-def _model(settings: Mapping[str, Any], address: Address) -> CarpGroup:
+def _template_group(settings: Mapping[str, Any], address: Address) -> CarpGroup:
+    """Build the group that a pool with these settings would generate for one address."""
     body = {
         "metadata": {"name": "of-the-pool", "uid": "none"},
         "spec": {**settings, "addresses": [str(address)]},

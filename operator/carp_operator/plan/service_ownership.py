@@ -1,4 +1,8 @@
-"""Which CarpGroups and addresses belong to the operator's work for Services. It changes and deletes no others."""
+"""Determines which CarpGroups and addresses the operator manages for Services.
+
+The operator generates CarpGroups to serve the addresses of LoadBalancer Services. It must never
+change or delete a group that a user wrote, even if that is a copy with the same labels.
+"""
 
 __all__ = ["own_addresses", "own_groups"]
 
@@ -12,64 +16,75 @@ from .service_groups import new_name
 from .world import World
 
 _UNKNOWN_POOL = "services"
-"""Names the groups for addresses whose pool and group were both deleted while no operator ran."""
+"""The pool name for an address whose pool and group were both deleted while no operator ran."""
 
 
 def own_groups(world: World, needed: Iterable[CarpGroup]) -> dict[str, CarpGroup]:
-    """The groups that the operator has made. Those that the last plan ``needed`` are among them, even if a user has deleted them."""
-    own = {name: group for name, group in world.groups.items() if group.is_ours}
-    listed = {address for group in own.values() for address in group.addresses}
+    """Return the groups that the operator has generated, by name.
 
-    # A group with the operator's labels from another writer is from a backup if a Service depends on it, and otherwise a copy.
-    doubtful = [group for group in world.groups.values() if group.made and not group.is_ours]
-    # Of two with the same address, the one that runs is the original, or else the older one.
-    for group in sorted(doubtful, key=lambda group: (not group.status.addresses, group.created)):
-        only_here = set(group.addresses) - listed
+    ``needed`` has the groups of the last plan. Those that a user has deleted since are included, so
+    that they are created again.
+    """
+    generated = {name: group for name, group in world.groups.items() if group.is_ours}
+    listed = {address for group in generated.values() for address in group.addresses}
+
+    # If somebody else wrote the operator's labels, the group is either from a backup or a user's
+    # copy. We take it for a backup if a Service depends on it.
+    uncertain = [group for group in world.groups.values() if group.made and not group.is_ours]
+    # If two such groups have the same address, the original is the one that runs, or else the older
+    # one.
+    for group in sorted(uncertain, key=lambda group: (not group.status.addresses, group.created)):
+        unique = set(group.addresses) - listed
         if any(
-            only_here & {*service.addresses, *read_addresses(service.requests)}
+            unique & {*service.addresses, *read_addresses(service.requests)}
             for service in world.services.values()
         ):
-            own[group.name] = group
-            listed |= only_here
+            generated[group.name] = group
+            listed |= unique
 
     for group in needed:
-        if group.made is None or group.name in own:
+        if group.made is None or group.name in generated:
             continue
-        # A user has deleted it. It is made again while nodes still run it, or while no other group has all its addresses.
+        # A user has deleted the group. It is created again if nodes still run it, or if it has an
+        # address that no other group has.
         if world.entries(group) or not listed.issuperset(group.addresses):
             name = group.name
-            # Its name is taken by a group that is not ours, or by the deleted one until its finalizers are gone.
+            # The name may be taken by a user's group, or by the deleted group until its finalizers
+            # are gone.
             if name in world.groups or name in world.terminating:
-                name = new_name(group.made.pool, {*world.groups, *world.terminating, *own})
-            own[name] = replace(group, name=name)
-    return own
+                name = new_name(group.made.pool, {*world.groups, *world.terminating, *generated})
+            generated[name] = replace(group, name=name)
+    return generated
 
 
 def own_addresses(
     world: World, groups: Mapping[str, CarpGroup], in_use: Container[Address]
 ) -> dict[Address, str]:
-    """The addresses that the operator has given to Services, with the name of their pool. ``in_use``: those of hosts and routers."""
-    own = {}
+    """Map each address that the operator has given to a Service to the name of its pool.
+
+    ``groups`` are the generated groups, and ``in_use`` has the addresses of hosts and routers.
+    """
+    pool_names = {}
     for group in groups.values():
         assert group.made is not None
         for address in group.addresses:
             # An address that moves is in two groups, and the one that runs with it counts.
-            if address not in own or str(address) in group.status.addresses:
-                own[address] = group.made.pool
+            if address not in pool_names or str(address) in group.status.addresses:
+                pool_names[address] = group.made.pool
 
-    # If the group is gone, the Service still shows which addresses the operator gave, and which another program wrote.
-    # Under ``outside``, a pool lists the Services that keep an address which it does not have any more.
+    # If the group is gone, the Service still shows which of its addresses the operator assigned. A
+    # pool's ``status.outside`` lists the Services that keep an address which was removed from the
+    # pool.
     former_pools = {
         key: pool.name for pool in world.pools.values() for key in pool.status.get("outside") or ()
     }
     for service in world.services.values():
         for address in service.addresses:
-            if address not in own and address not in in_use and service.was_given(address):
-                own[address] = former_pools.get(service.key, _UNKNOWN_POOL)
+            if address not in pool_names and address not in in_use and service.was_given(address):
+                pool_names[address] = former_pools.get(service.key, _UNKNOWN_POOL)
 
-    for name in (
-        world.groups.keys() - groups.keys()
-    ):  # A user's group keeps its addresses, whatever a Service shows.
+    # A user's group keeps its addresses, whatever the status of a Service says.
+    for name in world.groups.keys() - groups.keys():
         for address in read_addresses(world.groups[name].status.addresses):
-            own.pop(address, None)
-    return own
+            pool_names.pop(address, None)
+    return pool_names

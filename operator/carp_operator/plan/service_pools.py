@@ -1,4 +1,4 @@
-"""Which addresses of the CarpPools there are for Services."""
+"""Describes which addresses of the CarpPools are available to LoadBalancer Services."""
 
 __all__ = ["Address", "Pools", "address_at"]
 
@@ -15,63 +15,74 @@ Address = IPv4Address | IPv6Address
 
 @dataclass(slots=True)
 class Pools:
-    """Where addresses come from."""
+    """All CarpPools, and what else one plan has to know to assign their addresses."""
 
     pools: Sequence[CarpPool]
     networks: Sequence[AddressRange]
-    """Subnets of the nodes."""
+    """The subnets of the nodes."""
     reserved: Mapping[Address, str]
-    """Addresses that no Service gets, and what they are."""
+    """The addresses that no Service may get, each with a description for messages."""
     made: Mapping[Address, str] = field(default_factory=dict)
-    """Addresses of CarpGroups that were made for Services, with the name of their pool."""
+    """The addresses of the CarpGroups generated for Services, each with the name of its pool."""
     former: Mapping[str, Sequence[Address]] = field(default_factory=dict)
-    """What each Service had last, even if it was deleted since."""
+    """The last addresses of each Service by namespace/name, even if it has been deleted since."""
     has_reports: bool = True
-    """Some node has reported its interfaces."""
+    """True if at least one node has reported its interfaces."""
     _owners: dict[Address, CarpPool | None] = field(default_factory=dict)
     _usable: dict[tuple[str, int], list[AddressRange]] = field(default_factory=dict)
     of_hosts: Mapping[Address, str] = field(default_factory=dict)
-    """The reserved addresses that sidecars report. Unlike those of a Node object, they are never virtual ones."""
+    """The reserved addresses that nodes report for their interfaces and gateways. Unlike the
+    addresses in a Node object, these never include virtual IPs."""
     records: AddressRecords = field(default_factory=AddressRecords)
     host_ports: Mapping[Address, Mapping[tuple[str, int], str]] = field(default_factory=dict)
-    """The hostPorts that answer at each address of a group with ``hostPorts: Open``, with a node that has each."""
+    """For each address of a group with ``hostPorts: Open``, the hostPorts that answer there. Each
+    protocol and port maps to one node that has it."""
     control_plane: frozenset[Address] = frozenset()
     """The reserved addresses that the control plane has or may have."""
     withdrawn: frozenset[Address] = frozenset()
-    """Those that it certainly has. A Service loses such an address, and so does its group."""
+    """The addresses that the control plane certainly has. A Service loses such an address, and so
+    does its group."""
 
     def __post_init__(self) -> None:
         self.pools = sorted(self.pools, key=lambda pool: (pool.created, pool.uid, pool.name))
 
     def owner(self, address: Address) -> CarpPool | None:
-        """The pool that has the address; of two, the older one."""
+        """Return the pool that contains the address. If two do, the older one owns it."""
         if address not in self._owners:
             self._owners[address] = next((pool for pool in self.pools if address in pool), None)
         return self._owners[address]
 
     def named(self, name: str) -> CarpPool | None:
+        """Return the pool with this name, if there is one."""
         return next((pool for pool in self.pools if pool.name == name), None)
 
     def is_usable(self, address: Address) -> bool:
+        """Return whether the address is in a pool and on a network where nodes can serve it."""
         pool = self.owner(address)
         return pool is not None and any(
             address in span for span in self.usable(pool, address.version)
         )
 
     def is_ours(self, address: Address) -> bool:
-        """Whether the operator may have given it to a Service. ServiceLB of k3s, for one, writes the addresses of nodes."""
+        """Return whether the operator may have given this address to a Service.
+
+        Other programs write addresses too. For example, ServiceLB of k3s writes those of nodes.
+        """
         return address in self.made or (
             self.owner(address) is not None and address not in self.reserved
         )
 
     def why_no_network(self, addresses: str, remedy: str) -> str:
-        """The sentence for addresses that lie in no subnet of a node."""
+        """Build the error message for addresses that are not in the subnet of any node."""
         if not self.has_reports:
             return "no node has reported its interfaces; does the DaemonSet of kubecarp run there?"
-        return f"no node has an interface in the subnet of {addresses}; {remedy}, or name the interface in spec.group.interface of the pool"
+        return (
+            f"no node has an interface in the subnet of {addresses}; {remedy}, or name the "
+            "interface in spec.group.interface of the pool"
+        )
 
     def why_all_reserved(self, pool: CarpPool, *versions: int) -> str:
-        """The sentence for a pool with usable addresses of which no Service may have any; empty for other pools."""
+        """Return an error message if all usable addresses of the pool are reserved, or else ""."""
         ranges = [span for version in versions for span in self.usable(pool, version)]
         addresses = (
             address_at(ranges, index) for index in range(sum(span.size for span in ranges))
@@ -79,34 +90,35 @@ class Pools:
         if not ranges or any(map(self.is_ours, addresses)):
             return ""
         first = address_at(ranges, 0)
-        return f"CarpPool {pool.name} has no address for Services: {first} is {self.reserved[first]}; add addresses that nobody uses"
+        return (
+            f"CarpPool {pool.name} has no address for Services: {first} is "
+            f"{self.reserved[first]}; add addresses that nobody uses"
+        )
 
     def usable(self, pool: CarpPool, version: int) -> list[AddressRange]:
-        """The addresses of a pool that lie in the subnet of a node and in no older pool."""
+        """Return the addresses of a pool that are in the subnet of a node and in no older pool."""
         key = pool.name, version
         if key not in self._usable:
             self._usable[key] = self._find_usable(pool, version)
         return self._usable[key]
 
     def _find_usable(self, pool: CarpPool, version: int) -> list[AddressRange]:
-        own = [span for span in pool.ranges if span.version == version]
+        ranges = [span for span in pool.ranges if span.version == version]
         for older in self.pools[: self.pools.index(pool)]:
             for taken in older.ranges:
-                own = [left for span in own for left in span.without(taken)]
+                ranges = [rest for span in ranges for rest in span.without(taken)]
         if pool.group.get("interface"):
-            return (
-                own  # The nodes need no address in the subnet of an interface that the pool names.
-            )
-        overlaps = (span.overlap(network) for span in own for network in self.networks)
-        return list(
-            dict.fromkeys(filter(None, overlaps))
-        )  # Subnets that contain each other give the same range twice.
+            # If the pool names an interface, the nodes need no address in the pool's subnet.
+            return ranges
+        overlaps = (span.overlap(network) for span in ranges for network in self.networks)
+        # Nested subnets give the same range twice.
+        return list(dict.fromkeys(filter(None, overlaps)))
 
 
 def address_at(ranges: Sequence[AddressRange], index: int) -> Address:
-    """The address with this number, counted through all ranges."""
-    for one in ranges:
-        if index < one.size:
-            return (IPv4Address if one.version == 4 else IPv6Address)(one.first + index)
-        index -= one.size
+    """Return the address at ``index``, counting through all ranges as if they were one list."""
+    for span in ranges:
+        if index < span.size:
+            return (IPv4Address if span.version == 4 else IPv6Address)(span.first + index)
+        index -= span.size
     raise IndexError(index)

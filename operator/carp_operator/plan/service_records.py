@@ -1,8 +1,12 @@
-"""What outlives the status of a Service. Tools such as Velero restore objects one by one, with new uids and without statuses.
+"""Records which Service has which address, in a form that survives backup and restore.
 
-A Service names its own addresses in an annotation, so it gets them again in whichever order the objects come. A CarpGroup names the
-Services of its addresses in another one, so it can keep them for Services that come later, or that are installed again. That annotation has
-the uid of the group, so a group with another uid comes from a backup.
+Tools such as Velero restore objects one by one, with new UIDs and without their status. So the
+assignment is also stored in two annotations.
+
+A Service lists its own addresses, so it gets them back in whichever order the objects are restored.
+A CarpGroup lists the Services of its addresses, so it can reserve them for Services that are
+restored or reinstalled later. This module handles the group's annotation. It includes the UID of
+the group, so a group whose UID differs must come from a backup.
 """
 
 __all__ = ["AddressRecord", "AddressRecords", "record_text"]
@@ -18,26 +22,27 @@ from carp_operator.api.service import Service
 
 Address = IPv4Address | IPv6Address
 
-_KEPT_S = 3600.0
-"""A restored group keeps an address this long for a Service that is not there."""
-_PATIENCE_S = 120.0
-"""A restored Service waits this long for the rest of the backup before it takes an address that it did not have."""
+_RESERVATION_S = 3600.0
+"""How long a restored group reserves an address for a Service that does not exist."""
+_RESTORE_TIMEOUT_S = 120.0
+"""How long a restored Service waits for the rest of the backup before it takes a new address."""
 
 
 @dataclass(frozen=True, slots=True)
 class AddressRecord:
-    """A Service has an address."""
+    """A record that a Service, given as namespace/name, has an address."""
 
     address: Address
     service: str
     share: str = ""
-    """The text for sharing that the Service had then. Another one means that a user has edited it."""
+    """The Service's sharing key when it got the address. A different key means a user edited it."""
     kept_until: float = 0.0
-    """Only in a record from a backup, until the Service has the address again. Seconds since 1970."""
+    """The Unix time until which the address is reserved. It is nonzero only in a record from a
+    backup, until the Service has the address again."""
 
 
 class AddressRecords:
-    """Those of all groups, for one plan."""
+    """The records of all groups, as they are read for one plan."""
 
     def __init__(
         self,
@@ -48,42 +53,43 @@ class AddressRecords:
         self._now = now
         self._records: dict[str, dict[Address, AddressRecord]] = {}
         self.kept: list[AddressRecord] = []
-        """Records from a backup whose Services do not have their addresses again."""
+        """The records from a backup whose Services do not have their addresses back yet."""
         services = services or {}
         for group in groups:
-            for record in _read(group):
+            for record in _read_records(group):
                 self._add(record, services.get(record.service))
         deadlines = {
-            key: (parse_time(one.created) or 0.0) + _PATIENCE_S
-            for key, one in services.items()
-            if one.is_restored
+            key: (parse_time(service.created) or 0.0) + _RESTORE_TIMEOUT_S
+            for key, service in services.items()
+            if service.is_restored
         }
         self.patient = {key: deadline for key, deadline in deadlines.items() if now < deadline}
-        """Restored Services that still wait for the rest of the backup, and until when."""
+        """The deadline of each restored Service that still waits for the rest of the backup."""
 
     def _add(self, record: AddressRecord, service: Service | None) -> None:
         if record.kept_until and self._is_awaited(record, service):
             self.kept.append(record)
         else:
-            record = replace(
-                record, kept_until=0.0
-            )  # The restore is over for this Service, so it is an ordinary record from now on.
+            # The restore is complete for this Service, so its record becomes an ordinary one.
+            record = replace(record, kept_until=0.0)
         self._records.setdefault(record.service, {})[record.address] = record
 
     def _is_awaited(self, record: AddressRecord, service: Service | None) -> bool:
+        """Return whether the Service of a restored record has yet to get its address back."""
         if service is None:
             return self._now < record.kept_until
         version = record.address.version
         is_missing = version in service.versions and all(
-            one.version != version for one in service.addresses
+            address.version != version for address in service.addresses
         )
         return service.is_load_balancer and is_missing
 
     def of(self, service: Service) -> Mapping[Address, AddressRecord]:
+        """Return the records of one Service by address."""
         return self._records.get(service.key, {})
 
     def has_new_share(self, service: Service) -> bool:
-        """Whether its text for sharing was edited after it got its address."""
+        """Return whether the Service's sharing key was edited after it got its address."""
         records = self.of(service)
         return any(
             records[address].share != service.share
@@ -92,21 +98,22 @@ class AddressRecords:
         )
 
     def still_kept(self) -> list[AddressRecord]:
-        """Those whose time has not run out."""
+        """Return the records from a backup whose reservation has not expired."""
         return [record for record in self.kept if self._now < record.kept_until]
 
     def deadlines(self) -> list[float]:
-        """When a plan can differ although no object has changed."""
+        """Return the times at which a plan can change although no object has changed."""
         return [*self.patient.values(), *(record.kept_until for record in self.still_kept())]
 
     def after(
         self, given: Iterable[tuple[Service, Iterable[Address]]]
     ) -> dict[Address, list[AddressRecord]]:
-        """The records to store when the Services are ``given`` these addresses."""
+        """Return the records to store, by address, once the Services have the ``given`` addresses."""
         records = {(record.address, record.service): record for record in self.still_kept()}
         for service, addresses in given:
             before = self.of(service)
-            # The record of an address that the Service leaves stays as it is, because it may be the reason for the move.
+            # The record of an address that the Service is leaving stays unchanged, because its old
+            # sharing key may be the reason for the move.
             records |= {
                 (address, service.key): before[address]
                 for address in service.addresses
@@ -124,7 +131,10 @@ class AddressRecords:
 
 
 def record_text(records: Iterable[AddressRecord], uid: str) -> str:
-    """The annotation of a group. ``uid``: empty for a group that is yet to be created."""
+    """Serialize records as a group's annotation.
+
+    ``uid`` is empty if the group does not exist yet.
+    """
     entries = []
     for record in records:
         entry = {"address": str(record.address), "service": record.service}
@@ -136,8 +146,11 @@ def record_text(records: Iterable[AddressRecord], uid: str) -> str:
     return json.dumps({"uid": uid, "services": entries}, separators=(",", ":"))
 
 
-def _read(group: CarpGroup) -> Iterator[AddressRecord]:
-    """Groups of earlier releases have no records. What cannot be read is left out, and written again from the statuses."""
+def _read_records(group: CarpGroup) -> Iterator[AddressRecord]:
+    """Parse the annotation of a group. Groups of earlier releases have none.
+
+    Anything unreadable is skipped, and is later written again from the statuses of the Services.
+    """
     assert group.made is not None
     try:
         stored = json.loads(group.made.annotations.get(SERVICES_ANNOTATION, ""))
@@ -145,7 +158,7 @@ def _read(group: CarpGroup) -> Iterator[AddressRecord]:
         for entry in stored["services"]:
             (address,) = read_addresses([entry["address"]])
             kept_until = (
-                (parse_time(group.created) or 0.0) + _KEPT_S
+                (parse_time(group.created) or 0.0) + _RESERVATION_S
                 if is_restored
                 else parse_time(entry.get("keptUntil", ""))
             )

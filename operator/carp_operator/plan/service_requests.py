@@ -1,4 +1,4 @@
-"""What a Service asks for, in our annotations and in those of other load balancers, and the answer if it cannot have that."""
+"""Parses which addresses a Service requests, in our annotations or another load balancer's."""
 
 __all__ = ["AddressProblem", "read_requests", "reassign_hint", "with_foreign_requests"]
 
@@ -19,21 +19,26 @@ from .service_pools import Address, Pools
 
 @dataclass(frozen=True, slots=True)
 class AddressProblem:
-    """Why a Service does not get what it asks for: a word for programs and a sentence that says what to do."""
+    """Why a Service does not get what it requests, or may not work at its address.
+
+    It has a reason code for programs, and a message that tells the user what to do.
+    """
 
     reason: ServiceReason
     message: str
 
 
 def reassign_hint(service: Service) -> str:
-    """The remedy in many sentences."""
+    """Return the part of a message that tells the user how to request another address."""
     return f"run `kubectl carp reassign {service.key}`"
 
 
 def with_foreign_requests(service: Service, pools: Pools) -> Service:
-    """Cilium's annotation for addresses and MetalLB's for a pool count for the first addresses, and when a user asks for others.
+    """Apply Cilium's annotation for addresses and MetalLB's annotation for a pool.
 
-    Releases up to 0.2.0 ignored both. So they move no Service, and a pool that only MetalLB had does not keep one from an address.
+    They count only when a Service gets its first addresses, or when a user asks to reassign it.
+    Releases up to 0.2.0 ignored both, and an upgrade must not move a Service. The name of a pool
+    that exists only in MetalLB is ignored, so that the Service still gets an address.
     """
     has_had_address = bool(service.addresses or service.last_addresses)
     if has_had_address and not service.reassigned:
@@ -46,34 +51,40 @@ def with_foreign_requests(service: Service, pools: Pools) -> Service:
 
 
 def read_requests(service: Service) -> dict[int, Address] | AddressProblem:
-    """The addresses that a Service asks for, by IP version."""
+    """Return the addresses that a Service requests by IP version, or why the request is invalid."""
     if service.unknown_annotation:
-        known = (
+        annotations = (
             f"{ADDRESSES_ANNOTATION}, {POOL_ANNOTATION}, {SHARE_ANNOTATION} or {SPREAD_ANNOTATION}"
         )
-        return _invalid(f"there is no annotation {service.unknown_annotation}; write {known}")
-    found: dict[int, Address] = {}
+        return _invalid(f"there is no annotation {service.unknown_annotation}; write {annotations}")
+    requests: dict[int, Address] = {}
     for text in service.requests:
         try:
-            address = ip_address(text if "%" not in text else "")  # A zone belongs to a host.
+            # An address with a zone, such as %eth0, is valid only on one host, so we reject it.
+            address = ip_address(text if "%" not in text else "")
         except ValueError:
             return _invalid(
-                f"it asks for {text!r}, which is no IP address; write 192.0.2.200, or two with a comma"
+                f"it asks for {text!r}, which is no IP address; write 192.0.2.200, or two with a "
+                "comma"
             )
         if address.is_unspecified:
-            sentence = f"it asks for {address}, which means DHCP to kube-vip, but kubecarp has no DHCP client"
-            return _invalid(f"{sentence}; remove the request to get an address of a CarpPool")
+            message = (
+                f"it asks for {address}, which means DHCP to kube-vip, but kubecarp has no DHCP "
+                "client"
+            )
+            return _invalid(f"{message}; remove the request to get an address of a CarpPool")
         if address.version not in service.versions:
             return _invalid(
                 f"it asks for {address}, but its ipFamilies do not have IPv{address.version}"
             )
-        first = found.setdefault(address.version, address)
+        first = requests.setdefault(address.version, address)
         if first != address:
             return _invalid(
-                f"it asks for {first} and for {address}, but it can have one IPv{address.version} address"
+                f"it asks for {first} and for {address}, but it can have one IPv{address.version} "
+                "address"
             )
-    return found
+    return requests
 
 
-def _invalid(sentence: str) -> AddressProblem:
-    return AddressProblem(ServiceReason.INVALID_REQUEST, sentence)
+def _invalid(message: str) -> AddressProblem:
+    return AddressProblem(ServiceReason.INVALID_REQUEST, message)

@@ -1,4 +1,8 @@
-"""Whether two Services can have the same address."""
+"""Decides whether two LoadBalancer Services can have the same address.
+
+They need the same *sharing key* (the annotation kubecarp.io/share), different ports, and the same
+externalTrafficPolicy.
+"""
 
 __all__ = ["can_share", "common_port", "may_stay_together", "why_not_shared"]
 
@@ -7,46 +11,51 @@ from carp_operator.api.service import Service
 
 
 def can_share(one: Service, other: Service) -> bool:
-    """Whether one can get the address of the other."""
+    """Return whether one Service may get the address of the other."""
     return one.namespace == other.namespace and not why_not_shared(one, other)
 
 
 def may_stay_together(one: Service, other: Service) -> bool:
-    """Whether two Services keep an address that both have.
+    """Return whether two Services that already share an address may both keep it.
 
-    Users edit one object at a time, so they keep it while they differ, as long as both have a text for sharing. They may be in
-    different namespaces, because MetalLB permits that. But then neither may take a port or the master away from the other.
+    Users edit one object at a time, so the Services keep the address while they differ, as long as
+    both have a sharing key. MetalLB also permits sharing across namespaces, so such Services may
+    stay together too. But then neither may take a port or the master away from the other.
     """
     if one.namespace != other.namespace:
-        return not _difference(one, other)
+        return not _conflict(one, other)
     return bool(one.share and other.share)
 
 
 def why_not_shared(one: Service, other: Service) -> str:
-    """What keeps them from working at one address; empty if nothing does."""
-    if difference := _difference(one, other):
-        return difference
+    """Explain why two Services cannot work at the same address, or return "" if they can."""
+    if conflict := _conflict(one, other):
+        return conflict
     if one.endpoint_port and not one.selector:
-        return "they have the externalTrafficPolicy Local and no selector, so their endpoints can be on different nodes"
+        return (
+            "they have the externalTrafficPolicy Local and no selector, so their endpoints can be "
+            "on different nodes"
+        )
     return ""
 
 
-def _difference(one: Service, other: Service) -> str:
-    if not one.share or one.share != other.share:
+def _conflict(first: Service, second: Service) -> str | None:
+    """Describe the first setting in which the Services are incompatible, if there is one."""
+    if not first.share or first.share != second.share:
         return f"their texts in {SHARE_ANNOTATION} differ"
-    if port := common_port(one, other):
+    if port := common_port(first, second):
         return f"both have port {port}"
-    if bool(one.endpoint_port) != bool(other.endpoint_port):
+    # Only a Service with the policy Local has an endpoint port.
+    if bool(first.endpoint_port) != bool(second.endpoint_port):
         return "their externalTrafficPolicy differs"
-    if (
-        one.endpoint_port and one.selector != other.selector
-    ):  # The node that has the address must have pods of both.
+    # With the policy Local, the node that has the address must have pods of both Services.
+    if first.endpoint_port and first.selector != second.selector:
         return "they have the externalTrafficPolicy Local and different selectors"
-    return ""
+    return None
 
 
 def common_port(one: Service, other: Service) -> str:
-    """Such as ``53/UDP``; empty if they have none."""
+    """Return a port that both Services use, such as ``53/UDP``, or "" if there is none."""
     return next(
         (f"{number}/{protocol}" for protocol, number in sorted(one.ports & other.ports)), ""
     )

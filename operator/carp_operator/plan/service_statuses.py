@@ -1,4 +1,8 @@
-"""What the status of a Service should say: its addresses, the condition kubecarp.io/AddressAssigned, and the annotation for a restore."""
+"""Computes what the operator writes to a LoadBalancer Service about its addresses.
+
+That is the list of addresses in its status, the condition kubecarp.io/AddressAssigned, and an
+annotation that repeats the addresses, so that they survive a restore from a backup.
+"""
 
 __all__ = ["ServiceWrite", "release_write", "status_write"]
 
@@ -15,27 +19,27 @@ from .service_addresses import Address, AddressProblem, Assignment
 
 Json = dict[str, Any]
 
-_HARMLESS = (
+_HARMLESS_WARNINGS = (
     ServiceReason.NOT_SHARED,
     ServiceReason.REQUEST_IGNORED,
     ServiceReason.CONTROL_PLANE_ADDRESS,
 )
-"""With these remarks the Service works, so its condition is true."""
+"""The Service works despite these warnings, so its condition stays true."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServiceWrite:
-    """What the status of a Service should say."""
+    """The desired addresses, condition and annotation of one Service."""
 
     service: Service
     addresses: tuple[Address, ...]
     condition: Json | None
-    """None: the Service is not ours any more, and the condition is removed."""
+    """None removes the condition, because we no longer manage the Service."""
     last_text: str = ""
-    """Its annotation for a restore; empty: it is removed."""
+    """The value of the annotation for a restore. An empty value removes the annotation."""
 
 
-class _Verdict(NamedTuple):
+class _ConditionState(NamedTuple):
     is_true: bool
     reason: ServiceReason
     message: str
@@ -48,122 +52,140 @@ def status_write(
     refused: Mapping[Address, AddressProblem],
     time: str,
 ) -> ServiceWrite | None:
-    """What the status should say, if it does not say so yet. ``refused``: the addresses whose group cannot take them."""
-    shown = _shown(service, assignment, running, refused)
+    """Return the write for one Service, or None if there is nothing to write yet.
+
+    ``running`` has the addresses that a CarpGroup runs with, and ``refused`` those whose group
+    cannot take them. ``time`` is the current time in RFC 3339 format.
+    """
+    published = _published_addresses(service, assignment, running, refused)
     refusals = [refused[address] for address in assignment.addresses if address in refused]
-    waiting = assignment.waiting or next(iter(refusals), None)
-    if waiting is None and (shown != assignment.addresses or not shown):
-        return None  # The group does not run with it yet.
-    verdict = (
-        _of_waiting(service, shown, waiting)
-        if waiting
-        else _of_served(service, shown, assignment.remark)
-    )
+    problem = assignment.waiting or next(iter(refusals), None)
+    if problem is None and (published != assignment.addresses or not published):
+        # We wait until a group runs with the new address.
+        return None
+    if problem:
+        state = _state_with_problem(service, published, problem)
+    else:
+        state = _state_when_served(service, published, assignment.remark)
     condition = {
         "type": ASSIGNED_CONDITION,
-        "status": str(verdict.is_true),
-        "reason": str(verdict.reason),
-        "message": verdict.message,
+        "status": str(state.is_true),
+        "reason": str(state.reason),
+        "message": state.message,
     }
-    last_text = _last_text(service, assignment, shown, waiting)
+    last_text = _restore_annotation(service, assignment, published, problem)
     before = service.condition
     if (
         condition.items() <= before.items()
-        and shown == service.addresses
+        and published == service.addresses
         and last_text == service.last_text
     ):
         return None
-    # In Kubernetes, this time changes only with the status of a condition, and not with its reason or message.
+    # In Kubernetes, this time changes only with the status of a condition, and not with its reason
+    # or message.
     since = (
         before.get("lastTransitionTime") if before.get("status") == condition["status"] else None
     )
     return ServiceWrite(
         service=service,
-        addresses=shown,
+        addresses=published,
         condition=condition | {"lastTransitionTime": since or time},
         last_text=last_text,
     )
 
 
-def _shown(
+def _published_addresses(
     service: Service,
     assignment: Assignment,
     running: Container[Address],
     refused: Container[Address],
 ) -> tuple[Address, ...]:
-    """A new address enters the status when a group runs with it. Until then, the former one of its IP version stays there."""
+    """Return the addresses for the status.
+
+    A new address appears only when a group runs with it. Until then, the former address of the same
+    family stays.
+    """
     former = {address.version: address for address in service.addresses if address in running}
-    shown = []
+    published = []
     for address in assignment.addresses:
         is_served = address in running and address not in refused
         if is_served or address in service.addresses:
-            shown.append(address)
+            published.append(address)
         elif address.version in former:
-            shown.append(former[address.version])
-    return tuple(shown)
+            published.append(former[address.version])
+    return tuple(published)
 
 
-def _of_served(
-    service: Service, shown: tuple[Address, ...], remark: AddressProblem | None
-) -> _Verdict:
-    if remark and remark.reason in _HARMLESS:
-        return _Verdict(True, remark.reason, storable_text(f"{_names(shown)}: {remark.message}"))
-    if remark:
-        return _Verdict(False, remark.reason, _keeps(shown, remark))
-    if service.condition.get("reason") == ServiceReason.KEPT and shown == service.addresses:
-        # This is the answer to the user who asked for another address, so it stays.
-        return _Verdict(True, ServiceReason.KEPT, service.condition.get("message", ""))
-    return _Verdict(True, ServiceReason.ASSIGNED, _names(shown))
+def _state_when_served(
+    service: Service, published: tuple[Address, ...], warning: AddressProblem | None
+) -> _ConditionState:
+    if warning and warning.reason in _HARMLESS_WARNINGS:
+        return _ConditionState(
+            True, warning.reason, storable_text(f"{_join(published)}: {warning.message}")
+        )
+    if warning:
+        return _ConditionState(False, warning.reason, _keeps_message(published, warning))
+    if service.condition.get("reason") == ServiceReason.KEPT and published == service.addresses:
+        # This condition answers a user's `kubectl carp reassign`, so it must stay visible.
+        return _ConditionState(True, ServiceReason.KEPT, service.condition.get("message", ""))
+    return _ConditionState(True, ServiceReason.ASSIGNED, _join(published))
 
 
-def _of_waiting(service: Service, shown: tuple[Address, ...], waiting: AddressProblem) -> _Verdict:
-    if not shown:
-        return _Verdict(False, waiting.reason, storable_text(waiting.message))
-    if service.reassigned and len(shown) == len(service.addresses):
-        return _Verdict(
-            True, ServiceReason.KEPT, _keeps(shown, waiting)
-        )  # The request ends here, and the Service works as before.
-    return _Verdict(False, waiting.reason, _keeps(shown, waiting))
+def _state_with_problem(
+    service: Service, published: tuple[Address, ...], problem: AddressProblem
+) -> _ConditionState:
+    if not published:
+        return _ConditionState(False, problem.reason, storable_text(problem.message))
+    if service.reassigned and len(published) == len(service.addresses):
+        # The request to reassign has failed and ends here. The Service works as before.
+        return _ConditionState(True, ServiceReason.KEPT, _keeps_message(published, problem))
+    return _ConditionState(False, problem.reason, _keeps_message(published, problem))
 
 
-def _keeps(shown: Sequence[Address], why: AddressProblem) -> str:
-    """Agents of 0.2.0 recognize their addresses by these first two words, so they must not change."""
-    return storable_text(f"it keeps {_names(shown)}: {why.message}")
+def _keeps_message(published: Sequence[Address], problem: AddressProblem) -> str:
+    """Build the message for a Service that keeps its addresses despite a problem.
+
+    Agents of 0.2.0 recognize such a Service by the first two words, so these must not change.
+    """
+    return storable_text(f"it keeps {_join(published)}: {problem.message}")
 
 
-def _names(addresses: Sequence[Address]) -> str:
+def _join(addresses: Sequence[Address]) -> str:
     return " and ".join(map(str, addresses))
 
 
-def _last_text(
+def _restore_annotation(
     service: Service,
     assignment: Assignment,
-    shown: Sequence[Address],
-    waiting: AddressProblem | None,
+    published: Sequence[Address],
+    problem: AddressProblem | None,
 ) -> str:
-    """The annotation for a restore. A former address stays in it while the Service may still get it again."""
-    if waiting is None:
-        return last_addresses_text(shown, waits=False)
-    is_lost = waiting.reason in (ServiceReason.POOL_EXHAUSTED, ServiceReason.ADDRESS_TAKEN)
-    lacking = set(service.versions) - {address.version for address in shown}
+    """Build the annotation for a restore.
+
+    A former address stays while the Service may regain it.
+    """
+    if problem is None:
+        return last_addresses_text(published, waits=False)
+    is_lost = problem.reason in (ServiceReason.POOL_EXHAUSTED, ServiceReason.ADDRESS_TAKEN)
+    lacking = set(service.versions) - {address.version for address in published}
     former = [address for address in service.last_addresses if address.version in lacking]
     if is_lost:
         former = [address for address in former if address in assignment.addresses]
-    # The wait for the rest of a backup does not count, or it would be its own reason to go on.
-    waits = service.has_waited or waiting.reason is not ServiceReason.RESTORING
-    return last_addresses_text([*shown, *former], waits=waits)
+    # Waiting for the rest of a backup is not recorded, or the wait would prolong itself.
+    waits = service.has_waited or problem.reason is not ServiceReason.RESTORING
+    return last_addresses_text([*published, *former], waits=waits)
 
 
 def release_write(service: Service) -> ServiceWrite:
-    """For a Service that is not ours any more. One that only lacks a pool may get its former address when the pool is restored."""
-    may_return = service.is_load_balancer and not service.addresses
-    last_text = (
-        last_addresses_text(
-            service.last_addresses, waits=service.has_waited and service.is_restored
-        )
-        if may_return
-        else ""
-    )
+    """Return the write that removes our condition from a Service that we no longer manage.
+
+    A Service that merely lacks a pool keeps its annotation, so that it gets its former address back
+    when the pool is restored.
+    """
+    last_text = ""
+    if service.is_load_balancer and not service.addresses:
+        waits = service.has_waited and service.is_restored
+        last_text = last_addresses_text(service.last_addresses, waits=waits)
     return ServiceWrite(
         service=service, addresses=service.addresses, condition=None, last_text=last_text
     )

@@ -1,4 +1,12 @@
-"""Which share of a spread address each member serves, and why the master serves alone. The operator and ``kubectl carp`` both ask."""
+"""Explains how the traffic of a spread address is divided among the nodes.
+
+Normally the master of a group serves all clients of an address. If the address is *spread*, the
+master's *detour*, the component that redirects Service traffic, forwards a share of the clients to
+other nodes. It divides the clients into *slots* and reports how many slots each node has.
+
+This module turns that report into percentages, and gives a reason for each node that has no share.
+Both the operator and ``kubectl carp`` use it.
+"""
 
 __all__ = ["Share", "SpreadStatus", "evaluate_spread"]
 
@@ -12,54 +20,76 @@ from carp_operator.api.reasons import SpreadReason
 from carp_protocol.fitness import Fitness
 
 _REMEDIES: Mapping[str, str] = {
-    SpreadReason.FILTERED: "packets of clients do not arrive there; let switch, hypervisor, firewall and rp_filter pass their addresses",
-    SpreadReason.NO_DETOUR: "no detour of this version answers there; run it, allow pings, and keep the InternalIPs in one subnet",
-    SpreadReason.OTHER_NETWORK: "the InternalIP is not on the interface of the group; use a pool in the network of the InternalIPs",
+    SpreadReason.FILTERED: (
+        "packets of clients do not arrive there; let switch, hypervisor, firewall and rp_filter "
+        "pass their addresses"
+    ),
+    SpreadReason.NO_DETOUR: (
+        "no detour of this version answers there; run it, allow pings, and keep the InternalIPs "
+        "in one subnet"
+    ),
+    SpreadReason.OTHER_NETWORK: (
+        "the InternalIP is not on the interface of the group; use a pool in the network of the "
+        "InternalIPs"
+    ),
     SpreadReason.AVOIDED: "it is silent or has just come back; kubectl carp status says more",
 }
-"""The faults for which a node has no share, the most lasting first."""
-_NOT_READY, _DEMOTED, _NO_POD = "NotReady", "Demoted", "NoPod"
+"""The messages for faults that leave a node without a share, the most persistent fault first."""
+_NOT_READY = "NotReady"
+_DEMOTED = "Demoted"
+_NO_POD = "NoPod"
 _CAUSES: Mapping[str, str] = {
     _NOT_READY: "it is not a ready member",
     _DEMOTED: "it is demoted, for example by a cordon or maintenance",
     SpreadReason.PENDING: "the master is still testing the way there, or knows no ready pod there",
 }
-"""Other reasons for which a node has no share. The message of a member may name the master, so a condition does not quote it."""
+"""The messages for other reasons why a node has no share. A condition uses these instead of the
+member's own message, which may name the master and would change with every handover."""
 _WITHOUT_POD = "it has no ready pod of the Service"
 _NO_NETWORK = (
-    "nodes pass packets on between their InternalIPs, but clients reach this address by another network; "
-    "use a pool without group.network, whose interface has the InternalIPs"
+    "nodes pass packets on between their InternalIPs, but clients reach this address by another "
+    "network; use a pool without group.network, whose interface has the InternalIPs"
 )
-_NO_DETOUR = "the master reports no detour; set detour.enabled=true in the values of the chart, and let the upgrade of its pod finish"
+_NO_DETOUR = (
+    "the master reports no detour; set detour.enabled=true in the values of the chart, and let "
+    "the upgrade of its pod finish"
+)
 _NO_REPORT = "waiting for the master to report the shares of the nodes"
-_ONE_NODE = "only one node can serve; another one has to be ready, not cordoned, and with policy Local have a ready pod"
+_ONE_NODE = (
+    "only one node can serve; another one has to be ready, not cordoned, and with policy Local "
+    "have a ready pod"
+)
 
 
 @dataclass(frozen=True, slots=True)
 class Share:
-    """What one member serves."""
+    """The part of an address's clients that one member serves."""
 
     node: str
     percent: float = 0.0
     reason: str = ""
-    """Why it serves nothing, as a word."""
+    """The reason code, if the member serves no clients."""
     message: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class SpreadStatus:
-    """How one address is served."""
+    """Whether one address is spread, and over which nodes."""
 
     reason: SpreadReason
     message: str
     shares: tuple[Share, ...] = ()
-    """Empty while the master has not reported any."""
+    """Empty until the master has reported the shares."""
 
 
 def evaluate_spread(
     address: str, group: str, status: Mapping[str, Any], carp_nodes: Mapping[str, CarpNode]
 ) -> SpreadStatus:
-    """``status``: that of the group. Only the report of its master counts, because a former one may have died with its last report."""
+    """Evaluate one address of the group named ``group``, whose status is ``status``.
+
+    Only the report of the current master counts, because a former master may have died and left a
+    stale report.
+    """
     spread = status.get("spread") or {}
     master = (status.get("master") or {}).get("node", "")
     if (
@@ -78,97 +108,96 @@ def evaluate_spread(
             f"the detour of the master is off: {detour.reason}" if detour.reason else _NO_DETOUR,
         )
     report = detour.spread.get(address)
-    if problem := _problem(detour, report):
+    if problem := _detour_error(detour, report):
         return SpreadStatus(SpreadReason.DETOUR_PROBLEM, problem)
-    # The operator lists the best ready members whose InternalIP is on the group's interface. It lists none if the group has a
-    # ``network`` of its own, or if the master's InternalIP is elsewhere. There are ready members, so only the network can be the cause.
+    # The operator lists the best ready members whose InternalIP is on the group's interface. It
+    # lists none if the group has a
+    # ``network`` of its own, or if the master's InternalIP is elsewhere. There are ready members,
+    # so only the network can be the cause.
     if not spread.get("nodes"):
         return SpreadStatus(SpreadReason.OTHER_NETWORK, _NO_NETWORK)
     if report is None:
         return SpreadStatus(SpreadReason.PENDING, _NO_REPORT)
-    # What the master reports about a node replaces what is only concluded from the status.
-    shares = {share.node: share for share in _unlisted(group, status, carp_nodes)}
-    shares |= {share.node: share for share in _listed(report)}
+    # The master's report about a node takes precedence over what we infer from the status.
+    shares = {share.node: share for share in _inferred_shares(group, status, carp_nodes)}
+    shares |= {share.node: share for share in _reported_shares(report)}
     master_serves_alone = not any(report.slots.values())
-    if master_serves_alone:  # Every packet arrives at the master, and only a slot passes it on.
+    # Every packet arrives at the master, which forwards only the clients of a slot.
+    if master_serves_alone:
         shares[master] = Share(master, 100.0)
-    return _judge(tuple(shares[node] for node in sorted(shares)))
+    return _summarize(tuple(shares[node] for node in sorted(shares)))
 
 
-def _problem(detour: DetourReport, report: SpreadReport | None) -> str:
-    """If another part of the detour fails, such as the ring, that is the likely reason why the master serves alone."""
+def _detour_error(detour: DetourReport, report: SpreadReport | None) -> str:
+    """Return the error that keeps the master from spreading the address, or "" if there is none.
+
+    If the master serves alone while another part of its detour fails, that is the likely cause.
+    """
     if report and (report.problem or sum(map(bool, report.slots.values())) > 1):
         return report.problem
     return "; ".join(detour.problems)
 
 
-def _listed(report: SpreadReport) -> Iterator[Share]:
+def _reported_shares(report: SpreadReport) -> Iterator[Share]:
+    """Yield the share of each node that the master lists."""
     total = sum(report.slots.values())
     for node, slots in report.slots.items():
-        reason = report.reasons[node]
-        yield (
-            Share(node, round(100 * slots / total, 1))
-            if slots
-            else Share(node, 0.0, reason, _REMEDIES.get(reason, ""))
-        )
+        if slots:
+            yield Share(node, round(100 * slots / total, 1))
+        else:
+            reason = report.reasons[node]
+            yield Share(node, 0.0, reason, _REMEDIES.get(reason, ""))
 
 
-def _unlisted(
+def _inferred_shares(
     group: str, status: Mapping[str, Any], carp_nodes: Mapping[str, CarpNode]
 ) -> Iterator[Share]:
-    """For each member, why it has no share if the master does not list it."""
+    """Yield, for each member, the reason why it has no share if the master does not list it."""
     members = status.get("members") or ()
-    lowest_demotion = min(
-        (member.get("demotion", 0) for member in members if member.get("ready")), default=0
-    )
+    ready = [member for member in members if member.get("ready")]
+    lowest_demotion = min((member.get("demotion", 0) for member in ready), default=0)
     for member in members:
         node = member["node"]
         if not member.get("ready"):
             yield Share(node, 0.0, _NOT_READY, member.get("message", ""))
         elif node in carp_nodes and _lacks_pod(carp_nodes[node], group):
             yield Share(node, 0.0, _NO_POD, _WITHOUT_POD)
-        elif (
-            node in status["spread"]["nodes"]
-        ):  # The operator allows it a share, so the rest is up to the master.
+        elif node in status["spread"]["nodes"]:
+            # The operator allows this node a share, so the rest is up to the master.
             yield Share(node, 0.0, SpreadReason.PENDING.value, _CAUSES[SpreadReason.PENDING])
-        elif member.get(
-            "fitness"
-        ):  # The status has this field only for a member that is not fully fit.
+        elif member.get("fitness"):
+            # The status has this field only for a member that is not fully healthy.
             yield Share(node, 0.0, _DEMOTED, Fitness.named(member["fitness"]).describe("it"))
         elif member.get("demotion", 0) > lowest_demotion:
-            yield Share(
-                node,
-                0.0,
-                _DEMOTED,
-                "it is cordoned, in maintenance or excluded from load balancers",
-            )
-        else:  # The status does not say why the operator has left it out, but no other reason remains.
-            yield Share(
-                node, 0.0, SpreadReason.OTHER_NETWORK.value, _REMEDIES[SpreadReason.OTHER_NETWORK]
-            )
-    if len(members) < status.get(
-        "memberCount", 0
-    ):  # A status lists only 64 members, and in a large cluster most others have no pod.
-        others = carp_nodes.keys() - {member["node"] for member in members}
-        yield from (
-            Share(node, 0.0, _NO_POD, _WITHOUT_POD)
-            for node in others
-            if _lacks_pod(carp_nodes[node], group)
-        )
+            message = "it is cordoned, in maintenance or excluded from load balancers"
+            yield Share(node, 0.0, _DEMOTED, message)
+        else:
+            # The status does not say why the operator left it out, but no other reason remains.
+            reason = SpreadReason.OTHER_NETWORK
+            yield Share(node, 0.0, reason.value, _REMEDIES[reason])
+    # A status lists at most 64 members. In a large cluster, most of the others have no pod.
+    if len(members) < status.get("memberCount", 0):
+        for node in carp_nodes.keys() - {member["node"] for member in members}:
+            if _lacks_pod(carp_nodes[node], group):
+                yield Share(node, 0.0, _NO_POD, _WITHOUT_POD)
 
 
 def _lacks_pod(carp_node: CarpNode, group: str) -> bool:
     return group in carp_node.groups and ENDPOINT_CHECK in carp_node.groups[group].failing_checks
 
 
-def _judge(shares: tuple[Share, ...]) -> SpreadStatus:
-    """The sentence does not name the master, so that a handover changes no condition."""
+def _summarize(shares: tuple[Share, ...]) -> SpreadStatus:
+    """Summarize the shares.
+
+    The message does not name the master, so a handover does not change it.
+    """
     nodes_by_fault = {
         fault: [share.node for share in shares if share.reason == fault] for fault in _REMEDIES
     }
     left_out = {fault: nodes for fault, nodes in nodes_by_fault.items() if nodes}
     faults = [
-        f"no share for {_some(nodes)}: {_REMEDIES[reason]}" for reason, nodes in left_out.items()
+        f"no share for {_abbreviate(nodes)}: {_REMEDIES[reason]}"
+        for reason, nodes in left_out.items()
     ]
     serving = sum(share.percent > 0 for share in shares)
     if serving > 1:
@@ -178,15 +207,18 @@ def _judge(shares: tuple[Share, ...]) -> SpreadStatus:
             shares,
         )
     if left_out:
-        most_lasting = next(iter(left_out))  # They are in the order of _REMEDIES.
-        return SpreadStatus(SpreadReason(most_lasting), "; ".join(faults), shares)
+        most_persistent = next(iter(left_out))  # They are in the order of _REMEDIES.
+        return SpreadStatus(SpreadReason(most_persistent), "; ".join(faults), shares)
     if any(share.reason == SpreadReason.PENDING for share in shares):
         return SpreadStatus(SpreadReason.PENDING, _NO_REPORT, shares)
     return SpreadStatus(SpreadReason.ONE_NODE, _ONE_NODE, shares)
 
 
 def _other_causes(shares: tuple[Share, ...]) -> Iterator[str]:
-    """One sentence for each reason that has no remedy. Nodes without a pod come last, because they are normal with the policy Local."""
+    """Yield a message for each reason that is not a fault.
+
+    Nodes without a pod come last, because that is normal with externalTrafficPolicy Local.
+    """
     idle: dict[str, list[str]] = {reason: [] for reason in _CAUSES}
     for share in shares:
         if not share.percent and share.reason not in _REMEDIES:
@@ -195,10 +227,12 @@ def _other_causes(shares: tuple[Share, ...]) -> Iterator[str]:
     for reason, nodes in idle.items():
         if nodes:
             cause = _CAUSES.get(reason) or f"the master reports {reason or 'no reason'}"
-            yield f"no share for {_some(nodes)}: {cause}"
+            yield f"no share for {_abbreviate(nodes)}: {cause}"
     if without_pod:
-        yield f"no share is needed for {_some(without_pod)}: the Service has no ready pod there"
+        yield (
+            f"no share is needed for {_abbreviate(without_pod)}: the Service has no ready pod there"
+        )
 
 
-def _some(nodes: list[str]) -> str:
+def _abbreviate(nodes: list[str]) -> str:
     return f"{nodes[0]} and {len(nodes) - 1} more" if nodes[1:] else nodes[0]

@@ -1,8 +1,12 @@
-"""Decides when the pods of a host are marked: most other nodes have found it silent for a second, and their reports are recent.
+"""Decides when a host has stopped answering for long enough to mark its pods as not ready.
 
-Each entry of ``avoidedHosts`` is a vote. A vote is spent on one verdict, so a silence is marked once, and the operator does not fight
-with a living kubelet that sets its pods to ready again. The votes that a replica finds when it starts count as spent, because it cannot
-know what its predecessor did with them.
+Each node can run the *detour*, a component that probes the other hosts and lists those that do not
+answer in ``avoidedHosts`` of its CarpNode. Each such entry is a vote. The pods of a host are marked
+when a majority of the other nodes has voted against it for a second, and the votes are recent.
+
+A vote is used for only one decision. So the pods are marked once per outage, and the operator does
+not fight with a live kubelet that sets them to ready again. The votes that exist when an operator
+replica starts count as used, because it cannot know what its predecessor did with them.
 """
 
 __all__ = ["MarkDecision", "Quorum", "SilenceTracker", "Vote", "votes_of"]
@@ -14,16 +18,21 @@ from typing import NamedTuple
 from carp_operator.api.group import parse_time
 from carp_operator.api.node import CarpNode
 
-_WAIT_S = 1.0
-"""Rollouts, disruption budgets and database operators react to readiness, so a short stall must not reach them."""
-_OLD_S = 60.0
-"""By then Kubernetes has judged the host itself. Only this limit compares the clocks of two hosts, so it is generous."""
+_MARK_DELAY_S = 1.0
+"""Rollouts, disruption budgets and database operators react to readiness, so a short stall must not
+reach them."""
+_MAX_VOTE_AGE_S = 60.0
+"""By then, Kubernetes has noticed the failure itself. This is the only limit that compares the
+clocks of two hosts, so it is generous."""
 _RECOVERY_S = 15.0
-"""A living kubelet sets its marked pods to ready again within ten seconds."""
+"""A live kubelet sets its marked pods to ready again within ten seconds."""
 
 
 class Vote(NamedTuple):
-    """One node avoids one host. ``since`` is the same from the first missed pings until it uses the host again."""
+    """The report of one node, the voter, that it avoids a host.
+
+    ``since`` stays the same from the first missed pings until the voter uses the host again.
+    """
 
     voter: str
     host: str
@@ -31,13 +40,18 @@ class Vote(NamedTuple):
 
 
 class Quorum(NamedTuple):
-    """The nodes that are ready, and the votes of each node that has a detour. A vote is False while its host answers again."""
+    """A snapshot of the ready nodes and their votes."""
 
     ready: Collection[str]
     votes: Mapping[str, Mapping[Vote, bool]]
+    """The votes of each node that runs a detour. A vote maps to False if its host answers again,
+    but is still avoided."""
 
     def silent_hosts(self) -> dict[str, set[Vote]]:
-        """The ready hosts that most other nodes find silent, with these votes. A node that is not ready may have left an old report."""
+        """Return the ready hosts that a majority finds silent, each with the votes against it.
+
+        Only ready nodes vote, because a node that is not ready may have left a stale report.
+        """
         against: dict[str, set[Vote]] = {}
         for voter in self._voters():
             for vote, is_silent in self.votes[voter].items():
@@ -46,7 +60,11 @@ class Quorum(NamedTuple):
         return {host: votes for host, votes in against.items() if self.is_majority(host, votes)}
 
     def living_hosts(self) -> set[str]:
-        """The ready hosts that most other nodes use. One that answers again and is still avoided may have lost its pods in a boot."""
+        """Return the ready hosts that no majority avoids.
+
+        A host that answers again but is still avoided does not count, because it may have lost its
+        pods in a reboot.
+        """
         against: dict[str, set[Vote]] = {}
         for voter in self._voters():
             for vote in self.votes[voter]:
@@ -55,6 +73,7 @@ class Quorum(NamedTuple):
         return set(self.ready) - avoided
 
     def is_majority(self, host: str, votes: Collection[Vote]) -> bool:
+        """Return whether the votes come from more than half of the voters other than ``host``."""
         return 2 * len(votes) > len(self._voters() - {host})
 
     def _voters(self) -> set[str]:
@@ -62,18 +81,19 @@ class Quorum(NamedTuple):
 
 
 class MarkDecision(NamedTuple):
-    """The pods of this host are to be marked."""
+    """The decision to mark the pods of a host, with the votes that led to it."""
 
     host: str
     votes: frozenset[Vote]
 
     @property
     def since(self) -> str:
+        """The time of the earliest vote."""
         return min(vote.since for vote in self.votes)
 
 
 def votes_of(node: CarpNode) -> dict[Vote, bool] | None:
-    """None if the node has no detour, and so no vote."""
+    """Return the votes of a node, or None if it runs no detour and so is not a voter."""
     detour = node.detour
     if not detour.reported:
         return None
@@ -84,44 +104,51 @@ def votes_of(node: CarpNode) -> dict[Vote, bool] | None:
 
 
 class SilenceTracker:
-    """Call ``judge`` after each change of the jury, and after ``wait_s``. ``now_s`` is monotonic, and ``unix_s`` is the time of day."""
+    """Turns the changing votes into decisions to mark pods.
+
+    Call ``judge`` whenever the votes change, and when the delay from ``wait_s`` has passed. In all
+    methods, ``now_s`` is a monotonic time and ``unix_s`` is the wall-clock time.
+    """
 
     def __init__(self) -> None:
-        self._has_begun = False
-        self._spent: set[Vote] = set()
+        self._has_started = False
+        self._used_votes: set[Vote] = set()
         self._due_s: dict[str, float] = {}
-        self._settled: dict[MarkDecision, set[str]] = {}
+        """For each host that a majority finds silent, when its pods are to be marked."""
+        self._settled_pods: dict[MarkDecision, set[str]] = {}
         self._recovered_s: dict[str, float] = {}
-        """For each host with a verdict, when its pods can be ready again."""
+        """For each host whose pods were marked, when they can be expected to be ready again."""
 
     def judge(self, jury: Quorum | None, now_s: float, unix_s: float) -> dict[str, MarkDecision]:
-        """The verdicts that hold now, by host. Each is repeated until it is closed.
+        """Return the decisions that hold now, by host. Each is repeated until ``close`` is called.
 
-        There is no jury while reports do not arrive. Afterwards the nodes have a new second to take back what is no longer true.
+        Pass None as ``jury`` while reports do not arrive. The delay then starts again, so that the
+        nodes have time to withdraw votes that are no longer true.
         """
-        accused = {}
+        candidates = {}
         if jury is not None:
-            present = _all_votes(jury)
-            if not self._has_begun:
-                self._spent = present
-            self._has_begun = True
-            self._forget(present, unix_s)
-            self._follow_recoveries(jury, now_s)
-            accused = self._accused(jury, unix_s)
-        self._due_s = {host: self._due_s.get(host, now_s + _WAIT_S) for host in accused}
-        verdicts = {
+            current_votes = _all_votes(jury)
+            if not self._has_started:
+                self._used_votes = current_votes
+            self._has_started = True
+            self._forget(current_votes, unix_s)
+            self._update_recoveries(jury, now_s)
+            candidates = self._hosts_to_mark(jury, unix_s)
+        self._due_s = {host: self._due_s.get(host, now_s + _MARK_DELAY_S) for host in candidates}
+        decisions = {
             host: MarkDecision(host, votes)
-            for host, votes in accused.items()
+            for host, votes in candidates.items()
             if self._due_s[host] <= now_s
         }
-        self._recovered_s |= dict.fromkeys(verdicts, math.inf)
-        return verdicts
+        self._recovered_s |= dict.fromkeys(decisions, math.inf)
+        return decisions
 
     def living_hosts(self, jury: Quorum, now_s: float) -> set[str]:
-        """The hosts whose pods can stand in for marked ones.
+        """Return the hosts whose pods can take over from marked pods.
 
-        EndpointSlices follow a mark late, and not at all while no controller manager leads. So they may still list the pods of a host
-        that we have just marked, and a second false alarm would take the last pods of a Service.
+        EndpointSlices reflect a mark late, and not at all while no controller manager is the
+        leader. So they may still list the pods of a host that we have just marked. If we counted
+        those pods, a second false alarm would take away the last pods of a Service.
         """
         recovering = {
             host for host, recovered_s in self._recovered_s.items() if recovered_s > now_s
@@ -129,59 +156,67 @@ class SilenceTracker:
         return jury.living_hosts() - recovering
 
     def wait_s(self, now_s: float) -> float | None:
-        """Until time alone brings the next verdict; None if it will not."""
+        """Return the delay until the next decision is due, or None if none is pending."""
         return min((due_s - now_s for due_s in self._due_s.values() if due_s > now_s), default=None)
 
     def settled_pods(self, verdict: MarkDecision) -> set[str]:
-        """For the caller to fill: the uids of pods that get no further write in this silence, if marking takes several attempts."""
-        for earlier, pods in self._settled.items():
+        """Return the UIDs of the pods that need no further write in this outage.
+
+        Marking may take several attempts, so the caller adds to this set as it proceeds.
+        """
+        for earlier, pods in self._settled_pods.items():
             if earlier.votes & verdict.votes:
                 return pods
-        return self._settled.setdefault(verdict, set())
+        return self._settled_pods.setdefault(verdict, set())
 
     def close(self, verdict: MarkDecision) -> None:
-        """Its pods are marked."""
-        self._spent |= verdict.votes
+        """Record that the pods of the host have been marked."""
+        self._used_votes |= verdict.votes
 
-    def _forget(self, present: set[Vote], unix_s: float) -> None:
-        """A vote that is missing comes back if only the agent of its node has restarted, so we remember it while it could count."""
+    def _forget(self, current_votes: set[Vote], unix_s: float) -> None:
+        """Drop the state of votes that can no longer count.
+
+        A vote disappears briefly when its node restarts kubecarp, so a missing vote is remembered
+        as long as it is recent.
+        """
 
         def matters(vote: Vote) -> bool:
-            return vote in present or _is_recent(vote, unix_s)
+            return vote in current_votes or _is_recent(vote, unix_s)
 
-        self._spent = set(filter(matters, self._spent))
-        self._settled = {
-            verdict: pods
-            for verdict, pods in self._settled.items()
-            if any(map(matters, verdict.votes))
+        self._used_votes = set(filter(matters, self._used_votes))
+        self._settled_pods = {
+            decision: pods
+            for decision, pods in self._settled_pods.items()
+            if any(map(matters, decision.votes))
         }
 
-    def _follow_recoveries(self, jury: Quorum, now_s: float) -> None:
-        """The time of a recovery begins when the silence ends."""
-        silent = jury.silent_hosts()
+    def _update_recoveries(self, quorum: Quorum, now_s: float) -> None:
+        """Start the recovery timer of each marked host that is no longer silent."""
+        silent = quorum.silent_hosts()
         for host, recovered_s in list(self._recovered_s.items()):
             if recovered_s <= now_s:
                 del self._recovered_s[host]
             elif host not in silent:
                 self._recovered_s[host] = min(recovered_s, now_s + _RECOVERY_S)
 
-    def _accused(self, jury: Quorum, unix_s: float) -> dict[str, frozenset[Vote]]:
-        silent = jury.silent_hosts()
-        if 2 * len(silent) > len(
-            jury.ready
-        ):  # The network has failed, as when the two nodes of a cluster accuse each other.
+    def _hosts_to_mark(self, quorum: Quorum, unix_s: float) -> dict[str, frozenset[Vote]]:
+        """Return the hosts against which a majority has cast recent, unused votes."""
+        silent = quorum.silent_hosts()
+        # If most hosts are silent, the network has failed. An example is a cluster of two nodes
+        # that vote against each other.
+        if 2 * len(silent) > len(quorum.ready):
             return {}
         usable = {
-            host: frozenset(vote for vote in votes - self._spent if _is_recent(vote, unix_s))
+            host: frozenset(vote for vote in votes - self._used_votes if _is_recent(vote, unix_s))
             for host, votes in silent.items()
         }
-        return {host: votes for host, votes in usable.items() if jury.is_majority(host, votes)}
+        return {host: votes for host, votes in usable.items() if quorum.is_majority(host, votes)}
 
 
-def _all_votes(jury: Quorum) -> set[Vote]:
-    return {vote for votes in jury.votes.values() for vote in votes}
+def _all_votes(quorum: Quorum) -> set[Vote]:
+    return {vote for votes in quorum.votes.values() for vote in votes}
 
 
 def _is_recent(vote: Vote, unix_s: float) -> bool:
     since_s = parse_time(vote.since)
-    return since_s is not None and unix_s - since_s < _OLD_S
+    return since_s is not None and unix_s - since_s < _MAX_VOTE_AGE_S

@@ -1,4 +1,8 @@
-"""The condition kubecarp.io/Spread of each Service that wants several nodes to serve its address. No IO."""
+"""Computes the condition kubecarp.io/Spread of Services.
+
+A Service can ask for its address to be *spread*, which means that several nodes serve it instead of
+the master alone. The condition says whether that works, and why not.
+"""
 
 __all__ = ["SpreadConditions", "SpreadWrite"]
 
@@ -23,25 +27,27 @@ from .shares import SpreadStatus, evaluate_spread
 from .spread_requests import SpreadRequests
 from .world import World
 
-_PATIENCE_S = 10.0
-"""In a handover, the reports of the two masters arrive seconds apart. Bad news has to last this long before a condition shows it."""
-_OF_USERS = (SpreadReason.INVALID_REQUEST, SpreadReason.SHARED_ADDRESS)
-"""These follow from what a user wrote, who waits for the answer."""
+_DEBOUNCE_S = 10.0
+"""How long a failure has to last before the condition shows it. In a handover, the reports of the
+two masters arrive seconds apart."""
+_USER_ERRORS = (SpreadReason.INVALID_REQUEST, SpreadReason.SHARED_ADDRESS)
+"""These reasons follow from a user's edit, so they are reported at once."""
 
 
 @dataclass(frozen=True, slots=True)
 class SpreadWrite:
-    """The condition that a Service should have; None removes it."""
+    """The desired condition of one Service. A condition of None is removed."""
 
     service: Service
     condition: dict[str, Any] | None
 
 
 class SpreadConditions:
-    """Remembers only which news it holds back, and until when."""
+    """Plans the conditions, and delays failures that may be only a handover in progress."""
 
     def __init__(self) -> None:
         self._held_until: dict[str, float] = {}
+        """For each Service whose new condition is being delayed, when the delay ends."""
 
     def plan(
         self,
@@ -51,91 +57,108 @@ class SpreadConditions:
         running: Mapping[Address, CarpGroup],
         now: float,
     ) -> list[SpreadWrite]:
-        """The conditions of these Services that have to change. ``running``: the group of each address."""
-        held_until, self._held_until = self._held_until, {}
+        """Return the writes for those of ``services`` whose condition has to change.
+
+        ``running`` maps each address to the group that runs with it.
+        """
+        held_until = self._held_until
+        self._held_until = {}
         writes = []
         for service in services:
-            before, sharing = service.spread_condition, _judge(service, wishes, running, world)
-            if sharing is None:
-                writes += [SpreadWrite(service, None)] if before else []
+            before = service.spread_condition
+            spread = _evaluate(service, wishes, running, world)
+            if spread is None:
+                if before:
+                    writes.append(SpreadWrite(service, None))
                 continue
-            condition = _condition(sharing, before, now)
-            until = held_until.get(service.key, now + _PATIENCE_S)
+            condition = _condition(spread, before, now)
+            until = held_until.get(service.key, now + _DEBOUNCE_S)
             if condition.items() <= before.items():
                 continue
-            if now < until and _may_pass(sharing, before):
+            if now < until and _may_be_transient(spread, before):
                 self._held_until[service.key] = until
             else:
                 writes.append(SpreadWrite(service, condition))
         return writes
 
     def again_in_s(self, now: float) -> float | None:
-        """When to plan again, even if nothing changes."""
+        """Return the delay until a postponed write is due, or None if there is none."""
         return min(self._held_until.values()) - now if self._held_until else None
 
 
-def _judge(
-    service: Service, wishes: SpreadRequests, running: Mapping[Address, CarpGroup], world: World
+def _evaluate(
+    service: Service, requests: SpreadRequests, running: Mapping[Address, CarpGroup], world: World
 ) -> SpreadStatus | None:
-    """None if the Service should have no condition. Of two addresses, one that is not spread decides."""
-    if not service.condition:  # It is not ours, or the answer about its address comes first.
+    """Return the spread status of a Service, or None if it should have no condition.
+
+    If it has two addresses and only one is spread, the other one determines the status.
+    """
+    # Either we do not manage the Service, or its AddressAssigned condition has to come first.
+    if not service.condition:
         return None
     if service.spread not in ("", SPREAD_ON, SPREAD_OFF):
         # An annotation may be much longer than the message of a condition.
-        sentence = f"the annotation {SPREAD_ANNOTATION} is {service.spread[:64]!r}; write {SPREAD_ON} or {SPREAD_OFF}"
-        return SpreadStatus(SpreadReason.INVALID_REQUEST, sentence)
+        message = (
+            f"the annotation {SPREAD_ANNOTATION} is {service.spread[:64]!r}; write {SPREAD_ON} or "
+            f"{SPREAD_OFF}"
+        )
+        return SpreadStatus(SpreadReason.INVALID_REQUEST, message)
     if service.spread == SPREAD_ON and not service.addresses:
         return SpreadStatus(
             SpreadReason.PENDING, f"it has no address; the condition {ASSIGNED_CONDITION} says why"
         )
-    wanted = [address for address in service.addresses if wishes.wants(service, address)]
-    if not wanted:
+    requested = [address for address in service.addresses if requests.wants(service, address)]
+    if not requested:
         return None
-    sharings = {
-        address: _judge_address(address, wishes, running.get(address), world) for address in wanted
+    statuses = {
+        address: _evaluate_address(address, requests, running.get(address), world)
+        for address in requested
     }
     not_spread = [
-        address for address in wanted if sharings[address].reason is not SpreadReason.SPREAD
+        address for address in requested if statuses[address].reason is not SpreadReason.SPREAD
     ]
-    deciding = (not_spread or wanted)[0]
-    worst = sharings[deciding]
+    deciding = (not_spread or requested)[0]
+    worst = statuses[deciding]
     # The message names its address only if it is not true of all addresses of the Service.
-    is_of_all = len(sharings) == len(service.addresses) and all(
-        one.message == worst.message for one in sharings.values()
+    applies_to_all = len(statuses) == len(service.addresses) and all(
+        status.message == worst.message for status in statuses.values()
     )
-    return worst if is_of_all else SpreadStatus(worst.reason, f"{deciding}: {worst.message}")
+    return worst if applies_to_all else SpreadStatus(worst.reason, f"{deciding}: {worst.message}")
 
 
-def _judge_address(
-    address: Address, wishes: SpreadRequests, group: CarpGroup | None, world: World
+def _evaluate_address(
+    address: Address, requests: SpreadRequests, group: CarpGroup | None, world: World
 ) -> SpreadStatus:
-    if other := wishes.objectors.get(address):
-        sentence = f"Service {other} has the same address and does not want it spread; annotate it with {SPREAD_ANNOTATION}={SPREAD_ON}"
-        return SpreadStatus(SpreadReason.SHARED_ADDRESS, sentence)
+    if other := requests.objectors.get(address):
+        message = (
+            f"Service {other} has the same address and does not want it spread; annotate it with "
+            f"{SPREAD_ANNOTATION}={SPREAD_ON}"
+        )
+        return SpreadStatus(SpreadReason.SHARED_ADDRESS, message)
     if group is None:
         return SpreadStatus(SpreadReason.PENDING, "waiting for a CarpGroup to run with the address")
     return evaluate_spread(str(address), group.name, group.status.raw, world.carp_nodes)
 
 
-def _may_pass(sharing: SpreadStatus, before: Mapping[str, Any]) -> bool:
-    """Whether this is what a handover looks like from the middle."""
+def _may_be_transient(spread: SpreadStatus, before: Mapping[str, Any]) -> bool:
+    """Return whether this change could be the intermediate state of a handover."""
     if (
         not before
-        or sharing.reason is SpreadReason.SPREAD
-        or sharing.reason in _OF_USERS
-        or before.get("reason") in _OF_USERS
+        or spread.reason is SpreadReason.SPREAD
+        or spread.reason in _USER_ERRORS
+        or before.get("reason") in _USER_ERRORS
     ):
         return False
-    return before.get("status") == "True" or sharing.reason is SpreadReason.PENDING
+    return before.get("status") == "True" or spread.reason is SpreadReason.PENDING
 
 
-def _condition(sharing: SpreadStatus, before: Mapping[str, Any], now: float) -> dict[str, Any]:
-    status = str(sharing.reason is SpreadReason.SPREAD)
+def _condition(spread: SpreadStatus, before: Mapping[str, Any], now: float) -> dict[str, Any]:
+    status = str(spread.reason is SpreadReason.SPREAD)
     changed = before.get("lastTransitionTime") if before.get("status") == status else None
     return {
         "type": SPREAD_CONDITION,
         "status": status,
-        "reason": str(sharing.reason),
-        "message": storable_text(sharing.message),
+        "reason": str(spread.reason),
+        "message": storable_text(spread.message),
         "lastTransitionTime": changed or format_time(now),
     }

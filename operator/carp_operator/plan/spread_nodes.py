@@ -1,4 +1,9 @@
-"""Which members of a group may get a share of its spread addresses. The agents choose among them, because they know the pods."""
+"""Determines which members of a group may serve a share of its spread addresses.
+
+A *spread* address is served by several nodes: the master forwards some of its clients to the
+others. The operator lists the eligible nodes in the group's status. The master then chooses among
+them, because it knows where the pods are.
+"""
 
 __all__ = ["spread_status"]
 
@@ -18,9 +23,10 @@ def spread_status(
     master: str,
     nodes: Mapping[str, Node],
 ) -> dict[str, Any]:
-    """The field ``spread`` of the status, if the group runs with a spread address. ``demotions``: those of the fittest ready members.
+    """Return ``{"spread": ...}`` for the group's status, or {} if it runs with no spread address.
 
-    The nodes stay while there is no master, so that the next one needs no operator to go on.
+    ``demotions`` has the demotion of each of the healthiest ready members. The nodes stay listed
+    while there is no master, so that the next master can spread the address without the operator.
     """
     entry = next(iter(decision.entries.values()))
     addresses = group.spread.intersection(read_addresses(entry["addresses"]))
@@ -40,7 +46,11 @@ def spread_status(
 
 
 def _has_internal_ips(interface: Interface | None, node: Node, versions: Iterable[int]) -> bool:
-    """The master passes packets on to the first InternalIP of their IP version. They have to arrive where those of clients do."""
+    """Return whether the node's first InternalIP of each IP version is on this interface.
+
+    The master forwards packets to that address, and they have to arrive on the same interface as
+    the packets of clients.
+    """
     internal = read_addresses(node.addresses)
     firsts = {
         next((address for address in internal if address.version == version), None)

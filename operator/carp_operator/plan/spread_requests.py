@@ -1,4 +1,8 @@
-"""Which addresses several nodes should serve. A Service's annotation overrides its pool, and Services that share an address must agree."""
+"""Determines which addresses should be spread, that is, served by several nodes at once.
+
+The annotation of a Service overrides the setting of its pool. An address that Services share is
+spread only if all of them want that.
+"""
 
 __all__ = ["SpreadRequests"]
 
@@ -14,7 +18,11 @@ from .service_groups import PoolPlacement
 
 
 class SpreadRequests:
-    """Lasts for one plan. ``places``: every address that a group should have."""
+    """The addresses to spread in one plan.
+
+    ``ours`` has the Services that we manage, ``places`` every address that a group should have, and
+    ``made`` the groups that were generated for Services.
+    """
 
     def __init__(
         self,
@@ -23,15 +31,15 @@ class SpreadRequests:
         pools: Mapping[str, CarpPool],
         made: Mapping[str, CarpGroup],
     ) -> None:
-        # An address outlives its pool with the settings that it had.
-        before = {address for group in made.values() for address in group.spread}
-        self._by_pool = {
-            one
-            for one, place in places.items()
-            if (pools[place.pool].spreads if place.pool in pools else one in before)
+        # If its pool was deleted, an address keeps the setting that it had.
+        already_spread = {address for group in made.values() for address in group.spread}
+        self._spread_by_pool = {
+            address
+            for address, place in places.items()
+            if (pools[place.pool].spreads if place.pool in pools else address in already_spread)
         }
         self.objectors: dict[Address, str] = {}
-        """For each address, a Service that has it and does not want it spread."""
+        """For each address, the first Service that has it and does not want it spread."""
         for service, assignment in ours:
             for address in (*assignment.addresses, *service.addresses):
                 if not self.wants(service, address):
@@ -39,6 +47,8 @@ class SpreadRequests:
                         service.key, self.objectors.get(address, service.key)
                     )
         self.spread = frozenset(places.keys() - self.objectors.keys())
+        """The addresses to spread."""
 
     def wants(self, service: Service, address: Address) -> bool:
-        return service.spread == SPREAD_ON if service.spread else address in self._by_pool
+        """Return whether this Service wants the address to be spread."""
+        return service.spread == SPREAD_ON if service.spread else address in self._spread_by_pool

@@ -1,4 +1,8 @@
-"""What the API server has stored otherwise than it was sent. An old CustomResourceDefinition drops new fields without a word."""
+"""Detects that the API server has stored something other than what the operator sent.
+
+An outdated CustomResourceDefinition silently drops new fields. The operator has to notice that, or
+it would repeat the same write forever.
+"""
 
 __all__ = ["AlteredWrite", "compare"]
 
@@ -9,25 +13,25 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True)
 class AlteredWrite:
-    """Part of an object as it was sent, and as it came back."""
+    """A part of an object as it was sent, and as the API server stored it."""
 
     sent: Mapping[str, Any]
     stored: Mapping[str, Any]
     again: bool = False
-    """Time has passed: the definition may be another one by now."""
+    """True once it is time to retry, because the definition may have been updated meanwhile."""
 
     def explains(self, wanted: object, held: object) -> bool:
-        """Sending ``wanted`` again would only lead to ``held`` again."""
+        """Return whether sending ``wanted`` again would only result in ``held`` again."""
         return not self.again and self.sent == wanted and self.stored == (held or {})
 
     @property
     def fields(self) -> tuple[str, ...]:
-        """What differs."""
+        """The paths of the fields that differ."""
         return tuple(sorted(_differences(self.sent, self.stored, "")))
 
 
 def compare(sent: Mapping[str, Any], stored: Mapping[str, Any] | None) -> AlteredWrite | None:
-    """None if everything was stored as it was sent."""
+    """Return how the API server altered a write, or None if it stored the write as it was sent."""
     return None if sent == stored else AlteredWrite(sent, stored or {})
 
 

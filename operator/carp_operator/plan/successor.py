@@ -1,4 +1,8 @@
-"""Who takes over when the master goes: the order in which those who wait act, which is the order of what they say in their adverts."""
+"""Predicts which backup takes over if the master fails.
+
+The backups take over in the order of the ranks that they advertise, so the prediction uses the same
+ranking as the election itself.
+"""
 
 __all__ = ["successor"]
 
@@ -16,21 +20,26 @@ def successor(
     dialect: Dialect = Dialect.COMMON,
     fitness: Mapping[str, Fitness] | None = None,
 ) -> str:
-    """The best of those who could take over, given as demotion and advskew by node: the fittest, least demoted, best ranked.
+    """Return the name of the best backup, or "" if there is none.
 
-    Empty if no backup is ready.
+    ``waiting`` maps each ready backup to its demotion and its advskew. The healthiest one wins,
+    then the least demoted, then the one with the lowest advskew.
     """
-    levels = {node: one.level for node, one in (fitness or {}).items()}
+    levels = {node: node_fitness.level for node, node_fitness in (fitness or {}).items()}
     return min(
         waiting,
-        key=lambda node: (levels.get(node, 0), *_said(*waiting[node], mode, dialect), node),
+        key=lambda node: (
+            levels.get(node, 0),
+            *_advertised_rank(*waiting[node], mode, dialect),
+            node,
+        ),
         default="",
     )
 
 
 @functools.lru_cache(maxsize=4096)
-def _said(demotion: int, advskew: int, mode: Mode, dialect: Dialect) -> tuple[int, int]:
-    """What such a member says of itself."""
+def _advertised_rank(demotion: int, advskew: int, mode: Mode, dialect: Dialect) -> tuple[int, int]:
+    """Return the demotion and the advskew that a member with these settings puts in its adverts."""
     authentication = Authentication(mode=mode, dialect=dialect)
     rank = own_rank(
         GroupConfig(name="", vhid=1, addresses=(), advskew=advskew, authentication=authentication),

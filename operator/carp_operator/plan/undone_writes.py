@@ -1,9 +1,9 @@
-"""Slows down the operator when another controller undoes what it writes to that controller's object.
+"""Slows the operator down when another controller keeps undoing its writes.
 
 The operator writes only what differs from its plan. So if it has to repeat its last successful
 write, somebody has undone that write. A person may do that once, as with ``kubectl replace``. A
-controller does it every time, and each write of either side wakes every watcher in the cluster.
-No IO and no clock.
+controller does it every time, and each write by either side wakes every watcher in the cluster. So
+repeated writes get an exponential backoff.
 """
 
 __all__ = ["UndoneWrites", "undone_note"]
@@ -12,10 +12,11 @@ from collections.abc import Hashable
 from dataclasses import dataclass
 
 _FREE_REPEATS = 2
+"""How often a write is repeated without a pause."""
 _FIRST_PAUSE_S = 10.0
 _LONGEST_PAUSE_S = 300.0
 _FORGET_S = 2 * _LONGEST_PAUSE_S
-"""A write that was not repeated for this long has lasted."""
+"""A write that did not have to be repeated for this long is considered to have stayed."""
 
 
 @dataclass(slots=True)
@@ -27,14 +28,14 @@ class _LastWrite:
 
 
 class UndoneWrites:
-    """Remembers the last write to each place. A place is one part of one object."""
+    """Remembers the last write to each ``place``, which identifies one part of one object."""
 
     def __init__(self) -> None:
         self._last: dict[Hashable, _LastWrite] = {}
         """The oldest write comes first."""
 
     def wait_s(self, place: Hashable, content: object, now: float) -> float:
-        """How long this write has to wait. A write with a new content never waits."""
+        """Return how long this write has to wait. A write with new content never waits."""
         last = self._last.get(place)
         if last is None or last.content != content:
             return 0.0
@@ -42,7 +43,7 @@ class UndoneWrites:
         return max(0.0, last.pause_s - abs(now - last.time))
 
     def note(self, place: Hashable, content: object, now: float) -> bool:
-        """Record a successful write. Returns True once for each fight, when the pauses begin."""
+        """Record a successful write. Return True once for each conflict, when the pauses begin."""
         self._forget(now)
         before = self._last.pop(place, None)
         last = _LastWrite(content, now)
@@ -62,8 +63,8 @@ class UndoneWrites:
 
 
 def undone_note(what: str) -> str:
-    """The text of the Event about a fight."""
+    """Build the message of the Event that reports such a conflict."""
     return (
-        f"another program keeps undoing {what}, so kubecarp repeats its write after pauses of up to "
-        f"{_LONGEST_PAUSE_S / 60:g} minutes; let that program ignore what kubecarp writes"
+        f"another program keeps undoing {what}, so kubecarp repeats its write after pauses of up "
+        f"to {_LONGEST_PAUSE_S / 60:g} minutes; let that program ignore what kubecarp writes"
     )
