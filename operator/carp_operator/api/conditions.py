@@ -41,7 +41,7 @@ def find_condition(status: Mapping[str, Any], kind: ConditionType) -> Mapping[st
 def merge_conditions(
     before: Iterable[Mapping[str, Any]], now: Iterable[Condition], *, generation: int, time: str
 ) -> list[dict[str, Any]]:
-    """Serialize the conditions ``now``, keeping the timestamps of unchanged ones from ``before``."""
+    """Serialize the conditions ``now``. Unchanged ones keep their timestamps from ``before``."""
     previous = {entry.get("type"): entry for entry in before}
     merged = []
     for condition in now:

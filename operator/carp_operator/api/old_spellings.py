@@ -90,7 +90,7 @@ def _upgrade_fields(
 
 
 def _defaulted_fields(check: Json, metadata: Json) -> set[str]:
-    """Return the fields of a health check that hold a stored default, which the user did not write."""
+    """Return the fields of a health check that hold a default which the user did not write."""
     defaults = {field for field, default in _STORED_DEFAULTS.items() if check.get(field) == default}
     if applied := set(_applied_fields(check["name"], metadata)):
         return defaults - applied

@@ -129,7 +129,7 @@ def read_unready_services(bodies: Iterable[Mapping[str, Any]]) -> Iterator[tuple
 
 
 def _is_ready(conditions: Mapping[str, bool]) -> bool:
-    """With ``publishNotReadyAddresses``, ``ready`` is always true, so check the other two as well."""
+    """Check all three conditions, because ``publishNotReadyAddresses`` makes ``ready`` true."""
     return (
         conditions.get("ready") is not False
         and conditions.get("serving") is not False

@@ -98,7 +98,7 @@ def atomic_list(description: str, item: Schema, *, most: int, **more: Any) -> Sc
 def map_list(
     description: str, item: Schema, *, keys: tuple[str, ...], most: int, **more: Any
 ) -> Schema:
-    """Build the schema of a list that server-side apply merges item by item, matched by ``keys``."""
+    """Build the schema of a list that server-side apply merges item by item, using ``keys``."""
     return items(
         description,
         item,

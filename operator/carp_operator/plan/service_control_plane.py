@@ -19,7 +19,7 @@ from .service_pools import Address
 def closed_addresses(
     control_plane: ControlPlane, services: Iterable[Service]
 ) -> frozenset[Address]:
-    """Return the control plane's addresses, except those of Services that lead to the API server."""
+    """Return the control plane's addresses, except those of Services that lead to the API."""
     closed = set(control_plane.addresses)
     for service in services:
         is_kubernetes = service.key == "default/kubernetes"

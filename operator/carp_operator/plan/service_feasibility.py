@@ -120,7 +120,7 @@ class FeasibilityCheck:
 
 
 def accepted_condition(group: CarpGroup) -> Mapping[str, Any]:
-    """Return the Accepted condition for the group's newest generation, or {} if there is none yet."""
+    """Return the Accepted condition for the group's newest generation, or {} if it has none."""
     status = group.status.raw
     if status.get("observedGeneration") != group.generation:
         return {}

@@ -108,7 +108,7 @@ class AddressRecords:
     def after(
         self, given: Iterable[tuple[Service, Iterable[Address]]]
     ) -> dict[Address, list[AddressRecord]]:
-        """Return the records to store, by address, once the Services have the ``given`` addresses."""
+        """Return the records to store, by address, once the Services have these addresses."""
         records = {(record.address, record.service): record for record in self.still_kept()}
         for service, addresses in given:
             before = self.of(service)

@@ -131,7 +131,7 @@ class History:
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_no_wanted_address_loses_its_last_working_member(seed, monkeypatch):
-    monkeypatch.setattr(continuity, "_SHARED_MEMBERS", 2)  # So four nodes are more than a group takes.
+    monkeypatch.setattr(continuity, "_SERVICE_GROUP_MEMBERS", 2)  # So four nodes are more than a group takes.
     history = History(seed)
     for _ in range(30):
         history.step()

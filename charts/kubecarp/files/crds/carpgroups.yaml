@@ -585,7 +585,7 @@ spec:
                 properties:
                   matchLabels:
                     type: object
-                    description: Labels a node must have, with these values.
+                    description: The labels that an object must have, with exactly these values.
                     maxProperties: 64
                     additionalProperties:
                       type: string
@@ -593,10 +593,10 @@ spec:
                   matchExpressions:
                     type: array
                     maxItems: 64
-                    description: Requirements a node's labels must meet, all of them.
+                    description: Requirements on the labels of an object. All of them must be met.
                     items:
                       type: object
-                      description: One requirement.
+                      description: A requirement on one label.
                       x-kubernetes-validations:
                       - rule: 'self.operator in [''In'', ''NotIn''] ? has(self.values) && self.values.size() > 0 : !has(self.values)
                           || self.values.size() == 0'
@@ -608,7 +608,7 @@ spec:
                         key:
                           type: string
                           maxLength: 317
-                          description: The label's key.
+                          description: The key of the label.
                         operator:
                           type: string
                           maxLength: 12
@@ -621,7 +621,7 @@ spec:
                         values:
                           type: array
                           maxItems: 64
-                          description: 'For In and NotIn: the values.'
+                          description: The values for the operators In and NotIn.
                           items:
                             type: string
                             maxLength: 63
