@@ -67,7 +67,7 @@ class Watch(JuryWatch):
 
 
 async def test_a_pod_stays_ready_if_its_kubelet_has_written_it_since_it_was_read(monkeypatch):
-    monkeypatch.setattr(silent_hosts, "_WAIT_S", 0)
+    monkeypatch.setattr(silent_hosts, "_MARK_DELAY_S", 0)
     monkeypatch.setattr(marker, "open_async_api", contextlib.nullcontext)
     monkeypatch.setattr(marker, "QuorumWatch", Watch)
     api = Api()
