@@ -1,6 +1,11 @@
-"""Real sidecars on the hosts of a lab: write a configuration, start, hurt and ask them.
+"""Runs real ``carp-sidecar`` daemons on the hosts of a lab, which are network namespaces.
 
-Asks only through what a user has: the control socket, the command line, signals and the log.
+A test uses ``Sidecar`` to write a configuration, to start and stop the daemon, to inject faults such as SIGKILL and
+SIGSTOP, and to wait for a state. It observes the daemon only through what a user has: the control socket, the command
+line and the log.
+
+``carp-sidecar run`` is two processes. The *guardian* is the one that is started. It forks the *sidecar*, which runs the
+elections, and cleans up and restarts it if it dies.
 """
 
 __all__ = [
@@ -44,49 +49,59 @@ SOURCES = Path(__file__).resolve().parents[2] / "sidecar"
 PROGRAM = [sys.executable, "-m", "carp_sidecar"]
 _HEAP = ("arena_max=1", "tcache_count=0", "mmap_threshold=65536", "trim_threshold=65536")
 MALLOC = {"GLIBC_TUNABLES": ":".join(f"glibc.malloc.{setting}" for setting in _HEAP)}
-"""As in the Dockerfile, where it is said why."""
+"""The same malloc settings as in the Dockerfile, which explains them."""
 ENVIRONMENT = {"PYTHONPATH": str(SOURCES)} | MALLOC
 KEY = "9f" * 32
 READY_TIMEOUT_S = 20.0
-"""Python starts in 0.2 s; a busy machine takes its time."""
+"""Python starts in 0.2 s, but a busy machine can take much longer."""
 PROGRAM_TIMEOUT_S = 90.0
-"""For a command such as ``carp-sidecar check``, which needs far more processor time than ip or nft."""
+"""The timeout for a command such as ``carp-sidecar check``, which needs far more CPU time than ip or nft."""
 STOP_TIMEOUT_S = 15.0
 BURST_S = 4.5
-"""How long a new master announces the address. Afterwards it does so once a minute."""
+"""How long a new master sends its burst of gratuitous ARP. Afterwards it sends one a minute."""
 PLANNED = ("master-bowed-out", "master-demoted", "preempted-worse-master")
-"""The reasons of a new master whose predecessor served until it took over."""
+"""The reason codes of a planned takeover, in which the old master serves until the new one does."""
 CALM: dict[str, Any] = {"advertisement_interval": "500ms"}
-"""Where nothing may happen: a master that is late by 2.75 intervals steps down, and a virtual machine may pause for half a second.
-With the 200 ms of ``group``, which make faults short, 350 ms can be enough."""
-STEADY: dict[str, Any] = {"advertisement_interval": "2s"}
-"""An interval at which a process can pause for three seconds without any effect on its group.
+"""Group settings for a test that must see no spurious failover.
 
-A start, a stop and a handover are as quick as ever. The death of a host takes up to 2 s to notice, and a lease lasts 5 s.
+A master that is late by 2.75 intervals steps down, and a virtual machine may pause for half a second. With the 200 ms
+of ``group``, which keep failovers short, a pause of 350 ms can be enough.
+"""
+STEADY: dict[str, Any] = {"advertisement_interval": "2s"}
+"""Group settings with which a process can pause for three seconds without any effect on its group.
+
+A start, a stop and a handover are as quick as ever. But the death of a host takes up to 2 s to notice, and the lease of
+the nftables fence lasts 5 s.
 """
 
 
 def group(name: str = "web", vhid: int = 1, *, virtual_mac: bool = True, **fields: Any) -> dict[str, Any]:
-    """A group as a configuration file has it; the lab's key is filled in when no authentication is given."""
-    own = {"mac_address": "Virtual" if virtual_mac else "Interface"}
-    return (
-        {"name": name, "vhid": vhid, "interface": "eth0", "addresses": [VIP4], "advertisement_interval": "200ms"}
-        | own
-        | fields
-    )
+    """Return the settings of a group. ``Sidecar`` adds the lab's key unless they have ``authentication``."""
+    defaults = {
+        "name": name,
+        "vhid": vhid,
+        "interface": "eth0",
+        "addresses": [VIP4],
+        "advertisement_interval": "200ms",
+        "mac_address": "Virtual" if virtual_mac else "Interface",
+    }
+    return defaults | fields
 
 
 def to_toml(value: object) -> str:
-    """A value as TOML: JSON does for everything but tables."""
+    """Format a value as inline TOML. JSON syntax works for everything except tables."""
     if isinstance(value, Mapping):
-        return "{ " + ", ".join(f"{name} = {to_toml(one)}" for name, one in value.items()) + " }"
+        return "{ " + ", ".join(f"{name} = {to_toml(item)}" for name, item in value.items()) + " }"
     if isinstance(value, (list, tuple)):
         return "[" + ", ".join(map(to_toml, value)) + "]"
     return json.dumps(value, ensure_ascii=False)
 
 
 class Sidecar:
-    """One ``carp-sidecar run`` on one host, with files of its own below the lab's directory."""
+    """One ``carp-sidecar run`` on one host, with its own files below the lab's directory.
+
+    ``settings`` are the top-level keys of its configuration.
+    """
 
     def __init__(
         self, lab: Lab, host: Host, groups: Sequence[Mapping[str, Any]], *, name: str = "", **settings: Any
@@ -106,7 +121,7 @@ class Sidecar:
         self.configure(groups)
 
     def write_key(self, key: str) -> None:
-        """The key file every group without authentication of its own uses."""
+        """Write the key file that groups without their own ``authentication`` use."""
         self.key_file.touch(mode=0o600)
         self.key_file.write_text(key + "\n")
 
@@ -115,22 +130,23 @@ class Sidecar:
         self._settings |= settings
         authentication = {"authentication": {"mode": "Strict", "key_file": str(self.key_file)}}
         lines = [f"{name} = {to_toml(value)}" for name, value in self._settings.items()]
-        for one in groups:
-            lines += [
-                "",
-                "[[group]]",
-                *(f"{name} = {to_toml(value)}" for name, value in (authentication | dict(one)).items()),
-            ]
+        for entry in groups:
+            lines += ["", "[[group]]"]
+            lines += [f"{name} = {to_toml(value)}" for name, value in (authentication | dict(entry)).items()]
         self.config_path.write_text("\n".join(lines) + "\n")
 
     def start(self, wait: bool = True, under: Sequence[str] = ()) -> "Sidecar":
-        """Start it, ``under`` a program that ends in exec if one is given; with ``wait``, until the control socket answers."""
+        """Start the daemon and, with ``wait``, wait until its control socket answers.
+
+        ``under`` is a wrapper command such as prlimit, which has to exec the daemon.
+        """
         argv = [*under, *PROGRAM, "run", "--config", str(self.config_path)]
-        self._process, self._pid = self.host.namespace.start(argv, self.log_path, ENVIRONMENT), 0
+        self._process = self.host.namespace.start(argv, self.log_path, ENVIRONMENT)
+        self._pid = 0
         return self.wait_ready() if wait else self
 
     def wait_ready(self) -> "Sidecar":
-        """Until the control socket answers."""
+        """Wait until the control socket answers."""
         wait_until(self._is_ready, READY_TIMEOUT_S, f"the sidecar on {self.host.name} answers")
         return self
 
@@ -146,13 +162,13 @@ class Sidecar:
 
     @property
     def guardian(self) -> int:
-        """The process that was started, and which supervises the sidecar."""
+        """The PID of the guardian."""
         assert self._process is not None
         return self._process.pid
 
     @property
     def pid(self) -> int:
-        """The process that elects: the guardian's child, or the last one while there is none."""
+        """The PID of the sidecar process. While the guardian has no child, this is that of the last one."""
 
         def child() -> int:
             with contextlib.suppress(OSError):
@@ -164,54 +180,55 @@ class Sidecar:
 
     @property
     def running(self) -> bool:
+        """Whether the guardian is running."""
         return self._process is not None and self._process.poll() is None
 
     def signal(self, number: signal.Signals) -> None:
-        """Send a signal to the main process, as systemd and container runtimes do."""
+        """Send a signal to the guardian, as systemd and container runtimes do."""
         os.kill(self.guardian, number)
 
     def reap(self, timeout_s: float = STOP_TIMEOUT_S) -> int:
-        """Wait for its end and return the exit code."""
+        """Wait until the guardian exits, and return its exit code."""
         assert self._process is not None
         return self._process.wait(timeout_s)
 
     def stop(self) -> int:
-        """SIGTERM, and wait for the end."""
+        """Send SIGTERM, wait, and return the exit code."""
         self.signal(signal.SIGTERM)
         return self.reap()
 
     def crash(self) -> None:
-        """SIGKILL to the process that elects. Its guardian cleans up and starts it again."""
+        """Send SIGKILL to the sidecar process. The guardian cleans up and restarts it."""
         os.kill(self.pid, signal.SIGKILL)
 
     def kill(self) -> None:
-        """The same, but the guardian has to end when it has cleaned up. Waits for that."""
+        """Like ``crash``, but make the guardian exit after its cleanup, and wait for that."""
         self.crash()
         self.signal(signal.SIGTERM)
         self.reap()
 
     def kill_all(self) -> None:
-        """SIGKILL to both processes, as when a container runtime or the kernel kills a whole control group."""
-        elects = self.pid
+        """Send SIGKILL to both processes, as when a container runtime or the kernel kills a whole cgroup."""
+        sidecar_pid = self.pid
         os.kill(self.guardian, signal.SIGSTOP)  # so that neither sees the other die
-        os.kill(elects, signal.SIGKILL)
+        os.kill(sidecar_pid, signal.SIGKILL)
         os.kill(self.guardian, signal.SIGKILL)
         self.reap()
 
     def freeze(self) -> None:
-        """SIGSTOP to the process that elects: it hangs, and the host lives."""
+        """Send SIGSTOP to the sidecar process, so that it hangs while its host stays alive."""
         os.kill(self.pid, signal.SIGSTOP)
 
     def thaw(self) -> None:
-        """SIGCONT."""
+        """Send SIGCONT to the sidecar process."""
         os.kill(self.pid, signal.SIGCONT)
 
     def companions(self) -> list[int]:
-        """Processes of the host other than the sidecar: its guardian, and hooks while they run."""
+        """Return the PIDs of the host's other processes: the guardian, and any running hooks."""
         return [pid for pid in self.host.namespace.processes() if pid != self.pid]
 
     def request(self, command: str, **fields: Any) -> Any:
-        """One request on the control socket; LabError when it is refused."""
+        """Send one request to the control socket, and return its result. Raises LabError if it fails."""
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as client:
             client.settimeout(COMMAND_TIMEOUT_S)
             client.connect(str(self.socket_path))
@@ -226,12 +243,12 @@ class Sidecar:
         return answer["result"]
 
     def status(self) -> dict[str, Any]:
-        """The status document."""
+        """Return the status document."""
         status: dict[str, Any] = self.request("status")
         return status
 
     def group(self, name: str | None = None) -> dict[str, Any]:
-        """The status of one group (the first when left out)."""
+        """Return the status of the named group, by default of the first."""
         return next(entry for entry in self.status()["groups"] if name in (None, entry["name"]))
 
     @property
@@ -243,7 +260,10 @@ class Sidecar:
     def wait_for(
         self, predicate: Callable[[dict[str, Any]], Any], what: str, timeout_s: float = 15.0, name: str | None = None
     ) -> dict[str, Any]:
-        """Until the status of a group satisfies ``predicate``; returns that status. The error holds the last one and the log."""
+        """Wait until the status of a group satisfies ``predicate``, and return that status.
+
+        After a timeout, the error contains the last status and the end of the log.
+        """
         last: dict[str, Any] = {}
 
         def satisfied() -> bool:
@@ -257,21 +277,28 @@ class Sidecar:
         return last
 
     def wait_state(self, state: str, timeout_s: float = 15.0, name: str | None = None) -> dict[str, Any]:
-        """Until a group is in ``state``. The decision comes a moment before the kernel has given the addresses, or taken them away."""
+        """Wait until a group is in ``state``, and the kernel has added or removed its addresses accordingly."""
         held = {"MASTER": {True}, "BACKUP": {False}}.get(state, {True, False})
 
-        def there(one: dict[str, Any]) -> bool:
-            return bool(one["state"] == state) and {address["held"] for address in one["addresses"]} <= held
+        def has_state(status: dict[str, Any]) -> bool:
+            return bool(status["state"] == state) and {address["held"] for address in status["addresses"]} <= held
 
-        return self.wait_for(there, f"becomes {state}", timeout_s, name)
+        return self.wait_for(has_state, f"becomes {state}", timeout_s, name)
 
     def wait_advert_sent(self) -> None:
-        """Until it has just sent one. A master that is frozen between signing and sending an advert sends it when it thaws."""
+        """Wait until the master has just sent an advert.
+
+        Call this before ``freeze``. A master that is frozen between signing and sending an advert would send it when it
+        resumes.
+        """
         sent = self.group()["adverts"]["sent"]
-        self.wait_for(lambda one: one["adverts"]["sent"] > sent, "sends an advert")
+        self.wait_for(lambda status: status["adverts"]["sent"] > sent, "sends an advert")
 
     def wait_long_lifetimes(self, *addresses: str) -> None:
-        """Until these would outlive a kill by more than a minute. The first renewal after the fence has its tables does that."""
+        """Wait until these addresses would outlive a killed daemon by more than a minute.
+
+        They get that lifetime with the first renewal after the nftables fence is in place.
+        """
 
         def are_long() -> bool:
             entries = (entry for link in self.host.namespace.ip_json("addr") for entry in link["addr_info"])
@@ -280,7 +307,7 @@ class Sidecar:
         wait_until(are_long, 15, f"the addresses on {self.host.name} have long lifetimes")
 
     def cli(self, *argv: str) -> "subprocess.CompletedProcess[str]":
-        """Run ``carp-sidecar`` on the host, with this sidecar's socket for the commands that have one."""
+        """Run a ``carp-sidecar`` command on the host, with this daemon's control socket if it needs one."""
         control = [] if argv[0] in ("check", "key", "run") else ["--socket", str(self.socket_path)]
         return subprocess.run(
             self.host.namespace.command([*PROGRAM, argv[0], *control, *argv[1:]]),
@@ -292,47 +319,50 @@ class Sidecar:
         )
 
     def log(self) -> str:
+        """Return the log so far."""
         return self.log_path.read_text(errors="replace") if self.log_path.exists() else ""
 
     def wait_logged(self, text: str, timeout_s: float = 15.0) -> None:
-        """Until the log has ``text``. A thread writes it, so a line comes later than the status that shows the same."""
+        """Wait until the log contains ``text``. A thread writes the log, so it lags behind the status."""
         try:
             wait_until(lambda: text in self.log(), timeout_s, f"{self.host.name} logs {text!r}")
         except LabError as error:
             raise LabError(f"{error}\nlog:\n{self.log()[-3000:]}") from error
 
     def memory_kb(self) -> int:
-        """Resident memory of the sidecar process."""
+        """Return the resident memory of the sidecar process."""
         lines = Path(f"/proc/{self.pid}/status").read_text().splitlines()
         return next(int(line.split()[1]) for line in lines if line.startswith("VmRSS:"))
 
     def cpu_s(self) -> float:
-        """Processor time used so far, with the kernel's part."""
+        """Return the user and system CPU time that the sidecar process has used."""
         fields = Path(f"/proc/{self.pid}/stat").read_text().rpartition(")")[2].split()
         return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 def wait_single_master(sidecars: Sequence[Sidecar], name: str | None = None, timeout_s: float = 15.0) -> Sidecar:
-    """Until exactly one of the sidecars is MASTER and has the addresses, and all others are BACKUP; returns the master."""
+    """Wait until exactly one sidecar is MASTER and has the addresses, and all others are BACKUP. Return the master."""
     states: dict[str, str] = {}
 
     def settled() -> bool:
-        groups = {one.host.name: one.group(name) for one in sidecars}
-        states.update({host: one["state"] for host, one in groups.items()})
-        followed = all(
-            address["held"] == (one["state"] == "MASTER") for one in groups.values() for address in one["addresses"]
+        groups = {sidecar.host.name: sidecar.group(name) for sidecar in sidecars}
+        states.update({host: status["state"] for host, status in groups.items()})
+        addresses_match = all(
+            address["held"] == (status["state"] == "MASTER")
+            for status in groups.values()
+            for address in status["addresses"]
         )
-        return followed and sorted(states.values()) == ["BACKUP"] * (len(sidecars) - 1) + ["MASTER"]
+        return addresses_match and sorted(states.values()) == ["BACKUP"] * (len(sidecars) - 1) + ["MASTER"]
 
     try:
         wait_until(settled, timeout_s, "exactly one master")
     except LabError as error:
         raise LabError(f"{error}: {states}") from error
-    return next(one for one in sidecars if states[one.host.name] == "MASTER")
+    return next(sidecar for sidecar in sidecars if states[sidecar.host.name] == "MASTER")
 
 
 def wait_master(master: Sidecar, *others: Sidecar, name: str | None = None, timeout_s: float = 15.0) -> None:
-    """Until ``master`` is MASTER and all others are BACKUP."""
+    """Wait until ``master`` is MASTER and all others are BACKUP."""
     master.wait_state("MASTER", timeout_s, name)
     for other in others:
         other.wait_state("BACKUP", timeout_s, name)
@@ -344,24 +374,27 @@ def hand_over(master: Sidecar, successor: Sidecar, name: str | None = None, **fi
     A master waits only 400 ms for its successor, whatever the interval. On a busy machine it may
     therefore refuse or take the group back, and is then asked again.
     """
-    refusal = ""
+    last_error = ""
 
     def has_moved() -> bool:
-        nonlocal refusal
+        nonlocal last_error
         try:
             master.request("handover", **({"group": name} if name else {}), **fields)
         except LabError as error:
-            refusal = str(error)
+            last_error = str(error)
         return wait_single_master([master, successor], name) is successor
 
     try:
         wait_until(has_moved, 30, f"{successor.host.name} takes over", every_s=0.5)
     except LabError as error:
-        raise LabError(f"{error}\n{refusal}") from error
+        raise LabError(f"{error}\n{last_error}") from error
 
 
 def start_cluster(lab: Lab, count: int = 2, step: int = 50, **fields: Any) -> list[Sidecar]:
-    """Sidecars on the first ``count`` hosts with advskew 0, 50, 100...; the first is MASTER, the others BACKUP on return."""
+    """Start one group on the first ``count`` hosts, with the advskews 0, ``step`` and so on.
+
+    When this returns, the first sidecar is MASTER, and the others are BACKUP.
+    """
     members = [
         Sidecar(lab, host, [group(**{"advskew": rank * step} | fields)])
         for rank, host in enumerate(list(lab.members())[:count])
@@ -371,16 +404,16 @@ def start_cluster(lab: Lab, count: int = 2, step: int = 50, **fields: Any) -> li
         member.start(wait=False)
     for member in members[1:]:
         member.wait_ready().wait_for(
-            lambda one: one["state"] == "BACKUP" and one["master"] is not None, "hears the master"
+            lambda status: status["state"] == "BACKUP" and status["master"] is not None, "hears the master"
         )
     return members
 
 
 def stays(sidecars: Sequence[Sidecar], states: Sequence[str], duration_s: float) -> None:
-    """Assert that states do not change for a while (a negative can only be waited for)."""
+    """Assert that the sidecars stay in these states for ``duration_s``."""
     ends = time.monotonic() + duration_s
     while time.monotonic() < ends:
-        seen = [one.state for one in sidecars]
+        seen = [sidecar.state for sidecar in sidecars]
         if seen != list(states):
             raise LabError(f"states became {seen}, expected {list(states)} to last {duration_s:g} s")
         time.sleep(0.02)

@@ -24,7 +24,7 @@ class Clock:
         loop = SimpleNamespace(time=lambda: self.now, call_later=lambda *_: timer)
         self.carriers = CarrierMonitor(cast(AbstractEventLoop, loop), lambda: None)
 
-    def judge(
+    def evaluate(
         self, now: float, link: Link, adverts: Link, *, group: GroupConfig = GROUP, is_master: bool = False
     ) -> LinkStatus:
         self.now = now
@@ -40,33 +40,33 @@ def without_carrier(link: Link) -> Link:
 
 def test_at_the_start_a_carrier_may_come_late() -> None:
     clock, dark = Clock(), without_carrier(CABLE)
-    assert not clock.judge(0, dark, dark).is_connected
-    assert not clock.judge(4.9, dark, dark).is_connected
-    assert clock.judge(5, dark, dark).is_connected
-    assert not clock.judge(6, replace(dark, up=False), replace(dark, up=False)).is_connected
+    assert not clock.evaluate(0, dark, dark).is_connected
+    assert not clock.evaluate(4.9, dark, dark).is_connected
+    assert clock.evaluate(5, dark, dark).is_connected
+    assert not clock.evaluate(6, replace(dark, up=False), replace(dark, up=False)).is_connected
 
 
 def test_a_carrier_that_was_there_is_ignored_at_once_if_the_user_wants_that() -> None:
     clock, dark = Clock(), without_carrier(CABLE)
-    assert clock.judge(1, CABLE, CABLE).is_connected
-    assert clock.judge(2, dark, dark).is_connected
-    assert not clock.judge(3, dark, dark, group=replace(GROUP, ignore_carrier=False)).is_connected
+    assert clock.evaluate(1, CABLE, CABLE).is_connected
+    assert clock.evaluate(2, dark, dark).is_connected
+    assert not clock.evaluate(3, dark, dark, group=replace(GROUP, ignore_carrier=False)).is_connected
 
 
 def test_a_backup_without_adverts_takes_over_only_if_no_host_has_the_address() -> None:
     clock, dark = Clock(), without_carrier(CABLE)
-    assert clock.judge(10, LAN, CABLE) == (True, True)
-    assert clock.judge(20, LAN, dark) == (False, True)
+    assert clock.evaluate(10, LAN, CABLE) == (True, True)
+    assert clock.evaluate(20, LAN, dark) == (False, True)
     clock.carriers.claimed()
-    assert clock.judge(21, LAN, dark) == (False, True)
-    assert clock.judge(21.1, LAN, dark) == (True, True)
+    assert clock.evaluate(21, LAN, dark) == (False, True)
+    assert clock.evaluate(21.1, LAN, dark) == (True, True)
     assert clock.asked == 3
     clock.carriers.claimed()
-    assert clock.judge(21.2, LAN, dark) == (False, True)
-    assert clock.judge(21.3, LAN, dark, is_master=True) == (True, True)
+    assert clock.evaluate(21.2, LAN, dark) == (False, True)
+    assert clock.evaluate(21.3, LAN, dark, is_master=True) == (True, True)
 
 
 def test_without_the_option_a_member_that_cannot_serve_still_receives_adverts() -> None:
     group = replace(GROUP, ignore_carrier=False)
-    assert Clock().judge(10, without_carrier(LAN), CABLE, group=group) == (False, True)
-    assert Clock().judge(10, LAN, without_carrier(CABLE), group=group) == (True, False)
+    assert Clock().evaluate(10, without_carrier(LAN), CABLE, group=group) == (False, True)
+    assert Clock().evaluate(10, LAN, without_carrier(CABLE), group=group) == (True, False)

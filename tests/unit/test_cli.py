@@ -1,4 +1,4 @@
-"""The command line: every command against a control socket with a fake daemon behind it, help, exit codes, and its cost."""
+"""The command line: each command against a fake daemon, the help, the exit codes, and what a start imports."""
 
 import asyncio
 import contextlib
@@ -89,7 +89,7 @@ def served(tmp_path: Path) -> Iterator[Served]:
 
 @pytest.fixture
 def run(served: Served, capsys: pytest.CaptureFixture[str]) -> Callable[..., tuple[int, str, str]]:
-    """Run a command in this process against the fake daemon: exit code, output, complaints."""
+    """Run a command in this process against the fake daemon: exit code, output, errors."""
 
     def run_command(*argv: str) -> tuple[int, str, str]:
         code = main([argv[0], "--socket", str(served.path), *argv[1:]])
@@ -228,7 +228,9 @@ def test_handover_that_nobody_takes_is_exit_code_1(served: Served, run: Run, mon
 
 
 @pytest.mark.parametrize("command", ["status", "watch", "handover x", "demote x", "undemote x", "resign x", "reload"])
-def test_no_daemon_is_a_sentence(tmp_path: Path, capsys: pytest.CaptureFixture[str], command: str) -> None:
+def test_a_missing_daemon_gives_an_error_message(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], command: str
+) -> None:
     path = tmp_path / "none.sock"
     assert main([*command.split(), "--socket", str(path)]) == 1
     message = capsys.readouterr().err
@@ -318,8 +320,8 @@ def test_watch_prints_lines_and_ends_quietly_at_an_interrupt(served: Served) -> 
         )
         assert process.stdout.readline() == expected
         process.send_signal(signal.SIGINT)
-        _, complaints = process.communicate(timeout=DEADLINE_S)
-        assert (process.returncode, complaints) == (130, b"")
+        _, errors = process.communicate(timeout=DEADLINE_S)
+        assert (process.returncode, errors) == (130, b"")
 
 
 def test_watch_as_json(served: Served) -> None:
@@ -351,8 +353,8 @@ def test_a_daemon_that_ends_ends_the_watch(served: Served) -> None:
         wait_for(served.watched)
         for watcher in list(served._server._watchers):
             served.in_loop(watcher.transport.abort)
-        _, complaints = process.communicate(timeout=DEADLINE_S)
-        assert (process.returncode, complaints) == (1, b"carp-sidecar: the sidecar has gone away\n")
+        _, errors = process.communicate(timeout=DEADLINE_S)
+        assert (process.returncode, errors) == (1, b"carp-sidecar: the sidecar has gone away\n")
 
 
 def test_a_closed_pipe_is_quiet(served: Served) -> None:
@@ -361,8 +363,8 @@ def test_a_closed_pipe_is_quiet(served: Served) -> None:
         assert process.stdout
         process.stdout.close()
         process.stdout = None
-        _, complaints = process.communicate(timeout=DEADLINE_S)
-        assert (process.returncode, complaints) == (141, b"")
+        _, errors = process.communicate(timeout=DEADLINE_S)
+        assert (process.returncode, errors) == (141, b"")
 
 
 CONFIG = """
@@ -562,7 +564,10 @@ def imported_by(script: str) -> set[str]:
 
 
 def test_the_path_to_run_imports_nothing_heavy(tmp_path: Path) -> None:
-    """The guardian keeps what is imported when it forks. The sidecar has imported the rest when it reads its configuration."""
+    """The guardian keeps what is imported when it forks.
+
+    The sidecar has imported the rest when it reads its configuration.
+    """
     words = ["run", "--config", str(tmp_path / "missing.toml")]
     guardian = imported_by(f"os.fork = report; sys.argv[1:] = {words}; from carp_sidecar.__main__ import main; main()")
     assert "carp_sidecar.guardian.supervisor" in guardian

@@ -47,5 +47,5 @@ def test_keys_in_a_file_for_everybody_are_refused(config: Path, capsys: pytest.C
     for mode, code in ((0o644, 2), (0o602, 2), (0o640, 0), (0o600, 0)):
         config.chmod(mode)
         assert main(["check", str(config)]) == code
-        complaint = f"{config}: holds keys and can be read by everybody (mode {mode:04o}); run: chmod o= {config}\n"
-        assert (complaint in capsys.readouterr().out) is (code == 2)
+        error = f"{config}: holds keys and can be read by everybody (mode {mode:04o}); run: chmod o= {config}\n"
+        assert (error in capsys.readouterr().out) is (code == 2)

@@ -1,4 +1,4 @@
-"""What runs beside what in the life of a sidecar: its start, its stop, and a reload that comes in the middle of either."""
+"""The daemon's start and stop, and a reload that arrives in the middle of either."""
 
 import asyncio
 import gc
@@ -207,7 +207,7 @@ async def test_a_reload_that_hangs_holds_no_stop_up(state_dir: StateDir, monkeyp
 
 
 async def test_garbage_in_cycles_waits_for_seconds(state_dir: StateDir, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Python alone may leave it for hours: its collector looks at what is old only when there is a quarter more of it."""
+    """Python may keep garbage for hours, because it collects the oldest generation only when that grows by 25 %."""
 
     class Connection:
         def __init__(self) -> None:

@@ -1,4 +1,4 @@
-"""What a host should have for a group, judged from a picture of the host."""
+"""The desired state of a host for a group, computed from a snapshot of the host."""
 
 from collections import defaultdict
 from dataclasses import replace
@@ -15,44 +15,44 @@ from unit.test_address_plan import ETH0, STATE_DIR, address, group, link, macvla
 OWN = address("10.0.0.1/24")
 
 
-def judge(config, *items, former=None, sysctls=()):
+def evaluate(config, *items, former=None, sysctls=()):
     return desired_state(config, HostSnapshot(snapshot(*items), defaultdict(int, sysctls), STATE_DIR), former)
 
 
 def test_a_broadcast_address_is_refused_unless_that_would_take_other_addresses_away():
-    sentence = "10.0.0.255 is the broadcast address of 10.0.0.0/24, so no client can connect to it; use another address"
-    assert judge(group("10.0.0.255"), ETH0, OWN).reason == sentence
-    assert judge(group("10.0.0.255", "10.0.0.9"), ETH0, OWN).warnings == (sentence,)
+    message = "10.0.0.255 is the broadcast address of 10.0.0.0/24, so no client can connect to it; use another address"
+    assert evaluate(group("10.0.0.255"), ETH0, OWN).reason == message
+    assert evaluate(group("10.0.0.255", "10.0.0.9"), ETH0, OWN).warnings == (message,)
 
 
 def test_a_network_address_runs_with_a_warning():
-    assert "is the network address" in judge(group("10.0.0.0"), ETH0, OWN).notes[0]
+    assert "is the network address" in evaluate(group("10.0.0.0"), ETH0, OWN).notes[0]
 
 
 @pytest.mark.parametrize("own", [["10.0.0.254/31"], ["10.0.0.1/23"], ["10.0.0.1/24", "10.0.0.2/16"]])
 def test_the_same_address_is_an_ordinary_one_in_other_subnets(own):
-    assert judge(group("10.0.0.255"), ETH0, *map(address, own)).warnings == ()
+    assert evaluate(group("10.0.0.255"), ETH0, *map(address, own)).warnings == ()
 
 
 @pytest.mark.parametrize("choice", [{}, {"interface": None}, {"pattern": "^eth"}])
-def test_a_group_follows_its_card_into_a_bond_in_a_bridge_and_back(choice):
+def test_a_group_follows_its_nic_into_a_bond_in_a_bridge_and_back(choice):
     config, above = group(**choice), [link(3, "bond0", kind="bond", port_of=4), link(4, "br0", kind="bridge")]
     bridged = [replace(ETH0, port_of=3), *above, address("10.0.0.1/24", 4)]
-    inside = judge(config, *bridged, former=judge(config, ETH0, OWN))
+    inside = evaluate(config, *bridged, former=evaluate(config, ETH0, OWN))
     assert inside.link.name == "br0"
-    assert inside == judge(config, *bridged)
-    assert judge(config, ETH0, OWN, *above, former=inside) == judge(config, ETH0, OWN, *above)
+    assert inside == evaluate(config, *bridged)
+    assert evaluate(config, ETH0, OWN, *above, former=inside) == evaluate(config, ETH0, OWN, *above)
 
 
 @pytest.mark.parametrize("choice, items", [({}, [replace(ETH0, name="lan0"), OWN]), ({"interface": None}, [ETH0])])
 def test_a_group_stays_where_a_start_would_not_put_it_and_says_so(choice, items):
-    wanted = judge(group(**choice), *items, former=judge(group(**choice), ETH0, OWN))
-    assert wanted.link.index == ETH0.index
-    assert "only until a restart" in wanted.notes[0]
+    desired = evaluate(group(**choice), *items, former=evaluate(group(**choice), ETH0, OWN))
+    assert desired.link.index == ETH0.index
+    assert "only until a restart" in desired.notes[0]
 
 
 @pytest.mark.parametrize(
-    "path, value, virtual_mac, is_obstacle",
+    "path, value, virtual_mac, is_error",
     [
         ("ipv4/conf/all/arp_filter", 1, True, True),
         ("ipv4/conf/all/arp_filter", 1, False, False),
@@ -64,9 +64,9 @@ def test_a_group_stays_where_a_start_would_not_put_it_and_says_so(choice, items)
         ("ipv6/conf/carp7-2/disable_ipv6", None, True, True),
     ],
 )
-def test_only_a_setting_that_keeps_clients_away_demotes_the_member(path, value, virtual_mac, is_obstacle):
-    wanted = judge(group(virtual_mac=virtual_mac), ETH0, macvlan(), OWN, sysctls={path: value})
-    assert (bool(wanted.obstacles), wanted.demotion > 0) == (is_obstacle, is_obstacle)
+def test_only_a_setting_that_keeps_clients_away_demotes_the_member(path, value, virtual_mac, is_error):
+    desired = evaluate(group(virtual_mac=virtual_mac), ETH0, macvlan(), OWN, sysctls={path: value})
+    assert (bool(desired.obstacles), desired.demotion > 0) == (is_error, is_error)
 
 
 @pytest.mark.parametrize("fields", [{}, {"hook": ("/usr/local/bin/add-route",)}, {"sync_group": "gateway"}])
@@ -78,18 +78,18 @@ def test_a_backup_needs_no_route_that_may_come_with_the_takeover(fields):
 
 def test_a_group_stays_with_the_cable_while_only_wifi_has_the_subnet():
     config, wifi = group("10.0.0.9", interface=None), [link(3, "wlan0"), address("10.0.0.11/24", 3)]
-    on_cable = judge(config, ETH0, OWN, *wifi)
-    without_address = judge(config, ETH0, *wifi, former=on_cable)
-    assert judge(config, ETH0, *wifi, former=without_address).link == ETH0
-    assert judge(config, ETH0, *wifi, former=judge(config, ETH0, OWN)).link.name == "wlan0", (
+    on_cable = evaluate(config, ETH0, OWN, *wifi)
+    without_address = evaluate(config, ETH0, *wifi, former=on_cable)
+    assert evaluate(config, ETH0, *wifi, former=without_address).link == ETH0
+    assert evaluate(config, ETH0, *wifi, former=evaluate(config, ETH0, OWN)).link.name == "wlan0", (
         "a subnet that has moved is followed"
     )
 
 
 def test_a_group_that_began_on_wifi_goes_to_the_cable_when_wifi_is_off():
     config, wlan0, own = group("10.0.0.9", interface=None), link(3, "wlan0"), address("10.0.0.11/24", 3)
-    on_wifi = judge(config, ETH0, OWN, wlan0, own, former=judge(config, ETH0, wlan0, own))
-    assert judge(config, ETH0, OWN, wlan0, former=on_wifi).link == ETH0
+    on_wifi = evaluate(config, ETH0, OWN, wlan0, own, former=evaluate(config, ETH0, wlan0, own))
+    assert evaluate(config, ETH0, OWN, wlan0, former=on_wifi).link == ETH0
 
 
 @pytest.mark.parametrize(
@@ -105,9 +105,9 @@ def test_a_group_that_began_on_wifi_goes_to_the_cable_when_wifi_is_off():
 )
 def test_an_address_that_keepalived_still_has_is_not_the_own_one_of_the_host(text, own, runs):
     config = replace(group(text.partition("/")[0]), subnets=(ip_interface(text),))
-    wanted = judge(config, ETH0, *map(address, own), address(text))
-    assert isinstance(wanted, DesiredState) is runs
-    assert not runs or ip_interface("198.51.100.10/29").network not in wanted.subnets, (
+    desired = evaluate(config, ETH0, *map(address, own), address(text))
+    assert isinstance(desired, DesiredState) is runs
+    assert not runs or ip_interface("198.51.100.10/29").network not in desired.subnets, (
         "keepalived will take that subnet away"
     )
 
@@ -123,7 +123,7 @@ def test_an_address_that_keepalived_still_has_is_not_the_own_one_of_the_host(tex
         ({"interface": "eth1"}, [], False),
     ],
 )
-def test_a_lost_subnet_is_an_obstacle_unless_the_group_brings_all_routes(fields, own, is_lost):
+def test_a_lost_subnet_is_an_error_unless_the_group_brings_all_routes(fields, own, is_lost):
     links = snapshot(ETH0, link(3, "eth1"), *map(address, own))
     host = HostSnapshot(
         links, defaultdict(int), STATE_DIR, lacks_route=None, last_subnets=("eth0", (ip_network("10.0.0.0/24"),))
@@ -147,7 +147,7 @@ def test_a_lost_subnet_is_an_obstacle_unless_the_group_brings_all_routes(fields,
 )
 def test_with_unicast_a_member_needs_an_address_at_which_adverts_arrive(peer, items, runs):
     config = replace(group(), peers=Peers(mode=PeerMode.UNICAST, addresses=(peer,)))
-    assert isinstance(judge(config, link(1, "lo"), ETH0, *items), DesiredState) is runs
+    assert isinstance(evaluate(config, link(1, "lo"), ETH0, *items), DesiredState) is runs
 
 
 def test_a_further_subnet_does_not_replace_the_one_of_the_unicast_peers():
@@ -162,32 +162,32 @@ def test_a_further_subnet_does_not_replace_the_one_of_the_unicast_peers():
 
 def test_a_subnet_that_comes_and_goes_is_not_missed_by_a_group_that_ran_without_one():
     config = replace(group("10.0.0.9"), subnets=(ip_interface("10.0.0.9/24"),))
-    assert judge(config, ETH0, address("192.168.1.2/24"), former=judge(config, ETH0)).subnets == ()
+    assert evaluate(config, ETH0, address("192.168.1.2/24"), former=evaluate(config, ETH0)).subnets == ()
 
 
 def test_the_first_address_of_a_host_stays_its_own_beside_a_later_one():
-    assert "own address of this host" in judge(group("10.0.0.1"), ETH0, OWN, address("192.168.9.1/24")).reason
+    assert "own address of this host" in evaluate(group("10.0.0.1"), ETH0, OWN, address("192.168.9.1/24")).reason
 
 
 def test_a_group_leaves_wifi_without_a_carrier_for_the_cable():
     config, wlan0, own = group("10.0.0.9", interface=None), link(3, "wlan0"), address("10.0.0.11/24", 3)
-    on_wifi = judge(config, ETH0, wlan0, own)
-    assert judge(config, ETH0, OWN, replace(wlan0, running=False), own, former=on_wifi).link == ETH0
+    on_wifi = evaluate(config, ETH0, wlan0, own)
+    assert evaluate(config, ETH0, OWN, replace(wlan0, running=False), own, former=on_wifi).link == ETH0
 
 
-def test_a_port_of_open_vswitch_is_an_obstacle_and_its_bridge_may_answer():
+def test_a_port_of_open_vswitch_is_an_error_and_its_bridge_may_answer():
     bridge = [link(3, "br-ex", kind="openvswitch"), address("10.0.0.1/24", 3)]
-    wanted = judge(group(virtual_mac=False), replace(ETH0, is_switch_port=True), *bridge)
-    assert "eth0 is a port of Open vSwitch" in wanted.obstacles[0]
-    assert wanted.silent == ()
+    desired = evaluate(group(virtual_mac=False), replace(ETH0, is_switch_port=True), *bridge)
+    assert "eth0 is a port of Open vSwitch" in desired.obstacles[0]
+    assert desired.silent == ()
 
 
 @pytest.mark.parametrize("forwards", [0, 1])
 def test_proxy_arp_for_private_vlans_is_reported_on_a_router(forwards):
-    wanted = judge(
+    desired = evaluate(
         group(), ETH0, OWN, sysctls={"ipv4/conf/eth0/proxy_arp_pvlan": 1, "ipv4/conf/eth0/forwarding": forwards}
     )
-    assert ("net.ipv4.conf.eth0.proxy_arp_pvlan is 1" in str(wanted.notes)) == forwards
+    assert ("net.ipv4.conf.eth0.proxy_arp_pvlan is 1" in str(desired.notes)) == forwards
 
 
 NO_ARP = {"ipv4/conf/all/arp_ignore": 8}
@@ -195,7 +195,7 @@ NO_IPV6 = {"ipv6/conf/eth0/disable_ipv6": 1}
 
 
 @pytest.mark.parametrize(
-    "addresses, own, trouble, fitness",
+    "addresses, own, fault, fitness",
     [
         (["10.0.0.9"], ["10.0.0.1/24"], {"has_lost_default_route": True}, Fitness.LIMITED),
         (["10.0.0.9"], ["10.0.0.1/24"], {"sysctls": NO_ARP}, Fitness.UNREACHABLE),
@@ -207,9 +207,9 @@ NO_IPV6 = {"ipv6/conf/eth0/disable_ipv6": 1}
         (["10.0.0.9", "fd00::9"], [], {"lacks_route": True}, Fitness.UNREACHABLE),
     ],
 )
-def test_a_host_is_limited_as_long_as_some_clients_reach_it(addresses, own, trouble, fitness):
+def test_a_host_is_limited_as_long_as_some_clients_reach_it(addresses, own, fault, fitness):
     config = replace(group(*addresses), mac_address=MacAddress.INTERFACE)
     subnets = "eth0", (ip_network("10.0.0.0/24"), ip_network("fd00::/64"))
-    host = HostSnapshot(snapshot(ETH0, *map(address, own)), {}, STATE_DIR, last_subnets=subnets)._replace(**trouble)
-    wanted = desired_state(config, host._replace(sysctls=defaultdict(int, host.sysctls)))
-    assert (wanted.fitness, wanted.demotion) == (fitness, 192)
+    host = HostSnapshot(snapshot(ETH0, *map(address, own)), {}, STATE_DIR, last_subnets=subnets)._replace(**fault)
+    desired = desired_state(config, host._replace(sysctls=defaultdict(int, host.sysctls)))
+    assert (desired.fitness, desired.demotion) == (fitness, 192)

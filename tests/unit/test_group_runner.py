@@ -1,4 +1,4 @@
-"""One group of the shell between an engine and a kernel that are looked at from outside: retries, devices, changes while it is master."""
+"""One GroupRunner with a real engine and a fake kernel: retries, devices, and changes while it is master."""
 
 import asyncio
 import errno
@@ -59,7 +59,7 @@ def config(**fields: Any) -> GroupConfig:
 
 
 class Host:
-    """Everything around one group. The kernel does what it is asked to, and the fence, the guardian and the wire take it down."""
+    """Fakes for everything around one group. The kernel obeys, and the fence, guardian and sockets record calls."""
 
     def __init__(self, group: GroupConfig) -> None:
         loop = asyncio.get_running_loop()
@@ -72,7 +72,7 @@ class Host:
         self.asked: list[bytes] = []
         self.fence: list[str] = []
         self.frames: list[bytes] = []
-        self.orders: dict[str, Cleanup] = {}
+        self.cleanups: dict[str, Cleanup] = {}
         self.refused = self.deaf = False
         self.errno = 0
         self.tasks: list[tuple[Task, Callable[[int], None] | None]] = []
@@ -94,7 +94,7 @@ class Host:
             timers=Timers(loop),
             idle_queue=IdleQueue(loop),
             netlink=taken,
-            guardian=SimpleNamespace(set=self.orders.__setitem__, clear=lambda name: self.orders.pop(name, None)),
+            guardian=SimpleNamespace(set=self.cleanups.__setitem__, clear=lambda name: self.cleanups.pop(name, None)),
             fence=fence,
             measurements=Measurements(),
             rejected=RejectedPackets(logging.getLogger()),
@@ -233,12 +233,12 @@ async def test_only_an_advert_that_left_renews_the_lease() -> None:
         return host.fence
 
     assert advertise() == ["renew"]
-    host.runner._send([b"an answer to a question"])
+    host.runner._send([b"a reply to a solicitation"])
     assert host.fence == ["renew"]
     host.deaf = True
     assert advertise() == []
     host.deaf = False
-    host.runner._send([b"an answer to a question"])
+    host.runner._send([b"a reply to a solicitation"])
     assert host.fence == []
     assert advertise() == ["renew"]
 
@@ -264,7 +264,7 @@ async def test_the_guardian_bows_out_from_the_address_that_the_host_has_now() ->
     await host.become_master()
     host.snapshot.replace([ETH0, host.device], [replace(OWN, address="10.77.0.55")])
     host.runner.host_changed()
-    _, frame = host.orders["web"].bow_outs[0]
+    _, frame = host.cleanups["web"].bow_outs[0]
     assert frame[26:30] == ip_address("10.77.0.55").packed
 
 
@@ -370,7 +370,7 @@ async def test_a_device_that_somebody_sets_down_is_set_up_while_the_group_is_mas
 
 
 async def test_reports_from_before_a_takeover_are_no_loss() -> None:
-    """The member itself has removed the address and set the device down, and the reports of that come after its next takeover."""
+    """The member itself removed the address and set the device down. The notifications arrive after its takeover."""
     host = Host(config(mac_address=MacAddress.VIRTUAL))
     address = Address(index=host.device.index, address=VIP, prefix=32, family=4, protocol=112)
     await host.become_master()
@@ -396,23 +396,27 @@ async def test_a_device_that_goes_down_on_the_way_to_an_election_is_no_event() -
 
 
 async def test_a_kernel_without_macvlan_is_no_reason_to_wait_unless_the_user_wants_the_virtual_mac() -> None:
-    for wanted, chosen in ((MacAddress.AUTO, MacAddress.INTERFACE), (MacAddress.VIRTUAL, MacAddress.VIRTUAL)):
-        host = Host(config(mac_address=wanted))
+    for configured, chosen in ((MacAddress.AUTO, MacAddress.INTERFACE), (MacAddress.VIRTUAL, MacAddress.VIRTUAL)):
+        host = Host(config(mac_address=configured))
         host.snapshot.replace([ETH0], [OWN])
         host.runner.start()
         _, made = host.tasks.pop()
         assert made
-        made(errno.EBUSY)  # on an interface with an ipvlan, or EOPNOTSUPP from a kernel without macvlan
+        # on an interface with an ipvlan, or EOPNOTSUPP from a kernel without macvlan
+        made(errno.EBUSY)
         assert host.runner.config.mac_address is chosen
-        assert (host.state() is State.INIT) is (wanted is MacAddress.VIRTUAL)
-        assert not host.runner.needs_restart(config(mac_address=wanted))
-        assert host.runner.needs_restart(config(mac_address=MacAddress.VIRTUAL)) is (wanted is MacAddress.AUTO)
+        assert (host.state() is State.INIT) is (configured is MacAddress.VIRTUAL)
+        assert not host.runner.needs_restart(config(mac_address=configured))
+        assert host.runner.needs_restart(config(mac_address=MacAddress.VIRTUAL)) is (configured is MacAddress.AUTO)
 
 
 async def test_the_network_is_tested_when_the_interface_has_a_carrier_and_an_address(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """At boot, both come after the interface. A network without IPv4 cannot be tested, so the group does not wait forever."""
+    """At boot, both come after the interface.
+
+    A network without IPv4 cannot be tested, so the group does not wait forever.
+    """
     monkeypatch.setattr("carp_sidecar.group.mac_choice._ADDRESS_TIMEOUT_S", 0.05)
     for comes, chosen in ((True, MacAddress.VIRTUAL), (False, MacAddress.INTERFACE)):
         host = Host(config(mac_address=MacAddress.AUTO))
@@ -486,12 +490,12 @@ async def test_addresses_that_the_kernel_did_not_remove_stay_silent_until_it_doe
     host.runner.host_changed()
     await until(lambda: host.asked.count(host.asked[0]) > 2)
     assert "release" not in host.fence
-    (order,) = host.orders.values()
+    (order,) = host.cleanups.values()
     assert order.drop, "if this process is killed, the guardian removes them"
     assert not order.bow_outs, "without a word to the successor"
     host.errno = 0
     await until(lambda: "release" in host.fence)
-    assert not host.orders
+    assert not host.cleanups
 
 
 async def test_ipv6_addresses_of_other_groups_cost_a_group_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -608,11 +612,20 @@ async def test_an_interface_is_not_missing_because_its_group_starts_or_stops(int
     assert [before, running, shown()] == [state] * 3
 
 
+async def test_the_released_method_open_returns_the_error_that_join_raises():
+    host = Host(config())
+    host.refused = True
+    assert "VHID 7 is taken" in host.runner.wire.open(ETH0, ETH0)
+    assert host.runner.sender.interface is None
+    host.refused = False
+    assert host.runner.wire.open(ETH0, ETH0) == ""
+
+
 async def test_a_group_on_a_tunnel_never_logs_that_it_has_the_virtual_mac(caplog):
     caplog.set_level(logging.INFO)
     host = Host(config(mac_address=MacAddress.AUTO, peers=Peers(mode=PeerMode.UNICAST, addresses=("10.77.0.2",))))
     host.snapshot.put_link(replace(ETH0, mac="", kind="tun"))
     await host.become_master()
-    host.runner.placement.mac_choice.tested("another obstacle")
+    host.runner.placement.mac_choice.tested("another reason")
     assert "virtual MAC now" not in caplog.text
-    assert host.runner.placement.mac_choice.obstacle == "another obstacle"
+    assert host.runner.placement.mac_choice.current.fallback_reason == "another reason"

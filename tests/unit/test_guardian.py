@@ -1,4 +1,4 @@
-"""The guardian as a process: what it reads after a death, when it starts the sidecar again, and its exit code. Needs no privileges."""
+"""The guardian process: what it reads after the sidecar's death, when it restarts the sidecar, and its exit code."""
 
 import os
 import signal
@@ -33,14 +33,14 @@ def test_the_guardian_waits_for_a_successor_as_long_as_the_sidecar() -> None:
 
 
 def test_a_sidecar_that_is_killed_in_the_middle_of_a_write_leaves_a_whole_version() -> None:
-    orders = CleanupStore()
-    orders.write([], bytes(500))
+    store = CleanupStore()
+    store.write([], bytes(500))
     for trial in range(30):
         pid = os.fork()
         if not pid:
             for number in range(1 << 20):
                 filling = bytes([number & 255]) * 500
-                orders.write(
+                store.write(
                     [Cleanup(number, number, [("", filling)], (number, filling), [], filling, filling)] * (number % 50),
                     filling,
                 )
@@ -48,7 +48,7 @@ def test_a_sidecar_that_is_killed_in_the_middle_of_a_write_leaves_a_whole_versio
         time.sleep(0.002 + trial / 5000)
         os.kill(pid, signal.SIGKILL)
         os.waitpid(pid, 0)
-        cleanups, tables, _ = orders.read()
+        cleanups, tables, _ = store.read()
         assert len(tables) == 500
         assert len({tables, *(one.drop for one in cleanups), *(one.rest for one in cleanups)}) == 1
         assert len(cleanups) == (cleanups[0].interface if cleanups else 0) % 50
@@ -103,7 +103,10 @@ time.sleep(60)
 
 
 def test_a_signal_that_interrupts_no_system_call_reaches_the_sidecar():
-    """It happens if the signal comes just before the guardian waits. Here another thread receives it, which has the same effect."""
+    """It happens if the signal comes just before the guardian waits.
+
+    Here another thread receives it, which has the same effect.
+    """
     code = """
 import signal, sys, threading, time
 from carp_sidecar.guardian.supervisor import supervise

@@ -84,7 +84,8 @@ def server_in_a_thread(serve: Callable[[socket.socket], object]) -> Iterator[int
 
 
 def reset_when_closed(connection: socket.socket) -> None:
-    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # A reset would discard what has not been sent.
+    # A reset would discard what has not been sent.
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
 
@@ -96,7 +97,7 @@ def resolve_to(monkeypatch: pytest.MonkeyPatch, *addresses: str) -> None:
 
 
 def check(action: Action, **fields: float) -> HealthCheck:
-    return HealthCheck(name="web", action=action, timeout_s=fields.pop("timeout_s", DEADLINE_S), **fields)  # type: ignore[arg-type]
+    return HealthCheck(name="web", action=action, timeout_s=fields.pop("timeout_s", DEADLINE_S), **fields)
 
 
 @pytest.mark.parametrize(
@@ -183,7 +184,10 @@ async def test_a_redirect_passes_and_is_not_followed() -> None:
 
 
 async def test_a_name_that_does_not_resolve_fails_no_other_check(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A resolver that does not answer holds a thread for each lookup. The other check runs against localhost, which is a name too."""
+    """A resolver that does not answer holds a thread for each lookup.
+
+    The other check runs against localhost, which is a name too.
+    """
     resolve, hangs, problems = socket.getaddrinfo, Event(), list[str]()
 
     def slow(host: str, *rest: Any, **options: Any) -> Any:
@@ -329,7 +333,7 @@ async def test_a_connection_that_the_server_resets_at_once_has_opened(monkeypatc
     connect = socket.socket.connect
 
     def connect_and_be_reset(client: socket.socket, address: tuple[str, int]) -> None:
-        """The server is quicker than the event loop, which looks at the result of ``connect`` only in its next round."""
+        """The server is quicker than the event loop, which sees the result of ``connect`` one iteration later."""
         try:
             connect(client, address)
         finally:
@@ -412,10 +416,12 @@ async def test_https_with_an_old_cipher_or_a_short_key(tmp_path: Path, key: str,
 
 
 async def test_https_goes_on_with_a_server_that_knows_no_secure_renegotiation() -> None:
-    """OpenSSL cannot play such a server. So this one sends a hello without extensions, and then ends the handshake with an alert."""
-    hello = (
-        b"\x03\x03" + bytes(32) + b"\x00" + b"\xc0\x2f" + b"\x00"
-    )  # TLS 1.2, random, no session, cipher, no compression
+    """OpenSSL cannot play such a server.
+
+    So this one sends a hello without extensions, and then ends the handshake with an alert.
+    """
+    # TLS 1.2, random, no session, cipher, no compression
+    hello = b"\x03\x03" + bytes(32) + b"\x00" + b"\xc0\x2f" + b"\x00"
     handshake = b"\x16\x03\x03" + struct.pack("!HI", len(hello) + 4, 2 << 24 | len(hello)) + hello
     access_denied = b"\x15\x03\x03\x00\x02\x02\x31"
 
@@ -565,7 +571,8 @@ def alive(pid: int) -> bool:
     """Whether the process runs; a zombie that its new parent has not buried yet does not."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
-    except (FileNotFoundError, ProcessLookupError):  # It may be buried between the opening of the file and the read.
+    except (FileNotFoundError, ProcessLookupError):
+        # It may be buried between the opening of the file and the read.
         return False
 
 
@@ -674,7 +681,7 @@ async def test_update_keeps_unchanged_checks_and_restarts_changed_ones() -> None
             ("changed", None),
             ("kept", True),
         ]
-        assert [standing for _, standing in checker.standings()] == [HealthStatus.PASSING] * 2, "the last result counts"
+        assert [status for _, status in checker.standings()] == [HealthStatus.PASSING] * 2, "the last result counts"
         assert (await soon(changes.get()))[:2] == ("changed", False)
         assert changes.empty()
         checker.update((kept,))

@@ -24,7 +24,10 @@ class Timeline:
 
 
 def test_a_master_announces_in_a_burst_and_then_once_a_minute() -> None:
-    """Fast while the old master may still answer, and for ever: a switch forgets after five minutes, a router after twenty."""
+    """Announcements are fast while the old master may still answer, and never end.
+
+    A switch forgets a MAC after five minutes, and a router after twenty.
+    """
     timeline, sent = Timeline(), list[tuple[float, bytes]]()
 
     def send(frame: bytes) -> bool:
@@ -47,7 +50,7 @@ def test_a_master_announces_in_a_burst_and_then_once_a_minute() -> None:
 def test_an_address_that_joins_others_is_announced_alone() -> None:
     """Or a thousand Services, created one after the other, would flood the network with what it knows."""
     timeline, sent = Timeline(), list[bytes]()
-    announcer = Announcer(timeline, timeline, lambda frame: [sent.append(frame)] != [])  # type: ignore[arg-type,func-returns-value]
+    announcer = Announcer(timeline, timeline, lambda frame: [sent.append(frame)] != [])
 
     def go_on(until: float) -> None:
         while timeline.due and timeline.due < until:

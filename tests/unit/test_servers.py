@@ -1,4 +1,4 @@
-"""The servers of a host that keep Auto from the virtual MAC."""
+"""The servers of a host that keep mac_address Auto from choosing the virtual MAC."""
 
 import struct
 from dataclasses import replace
@@ -25,13 +25,13 @@ def _no_sockets(monkeypatch):
     monkeypatch.setattr(servers, "read_sysctl", lambda _: 0)
 
 
-def surveyed(sockets=(), rule_sets=()):
+def inspector_with(sockets=(), rule_sets=()):
     return ServerInspector(survey=SimpleNamespace(sockets=sockets, rule_sets=rule_sets))
 
 
-def obstacle(picture, *items, now=0.0, answers_for_all=True, **fields):
+def mac_error(inspector, *items, now=0.0, answers_for_all=True, **fields):
     links = snapshot(ETH0, address("10.0.0.1/24"), *items)
-    return picture.obstacle(replace(group(), **fields), links, ETH0, now, answers_for_all=answers_for_all)
+    return inspector.obstacle(replace(group(), **fields), links, ETH0, now, answers_for_all=answers_for_all)
 
 
 def test_only_servers_on_all_addresses_count():
@@ -41,7 +41,7 @@ def test_only_servers_on_all_addresses_count():
 
 
 def host_with_udp_socket(monkeypatch, own, port, *, peer_port=0, client_ports="32768\t60999\n", reserved="\n"):
-    """The picture of a host whose /proc shows this socket."""
+    """Return the inspector of a host whose /proc shows this socket."""
     packed = ip_address(own).packed
     words = "".join(f"{word:08X}" for (word,) in struct.iter_unpack("=I", packed))
     table = f"heading\n 7: {words}:{port:04X} {'0' * len(words)}:{peer_port:04X} 07\n"
@@ -51,7 +51,7 @@ def host_with_udp_socket(monkeypatch, own, port, *, peer_port=0, client_ports="3
         "ip_local_reserved_ports": reserved,
     }
     monkeypatch.setattr(servers, "_read", lambda path: files.get(path.rpartition("/")[2], ""))
-    return surveyed()
+    return inspector_with()
 
 
 @pytest.mark.parametrize(
@@ -66,8 +66,8 @@ def host_with_udp_socket(monkeypatch, own, port, *, peer_port=0, client_ports="3
     ],
 )
 def test_the_port_range_of_the_host_tells_clients_from_servers(monkeypatch, port, client_ports, reserved, counts):
-    picture = host_with_udp_socket(monkeypatch, "0.0.0.0", port, client_ports=client_ports, reserved=reserved)
-    assert bool(obstacle(picture)) is counts
+    inspector = host_with_udp_socket(monkeypatch, "0.0.0.0", port, client_ports=client_ports, reserved=reserved)
+    assert bool(mac_error(inspector)) is counts
 
 
 @pytest.mark.parametrize(
@@ -84,19 +84,19 @@ def test_the_port_range_of_the_host_tells_clients_from_servers(monkeypatch, port
     ],
 )
 def test_a_udp_server_counts_that_may_follow_the_addresses_of_the_interface(monkeypatch, own, port, peer_port, counts):
-    picture = host_with_udp_socket(monkeypatch, own, port, peer_port=peer_port)
+    inspector = host_with_udp_socket(monkeypatch, own, port, peer_port=peer_port)
     group_fields = {"addresses": (ip_address("10.0.0.100"),)}
-    reason = obstacle(picture, address("2001:db8::1/64"), **group_fields)
+    reason = mac_error(inspector, address("2001:db8::1/64"), **group_fields)
     assert ("the server at UDP port 53" in reason, bool(reason)) == (counts, counts)
-    assert obstacle(picture, host_ports=HostPorts.CLOSED, **group_fields) == ""
+    assert mac_error(inspector, host_ports=HostPorts.CLOSED, **group_fields) == ""
 
 
 def test_a_vpn_counts_for_some_minutes_after_it_has_gone_unless_the_ports_of_the_host_are_closed():
-    picture = surveyed()
-    assert "the VPN of wg0" in obstacle(picture, WIREGUARD)
-    assert obstacle(picture, WIREGUARD, host_ports=HostPorts.CLOSED) == ""
-    assert "the VPN of wg0" in obstacle(picture, now=60)
-    assert obstacle(picture, now=700) == ""
+    inspector = inspector_with()
+    assert "the VPN of wg0" in mac_error(inspector, WIREGUARD)
+    assert mac_error(inspector, WIREGUARD, host_ports=HostPorts.CLOSED) == ""
+    assert "the VPN of wg0" in mac_error(inspector, now=60)
+    assert mac_error(inspector, now=700) == ""
 
 
 @pytest.mark.parametrize(
@@ -112,7 +112,7 @@ def test_a_vpn_counts_for_some_minutes_after_it_has_gone_unless_the_ports_of_the
 )
 def test_an_address_counts_for_which_the_interface_answers(name, own, answers_for_all, counts):
     assert (
-        bool(obstacle(surveyed(), link(3, name, kind="dummy"), address(own, 3), answers_for_all=answers_for_all))
+        bool(mac_error(inspector_with(), link(3, name, kind="dummy"), address(own, 3), answers_for_all=answers_for_all))
         is counts
     )
 
@@ -129,9 +129,9 @@ def test_an_address_counts_for_which_the_interface_answers(name, own, answers_fo
     ],
 )
 def test_a_server_counts_that_is_bound_to_the_interface_and_would_get_requests(index, protocol, own, port, counts):
-    picture = surveyed([BoundSocket(index, protocol, ip_address(own), port)])
-    assert bool(obstacle(picture)) is counts
-    assert obstacle(picture, host_ports=HostPorts.CLOSED) == ""
+    inspector = inspector_with([BoundSocket(index, protocol, ip_address(own), port)])
+    assert bool(mac_error(inspector)) is counts
+    assert mac_error(inspector, host_ports=HostPorts.CLOSED) == ""
 
 
 @pytest.mark.parametrize(
@@ -146,27 +146,29 @@ def test_a_server_counts_that_is_bound_to_the_interface_and_would_get_requests(i
     ],
 )
 def test_rules_count_that_match_the_interface_and_not_the_device(versions, incoming, counts):
-    picture = surveyed(rule_sets=[RuleSet("the wall", versions, incoming)])
-    assert bool(obstacle(picture, addresses=(ip_address("10.0.0.100"),))) is counts
+    inspector = inspector_with(rule_sets=[RuleSet("the wall", versions, incoming)])
+    assert bool(mac_error(inspector, addresses=(ip_address("10.0.0.100"),))) is counts
 
 
 def test_rules_for_the_way_out_count_only_if_the_group_has_routes():
-    picture = surveyed(rule_sets=[RuleSet("the wall", (4,), outgoing={b"eth0\0"})])
-    assert obstacle(picture) == obstacle(picture, subnets=(ip_interface("10.0.0.100/24"),)) == ""
-    assert "the wall names eth0" in obstacle(picture, subnets=(ip_interface("10.9.0.100/24"),))
+    inspector = inspector_with(rule_sets=[RuleSet("the wall", (4,), outgoing={b"eth0\0"})])
+    assert mac_error(inspector) == mac_error(inspector, subnets=(ip_interface("10.0.0.100/24"),)) == ""
+    assert "the wall names eth0" in mac_error(inspector, subnets=(ip_interface("10.9.0.100/24"),))
 
 
 def test_a_rule_of_the_group_counts_before_a_master_has_added_it():
-    assert "one of the group's rules names eth0" in obstacle(surveyed(), rules=(Rule(table=7, interface="eth0"),))
+    assert "one of the group's rules names eth0" in mac_error(
+        inspector_with(), rules=(Rule(table=7, interface="eth0"),)
+    )
 
 
 def test_a_firewall_that_restarts_does_not_move_the_mac():
     rule_sets = [RuleSet("the wall", (4,), {b"eth0\0"})]
-    picture = surveyed(rule_sets=rule_sets)
-    reason = obstacle(picture)
+    inspector = inspector_with(rule_sets=rule_sets)
+    reason = mac_error(inspector)
     rule_sets.clear()
-    assert obstacle(picture, now=60) == reason != ""
-    assert obstacle(picture, now=700) == ""
+    assert mac_error(inspector, now=60) == reason != ""
+    assert mac_error(inspector, now=700) == ""
 
 
 def test_a_source_rests_after_an_expensive_look_and_keeps_its_result_after_an_error(monkeypatch):

@@ -1,4 +1,4 @@
-"""Deadlines come on time, in order, once, and only the newest of each. What can wait comes in order, and after adverts."""
+"""Timers call each owner once, at its newest deadline. The idle queue keeps its order, and yields to adverts."""
 
 import asyncio
 import time

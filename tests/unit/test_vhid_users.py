@@ -1,4 +1,4 @@
-"""Who counts as a stranger with our number, and what that does to the choice of the MAC."""
+"""Which hosts count as foreign routers with our VHID, and how that affects the choice of the MAC."""
 
 import pytest
 from hypothesis import given
@@ -6,11 +6,11 @@ from hypothesis import strategies as st
 
 from carp_common.frames import ReceivedAdvert
 from carp_protocol.config import Authentication
-from carp_sidecar.group.mac_choice import UNVERIFIED, MacChoice
+from carp_sidecar.group.mac_choice import UNVERIFIED, MacChoice, MacDecision
 from carp_sidecar.host.vhid_users import VhidUsers
 from simulation.members import STRICT_KEY, Member
 
-VIRTUAL, CARD = bytes.fromhex("00005e000101"), bytes.fromhex("020000000009")
+VIRTUAL, NIC_MAC = bytes.fromhex("00005e000101"), bytes.fromhex("020000000009")
 VRRP = bytes.fromhex("31016401006400000a4d00fe")
 CONFIG = Member.make(vhid=1).engine.config
 NEXT_KEY = b"n" * 32
@@ -40,11 +40,11 @@ def listening():
 @pytest.mark.parametrize(
     "adverts, is_shown, takes_the_mac",
     [
-        pytest.param([advert(VRRP, mac=CARD)], True, True, id="VRRP from the card"),
-        pytest.param([advert(VRRP, "fe80::9", CARD)], True, False, id="VRRP over IPv6"),
+        pytest.param([advert(VRRP, mac=NIC_MAC)], True, True, id="VRRP from the MAC of the NIC"),
+        pytest.param([advert(VRRP, "fe80::9", NIC_MAC)], True, False, id="VRRP over IPv6"),
         pytest.param([advert(VRRP, ttl=254)], False, False, id="routed"),
         pytest.param([advert(FOREIGN)], True, True, id="another cluster"),
-        pytest.param([advert(FOREIGN, mac=CARD)], True, False, id="a cluster that has given way"),
+        pytest.param([advert(FOREIGN, mac=NIC_MAC)], True, False, id="a cluster that has given way"),
         pytest.param(
             [advert(FOREIGN), advert(Member.make(vhid=1).engine.presigned_bow_out())],
             False,
@@ -58,7 +58,7 @@ def listening():
         ),
     ],
 )
-def test_who_is_a_stranger(adverts, is_shown, takes_the_mac):
+def test_who_is_a_foreign_router(adverts, is_shown, takes_the_mac):
     users, choice = listening()
     for received in adverts:
         users.receive_untrusted(received, 2.0, IS_SIGNED)
@@ -67,7 +67,7 @@ def test_who_is_a_stranger(adverts, is_shown, takes_the_mac):
 
 
 @pytest.mark.parametrize("packet, may_be_a_member", [(FOREIGN, True), (VRRP, False)])
-def test_the_advice_against_a_stranger_names_the_key_if_it_may_be_a_member(packet, may_be_a_member):
+def test_the_advice_against_a_foreign_router_names_the_key_if_it_may_be_a_member(packet, may_be_a_member):
     users, choice = listening()
     users.receive_untrusted(advert(packet), 2.0, IS_SIGNED)
     assert ("the same key" in choice.judge(CONFIG, users, 2.0)) == may_be_a_member
@@ -80,9 +80,9 @@ def test_a_group_that_starts_later_recognizes_its_master():
     assert choice.judge(CONFIG, users, 2.0) == ""
 
 
-def test_silence_proves_nothing_while_carp_has_the_number():
+def test_silence_proves_nothing_while_carp_has_the_vhid():
     users, choice = listening()
-    users.receive_untrusted(advert(OWN, mac=CARD), 0.1, IS_SIGNED)
+    users.receive_untrusted(advert(OWN, mac=NIC_MAC), 0.1, IS_SIGNED)
     assert [users.has_listened(1, now) for now in (1.55, 1.65)] == [False, True]
     choice.address_answered(from_virtual_mac=False)
     users.set_sending(1, True, 0.1)
@@ -105,6 +105,16 @@ def test_only_time_with_a_carrier_counts_as_listening():
     assert [choice.judge(CONFIG, users, now) for now in (10.0, 11.0)] == [None, ""]
 
 
+def test_the_choice_is_pending_while_listening_and_has_a_reason_only_for_a_fallback():
+    users, choice = listening()
+    assert choice.evaluate(CONFIG, users, 1.0) == (MacDecision.PENDING, None)
+    assert choice.obstacle is None
+    choice.current = choice.evaluate(CONFIG, users, 2.0)
+    assert (choice.current, choice.obstacle) == ((MacDecision.VIRTUAL, None), "")
+    choice.tested("it is a tunnel")
+    assert choice.evaluate(CONFIG, users, 2.0) == (MacDecision.INTERFACE, "it is a tunnel")
+
+
 def test_a_group_returns_to_the_mac_only_once_and_only_after_a_signed_packet():
     users, choice = listening()
     has_it = []
@@ -119,5 +129,5 @@ def test_no_packet_from_another_mac_hides_a_router(packets):
     users = VhidUsers()
     users.receive_untrusted(advert(VRRP), 0.0)
     for host, packet in enumerate(packets):
-        users.receive_untrusted(advert(b"\x21\x01" + packet, f"10.0.1.{host}", CARD), 1.0, IS_SIGNED)
+        users.receive_untrusted(advert(b"\x21\x01" + packet, f"10.0.1.{host}", NIC_MAC), 1.0, IS_SIGNED)
     assert users.user_of_mac(1, 2.0)

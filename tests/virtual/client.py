@@ -21,9 +21,9 @@ NEIGHBOR_TYPES = (b"\x08\x06", b"\x86\xdd")
 
 
 class Client:
-    """Its pings go to the MAC in its neighbor cache, and from there to the port at which the switch has learned that MAC.
+    """A client whose pings go to the MAC in its neighbor cache, at the port where the switch has learned that MAC.
 
-    Instead of sending them, it works out after each instant where a ping would end. So it sees an outage however short that is.
+    It does not send them, but computes after each instant where a ping would end. So it sees even the shortest outage.
     """
 
     drops_udp = True
@@ -81,7 +81,7 @@ class Client:
             self.ask()
         self._clock.after(ASK_EVERY_S, self._keep_asking)
 
-    # ---- what the segment expects of a host -------------------------------------------------------------------
+    # ---- what the segment expects of a host ------------------------------------------------------
 
     def receive(self, _port, frame):
         if frame[12:14] not in NEIGHBOR_TYPES:

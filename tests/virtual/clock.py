@@ -28,7 +28,10 @@ class Clock:
         self.at(self.now + delay_s, callback, *arguments)
 
     def run(self, seconds, until=lambda: False):
-        """Let time pass, and stop early when ``until`` returns true. Returns whether it has. A callback may call this too."""
+        """Let time pass, and stop early when ``until`` returns true.
+
+        Returns whether it has. A callback may call this too.
+        """
         end = self.now + seconds
         at_once = 0
         while not until():
@@ -48,8 +51,8 @@ class Clock:
 class Loop(asyncio.AbstractEventLoop):
     """The event loop of one process on the host with this ``kernel``.
 
-    A turn has the same order as in asyncio: callbacks that were ready, then readable sockets, then due timers. So a process that thaws
-    reads the packets that have waited for it before it looks at its deadlines, as a real sidecar does.
+    An iteration has the same order as in asyncio: ready callbacks, then readable sockets, then due timers. So a process
+    that resumes after a freeze reads its queued packets before it checks its deadlines, as a real sidecar does.
     """
 
     def __init__(self, clock, kernel, errors, run_program=None):
@@ -67,7 +70,7 @@ class Loop(asyncio.AbstractEventLoop):
         self._is_in_turn = False
         self._is_closed = False
 
-    # ---- for the test -----------------------------------------------------------------------------------------
+    # ---- for the test ----------------------------------------------------------------------------
 
     def freeze(self):
         self.is_frozen = True
@@ -139,7 +142,7 @@ class Loop(asyncio.AbstractEventLoop):
             self._due.append(handle)
             self.wake()
 
-    # ---- for the process --------------------------------------------------------------------------------------
+    # ---- for the process -------------------------------------------------------------------------
 
     def time(self):
         return self._clock.now

@@ -48,7 +48,7 @@ class Call:
 
 
 class Host:
-    """The files of its sidecar are real, and outlast a reboot. So do its cables."""
+    """One simulated host. The files of its sidecar are real. They survive a reboot, and so do its cables."""
 
     def __init__(self, world, name, number):
         self.name = name
@@ -61,7 +61,10 @@ class Host:
         """By name. One that is missing here ends with 0 after 5 ms."""
         self.calls = []
         self.events = []
-        """What ``carp-sidecar watch`` would have shown, for all runs of the sidecar. Each has its virtual time as ``at``."""
+        """What ``carp-sidecar watch`` would have shown, for all runs of the sidecar.
+
+        Each has its virtual time as ``at``.
+        """
         self.logs = []
         self.daemon = None
         self.loop = None
@@ -76,7 +79,7 @@ class Host:
     def __repr__(self):
         return self.name
 
-    # ---- files ------------------------------------------------------------------------------------------------
+    # ---- files -----------------------------------------------------------------------------------
 
     def write_key(self, key, name="key"):
         path = self.directory / name
@@ -102,7 +105,7 @@ class Host:
         """Write the file in which the agent of a pod says whether another sidecar will follow."""
         (self.directory / DEPARTURE_FILE).write_bytes(report)
 
-    # ---- the process ------------------------------------------------------------------------------------------
+    # ---- the process -----------------------------------------------------------------------------
 
     def start(self):
         """Start the sidecar. No time passes, so several hosts can start at the same instant."""
@@ -123,7 +126,8 @@ class Host:
 
     def _spawn(self, coroutine):
         task = self.loop.create_task(coroutine)
-        task.add_done_callback(lambda done: done.cancelled() or done.result())  # The loop reports an exception.
+        # The loop reports an exception.
+        task.add_done_callback(lambda done: done.cancelled() or done.result())
         return task
 
     def _wait(self, task):
@@ -156,7 +160,10 @@ class Host:
         self.daemon = None
 
     def kill(self):
-        """Send SIGKILL to the sidecar alone. Its guardian sends the bow-outs, and removes the addresses a little later."""
+        """Send SIGKILL to the sidecar alone.
+
+        Its guardian sends the bow-outs, and removes the addresses a little later.
+        """
         self.end_process()
         kernel = self.kernel
         for cleanup in self._guardian._cleanups.values():
@@ -201,7 +208,7 @@ class Host:
         call.ended = self._world.now
         return Outcome(program.exit_code, "", f"exit code {program.exit_code}" if program.exit_code else "")
 
-    # ---- the control socket -----------------------------------------------------------------------------------
+    # ---- the control socket ----------------------------------------------------------------------
 
     def begin_request(self, command, **fields):
         """Send a request without waiting. Returns the task that has the answer."""
@@ -230,7 +237,7 @@ class Host:
     def state(self):
         return self.group()["state"]
 
-    # ---- what has happened ------------------------------------------------------------------------------------
+    # ---- what has happened -----------------------------------------------------------------------
 
     def takeovers(self, since=0.0, name=None):
         """The reason of each transition to MASTER."""
@@ -253,7 +260,7 @@ class Host:
     def log(self):
         return "\n".join(self.logs)
 
-    # ---- power and cables -------------------------------------------------------------------------------------
+    # ---- power and cables ------------------------------------------------------------------------
 
     def plug_in(self, segment, interface, *addresses):
         mac = f"02:00:00:00:{len(self._nics):02x}:{self.number:02x}"

@@ -57,7 +57,7 @@ class Kernel:
         self._last_index = 0
         self._add_link(name="lo", mac="00:00:00:00:00:00", up=True, running=True)
 
-    # ---- what an administrator does ---------------------------------------------------------------------------
+    # ---- what an administrator does --------------------------------------------------------------
 
     def add_nic(self, name, port, addresses):
         index = self._add_link(name=name, mac=port.mac, up=True, running=port.has_carrier)
@@ -102,7 +102,7 @@ class Kernel:
             address for link in self.links for address in self.links.addresses(link.index) if address.address == text
         ]
 
-    # ---- links ------------------------------------------------------------------------------------------------
+    # ---- links -----------------------------------------------------------------------------------
 
     def _report(self, method, argument):
         if method(self.links, argument):
@@ -131,7 +131,7 @@ class Kernel:
         for device in self._macvlans(link.index):
             self._change_link(device)
 
-    # ---- netlink ----------------------------------------------------------------------------------------------
+    # ---- netlink ---------------------------------------------------------------------------------
 
     def exchange(self, requests):
         """Carry out encoded requests, and return an errno for each. Routes and rules are accepted, but not modelled."""
@@ -209,7 +209,7 @@ class Kernel:
             is_up = fields["state"] == "up" if "state" in fields else link.up
             self._change_link(replace(link, up=is_up, alias=fields.get("ifalias", link.alias)))
 
-    # ---- /proc ------------------------------------------------------------------------------------------------
+    # ---- /proc -----------------------------------------------------------------------------------
 
     def read_proc(self, path):
         """The content of a file below /proc. Only the routes have one."""
@@ -229,7 +229,7 @@ class Kernel:
         has_default = version == 4 and self.links.get(index).name in self.default_routes
         return [*subnets, *[ipaddress.ip_interface("0.0.0.0/0").network] * has_default]
 
-    # ---- packets ----------------------------------------------------------------------------------------------
+    # ---- packets ---------------------------------------------------------------------------------
 
     def nic_at(self, port):
         """The NIC at this port, if it can send and receive."""
@@ -267,9 +267,8 @@ class Kernel:
         if sender == target:
             self.nftables.see_announcement(frame[28:32])
         is_request = frame[21] == 1
-        if not is_request or self.find(
-            sender
-        ):  # Linux ignores a request that claims to come from one of its own addresses.
+        # Linux ignores a request that claims to come from one of its own addresses.
+        if not is_request or self.find(sender):
             return
         owners = {address.index for address in self.find(target)}
         for device in self._devices_for(nic, frame[:6]):

@@ -56,7 +56,10 @@ class Nftables:
         return 0 if address in (self._groups or ()) else errno.ENOENT
 
     def renew(self, number, length_ms):
-        """A packet of the sidecar has arrived at the loopback interface. No rule matches a length that the tables do not know."""
+        """A packet of the sidecar has arrived at the loopback interface.
+
+        No rule matches a length that the tables do not know.
+        """
         if self._groups is None or length_ms not in (OPEN, HANDOVER, *self._lengths):
             return
         lasts_s = {OPEN: math.inf, HANDOVER: HANDOVER_S}.get(length_ms, length_ms / 1000)

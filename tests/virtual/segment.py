@@ -64,9 +64,8 @@ class Segment:
 
     def forward(self, sender, frame):
         self.frames.append((self._clock.now, sender, frame))
-        if (
-            sender.has_carrier and not sender.is_mute and not self.network.cut
-        ):  # The sides of a partition have their own switches.
+        # The sides of a partition have their own switches.
+        if sender.has_carrier and not sender.is_mute and not self.network.cut:
             self._learned[frame[6:12]] = sender
         elif self.network.cut:
             self._learned.clear()

@@ -31,7 +31,10 @@ def open_socket(loop, family, kind, protocol=0):
 
 
 class Socket:
-    """A socket of the process with this event loop. What it receives waits in a queue, also while the process is frozen."""
+    """A socket of the process with this event loop.
+
+    What it receives waits in a queue, also while the process is frozen.
+    """
 
     def __init__(self, loop, family):
         self.loop = loop
@@ -73,7 +76,9 @@ class Socket:
         return item
 
     def find_way(self, address):
-        """The index of the NIC that reaches this address, its own address, and the ports whose hosts have the other one."""
+        """The index of the NIC that reaches this address, its own address, and the ports whose hosts have the other
+        one.
+        """
         version = ip_address(address).version
         for index, port in self.kernel.ports.items():
             sources = [own.address for own in self.kernel.links.host_addresses(index) if own.family == version]
@@ -142,7 +147,10 @@ class CarpSocket(Socket):
 
 
 class UdpSocket(Socket):
-    """Sends and receives datagrams. A host answers one for a closed port with an ICMP error, which a connected socket reports."""
+    """Sends and receives datagrams.
+
+    A datagram to a closed port causes an ICMP error, which a connected socket reports.
+    """
 
     port = 0
     peer = None

@@ -1,8 +1,9 @@
-"""Puts the product on the kernel in memory.
+"""Runs the real daemon on a simulated kernel, by replacing its interfaces to the operating system.
 
-The product is not changed for this. Inside its modules, ``installed`` replaces the few functions through which it reaches the operating
-system. Each replacement finds its host through the event loop that is running. A socket of another kind than those in ``sockets.py``
-cannot be opened, and a thread or a subprocess fails the test, so nothing here can reach the machine.
+The daemon's code is not changed for this. ``installed`` patches, in each of its modules, the few functions through
+which it reaches the operating system. Each replacement finds its simulated host through the running event loop. Only
+the kinds of socket in ``sockets.py`` can be opened, and a thread or a subprocess fails the test, so nothing here can
+reach the machine.
 """
 
 __all__ = ["installed"]
@@ -54,7 +55,7 @@ def kernel():
 
 
 class NetlinkWithoutThread(Netlink):
-    """The product's queues and callbacks. A timer does the work of its thread, in the same order."""
+    """The real netlink queues and callbacks, with a timer that does the work of their thread in the same order."""
 
     async def start(self):
         self._kernel = kernel()
@@ -143,7 +144,7 @@ def name_to_index(name):
 
 
 class FenceThatCanWait(fence.Fence):
-    """Its thread would wait for the transactions of other programs."""
+    """A fence whose requests wait while another program uses nftables, as the real one's thread does."""
 
     async def _exchange(self, *requests):
         while kernel().nftables.is_busy:  # noqa: ASYNC110 - time costs nothing here
@@ -160,7 +161,7 @@ def overlay(module, **replacements):
 
 
 def stand_ins(clock, dice):
-    """Pairs of an object that the product uses, and what it gets instead."""
+    """Return pairs of an object that the daemon uses, and its replacement."""
     return [
         (time, overlay(time, time=lambda: EPOCH_S + clock.now, monotonic=lambda: clock.now)),
         (os, overlay(os, urandom=dice.randbytes, fsync=lambda _: None)),
@@ -204,7 +205,7 @@ def stand_ins(clock, dice):
 
 @contextlib.contextmanager
 def installed(clock, dice):
-    """Replace these objects wherever a module of the product has imported them. All chance comes from ``dice``."""
+    """Apply ``stand_ins`` to every module that has imported those objects. All randomness comes from ``dice``."""
     replacements = {id(original): stand_in for original, stand_in in stand_ins(clock, dice)}
     namespaces = [vars(module) for name, module in sys.modules.items() if name.startswith(PACKAGES)]
     replaced = [

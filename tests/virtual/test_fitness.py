@@ -102,7 +102,7 @@ def test_undemote_brings_the_address_back_and_a_demotion_outlasts_a_restart_but_
     assert world.watch(2) == ["b", "a"]
 
 
-# ---- changes of the host --------------------------------------------------------------------------------------
+# ---- changes of the host -------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(

@@ -79,7 +79,7 @@ def test_random_loss_does_not_end_in_two_masters(world, loss):
     assert world.watch(1) == [world.masters()]
 
 
-# ---- hosts without the key ------------------------------------------------------------------------------------
+# ---- hosts without the key -----------------------------------------------------------------------
 
 ALTERED = {
     "forged": ({16: bytes(20)}, None, "bad-digest"),
@@ -100,7 +100,7 @@ ALTERED = {
 
 def test_altered_adverts_are_counted_by_their_reason_and_change_nothing(world):
     a, b = world.start_group(2, advskew=50)
-    (stranger,) = world.add_hosts(1)
+    (outsider,) = world.add_hosts(1)
     advert = adverts_of(world, a)[-1]
     cases = {
         name: (refitted(altered(advert, changes, length=length), {29: b"\x03"}), why)
@@ -110,7 +110,7 @@ def test_altered_adverts_are_counted_by_their_reason_and_change_nothing(world):
     before = transitions(a, b)
     for name, (frame, reason) in cases.items():
         counts = [rejected(host).get(reason, 0) + 1 for host in (a, b)]
-        stranger.port().send(frame)
+        outsider.port().send(frame)
         world.run(0.01)
         assert [rejected(host).get(reason) for host in (a, b)] == counts, name
     world.run(2)
@@ -118,7 +118,7 @@ def test_altered_adverts_are_counted_by_their_reason_and_change_nothing(world):
 
 
 def replay(world, frames, seconds):
-    """Send the frames again and again from another port, and with that port's MAC, so that the switch learns nothing wrong."""
+    """Replay the frames from another port, with that port's MAC, so that the switch learns nothing wrong."""
     port = world.add_hosts(1)[0].port()
     for _ in range(round(seconds / 0.05)):
         for frame in frames:
@@ -160,11 +160,11 @@ def test_a_group_that_a_reload_restarts_does_not_take_its_old_adverts_for_those_
 
 def test_a_host_with_another_key_is_reported_and_moves_nothing(world):
     (a,) = world.start_group(1, advskew=200)
-    (stranger,) = world.add_hosts(1)
-    stranger.write_key("00" * 32)
-    stranger.configure(group(addresses=["10.77.0.101"], virtual_mac=False)).start()
+    (outsider,) = world.add_hosts(1)
+    outsider.write_key("00" * 32)
+    outsider.configure(group(addresses=["10.77.0.101"], virtual_mac=False)).start()
     assert world.watch(3) == ["a"]
-    assert (a.group()["wrong_key"]["host"], a.group()["split_brains"]) == (stranger.address, 0)
+    assert (a.group()["wrong_key"]["host"], a.group()["split_brains"]) == (outsider.address, 0)
 
 
 @MACS
@@ -209,7 +209,7 @@ def test_the_next_advert_takes_the_virtual_mac_back_from_another_port(world):
     assert transitions(a, b) == before
 
 
-# ---- a cable between the members ------------------------------------------------------------------------------
+# ---- a cable between the members -----------------------------------------------------------------
 
 
 def start_with_cable(world, **fields):

@@ -85,7 +85,10 @@ OF_THE_REST = ("unplug", "mute", "deaf", "partition", "bad weather", "service do
 
 
 def cause_faults(world):
-    """Half of them hit a master. A process has one fault at a time, but those of its host and of the network come on top."""
+    """Half of them hit a master.
+
+    A process has one fault at a time, but those of its host and of the network come on top.
+    """
     dice = world.dice
     free_at = dict.fromkeys(world.hosts, 0.0)
     for _ in range(FAULTS):
@@ -135,7 +138,7 @@ def start_members(world, count, priorities, **fields):
 
 
 def assert_one_master(world):
-    """Exactly one host is master, has the address and serves the client, and each hook has last been told the state of its host."""
+    """Exactly one host is master and serves the client, and each hook was last called with its host's state."""
     running = [host for host in world.hosts if host.daemon]
     assert world.watch(2) == [world.masters()]
     (master,) = [host for host in running if host.has(VIP4)]
@@ -158,11 +161,13 @@ def test_with_preemption_the_highest_priority_is_master_in_the_end(world, priori
 
 
 def replace_master(world, how, late_s=0.0):
-    """Let the master leave while the best backup is late. Returns the new master, the best backup, and the number of MASTER hooks."""
+    """Let the master leave while the best backup is late.
+
+    Returns the new master, the best backup, and the number of MASTER hooks.
+    """
     wait_for(world, lambda: is_final(world))
-    world.lan.network.weather = Impairments(
-        delay_s=0.001, jitter_s=0.0
-    )  # About what a real sidecar needs to decide and send.
+    # About what a real sidecar needs to decide and send.
+    world.lan.network.weather = Impairments(delay_s=0.001, jitter_s=0.0)
     world.run(1)
     master = assert_one_master(world)
     backups = [host for host in world.hosts if host is not master]

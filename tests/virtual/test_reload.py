@@ -167,7 +167,8 @@ def test_an_address_that_moves_to_another_group_loses_nothing(world):
 
     (a,) = world.start_in_order(world.add_hosts(1)[0].configure(*groups([OTHER, VIP4], ["10.77.0.102"])))
     began = world.now
-    is_held = []  # The client looks only between two instants, so it would miss a removal that is undone at once.
+    # The client looks only between two instants, so it would miss a removal that is undone at once.
+    is_held = []
     a.kernel.monitors.append(lambda *_: is_held.append(a.has(VIP4)))
     a.reload(*groups([OTHER], ["10.77.0.102", VIP4]))
     world.run(5)

@@ -1,4 +1,7 @@
-"""Routers with an address in each of two networks. Whatever happens to one network, both addresses are on one router."""
+"""Routers with an address in each of two networks.
+
+Whatever happens to one network, both addresses are on one router.
+"""
 
 import contextlib
 

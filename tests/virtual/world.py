@@ -1,6 +1,7 @@
 """Hosts with real sidecars, their network and a client, on a virtual clock. One seed decides everything.
 
-Only the operating system is replaced (``system.py``). A test is an ordinary function, and time passes only when it says so::
+Only the operating system is replaced (``system.py``). A test is an ordinary function, and time passes only when it says
+so::
 
     def test_the_best_backup_takes_over(world):
         a, b, c = world.start_group(3)
@@ -25,7 +26,10 @@ from virtual.system import EPOCH_S, installed
 
 
 class World(logging.Handler):
-    """Use it as a context manager. An exception in a sidecar fails the test, also if the breaker of a group has caught it."""
+    """Use it as a context manager.
+
+    An exception in a sidecar fails the test, also if the breaker of a group has caught it.
+    """
 
     def __init__(self, directory, seed=0):
         super().__init__()
@@ -66,12 +70,13 @@ class World(logging.Handler):
         for loop, host in self.loops:
             if loop is asyncio._get_running_loop():
                 host.logs.append(JsonFormatter().format(record))
-                record.msg = f"{host.name} {self.now:.4f} {record.getMessage()}"  # for the report of a failed test
+                # for the report of a failed test
+                record.msg = f"{host.name} {self.now:.4f} {record.getMessage()}"
                 record.args = ()
         if record.exc_info and record.levelno >= logging.ERROR:
             self.errors.append(record.exc_info[1])
 
-    # ---- building ---------------------------------------------------------------------------------------------
+    # ---- building --------------------------------------------------------------------------------
 
     def add_segment(self):
         return Segment(self.clock, self.dice)
@@ -110,11 +115,14 @@ class World(logging.Handler):
         return self._clients[address]
 
     def partition(self, *hosts):
-        """These hosts reach only each other, and the client stays with the rest. Without hosts, this ends the partition."""
+        """These hosts reach only each other, and the client stays with the rest.
+
+        Without hosts, this ends the partition.
+        """
         apart = {host.number for host in hosts}
         self.lan.network.partition(apart, {port.number for port in self.lan.ports} - apart)
 
-    # ---- time -------------------------------------------------------------------------------------------------
+    # ---- time ------------------------------------------------------------------------------------
 
     @property
     def now(self):
