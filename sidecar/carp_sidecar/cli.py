@@ -147,13 +147,11 @@ def _add_local_commands(commands: _Commands) -> None:
         commands,
         "check",
         "validate a configuration",
-        "Reads a configuration and its key files as `run` would, and prints what would run. "
-        "If there are\n"
-        "problems, it prints all of them with their places, and the exit code is 2. "
-        "If the systemd unit is\n"
-        "installed, a file that the service cannot read is a problem too. "
-        "Notes about doubtful addresses,\n"
-        "old spellings and the like go to standard error, and do not change the exit code.",
+        "Reads a configuration and its key files as `run` would, and prints what would run. If\n"
+        "there are problems, it prints all of them with their places, and the exit code is 2.\n"
+        "If the systemd unit is installed, a file that the service cannot read is a problem\n"
+        "too. Notes about doubtful addresses, old spellings and the like go to standard error,\n"
+        "and do not change the exit code.",
         output=("table", "json"),
     )
     _add_config_argument(check)
@@ -161,9 +159,9 @@ def _add_local_commands(commands: _Commands) -> None:
         commands,
         "key",
         "print a new key",
-        "Prints a new random key for authentication mode Strict: "
-        "32 bytes as 64 hexadecimal digits.\n"
-        "Every member of a group needs the same key, in a file that only its owner may read:\n\n"
+        "Prints a new random key for authentication mode Strict: 32 bytes as 64 hexadecimal\n"
+        "digits. Every member of a group needs the same key, in a file that only its owner may\n"
+        "read:\n\n"
         "  (umask 077; carp-sidecar key > /etc/kubecarp/key)",
     )
     _add_import(commands)
@@ -171,8 +169,8 @@ def _add_local_commands(commands: _Commands) -> None:
         commands,
         "completion",
         "print a completion script for a shell",
-        "Prints a script that completes commands, "
-        "options and group names:\n\n  source <(carp-sidecar completion bash)",
+        "Prints a script that completes commands, options and group names:\n\n"
+        "  source <(carp-sidecar completion bash)",
     )
     completion.add_argument("shell", choices=("bash", "zsh"), help="bash or zsh")
     _add_command(
@@ -207,20 +205,20 @@ def _add_import(commands: _Commands) -> None:
     parser = _add_command(
         commands,
         "import",
-        ("translate a configuration of keepalived, a BSD, OPNsense, pfSense or ucarp"),
-        "Translates a configuration and prints it. "
-        "Then it lists every statement that it could not translate,\n"
-        "with its line and what to do about it. If there are any, the exit code is 1.\n\n"
-        "It recognizes these files by their content. Except for keepalived, "
-        "give all files of one host together:\n\n"
+        "translate a configuration of keepalived, a BSD, OPNsense, pfSense or ucarp",
+        "Translates a configuration and prints it. Then it lists every statement that it could\n"
+        "not translate, with its line and what to do about it. If there are any, the exit code\n"
+        "is 1.\n\n"
+        "It recognizes these files by their content. Except for keepalived, give all files of\n"
+        "one host together:\n\n"
         "  keepalived          keepalived.conf\n"
         "  FreeBSD             rc.conf, the files of rc.conf.d, sysctl.conf\n"
         "  OpenBSD, NetBSD     hostname.carpN or ifconfig.carpN, sysctl.conf\n"
         "  OPNsense, pfSense   config.xml\n"
-        "  ucarp               its command line in a script or unit, vip-NNN.conf, "
-        "/etc/network/interfaces\n\n"
-        "Passwords of CARP are never printed. "
-        "They go to files of mode 600 beside the new configuration:\n\n"
+        "  ucarp               its command line in a script or unit, vip-NNN.conf,\n"
+        "                      /etc/network/interfaces\n\n"
+        "Passwords of CARP are never printed. They go to files of mode 600 beside the new\n"
+        "configuration:\n\n"
         "  carp-sidecar import rc.conf sysctl.conf --join -o /etc/kubecarp/sidecar.toml",
     )
     parser.add_argument(
@@ -265,14 +263,11 @@ def _add_diagnostic_commands(commands: _Commands) -> None:
         commands,
         "demo",
         "watch an address survive the failure of its host",
-        "Starts three hosts and a client, breaks things for half a minute, "
-        "and measures how long the address\n"
-        "does not respond. The hosts are network namespaces with real sidecars. "
-        "If this machine does not allow\n"
-        "that, they are simulated, and the demo says why. "
-        "It needs no configuration and no rights, and leaves\n"
-        "the network of this machine alone. If a step ends with the wrong master, "
-        "the exit code is 1.",
+        "Starts three hosts and a client, breaks things for half a minute, and measures how\n"
+        "long the address does not respond. The hosts are network namespaces with real\n"
+        "sidecars. If this machine does not allow that, they are simulated, and the demo says\n"
+        "why. It needs no configuration and no rights, and leaves the network of this machine\n"
+        "alone. If a step ends with the wrong master, the exit code is 1.",
     )
     demo.add_argument(
         "--simulate", action="store_true", help="simulate the hosts even if real sidecars could run"
@@ -281,11 +276,10 @@ def _add_diagnostic_commands(commands: _Commands) -> None:
         commands,
         "doctor",
         "test the network for an address before you use it",
-        "Tests between the hosts of a group what it will need: multicast, IP protocol 112, "
-        "a virtual MAC, ARP.\n"
-        "Run it on all of them at the same time, with a free address of their network. "
-        "Each problem is a\n"
-        "sentence that says what to change. If there are any, the exit code is 1.",
+        "Tests between the hosts of a group what it will need: multicast, IP protocol 112, a\n"
+        "virtual MAC, ARP. Run it on all of them at the same time, with a free address of\n"
+        "their network. Each problem is a sentence that says what to change. If there are any,\n"
+        "the exit code is 1.",
         output=("table", "json"),
     )
     doctor.add_argument(
@@ -305,9 +299,8 @@ def _add_diagnostic_commands(commands: _Commands) -> None:
         commands,
         "timeline",
         "show what happened in the last failover of a group",
-        "Shows the last failover of a group, as the logs of its members tell it. Without LOG, "
-        "it reads the\n"
-        "journal of this host. To see all members, collect their logs first:\n\n"
+        "Shows the last failover of a group, as the logs of its members tell it. Without LOG,\n"
+        "it reads the journal of this host. To see all members, collect their logs first:\n\n"
         "  for host in a b; do ssh $host journalctl -u carp-sidecar -o cat > $host.log; done\n"
         "  carp-sidecar timeline intranet a.log b.log -o html > incident.html",
         output=("table", "html"),
@@ -335,20 +328,17 @@ def _add_client_commands(commands: _Commands) -> None:
         commands,
         "watch",
         "follow changes as they happen",
-        "Shows the table of `status` and updates it at each change. "
-        "If the output is no terminal, it\n"
-        "prints one line for each change. With -o json, "
-        "it prints the status and then one document for\n"
-        "each change.",
+        "Shows the table of `status` and updates it at each change. If the output is no\n"
+        "terminal, it prints one line for each change. With -o json, it prints the status and\n"
+        "then one document for each change.",
         output=("table", "wide", "json"),
     )
     handover = _add_command(
         commands,
         "handover",
         "hand a group over to another host without loss",
-        "Lets another host take over a group. This host answers until the other one does. "
-        "The command\n"
-        "waits for that. If no other host can serve or takes over, the exit code is 1.",
+        "Lets another host take over a group. This host answers until the other one does. The\n"
+        "command waits for that. If no other host can serve or takes over, the exit code is 1.",
         output=("table", "json"),
     )
     handover.add_argument(
@@ -366,18 +356,15 @@ def _add_client_commands(commands: _Commands) -> None:
         commands,
         "demote",
         "move the addresses off this host until `undemote`",
-        "Demotes this host in a group, and prints which addresses will move. "
-        "The demotion lasts until you\n"
-        "run `undemote`, even if the host restarts.\n\n"
-        "AMOUNT is not subtracted from the priority. In Strict mode, "
-        "the least demoted member that can\n"
-        "serve becomes master, and priorities count only between equally demoted members. So even\n"
-        "`demote web 1` moves the addresses from a host with priority 255 to one with "
-        "priority 100.\n\n"
-        "In Compatible mode, AMOUNT is added to the advskew, up to 240. "
-        "Another member takes over if it\n"
-        "has a lower advskew then, and preemption. "
-        "The dialect OpenBSD compares demotions first instead.",
+        "Demotes this host in a group, and prints which addresses will move. The demotion\n"
+        "lasts until you run `undemote`, even if the host restarts.\n\n"
+        "AMOUNT is not subtracted from the priority. In Strict mode, the least demoted member\n"
+        "that can serve becomes master, and priorities count only between equally demoted\n"
+        "members. So even `demote web 1` moves the addresses from a host with priority 255 to\n"
+        "one with priority 100.\n\n"
+        "In Compatible mode, AMOUNT is added to the advskew, up to 240. Another member takes\n"
+        "over if it has a lower advskew then, and preemption. The dialect OpenBSD compares\n"
+        "demotions first instead.",
         output=("table", "json"),
     )
     _add_command(
@@ -391,18 +378,16 @@ def _add_client_commands(commands: _Commands) -> None:
         commands,
         "resign",
         "step down now, and leave the election",
-        "Steps down at once, so that the best other host takes over. "
-        "This host stays out of the election\n"
-        "until you run `undemote` or restart it.",
+        "Steps down at once, so that the best other host takes over. This host stays out of\n"
+        "the election until you run `undemote` or restart it.",
         output=("table", "json"),
     )
     _add_command(
         commands,
         "reload",
         "read the configuration again",
-        "Reads the configuration again and changes only what differs. "
-        "If the new configuration has\n"
-        "problems, it prints them and keeps the old one, and the exit code is 2.",
+        "Reads the configuration again and changes only what differs. If the new configuration\n"
+        "has problems, it prints them and keeps the old one, and the exit code is 2.",
         output=("table", "json"),
     )
     for name in ("handover", "demote", "undemote", "resign"):

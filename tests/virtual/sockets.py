@@ -76,9 +76,7 @@ class Socket:
         return item
 
     def find_way(self, address):
-        """The index of the NIC that reaches this address, its own address, and the ports whose hosts have the other
-        one.
-        """
+        """Return the index of the NIC that reaches ``address``, our source address, and the ports that have it."""
         version = ip_address(address).version
         for index, port in self.kernel.ports.items():
             sources = [own.address for own in self.kernel.links.host_addresses(index) if own.family == version]

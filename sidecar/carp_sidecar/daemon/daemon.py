@@ -8,17 +8,16 @@ in the group's election. All runners share one asyncio event loop and one set of
 the netlink connection with its snapshot of the host's links and addresses, the packet sockets of
 each interface, the timers, and the state file.
 
-The daemon is not on the path of an election. A packet goes from its interface directly to the
-runner, and so does a timer. Nothing on that path waits for a disk, a lock or another program. Slow
+The class ``Daemon`` is not on the path of an election. Packets and timers go directly to the
+runner. Nothing on that path waits for a disk, a lock or another program. Slow
 work runs in threads, and work for many groups is queued as one step per group in the ``IdleQueue``,
 so that adverts stay on time (see ``runtime/timers.py``).
 
-The daemon has three mechanisms against leaving an address behind when it fails:
+Three mechanisms keep a failed daemon from leaving its addresses behind:
 
-- If it hangs, the *fence* silences the addresses. That is a set of nftables rules whose lease each
-  advert renews.
-- If it is killed, the *guardian* hands the addresses over and removes them. That is its parent
-  process.
+- If it hangs, the *fence* silences the addresses. The fence is a set of nftables rules with a
+  lease that each advert renews.
+- If it is killed, its parent process, the *guardian*, hands the addresses over and removes them.
 - If both of those fail, the addresses expire. They have a limited lifetime in the kernel, which
   ``_renew`` extends.
 

@@ -68,7 +68,7 @@ class Addresses:
     def add(self, order: AddAddresses) -> None:
         """Ask the kernel to add the addresses and routes."""
         group = self._group
-        plan = self._group.plan
+        plan = group.plan
         if not plan:  # Another program has deleted the device, and we are creating it again.
             group.engine.addresses_failed(group.now())
             return
@@ -222,7 +222,7 @@ class Addresses:
         address was added after ours, we remove ours and add them again.
         """
         group = self._group
-        plan = self._group.plan
+        plan = group.plan
         is_master = (
             group.engine.state is State.MASTER and group.ownership.state is AddressState.HELD
         )

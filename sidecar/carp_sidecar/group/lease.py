@@ -54,7 +54,7 @@ class Lease:
         Only an advert renews the lease. A reply to another member's solicitation does not.
         """
         group = self._group
-        now = self._group.now()
+        now = group.now()
         ends_at = group.engine.lease_ends_at(now)
         if ends_at in (None, self._renewed_until):
             return

@@ -131,11 +131,10 @@ class Placement:
         if group.engine.closed:
             return
         desired = self._desired_state()
-        if group.wanted and (
-            isinstance(desired, NoInterface) or desired.place != group.wanted.place
-        ):
+        previous = group.wanted
+        if previous and (isinstance(desired, NoInterface) or desired.place != previous.place):
             self.leave()
-            # Again, because leaving has reset the choice of the MAC.
+            # Compute it again, because leaving has reset the choice of the MAC.
             desired = self._desired_state()
         self._own_address_guard.make(desired if isinstance(desired, OwnAddress) else None)
         if isinstance(desired, NoInterface):
@@ -219,7 +218,7 @@ class Placement:
 
     def _step_down(self, *, can_send: bool) -> None:
         group = self._group
-        engine = self._group.engine
+        engine = group.engine
         links = group.services.netlink.snapshot
         has_link = group.wanted and links.get(group.wanted.advert_link.index)
         if can_send and has_link and engine.state is State.MASTER:
@@ -286,8 +285,7 @@ class Placement:
             self._sender.interface.vhid_users.carrier_changed(desired.link.running, group.now())
 
         # We return at the first slow step. That step calls ``reconcile`` again when it has ended.
-        # Once the choice is made, ``group.config`` has the chosen MAC instead of Auto.
-        if group.config.mac_address is MacAddress.AUTO:
+        if group.config.mac_address is MacAddress.AUTO:  # The choice replaces Auto in this config.
             self._choose_mac(desired)
             return
         multicasts_here = (
@@ -314,7 +312,7 @@ class Placement:
     def _update_plan(self, desired: DesiredState, device: int) -> None:
         """Encode the netlink requests for a takeover, unless their inputs are unchanged."""
         group = self._group
-        config = self._group.config
+        config = group.config
         inputs = config, desired.link.name, desired.link.mac, device, desired.routes
         if inputs == self._planned_for:
             return
@@ -436,7 +434,7 @@ class Placement:
     def _virtual_mac_error(self, desired: DesiredState) -> str | None:
         """Return why the virtual MAC would harm clients of this host, or None if it would not."""
         group = self._group
-        services = self._group.services
+        services = group.services
         links = services.netlink.snapshot
         own_arp_ignore = services.arp_sysctls.before(desired.link).ignore
         answers_for_all = not (own_arp_ignore or self._sysctls["ipv4/conf/all/arp_ignore"])

@@ -126,7 +126,7 @@ class EventReporter:
 
     def _emit(self, event: str, **fields: Any) -> None:
         group = self._group
-        config = self._group.config
+        config = group.config
         change = {
             "event": event,
             "time": iso_time(),

@@ -80,7 +80,7 @@ class RouteWatch:
         added for that role.
         """
         group = self._group
-        engine = self._group.engine
+        engine = group.engine
         is_settled_backup = (
             engine.state is State.BACKUP and group.now() - engine.since >= _SETTLED_S
         )

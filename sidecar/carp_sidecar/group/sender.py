@@ -229,8 +229,8 @@ class Sender:
     def announce_new(self) -> None:
         """Announce new addresses in a burst, and keep announcing the others periodically."""
         group = self._group
-        desired = self._group.wanted
-        plan = self._group.plan
+        desired = group.wanted
+        plan = group.plan
         if not (desired and plan and self._templates):
             return
         # Forwarding may have been enabled a moment ago. A single announcement without the router

@@ -59,7 +59,7 @@ class Succession:
         The ID 0 means any member. In that case the move is also allowed if no member replies.
         """
         group = self._group
-        began = self._group.now()
+        began = group.now()
 
         def is_candidate(peer: Peer) -> bool:
             return peer.seen_at >= began and successor_id in (0, peer.sender_id)
@@ -100,7 +100,7 @@ class Succession:
     async def _solicit(self, attempts: int, is_awaited: Callable[[Peer], bool]) -> None:
         """Send solicitations until a peer that satisfies ``is_awaited`` has replied."""
         group = self._group
-        began = self._group.now()
+        began = group.now()
         for poll in range(attempts * _POLLS_PER_SOLICITATION):
             if group.engine.strict is None or group.engine.state is not State.MASTER:
                 return
