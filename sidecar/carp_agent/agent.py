@@ -202,7 +202,7 @@ class Agent:
             self._kube_proxy,
         ):
             component.end()
-        self._log.info("stopped; the sidecar is not touched by it")
+        self._log.info("stopped; the sidecar is not affected")
         return self._exit_code
 
     def _wait_s(self, now: float) -> float:
@@ -263,9 +263,8 @@ class Agent:
             self._apply_next(now)
         # When the detour finds a host unresponsive, the operator marks the pods on that host as not
         # ready. Clients are waiting for that, so such a report skips the pause.
-        report_at = (
-            self._next_urgent_report_at if self._reporter.has_new_verdict else self._next_report_at
-        )
+        is_urgent = self._reporter.has_new_verdict
+        report_at = self._next_urgent_report_at if is_urgent else self._next_report_at
         # The last report skips it too, because there is little time to stop.
         may_report = now >= report_at or is_stopping
         if may_report and not self._writer.busy:
@@ -355,7 +354,7 @@ class Agent:
             self._handovers.done(request, refusal=reason)
             outcome = f"was refused: {reason}"
         self._log.info(
-            f"the handover that was asked for {outcome}",
+            f"the requested handover {outcome}",
             group=request.group,
             id=request.id,
             to=request.to or None,

@@ -38,13 +38,13 @@ _KUBERNETES_NAME = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?")
 _HELP_WIDTH = 110
 
 _DESCRIPTION = """\
-The sidecar's link to Kubernetes. Watches the CarpNode of its node, writes the
-configuration of carp-sidecar, has it read, and reports into the status of the
-CarpNode what the sidecar does.
+Connects carp-sidecar to Kubernetes. The agent watches the CarpNode of its node,
+writes the sidecar's configuration, and makes the sidecar reload it. It reports
+the sidecar's state in the status of the CarpNode.
 
-While the API server cannot be reached nothing changes: the sidecar goes on with
-what it has, and starts from the file. What happens meanwhile is reported later.
-The sidecar is never stopped or restarted by the agent."""
+While the API server is unreachable, the sidecar keeps its configuration, and can
+restart from the file. The agent reports the current state when the server is back.
+It never stops or restarts the sidecar."""
 
 _EPILOG = f"""\
 exit codes:
@@ -53,8 +53,8 @@ exit codes:
   2    bad usage: no node name, no API server
 
 files:
-  {_DEFAULT_CONFIG:<38} what the sidecar runs, with its keys (mode 0640)
-  {_PRIVATE_KEY:<38} opens the keys that are meant for this node (mode 0600)
+  {_DEFAULT_CONFIG:<38} the sidecar's configuration, with its keys (mode 0640)
+  {_PRIVATE_KEY:<38} decrypts the keys for this node (mode 0600)
   {DEFAULT_CONTROL_SOCKET:<38} the sidecar's control socket
   {_SERVICE_ACCOUNT + "/":<38}
     token, ca.crt                        read again whenever they are needed
@@ -111,7 +111,7 @@ def _add_arguments(run: argparse.ArgumentParser) -> None:
         default=os.environ.get("NODE_NAME", ""),
         help="the node (default: $NODE_NAME)",
     )
-    help_text = "what $(NODE_IP) in health checks stands for (default: $NODE_IP)"
+    help_text = "the value of $(NODE_IP) in health checks (default: $NODE_IP)"
     node.add_argument(
         "--node-ip", metavar="ADDRESS", default=os.environ.get("NODE_IP", ""), help=help_text
     )
@@ -140,7 +140,7 @@ def _add_arguments(run: argparse.ArgumentParser) -> None:
         default=0,
         help="report whether kube-proxy has its health endpoint at this port (default: none)",
     )
-    api = run.add_argument_group("API server", "Inside a Pod nothing of this is needed.")
+    api = run.add_argument_group("API server", "You do not need these options inside a pod.")
     api.add_argument("--server", metavar="URL", default="", help="https://HOST:PORT")
     api.add_argument(
         "--token-file",
@@ -172,10 +172,7 @@ def _add_arguments(run: argparse.ArgumentParser) -> None:
     sidecar.add_argument(
         "--sidecar-metrics-address", metavar="ADDRESS", default="127.0.0.1:10112", help=help_text
     )
-    help_text = (
-        "UDP port at which sidecars ask each other whether they are alive; "
-        "0: none (default: %(default)s)"
-    )
+    help_text = "UDP port on which sidecars probe each other; 0: none (default: %(default)s)"
     sidecar.add_argument(
         "--sidecar-probe-port", metavar="PORT", type=_port, default=9112, help=help_text
     )
@@ -306,7 +303,7 @@ def _in_cluster_server() -> str:
     port = os.environ.get("KUBERNETES_SERVICE_PORT", "443")
     if not host:
         raise UsageError(
-            "this is no Pod (KUBERNETES_SERVICE_HOST is not set); "
+            "the agent is not running in a pod (KUBERNETES_SERVICE_HOST is not set); "
             "give --server, --token-file and --ca-file"
         )
     return f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"

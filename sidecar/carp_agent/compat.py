@@ -27,6 +27,6 @@ class Log(logs.Log):
         super().crash(what, error)
         self._handler.rest()
 
-    def _log(self, level: int, sentence: str, fields: dict[str, Any]) -> None:
-        super()._log(level, sentence, fields)
+    def _log(self, level: int, message: str, fields: dict[str, Any]) -> None:
+        super()._log(level, message, fields)
         self._handler.rest()

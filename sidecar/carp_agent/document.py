@@ -42,7 +42,7 @@ def _key_names_untrusted(group: dict[str, Any]) -> list[KeyName]:
     """Return the names of a group's keys, with the signing key first. Raises BadNode."""
     authentication = group.get("authentication")
     if not isinstance(authentication, dict):
-        raise BadNode("the entry says nothing of its authentication")
+        raise BadNode("the entry has no authentication")
     owner = authentication.get("owner")
     accepted = authentication.get("accept", [])
     names = [authentication.get("sign"), *(accepted if isinstance(accepted, list) else [None])]

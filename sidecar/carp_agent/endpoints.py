@@ -54,7 +54,7 @@ def handle_request(path: str, stats: Stats, now: float) -> tuple[int, str]:
         idle_s = now - stats.beat
         if idle_s < _HUNG_S:
             return 200, "ok\n"
-        return 503, f"the loop has not turned for {idle_s:.0f} s\n"
+        return 503, f"the main loop has been stuck for {idle_s:.0f} s\n"
     if path == "/readyz":
         return (200, "ok\n") if stats.connected else (503, "the sidecar does not answer\n")
     if path == "/metrics":
@@ -92,7 +92,7 @@ def _agent_metrics(stats: Stats, now: float) -> Iterator[Metric]:
         CounterMetricFamily, "api_requests_total", description, ["verb", "code"], requests
     )
     if api_health.last is not None:
-        description = "time since the API server answered last; a watch alone is no answer"
+        description = "time since the last response of the API server; watch events do not count"
         yield _gauge("api_last_answer_seconds", description, round(now - api_health.last, 3))
     yield _by_result(
         "reports_total", "reports to the status of the CarpNode, by result", stats.reports
@@ -116,7 +116,7 @@ def _detour_metrics(status: dict[str, Any]) -> Iterator[Metric]:
     )
     yield _gauge(
         "detour_translated_services",
-        "Services that are led around a host now",
+        "Services whose traffic currently avoids a host",
         status.get("translatedServices", 0),
     )
     description = "open connections at addresses that this node has handed over"

@@ -1,8 +1,8 @@
 """A small HTTPS client for the Kubernetes API, built on the standard library.
 
-The agent runs on every node, and the official client would need too much memory. This client reads
-the token for every request and checks the CA file for every connection, so both can be rotated at
-any time. Every wait has a timeout, and every response has a size limit.
+The agent runs on every node, so it avoids large dependencies. This client reads the token for every
+request and checks the CA file for every connection, so both can be rotated at any time. Every wait
+has a timeout, and every response has a size limit.
 """
 
 __all__ = ["REQUEST_TIMEOUT_S", "ApiHealth", "Connection", "Server"]

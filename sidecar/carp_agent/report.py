@@ -1,6 +1,11 @@
-"""Builds the status of the CarpNode from the status of the sidecar. No IO.
+"""Converts the status of the sidecar, the node's CARP daemon, to the status of its CarpNode.
 
-It leaves out ages and counters of packets. So the status is the same until something changes, and only changes are written.
+The CarpNode is the Kubernetes object through which the operator sees this node. We leave out ages
+and packet counters. So the status stays the same until something really changes, and the agent can
+skip needless writes.
+
+Optional fields of the sidecar's status are read with ``get()``, because sidecars of earlier
+releases lack them. This module does no IO.
 """
 
 __all__ = ["StatusInput", "build_untrusted", "unreadable_status"]
@@ -15,72 +20,89 @@ Entry = dict[str, Any]
 
 _STATES = {"INIT": "Init", "BACKUP": "Backup", "MASTER": "Master", "HANDOVER": "Handover"}
 _INTERFACE_STATES = {"up": "Up", "down": "Down", "missing": "Missing"}
-_NO_ADDRESS = ("0.0.0.0", "::")
-_GONE = "sidecar-gone"
-"""The reason of groups while no sidecar runs."""
+_UNSPECIFIED_ADDRESSES = ("0.0.0.0", "::")
+_SIDECAR_GONE = "sidecar-gone"
+"""The reason code of each group while the sidecar is not running."""
 
-_MAX_GROUPS, _MAX_INTERFACES, _MAX_ADDRESSES, _MAX_OWN_ADDRESSES, _MAX_GATEWAYS = (
-    1024,
-    64,
-    32,
-    64,
-    16,
-)
+# These limits, and the plain numbers in the functions below, come from the schema of the CarpNode.
+# The API server would reject a whole status that exceeds one of them.
+_MAX_GROUPS = 1024
+_MAX_INTERFACES = 64
+_MAX_ADDRESSES = 32
+_MAX_OWN_ADDRESSES = 64
+_MAX_GATEWAYS = 16
 _MAX_HOST_PORTS = 128
-_MAX_PROBLEMS, _MAX_REASONS, _MAX_CHECKS, _MAX_WARNINGS, _MAX_SERVICES = 32, 32, 8, 16, 128
-_SENTENCE, _WORD, _NAME, _SHORT = 1024, 64, 63, 32
-"""Limits of the schema of CarpNode. The API server would refuse a whole report that exceeds one of them."""
-_SENTENCES_BYTES = 200_000
-"""For the sentences of all groups together. etcd refuses objects above 1.5 MB, and one fault of a host can give each group a warning."""
+_MAX_PROBLEMS = 32
+_MAX_REASONS = 32
+_MAX_CHECKS = 8
+_MAX_WARNINGS = 16
+_MAX_SERVICES = 128
+_MESSAGE_CHARS = 1024
+_WORD_CHARS = 64
+_NAME_CHARS = 63
+_SHORT_CHARS = 32
+_MESSAGES_BYTES = 200_000
+"""The budget for the messages of all groups together.
+
+etcd rejects objects above 1.5 MB, and a single fault of the host can give every group a warning.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class StatusInput:
-    """What a report is made from, beside the report before it."""
+    """Everything that a status is built from, except the previous status."""
 
     document: Mapping[str, Any] | None
-    """The status document of the sidecar; None: it does not run."""
+    """The status of the sidecar, or None if it is not running."""
     _: KW_ONLY
     time: str
-    """Now, RFC 3339."""
+    """The current time in RFC 3339 format."""
     agent_version: str
     generation: int = 0
-    """The generation that the sidecar runs; 0: it may be that of another CarpNode."""
+    """The generation of the CarpNode that the sidecar runs, or 0 if it runs none of this object."""
     problems: Collection[str] = ()
     handovers: Mapping[str, Entry] = field(default_factory=dict)
-    """By group: the last one that was asked for, and its result."""
+    """The result of each group's last requested handover, by group name."""
     gateways: Sequence[str] = ()
-    """Addresses of the routers behind this host's default routes."""
+    """The gateways of this host's default routes."""
     public_key: str = ""
-    """With it, the operator encrypts the keys for this node. Empty: it was not read yet."""
+    """The key for which the operator encrypts this node's secrets. Empty until it is loaded."""
     without_pods: Sequence[tuple[str, str]] = ()
     """Each Service without a ready pod, with its address."""
     outdated_view: str = ""
+    """Why the agent's copy of the Services and endpoints is stale. Empty if it is current."""
 
 
 def build_untrusted(given: StatusInput, previous: Mapping[str, Any]) -> Entry:
-    """The whole status. ``previous`` is the one before, which anyone may have changed. Raises BadAnswer."""
-    known = _by_name(previous.get("groups"))
+    """Build the whole status.
+
+    Raises BadResponse if the sidecar's status is malformed.
+
+    ``previous`` is the last status. It may be malformed too, because anyone could have edited it.
+    """
+    previous_groups = _by_name(previous.get("groups"))
     sidecar: Entry = {"running": False}
     try:
         document = given.document
         if document is None:
-            # Without a sidecar, the operator still has to know which groups and interfaces this node had.
-            groups = [_without_sidecar(entry, given) for entry in known.values()]
-            interfaces = _list(previous.get("interfaces"))
-            host_ports = _list(previous.get("hostPorts"))
+            # Even without a sidecar, the operator must know this node's groups and interfaces.
+            groups = [_without_sidecar(entry, given) for entry in previous_groups.values()]
+            interfaces = _as_list(previous.get("interfaces"))
+            host_ports = _as_list(previous.get("hostPorts"))
         else:
-            same_run = _dict(previous.get("sidecar")).get("started") == document["started"]
+            same_run = _as_dict(previous.get("sidecar")).get("started") == document["started"]
             if not same_run:
-                known = {}  # A new sidecar counts its transitions from 0, so an equal count does not mean the same state.
+                # A restarted sidecar counts its transitions from 0, so an equal count would not
+                # prove that the state is the same.
+                previous_groups = {}
             groups = [
-                _group(group, known.get(group["name"], {}), given)
+                _group(group, previous_groups.get(group["name"], {}), given)
                 for group in document["groups"][:_MAX_GROUPS]
             ]
-            _limit_sentences(groups)
-            in_use = document.get("vhids_in_use", {})
+            _limit_messages(groups)
+            vhids_in_use = document.get("vhids_in_use", {})
             interfaces = [
-                _interface(entry, in_use)
+                _interface(entry, vhids_in_use)
                 for entry in document.get("interfaces", ())[:_MAX_INTERFACES]
             ]
             host_ports = [
@@ -88,13 +110,15 @@ def build_untrusted(given: StatusInput, previous: Mapping[str, Any]) -> Entry:
             ]
             sidecar = {
                 "running": True,
-                "version": _text(document["version"], _SHORT),
+                "version": _truncate(document["version"], _SHORT_CHARS),
                 "started": document["started"],
             }
     except (KeyError, TypeError, ValueError, AttributeError) as error:
         raise unreadable_status(error) from error
-    # A new agent repeats the key of its predecessor until it has read it, or the operator would have none to encrypt with.
-    public_key = given.public_key or str(_dict(previous.get("agent")).get("publicKey", ""))[:_WORD]
+    # A new agent repeats the previous public key until it has loaded the key pair. Otherwise the
+    # operator would have no key to encrypt for.
+    previous_key = _as_dict(previous.get("agent")).get("publicKey", "")
+    public_key = given.public_key or _truncate(previous_key, _WORD_CHARS)
     agent = {"version": given.agent_version}
     if public_key:
         agent["publicKey"] = public_key
@@ -102,147 +126,169 @@ def build_untrusted(given: StatusInput, previous: Mapping[str, Any]) -> Entry:
     if host_ports:
         status["hostPorts"] = host_ports
     if given.gateways:
-        status["gateways"] = [_text(gateway, _WORD) for gateway in given.gateways[:_MAX_GATEWAYS]]
+        status["gateways"] = [
+            _truncate(gateway, _WORD_CHARS) for gateway in given.gateways[:_MAX_GATEWAYS]
+        ]
     if given.outdated_view:
-        status["outdatedView"] = _text(given.outdated_view, _SENTENCE)
+        status["outdatedView"] = _truncate(given.outdated_view, _MESSAGE_CHARS)
     if given.generation:
         status["observedGeneration"] = given.generation
     if given.problems:
         status["problems"] = [
-            _text(problem, _SENTENCE) for problem in list(given.problems)[:_MAX_PROBLEMS]
+            _truncate(problem, _MESSAGE_CHARS) for problem in list(given.problems)[:_MAX_PROBLEMS]
         ]
     return status
 
 
 def unreadable_status(error: Exception) -> BadResponse:
-    """What to raise if the status lacks a field, or has one of another kind."""
+    """Return the exception for a sidecar status with a missing field or a wrong type."""
     return BadResponse(f"the status of the sidecar cannot be read ({type(error).__name__})")
 
 
-def _limit_sentences(groups: Sequence[Entry]) -> None:
-    """Leave out the sentences that do not fit, so that the states still arrive."""
-    room = _SENTENCES_BYTES
+def _limit_messages(groups: Sequence[Entry]) -> None:
+    """Drop the messages that exceed the budget, so that the states can still be written."""
+    bytes_left = _MESSAGES_BYTES
     for group in groups:
-        places = [
+        message_fields = [
             (group, "warnings"),
             (group.get("fence", {}), "reason"),
             *((check, "message") for check in group.get("healthChecks", ())),
         ]
-        for entry, key in places:
-            room -= len(str(entry.get(key, "")).encode(errors="replace"))
-            if room < 0:
+        for entry, key in message_fields:
+            bytes_left -= len(str(entry.get(key, "")).encode(errors="replace"))
+            if bytes_left < 0:
                 entry.pop(key, None)
 
 
-def _without_sidecar(before: Mapping[str, Any], given: StatusInput) -> Entry:
-    """A group while no sidecar runs."""
+def _without_sidecar(previous: Mapping[str, Any], inputs: StatusInput) -> Entry:
+    """Build the entry of a group while the sidecar is not running, from its previous entry."""
     entry: Entry = {
-        key: before[key] for key in ("name", "version", "vhid", "parked") if key in before
+        key: previous[key] for key in ("name", "version", "vhid", "parked") if key in previous
     }
-    stays = before.get("state") == "Init"
-    entry |= {"state": "Init", "since": before.get("since", given.time) if stays else given.time}
-    entry["reason"] = before.get("reason", _GONE) if stays else _GONE
+    is_unchanged = previous.get("state") == "Init"
+    entry |= {
+        "state": "Init",
+        "since": previous.get("since", inputs.time) if is_unchanged else inputs.time,
+    }
+    entry["reason"] = previous.get("reason", _SIDECAR_GONE) if is_unchanged else _SIDECAR_GONE
     entry["addresses"] = [
-        found | {"held": False}
-        for found in _list(before.get("addresses"))
-        if isinstance(found, dict)
+        address | {"held": False}
+        for address in _as_list(previous.get("addresses"))
+        if isinstance(address, dict)
     ]
-    return _with_handover(entry, given)
+    return _with_handover(entry, inputs)
 
 
-def _group(group: Mapping[str, Any], before: Mapping[str, Any], given: StatusInput) -> Entry:
-    """The entry of one group. A field that has nothing to report is left out, because a node may have a thousand groups."""
-    name = _text(group["name"], _NAME)
+def _group(group: Mapping[str, Any], previous: Mapping[str, Any], inputs: StatusInput) -> Entry:
+    """Build the entry of one group.
+
+    Empty fields are omitted, because a node may have a thousand groups.
+    """
+    name = _truncate(group["name"], _NAME_CHARS)
     state = _STATES[group["state"]]
     transitions = int(group["transitions"])
-    # Without a transition we keep the time that we have reported, because every difference costs a write to the API server.
-    stays = (
-        before.get("state") == state
-        and before.get("transitions") == transitions
-        and "since" in before
+    # Without a transition, keep the reported time, because any difference costs a write.
+    is_unchanged = (
+        previous.get("state") == state
+        and previous.get("transitions") == transitions
+        and "since" in previous
     )
-    # The numbers in this function are limits of the schema of CarpNode too, like the constants above.
     entry: Entry = {
         "name": name,
         "vhid": group["vhid"],
         "state": state,
-        "since": before["since"] if stays else group["since"],
-        "reason": _text(group["reason"], _WORD),
+        "since": previous["since"] if is_unchanged else group["since"],
+        "reason": _truncate(group["reason"], _WORD_CHARS),
         "interfaceState": _INTERFACE_STATES[group["interface_state"]],
         "advskew": group["advskew"],
         "demotion": _demotion(group["demotion"]),
         "addresses": [
-            {"address": _text(found["address"], 49), "held": bool(found["held"])}
-            for found in group["addresses"][:_MAX_ADDRESSES]
+            {"address": _truncate(address["address"], 49), "held": bool(address["held"])}
+            for address in group["addresses"][:_MAX_ADDRESSES]
         ],
         "mastersSeen": min(int(group["masters_seen"]), 255),
         "transitions": transitions,
         "splitBrains": int(group["split_brains"]),
     }
-    missing = [_text(one["address"], _WORD) for one in group["addresses"] if not one["held"]]
-    if missing and state == "Master":  # A backup is not meant to have them.
+    missing = [
+        _truncate(address["address"], _WORD_CHARS)
+        for address in group["addresses"]
+        if not address["held"]
+    ]
+    # Only a master should have the addresses.
+    if missing and state == "Master":
         entry["missingAddresses"] = missing[:_MAX_ADDRESSES]
-    if (
-        group.get("fitness", "able") != "able" and group["mode"] == "Strict"
-    ):  # It counts only there, and no earlier release has it.
-        entry["fitness"] = _text(group["fitness"], 16).capitalize()
-    if group.get("parked"):  # not in an earlier release
+    # Fitness says whether this host could serve the addresses. Only the election of Strict mode
+    # uses it.
+    if group.get("fitness", "able") != "able" and group["mode"] == "Strict":
+        entry["fitness"] = _truncate(group["fitness"], 16).capitalize()
+    # Parked addresses stay in the kernel and keep working while the master's pod is replaced.
+    if group.get("parked"):
         entry["parked"] = True
     if not group.get("virtual_mac", True):
         entry["interfaceMac"] = True
     if version := group.get("version"):
-        entry["version"] = _text(version, _NAME)
+        entry["version"] = _truncate(version, _NAME_CHARS)
     if group["interface"]:
-        entry["interface"] = _text(group["interface"], 15)
-    if source := group.get("source"):  # not in an earlier release
-        if (
-            source in _NO_ADDRESS
-        ):  # all members in a VLAN without addresses have this source, so a handover needs the id
+        entry["interface"] = _truncate(group["interface"], 15)
+    if source := group.get("source"):
+        # In a VLAN without host addresses, all members have this source address. A handover must
+        # then name its target by the sender ID.
+        if source in _UNSPECIFIED_ADDRESSES:
             source = group.get("id") or source
-        entry["source"] = _text(source, _WORD)
+        entry["source"] = _truncate(source, _WORD_CHARS)
     if master := group["master"]:
-        entry["master"] = {"source": _text(master["source"], _WORD), "local": bool(master["local"])}
-    if group.get("wrong_key"):  # not in an earlier release
+        entry["master"] = {
+            "source": _truncate(master["source"], _WORD_CHARS),
+            "local": bool(master["local"]),
+        }
+    if group.get("wrong_key"):
         entry["authenticationFailed"] = True
     if owner := group.get("other_owner"):
         entry["addressConflict"] = {
-            "mac": _text(owner["host"], _SHORT),
-            "at": _text(owner["since"], _SHORT),
+            "mac": _truncate(owner["host"], _SHORT_CHARS),
+            "at": _truncate(owner["since"], _SHORT_CHARS),
         }
     if checks := group["health_checks"]:
-        entry["healthChecks"] = [_check(check) for check in checks[:_MAX_CHECKS]]
-    if fence := group.get("fence"):  # not in an earlier release
-        entry["fence"] = {"active": _text(fence["active"], 8)}
+        entry["healthChecks"] = [_health_check(check) for check in checks[:_MAX_CHECKS]]
+    # The fence is the set of firewall rules that silences the addresses if the sidecar hangs.
+    if fence := group.get("fence"):
+        entry["fence"] = {"active": _truncate(fence["active"], 8)}
         if fence["reason"]:
-            entry["fence"]["reason"] = _text(fence["reason"], _SENTENCE)
+            entry["fence"]["reason"] = _truncate(fence["reason"], _MESSAGE_CHARS)
     if warnings := group["warnings"]:
-        entry["warnings"] = [_text(warning, _SENTENCE) for warning in warnings[:_MAX_WARNINGS]]
-    return _with_handover(_with_services(entry, given), given)
+        entry["warnings"] = [
+            _truncate(warning, _MESSAGE_CHARS) for warning in warnings[:_MAX_WARNINGS]
+        ]
+    return _with_handover(_with_services(entry, inputs), inputs)
 
 
-def _with_services(entry: Entry, given: StatusInput) -> Entry:
-    """Only the master names the Services without pods, so that one pod does not change the reports of all members."""
-    own = {found["address"].partition("/")[0] for found in entry["addresses"]}
-    services = sorted({service for service, address in given.without_pods if address in own})
-    return (
-        entry | {"servicesWithoutPods": services[:_MAX_SERVICES]}
-        if services and entry["state"] == "Master"
-        else entry
+def _with_services(entry: Entry, inputs: StatusInput) -> Entry:
+    """Add the Services that have no ready pod at the group's addresses.
+
+    Only the master lists them, so that one pod does not change the status of every member.
+    """
+    group_addresses = {virtual_ip["address"].partition("/")[0] for virtual_ip in entry["addresses"]}
+    services = sorted(
+        {service for service, address in inputs.without_pods if address in group_addresses}
     )
+    if not services or entry["state"] != "Master":
+        return entry
+    return entry | {"servicesWithoutPods": services[:_MAX_SERVICES]}
 
 
-def _with_handover(entry: Entry, given: StatusInput) -> Entry:
-    handover = given.handovers.get(entry["name"])
+def _with_handover(entry: Entry, inputs: StatusInput) -> Entry:
+    handover = inputs.handovers.get(entry["name"])
     return entry | {"handover": handover} if handover else entry
 
 
 def _demotion(demotion: Mapping[str, Any]) -> Entry:
     reasons = []
     for reason in demotion["reasons"][:_MAX_REASONS]:
-        shown: Entry = {"name": _text(reason["name"], 128)}
+        entry: Entry = {"name": _truncate(reason["name"], 128)}
         if reason["amount"] is not None:
-            shown["amount"] = int(reason["amount"])
-        reasons.append(shown)
+            entry["amount"] = int(reason["amount"])
+        reasons.append(entry)
     return {
         "total": int(demotion["total"]),
         "excluded": bool(demotion["excluded"]),
@@ -250,29 +296,29 @@ def _demotion(demotion: Mapping[str, Any]) -> Entry:
     }
 
 
-def _check(check: Mapping[str, Any]) -> Entry:
-    shown: Entry = {"name": _text(check["name"], _NAME)}
+def _health_check(check: Mapping[str, Any]) -> Entry:
+    entry: Entry = {"name": _truncate(check["name"], _NAME_CHARS)}
     if check["passing"] is not None:
-        shown["passing"] = bool(check["passing"])
+        entry["passing"] = bool(check["passing"])
     if check["passing"] is False:
-        shown["message"] = _text(check["message"], _SENTENCE)
-        if "http_status" in check:  # not in an earlier release
-            shown["httpStatus"] = int(check["http_status"])
-    return shown
+        entry["message"] = _truncate(check["message"], _MESSAGE_CHARS)
+        if "http_status" in check:
+            entry["httpStatus"] = int(check["http_status"])
+    return entry
 
 
 def _host_port(entry: Mapping[str, Any]) -> Entry:
     return {
         "port": int(entry["port"]),
-        "protocol": _text(entry["protocol"], 4),
+        "protocol": _truncate(entry["protocol"], 4),
         "legacy": bool(entry["legacy"]),
     }
 
 
 def _interface(entry: Mapping[str, Any], in_use: Mapping[str, Any]) -> Entry:
-    addresses = [_text(address, 49) for address in entry["addresses"][:_MAX_OWN_ADDRESSES]]
+    addresses = [_truncate(address, 49) for address in entry["addresses"][:_MAX_OWN_ADDRESSES]]
     interface: Entry = {
-        "name": _text(entry["name"], 15),
+        "name": _truncate(entry["name"], 15),
         "state": _INTERFACE_STATES[entry["state"]],
         "addresses": addresses,
     }
@@ -281,22 +327,22 @@ def _interface(entry: Mapping[str, Any], in_use: Mapping[str, Any]) -> Entry:
     return interface
 
 
-def _text(value: object, limit: int) -> str:
+def _truncate(value: object, limit: int) -> str:
     return str(value)[:limit]
 
 
-def _dict(value: object) -> Mapping[str, Any]:
+def _as_dict(value: object) -> Mapping[str, Any]:
     return value if isinstance(value, dict) else {}
 
 
-def _list(value: object) -> list[Any]:
+def _as_list(value: object) -> list[Any]:
     return value if isinstance(value, list) else []
 
 
 def _by_name(value: object) -> dict[str, Mapping[str, Any]]:
-    """The entries of a list by their names."""
+    """Index a list of entries by name, and skip malformed ones."""
     return {
         entry["name"]: entry
-        for entry in _list(value)
+        for entry in _as_list(value)
         if isinstance(entry, dict) and isinstance(entry.get("name"), str)
     }

@@ -41,7 +41,7 @@ def _as_bad_response() -> Iterator[None]:
     try:
         yield
     except _PARSE_ERRORS as error:
-        raise BadResponse("the API server sent something else") from error
+        raise BadResponse("the API server sent a malformed response") from error
 
 
 @dataclass(slots=True)
@@ -123,7 +123,7 @@ class ResourceCache(ListWatch, Generic[Summary]):
         elif now - self._failing_since >= _BEHIND_S and not self.delay:
             self.delay = (
                 f"the agent cannot follow {self._kind}: {error}; "
-                "check the API server, and the way to it from this node"
+                "check the API server, and the network path from this node"
             )
             self._changed()
 

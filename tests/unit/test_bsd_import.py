@@ -551,7 +551,7 @@ def test_a_large_backup_as_windows_saves_it(folder):
 
 
 @pytest.mark.parametrize(
-    "words, sentence",
+    "words, message",
     [
         (["keepalived.conf", "--join"], "--join: is not for files of keepalived"),
         (["rc.conf", "keepalived.conf"], "keepalived.conf: is a file of keepalived"),
@@ -562,12 +562,12 @@ def test_a_large_backup_as_windows_saves_it(folder):
         (["rc.conf", "missing"], "missing: cannot be read"),
     ],
 )
-def test_wrong_use(words, sentence, folder, capsys):
+def test_wrong_use(words, message, folder, capsys):
     (folder / "keepalived.conf").write_text("vrrp_instance a {\n}\n")
     (folder / "letter").write_text("Dear all\n")
     assert main(["import", *words]) == 2
     out, err = capsys.readouterr()
-    assert sentence in err
+    assert message in err
     assert not out
 
 

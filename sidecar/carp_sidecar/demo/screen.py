@@ -19,8 +19,6 @@ _LEAVE_SCREEN = "\x1b[?7h\x1b[?25h\x1b[?1049l"
 _BEGIN_FRAME = "\x1b[?2026h\x1b[H"
 _END_FRAME = "\x1b[J\x1b[?2026l"
 """Draw from the top. With synchronized output (mode 2026), a terminal shows only whole frames."""
-
-
 _CLEAR_TO_END_OF_LINE = "\x1b[K"
 
 

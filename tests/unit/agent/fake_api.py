@@ -45,9 +45,9 @@ class FakeApi:
         self.requests: list[Request] = []
         self.reports: list[dict[str, Any]] = []
         self.token = TOKEN
-        self.trouble: dict[str, tuple[int, bytes]] = {}
+        self.failures: dict[str, tuple[int, bytes]] = {}
         """Responses that override the normal ones, by the prefix of ``METHOD path``."""
-        self.trouble_headers: dict[str, str] = {}
+        self.failure_headers: dict[str, str] = {}
         self._version = 100
         self._watches: set[queue.Queue[bytes | None]] = set()
         self._lock = threading.Lock()
@@ -122,12 +122,12 @@ class FakeApi:
         while request := read_request(connection):
             self.requests.append(request)
             line = f"{request.method} {request.target}"
-            trouble = next((reply for start, reply in list(self.trouble.items()) if line.startswith(start)), None)
+            failure = next((reply for start, reply in list(self.failures.items()) if line.startswith(start)), None)
             path, query = urlsplit(request.target).path, parse_qs(urlsplit(request.target).query)
             if request.headers["authorization"] != f"Bearer {self.token}":
                 connection.sendall(answer(b'{"message":"Unauthorized"}', 401))
-            elif trouble:
-                connection.sendall(answer(trouble[1], trouble[0], **self.trouble_headers))
+            elif failure:
+                connection.sendall(answer(failure[1], failure[0], **self.failure_headers))
             elif "watch" in query:
                 self._watch(connection, query["resourceVersion"][0])
             else:

@@ -345,13 +345,13 @@ def test_an_outage_is_never_taken_for_a_deletion(world: World) -> None:
     world.start_agent(gone_after_s=0.0)
     world.wait_running(1)
     world.api.wait_watching()
-    world.api.trouble["GET "] = (404, b'{"message":"no such resource"}')
+    world.api.failures["GET "] = (404, b'{"message":"no such resource"}')
     world.api.end_watches()
     wait_for(lambda: "cannot be read" in world.log())
     world.api.stop()
     wait_for(lambda: "cannot be used" in world.log())
     assert len(world.document["group"]) == 1
-    world.api.trouble.clear()
+    world.api.failures.clear()
     world.api.start()
     world.api.wait_watching()
     assert len(world.document["group"]) == 1
@@ -422,12 +422,12 @@ def test_sigterm_of_the_agent_alone_reports_nothing(world: World) -> None:
 
 
 def test_a_rejected_report_is_retried_and_logged_once(world: World) -> None:
-    world.api.trouble["PATCH "] = (403, b'{"message":"forbidden"}')
+    world.api.failures["PATCH "] = (403, b'{"message":"forbidden"}')
     world.api.set_node(group())
     world.start_agent()
     wait_for(lambda: world.agent.stats.reports["failed"] >= 3)
     assert world.log().count("the status cannot be written: HTTP status 403: forbidden") == 1
-    world.api.trouble.clear()
+    world.api.failures.clear()
     world.wait_running(1)
 
 
@@ -483,11 +483,11 @@ def test_an_unresponsive_host_is_reported_at_once_after_a_slow_report(world, mon
 def test_a_report_that_fails_slowly_is_repeated_after_the_backoff_alone(world, monkeypatch):
     """An API server that is starting holds a request for seconds before it refuses it."""
     monkeypatch.setattr("carp_agent.agent._REPORT_PAUSE", 1e6)
-    world.api.trouble["PATCH"] = (503, b"not ready")
+    world.api.failures["PATCH"] = (503, b"not ready")
     world.api.set_node(group())
     world.start_agent()
     wait_for(lambda: world.agent.stats.reports["failed"], "a report is refused")
-    world.api.trouble.clear()
+    world.api.failures.clear()
     world.api.wait_report(lambda _report: True)
 
 
@@ -502,12 +502,12 @@ def test_an_unresponsive_host_is_reported_despite_the_backoff_of_earlier_reports
 
 
 def test_a_report_waits_as_long_as_an_overloaded_server_asks(world):
-    world.api.trouble["PATCH"], world.api.trouble_headers = (429, b"later"), {"Retry_After": "2"}
+    world.api.failures["PATCH"], world.api.failure_headers = (429, b"later"), {"Retry_After": "2"}
     world.api.set_node(group())
     began = time.monotonic()
     world.start_agent()
     wait_for(lambda: world.agent.stats.reports["failed"], "a report is refused")
-    world.api.trouble.clear()
+    world.api.failures.clear()
     avoid(world, b="Silent")
     world.wait_running(1)
     assert time.monotonic() - began >= 2

@@ -81,7 +81,7 @@ def test_a_custom_socket_is_passed_to_the_sidecar() -> None:
     [
         ([], "is not the name of a node"),
         (["--node", "../x"], "is not the name of a node"),
-        (["--node", "a"], "this is no Pod"),
+        (["--node", "a"], "not running in a pod"),
         (["--node", "a", "--server", "http://x"], "is not an address of an API server"),
     ],
 )
@@ -134,7 +134,7 @@ def test_a_signal_ends_it(tmp_path: Path) -> None:
         process.send_signal(signal.SIGTERM)
         out, err = process.communicate(timeout=60)
     assert (process.returncode, err) == (0, "")
-    assert "stopped; the sidecar is not touched by it" in out
+    assert "stopped; the sidecar is not affected" in out
 
 
 def test_an_internal_error_in_the_loop_is_logged(

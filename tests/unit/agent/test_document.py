@@ -115,7 +115,7 @@ def test_a_custom_socket_is_included() -> None:
 @pytest.mark.parametrize(
     "authentication, words",
     [
-        (None, "says nothing of its authentication"),
+        (None, "has no authentication"),
         ({}, "does not name its keys"),
         ({"owner": "x"}, "does not name its keys"),
         ({"owner": "x", "sign": "key-1", "accept": "key-2"}, "does not name its keys"),

@@ -45,7 +45,7 @@ def ask(bound: tuple[str, int], request: bytes) -> tuple[str, str]:
 def test_healthz_depends_only_on_the_loop(stats: Stats) -> None:
     assert handle_request("/healthz", stats, stats.beat + 59) == (200, "ok\n")
     status, text = handle_request("/healthz", stats, stats.beat + 61)
-    assert (status, text) == (503, "the loop has not turned for 61 s\n")
+    assert (status, text) == (503, "the main loop has been stuck for 61 s\n")
 
 
 def test_readyz_depends_on_the_sidecar(stats: Stats) -> None:

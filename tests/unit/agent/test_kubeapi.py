@@ -49,7 +49,7 @@ class Client:
         return json.loads(self.connection.request("GET", path))
 
     @property
-    def sentences(self) -> list[str]:
+    def messages(self) -> list[str]:
         self.log.flush()
         return [json.loads(line)["msg"] for line in self.log_file.read_text().splitlines()]
 
@@ -121,8 +121,8 @@ def test_token_is_read_for_every_request(tmp_path: Path) -> None:
         client.token_file.write_text("another")
         client.get()
         client.close()
-        assert client.sentences[0].startswith("the API server cannot be used: ")
-        assert client.sentences[1].startswith("the API server answers again, after ")
+        assert client.messages[0].startswith("the API server cannot be used: ")
+        assert client.messages[1].startswith("the API server answers again, after ")
         client.log.flush()
         assert TOKEN not in client.log_file.read_text()
 
@@ -166,7 +166,7 @@ def test_a_dead_persistent_connection_is_reopened(tmp_path: Path) -> None:
         client.get()
         client.get()
         assert client.contact.counts() == {("get", 200): 2}
-        assert not client.sentences
+        assert not client.messages
         client.close()
 
 
@@ -182,7 +182,7 @@ def test_the_start_and_the_end_of_an_outage_are_logged_once(tmp_path: Path) -> N
         server.start()
         client.get()
         client.close()
-        assert len(client.sentences) == 2
+        assert len(client.messages) == 2
         assert client.contact.counts() == {("get", 200): 2, ("get", 0): 3}
 
 
@@ -200,7 +200,7 @@ def test_a_rejected_request_is_no_outage(client: Client) -> None:
     with pytest.raises(ApiError, match=r"^HTTP status 404$"):
         client.get()
     assert client.contact.last is not None
-    assert not client.sentences
+    assert not client.messages
 
 
 @pytest.mark.parametrize(
@@ -351,7 +351,7 @@ def test_a_refused_connection_is_logged(tmp_path: Path) -> None:
         client = Client(server, tmp_path)
     with pytest.raises(ApiError, match="no connection to"):
         client.get()
-    wait_for(lambda: client.sentences)
+    wait_for(lambda: client.messages)
     client.close()
 
 

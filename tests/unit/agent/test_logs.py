@@ -30,11 +30,11 @@ def pipe() -> Iterator[Pipe]:
 
 
 def test_the_format_is_that_of_the_sidecar(pipe: Pipe) -> None:
-    Log(fd=pipe.writing).warning("sentence", generation=7, group=None)
+    Log(fd=pipe.writing).warning("message", generation=7, group=None)
     (line,) = pipe.lines()
     assert list(line) == ["time", "level", "logger", "msg", "generation"]
     assert len(str(line.pop("time"))) == len("2026-03-01T12:00:00.123Z")
-    assert line == {"level": "warning", "logger": "carp_agent", "msg": "sentence", "generation": 7}
+    assert line == {"level": "warning", "logger": "carp_agent", "msg": "message", "generation": 7}
 
 
 def test_level(pipe: Pipe) -> None:

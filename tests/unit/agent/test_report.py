@@ -1,4 +1,4 @@
-"""From the sidecar's status to that of the CarpNode: what is told, what is not, and that nothing is told twice."""
+"""Converting the sidecar's status to that of the CarpNode, which changes only when the state does."""
 
 import copy
 import json
@@ -18,12 +18,12 @@ TIME = "2026-03-01T13:00:00Z"
 Entry = dict[str, Any]
 
 
-def picture(document: Entry | None, **fields: Any) -> StatusInput:
+def status_input(document: Entry | None, **fields: Any) -> StatusInput:
     return StatusInput(document, time=TIME, agent_version="0.1.0", **fields)
 
 
 def build(document: Entry | None, previous: Entry | None = None, **fields: Any) -> Entry:
-    return build_untrusted(picture(document, **fields), previous or {})
+    return build_untrusted(status_input(document, **fields), previous or {})
 
 
 def only(status: Entry) -> Entry:
@@ -80,7 +80,7 @@ def test_a_healthy_backup() -> None:
     }
 
 
-def test_what_is_wrong_is_told() -> None:
+def test_problems_are_reported() -> None:
     group = group_status(
         interface=None,
         interface_state="missing",
@@ -135,7 +135,7 @@ VOLATILE = st.fixed_dictionaries(
 
 @given(st.sampled_from(["INIT", "BACKUP", "MASTER", "HANDOVER"]), VOLATILE, VOLATILE)
 @pytest.mark.slow
-def test_the_same_state_of_affairs_gives_the_same_report(state: str, first: Entry, second: Entry) -> None:
+def test_the_same_state_gives_the_same_report(state: str, first: Entry, second: Entry) -> None:
     documents = [
         status_document(group_status(state=state, **volatile), loop_lateness_s=volatile["since_s"])
         for volatile in (first, second)
@@ -161,7 +161,7 @@ def test_since_is_new_after_a_transition_or_a_restart_of_the_sidecar() -> None:
 
 
 @pytest.mark.parametrize("state, missing", [("MASTER", ["172.27.27.14"]), ("BACKUP", None)])
-def test_only_addresses_that_a_master_misses_are_told(state: str, missing: list[str] | None) -> None:
+def test_only_addresses_that_a_master_lacks_are_reported(state: str, missing: list[str] | None) -> None:
     """A node may serve a thousand addresses, and the API server computes for each that a status names."""
     addresses = [{"address": "172.27.27.13", "held": True}, {"address": "172.27.27.14", "held": False}]
     entry = only(build(status_document(group_status(state=state, addresses=addresses))))
@@ -197,7 +197,7 @@ def test_a_group_that_ended_itself_keeps_its_reason() -> None:
 
 
 @pytest.mark.parametrize("previous", [{"groups": 7, "interfaces": 7, "sidecar": 7}, {"groups": [7, {}, {"name": 7}]}])
-def test_whatever_somebody_wrote_into_the_status(previous: Entry) -> None:
+def test_a_malformed_previous_status_is_tolerated(previous: Entry) -> None:
     assert only(build(status_document(group_status()), previous))["state"] == "Backup"
     assert build(None, previous)["groups"] == []
 
@@ -230,7 +230,7 @@ def test_the_operator_reads_what_the_agent_writes() -> None:
 
 
 def test_every_field_is_in_the_schema() -> None:
-    """The API server drops what it does not know without a word."""
+    """The API server silently drops unknown fields."""
     schema = node_crd()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"]
     group = group_status(
         wrong_key={"host": "172.27.27.9", "since": TIME},

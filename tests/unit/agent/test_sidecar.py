@@ -22,8 +22,8 @@ class Listener:
 
     def __init__(self, path: Path) -> None:
         self.updates: list[dict[str, Any] | None] = []
-        self.complaints: list[str] = []
-        self.follower = StatusFollower(str(path), self.updates.append, self.complaints.append)
+        self.warnings: list[str] = []
+        self.follower = StatusFollower(str(path), self.updates.append, self.warnings.append)
         self.thread = threading.Thread(target=self.follower.run, daemon=True)
 
     def start(self) -> None:
@@ -115,7 +115,7 @@ def test_a_restart_is_reported_but_a_broken_connection_is_not(fake: FakeSidecar,
     fake.start()
     wait_for(lambda: listener.states[-1] == "BACKUP")
     assert listener.states.count(None) == 1
-    assert not listener.complaints
+    assert not listener.warnings
 
 
 def test_absence_at_the_start_is_reported_after_a_grace_period(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -124,7 +124,7 @@ def test_absence_at_the_start_is_reported_after_a_grace_period(tmp_path: Path, m
     listener = Listener(tmp_path / "none")
     listener.start()
     assert time.monotonic() - began >= 0.1
-    assert (listener.states, listener.complaints) == ([None], [])
+    assert (listener.states, listener.warnings) == ([None], [])
     listener.follower.end()
     listener.thread.join(DEADLINE_S)
 
@@ -159,14 +159,14 @@ def test_a_server_that_sends_malformed_responses(
         thread = threading.Thread(target=serve, daemon=True)
         thread.start()
         updates: list[dict[str, Any] | None] = []
-        complaints: list[str] = []
-        follower = StatusFollower(str(path), updates.append, complaints.append)
+        warnings: list[str] = []
+        follower = StatusFollower(str(path), updates.append, warnings.append)
         follower.once()
         follower.once()
         thread.join(DEADLINE_S)
     assert updates == [None]
-    assert len(complaints) == 1
-    assert words in complaints[0]
+    assert len(warnings) == 1
+    assert words in warnings[0]
 
 
 def test_a_sidecar_that_hangs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -178,9 +178,9 @@ def test_a_sidecar_that_hangs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -
         listening.listen()
         with pytest.raises(SidecarGone, match="did not answer within"):
             sidecar.reload(str(path))
-        complaints: list[str] = []
-        StatusFollower(str(path), lambda _update: None, complaints.append).once()
-    assert complaints == ["the sidecar did not answer within 0.1 s"]
+        warnings: list[str] = []
+        StatusFollower(str(path), lambda _update: None, warnings.append).once()
+    assert warnings == ["the sidecar did not answer within 0.1 s"]
 
 
 def test_lines_in_pieces(tmp_path: Path) -> None:

@@ -204,17 +204,17 @@ def test_an_internal_error_empties_the_view(api, tmp_path):
 
 
 def test_a_view_that_cannot_be_replaced_is_removed_and_written_later(api, tmp_path):
-    obstacle = tmp_path / f".{VIEW_FILE}.new"
+    blocking_directory = tmp_path / f".{VIEW_FILE}.new"
 
     def is_in_the_way():
         with contextlib.suppress(FileExistsError):  # The agent is writing its draft right now.
-            obstacle.mkdir()
-        return obstacle.is_dir()
+            blocking_directory.mkdir()
+        return blocking_directory.is_dir()
 
     wait_until(is_in_the_way, 10, "a folder has the name of the draft")
     api.address = "192.0.2.2"
     wait_until(lambda: not (tmp_path / VIEW_FILE).exists(), 10, "the old view is gone")
-    obstacle.rmdir()
+    blocking_directory.rmdir()
     wait_for(tmp_path, "192.0.2.2")
 
 

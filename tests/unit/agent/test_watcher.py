@@ -129,10 +129,10 @@ def test_a_version_that_is_too_old(api: FakeApi, followed: Followed) -> None:
     api.send("ERROR", code=410, message="too old resource version")
     wait_for(lambda: len(api.asked(f"GET {NODES}?fieldSelector")) == 2, "a second list")
     wait_for(lambda: api._watches - first_watch, "a second watch")
-    api.trouble[f"GET {NODES}?watch"] = (410, b'{"message":"Gone"}')
+    api.failures[f"GET {NODES}?watch"] = (410, b'{"message":"Gone"}')
     api.end_watches()
     wait_for(lambda: len(api.asked(f"GET {NODES}?fieldSelector")) >= 4, "a list after each refusal")
-    api.trouble.clear()
+    api.failures.clear()
     api.wait_watching()
 
 
@@ -176,18 +176,18 @@ def test_an_outage_says_nothing_about_the_object(api: FakeApi, followed: Followe
 def test_a_refused_list_says_nothing_about_the_object(
     api: FakeApi, followed: Followed, status: int, body: bytes
 ) -> None:
-    api.trouble["GET "] = (status, body)
+    api.failures["GET "] = (status, body)
     followed.start()
     wait_for(lambda: len(api.requests) > 3)
     assert not followed.ear.told
-    api.trouble.clear()
+    api.failures.clear()
     followed.wait_told(None)
     lines = followed.log().splitlines()
     assert len(lines) == 1 + (status == 500), "said once, not with every attempt"
 
 
 def test_waits_grow_and_are_short_while_nobody_listens(api: FakeApi, followed: Followed) -> None:
-    api.trouble["GET "] = (503, b"")
+    api.failures["GET "] = (503, b"")
     waits = [followed.watcher.once() for _ in range(10)]
     assert waits[0] <= 0.2
     assert 15 <= waits[-1] <= 30
