@@ -93,7 +93,7 @@ def story() -> Story:
     return told
 
 
-def test_the_picture_fits_every_terminal() -> None:
+def test_the_screen_fits_every_terminal() -> None:
     lines = [paint(line, 80, colour=False) for line in render_frame(story())]
     assert len(lines) <= ROWS
     assert all(len(line) <= 80 for line in lines)
@@ -105,7 +105,7 @@ def test_the_picture_fits_every_terminal() -> None:
     assert [len(paint(line, 20, colour=False)) <= 20 for line in render_frame(story(), 20)] == [True] * len(lines)
 
 
-def test_the_picture_of_a_simulation_says_so() -> None:
+def test_the_screen_of_a_simulation_says_so() -> None:
     simulated = story()
     simulated.simulated = True
     assert "SIMULATED" in paint(render_frame(simulated)[0], 80, colour=False)

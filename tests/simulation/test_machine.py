@@ -25,7 +25,7 @@ HALF_A_MINUTE_S = 32.0
 PERCENT = st.integers(0, 40).map(lambda number: number / 100)
 
 
-def standing_of(host: Host) -> dict[str, Any]:
+def state_of(host: Host) -> dict[str, Any]:
     """Everything of a Strict engine that a packet of an attacker must not change."""
     engine = host.engine
     assert engine is not None
@@ -195,9 +195,9 @@ class Cluster(RuleBasedStateMachine):
             if not quiet or self.is_stalled_by_clock(host):
                 self.world.inject(data, claims, number)
                 continue
-            before, (takeover, dead) = standing_of(host), deadlines_of(host)
+            before, (takeover, dead) = state_of(host), deadlines_of(host)
             self.world.inject(data, claims, number)
-            assert standing_of(host) == before
+            assert state_of(host) == before
             limit = max(self.world.now, takeover), max(self.world.now, dead)
             later = deadlines_of(host)
             assert all(new <= old + VERIFY_WAIT_S + 0.128 for new, old in zip(later, limit, strict=True)), (
@@ -210,7 +210,9 @@ class Cluster(RuleBasedStateMachine):
         return host.holds and self.world.now - host.spoke_at > 2 * self.interval_s
 
     def is_news(self, host: Host, data: bytes) -> bool:
-        """Whether a recorded packet was kept from this member, or answers its open challenge: then it is as good as new."""
+        """Whether a recorded packet was kept from this member, or answers its open challenge: then it is as good as
+        new.
+        """
         engine = host.engine
         if engine is None or engine.strict is None:
             return True

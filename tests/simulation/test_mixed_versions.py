@@ -13,7 +13,7 @@ from lab.released import unpack
 from simulation.bsd_members import FreeBsd
 from simulation.successors import LEAVES, LOSSLESS, established, serves_throughout
 from simulation.test_bsd import config_beside
-from simulation.test_successor import DOWN, LIMITED, advertise, overtake, trouble
+from simulation.test_successor import DOWN, LIMITED, advertise, demote, overtake
 from simulation.world import World
 
 pytestmark = pytest.mark.acceptance  # They need the history of the checkout.
@@ -117,6 +117,6 @@ def test_equal_compatible_masters_never_both_step_down(old, number, apart_s):
 def test_both_versions_prefer_a_new_member_that_some_clients_reach(old, numbers, limited):
     world = established((200, 150, 100), versions=dict.fromkeys(numbers, old), preemption=Preemption(enabled=True))
     for number in world.hosts:
-        trouble(world, number, *(LIMITED if number == limited else DOWN))
+        demote(world, number, *(LIMITED if number == limited else DOWN))
     assert world.masters() == [limited] or limited in numbers
     assert_one_lasting_master(world)

@@ -1,4 +1,6 @@
-"""Provisional masters: who has the addresses after a power cut, and after a start behind a port that does not forward yet."""
+"""Provisional masters: who has the addresses after a power cut, and after a start behind a port that does not forward
+yet.
+"""
 
 from itertools import permutations, product
 
@@ -148,7 +150,10 @@ VERSIONS = [(Engine, Engine), (Engine, PreviousEngine), (PreviousEngine, Engine)
 
 
 def meet(versions: tuple[type[Engine], type[Engine]], established: tuple[bool, bool], seed: int) -> World:
-    """Two masters from the moment when they can hear each other. The first has the better rank. With odd seeds, they have met before."""
+    """Two masters from the moment when they can hear each other.
+
+    The first has the better rank. With odd seeds, they have met before.
+    """
     world = make_world(seed, 0, 16)
     for host, version in zip(world.hosts.values(), versions, strict=True):
         host.version = version

@@ -1,7 +1,9 @@
-"""Promises with numbers, each on many seeds: who succeeds, how soon, and for how long two masters can exist.
+"""Timing guarantees, each tested with many seeds: who takes over, how soon, and for how long two
+masters can exist.
 
-Two masters: between the successor's first advert and its arrival, one network delay, and, where the old master does not
-know the successor yet, two more for a question and its answer. Compatible asks nobody.
+Two masters exist from the successor's first advert until it arrives, which is one network delay. If
+the old master has not verified the successor yet, a challenge and its answer add two more.
+Compatible mode has no challenges.
 """
 
 from typing import Any
@@ -162,7 +164,7 @@ def test_a_partition_makes_two_masters_and_healing_one(mode: Mode, seed: int) ->
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("lost", [False, True])
 def test_masters_who_never_met_settle_as_well(lost: bool, seed: int) -> None:
-    """Strangers to each other, perhaps with counters from long ago."""
+    """The members do not know each other, and may start with counters from long ago."""
     world = make_world(seed, 3)
     world.network.partition({1}, {2}, {3})
     world.boot(lost=lost)
@@ -235,7 +237,7 @@ def test_two_compatible_masters_of_equal_rank_part(seed: int) -> None:
 
 @pytest.mark.parametrize("seed", FEW_SEEDS)
 @pytest.mark.slow
-def test_a_storm_of_recordings_moves_no_election_and_keeps_nobody_out(seed: int) -> None:
+def test_a_storm_of_replays_moves_no_election_and_keeps_nobody_out(seed: int) -> None:
     """Everything ever said is sent again, 5000 packets a second, while a member dies and one starts."""
     world = settled(seed, 4)
     for number in (1, 2):
@@ -268,19 +270,19 @@ def test_a_storm_of_recordings_moves_no_election_and_keeps_nobody_out(seed: int)
 
 @pytest.mark.parametrize("seed", FEW_SEEDS)
 @pytest.mark.slow
-def test_a_start_amid_a_storm_of_its_own_recordings(seed: int) -> None:
-    """The hardest of replays: the questions that a member asked in its former life, while it asks again."""
+def test_a_start_amid_a_storm_of_its_own_replays(seed: int) -> None:
+    """The hardest of replays: the challenges that a member sent in its former run, while it sends new ones."""
     world = settled(seed, 2)
     world.crash(2)
-    questions = [packet for sender, packet in world.network.recorded if sender == 2]
-    assert questions
+    challenges = [packet for sender, packet in world.network.recorded if sender == 2]
+    assert challenges
     for _ in range(100):
-        for packet in questions * 5:
+        for packet in challenges * 5:
             world.inject(packet, 2)
         world.run(0.001)
     world.boot(2)
     for _ in range(4000):
-        for packet in questions * 2:
+        for packet in challenges * 2:
             world.inject(packet, 2)
         world.run(0.001)
     assert world.masters() == [1]
@@ -288,7 +290,7 @@ def test_a_start_amid_a_storm_of_its_own_recordings(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_network_that_doubles_packets_costs_no_questions(seed: int) -> None:
+def test_a_network_that_doubles_packets_costs_no_challenges(seed: int) -> None:
     world = settled(seed, 4)
     world.set_weather(duplication=1.0)
     world.run(1)
@@ -328,14 +330,16 @@ def test_a_large_group_that_starts_at_once_is_no_storm(seed: int) -> None:
         codec = world.engine(number).strict
         assert codec
         known = {peer.source for peer in codec.peers.values()}
-        assert {f"10.0.0.{heir}" for heir in range(1, 9)} - {f"10.0.0.{number}"} <= known, (
+        assert {f"10.0.0.{successor}" for successor in range(1, 9)} - {f"10.0.0.{number}"} <= known, (
             "who succeeds is believed at once"
         )
 
 
 @pytest.mark.parametrize("seed", FEW_SEEDS)
 def test_a_successor_that_nobody_knows_is_no_storm(seed: int) -> None:
-    """Each of the others asks it once, or twice where the answer takes long, although it hears the answers to all others."""
+    """Each of the others asks it once, or twice where the answer takes long, although it hears the answers to all
+    others.
+    """
     members = 24
     world = World([make_config(advskew=10 * number) for number in range(members)], seed, LAN)
     world.boot(1)

@@ -101,7 +101,7 @@ def gap_after_a_death(priorities, also_dead=()):
 
 @pytest.mark.parametrize("priority, extra_s", [(100, 0.001), (255, 0.02)])
 @pytest.mark.parametrize("also_dead", [(), (2, 3, 4), (3, 4, 5)])
-def test_the_agreement_costs_little_time_even_if_members_on_record_are_dead(priority, extra_s, also_dead):
+def test_the_agreement_costs_little_time_even_if_known_members_are_dead(priority, extra_s, also_dead):
     alone_s = gap_after_a_death((priority,) * 2)
     assert gap_after_a_death((priority,) * 5, also_dead) < alone_s + extra_s
 
@@ -321,7 +321,7 @@ LIMITED = "host", 192, Fitness.LIMITED
 DOWN = "health/web", 128, Fitness.FAILING
 
 
-def trouble(world, number, name, amount, fitness=Fitness.ABLE):
+def demote(world, number, name, amount, fitness=Fitness.ABLE):
     world.do(number, lambda engine, now: engine.set_demotion(name, amount, now, fitness))
     world.run(5)
 
@@ -345,16 +345,16 @@ def preempting_pair(kind, advskews):
 def test_a_host_that_some_clients_reach_beats_one_whose_service_is_down(kind, advskews, order):
     world = preempting_pair(kind, advskews)
     for number in order:
-        trouble(world, number, *(LIMITED if number == 1 else DOWN))
+        demote(world, number, *(LIMITED if number == 1 else DOWN))
     assert world.masters() == [1]
-    trouble(world, 1, "manual", 100)
+    demote(world, 1, "manual", 100)
     assert world.masters() == [1]
-    trouble(world, 2, "health/web", 0)
+    demote(world, 2, "health/web", 0)
     assert world.masters() == [2]
 
 
 def test_a_host_that_some_clients_reach_is_no_better_if_its_own_service_is_down_too():
     world = preempting_pair("Strict", (0, 100))
     for number, problem in ((2, DOWN), (1, LIMITED), (1, DOWN)):
-        trouble(world, number, *problem)
+        demote(world, number, *problem)
     assert world.masters() == [2]

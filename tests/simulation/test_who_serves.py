@@ -6,7 +6,7 @@ import pytest
 
 from carp_protocol.fitness import Fitness
 from simulation.bsd_members import FreeBsd, OpenBsd
-from simulation.service_judge import History, Machine, MixedHistory
+from simulation.service_oracle import History, Machine, MixedHistory
 
 EVENTS = 40
 
@@ -15,7 +15,7 @@ EVENTS = 40
 def test_the_master_can_serve_if_any_member_can(seed):
     history = History(seed)
     history.run(EVENTS)
-    assert history.verdicts
+    assert history.checks_made
 
 
 @pytest.mark.parametrize("seed", range(int(os.environ.get("SEEDS", "10"))))
@@ -23,7 +23,7 @@ def test_the_master_can_serve_if_any_member_can(seed):
 def test_the_same_holds_beside_a_bsd(kernel, seed):
     history = MixedHistory(seed, kernel)
     history.run(EVENTS)
-    assert history.verdicts
+    assert history.checks_made
 
 
 class OnlyDemotions(Machine):
@@ -31,7 +31,7 @@ class OnlyDemotions(Machine):
         super().demote(name, amount, Fitness.ABLE)
 
 
-def test_the_judge_objects_to_members_that_compare_only_demotions():
+def test_the_oracle_rejects_members_that_compare_only_demotions():
     def run_all():
         for seed in range(20):
             History(seed, OnlyDemotions).run(EVENTS)

@@ -1,4 +1,6 @@
-"""The simulated world of the demo with more faults, and with a record of the times that had more or fewer masters than one."""
+"""The simulated world of the demo with more faults, and with a record of the times that had more or fewer masters than
+one.
+"""
 
 __all__ = ["CLIENT", "KERNEL_S", "World", "settle_limit_s"]
 
@@ -15,7 +17,9 @@ from carp_sidecar.demo.simulated.network import Impairments
 from carp_sidecar.demo.simulated.world import CLIENT, KERNEL_S
 
 MAX_PACKETS_PER_S = 150
-"""Of one member with adverts every second, whatever is done to it: the budgets of answers and questions, and its own adverts."""
+"""The limit for one member that advertises every second: its rate limits for replies and challenges, plus its
+adverts.
+"""
 
 
 def settle_limit_s(interval_s: float, mode: Mode = Mode.STRICT) -> float:

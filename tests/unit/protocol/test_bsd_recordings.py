@@ -1,4 +1,7 @@
-"""We accept the recorded adverts of the BSD kernels (tests/vectors/bsd). Our codec and the simulated members send the same bytes."""
+"""We accept the recorded adverts of the BSD kernels (tests/vectors/bsd).
+
+Our codec and the simulated members send the same bytes.
+"""
 
 import random
 from ipaddress import ip_address
@@ -70,6 +73,6 @@ def test_a_recorded_bow_out_is_ours():
     )
 
 
-def test_only_the_answer_of_the_backup_to_an_announcement_is_an_objection():
+def test_only_the_answer_of_the_backup_to_an_announcement_counts_as_a_defense():
     decoded = [decode_frame_untrusted(frame) for frame in frames(VECTORS / "bsd/freebsd-backup-and-kubecarp.pcap")]
     assert [one for one in decoded if isinstance(one, ArpDefense)] == [("10.77.0.100", "02:00:00:00:00:01")]

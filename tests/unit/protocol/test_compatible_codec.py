@@ -1,4 +1,6 @@
-"""Adverts as carp(4) exchanges them: the acceptance table of CARP.md 1.4, counters, echoes, and changes that roll out."""
+"""Adverts as carp(4) exchanges them: the acceptance table of CARP.md 1.4, counters, echoes, and changes that roll
+out.
+"""
 
 import random
 import struct

@@ -240,7 +240,7 @@ def test_keys_are_written_as_the_caller_wants() -> None:
     assert key_texts(config.groups[0]) == {"key": "6b" * 32, "accept_keys": ["6c" * 32]}
 
 
-def test_a_password_that_is_no_text_is_a_sentence() -> None:
+def test_a_password_that_is_no_text_gets_a_message() -> None:
     group = make_group(authentication=Authentication(mode=Mode.COMPATIBLE, key=b"\xff"))
     with pytest.raises(ValueError, match="group intranet: the password is not UTF-8 text"):
         key_texts(group)

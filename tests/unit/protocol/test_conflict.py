@@ -26,7 +26,7 @@ class Master:
 
     def advance(self, seconds: float) -> None:
         self.now += seconds
-        if mac := self.detector.judge(self.now):
+        if mac := self.detector.evaluate(self.now):
             self.found.append(mac)
 
 

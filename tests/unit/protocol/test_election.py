@@ -1,4 +1,4 @@
-"""Who gives way to whom: CARP.md 3.3 row by row, and the total order of Strict."""
+"""Which master steps down: CARP.md 3.3 row by row, and the total order of Strict mode."""
 
 from itertools import product
 
@@ -161,7 +161,8 @@ def test_of_two_compatible_masters_at_least_one_goes(
 @pytest.mark.parametrize(
     "dialect, advskew, demotion, sent",
     [
-        (COMMON, 0, 0, (1, 0, 0)), (COMMON, 0, 1, (1, 1, 0)), (COMMON, 100, 50, (1, 150, 0)), (COMMON, 0, 254, (1, 240, 0)),
+        (COMMON, 0, 0, (1, 0, 0)), (COMMON, 0, 1, (1, 1, 0)), (COMMON, 100, 50, (1, 150, 0)),
+        (COMMON, 0, 254, (1, 240, 0)),
         (COMMON, 200, 100, (1, 240, 0)), (COMMON, 254, 0, (1, 254, 0)), (COMMON, 250, 1, (1, 250, 0)),
         (OPENBSD, 0, 1, (1, 0, 1)), (OPENBSD, 100, 254, (1, 100, 254)),
     ],

@@ -75,7 +75,8 @@ def test_a_master_advertises_every_base_plus_skew(
     assert {(header.advbase, header.advskew, header.demotion) for _, header in sent} == {(advbase, advskew, 0)}
 
 
-# CARP.md 3.3: state, dialect, preempt, my advskew, my demotion, his (advbase, advskew, byte 4), my state after, and why.
+# CARP.md 3.3: state, dialect, preempt, my advskew, my demotion, his (advbase, advskew, byte 4), my state after, and
+# why.
 M, B = State.MASTER, State.BACKUP
 RECEPTION = [
     (M, COMMON, False, 100, 0, (1, 0, 0), B, Reason.BETTER_MASTER),

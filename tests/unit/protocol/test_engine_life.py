@@ -61,7 +61,7 @@ def test_link_down_drops_everything_at_once_and_up_listens(mode: Mode) -> None:
 
 
 def test_a_master_whose_link_flapped_says_that_it_holds_nothing_any_more() -> None:
-    """Its host answers the probes of those who doubt it: without a word they would wait for the dead time."""
+    """Its host answers probes, so without a bow-out the backups would wait for the whole dead time."""
     one, other = pair()
     one.engine.link_changed(False, one.now)
     one.engine.link_changed(True, one.now + 0.1)
@@ -254,10 +254,10 @@ def test_one_refusal_of_the_kernel_suspends_preemption_for_a_minute_only() -> No
     one, other = pair(preemption=Preemption(enabled=True))
     one.engine.addresses_failed(one.now)
     run_together([one, other], 55)
-    assert one.engine.restraint.suspension(0.0, one.now) is Suspension.ADDRESS_FAILED
+    assert one.engine.hold_off.suspension(0.0, one.now) is Suspension.ADDRESS_FAILED
     assert (one.state(), other.state()) == (State.BACKUP, State.MASTER)
     run_together([one, other], 10)
-    assert one.engine.restraint.suspension(0.0, one.now) is None
+    assert one.engine.hold_off.suspension(0.0, one.now) is None
     assert (one.state(), other.state()) == (State.MASTER, State.BACKUP)
 
 
@@ -281,7 +281,7 @@ def test_a_backup_has_nothing_that_can_fail() -> None:
     assert member.state() is State.BACKUP
 
 
-def test_a_stranger_who_answers_for_the_address_is_waited_for_and_reported() -> None:
+def test_a_foreign_host_that_answers_for_the_address_is_waited_for_and_reported() -> None:
     member = Member.make().start()
     assert ProbeAddress() in member.effects()
     member.advance(0.02)
@@ -440,19 +440,19 @@ def test_a_handover_to_a_demoted_backup_does_not_bounce() -> None:
 def test_a_member_without_the_first_group_of_a_sync_group_leaves_the_others_where_they_are() -> None:
     """The master gives way to the host that has the first group. A third host would have to give way as well."""
     one, other = pair(preemption=Preemption(enabled=True))
-    other.engine.restraint.waits_for_first = True
+    other.engine.hold_off.waits_for_first = True
     one.engine.set_demotion("sync-group", APART_DEMOTION, one.now)
     run_together([one, other], 5)
     assert (one.state(), other.state()) == (State.MASTER, State.BACKUP)
     one.engine.set_demotion("health", 10, one.now)
     run_together([one, other], 5)
     assert (one.state(), other.state()) == (State.BACKUP, State.MASTER), "another demotion counts"
-    one.engine.restraint.waits_for_first = True
+    one.engine.hold_off.waits_for_first = True
     one.engine.set_demotion("health", 0, one.now)
     one.engine.set_demotion("sync-group", 0, one.now)
     run_together([one, other], 5)
     assert (one.state(), other.state()) == (State.BACKUP, State.MASTER), "it does not preempt"
-    one.engine.restraint.waits_for_first = False
+    one.engine.hold_off.waits_for_first = False
     run_together([one, other], 5)
     assert (one.state(), other.state()) == (State.MASTER, State.BACKUP)
 

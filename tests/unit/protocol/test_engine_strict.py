@@ -1,4 +1,6 @@
-"""A Strict member among its like: start, suspicion, ranks, handover, preemption."""
+"""A Strict member among other Strict members: start, failure detection, ranks, handover and
+preemption.
+"""
 
 from dataclasses import replace
 from itertools import pairwise
@@ -285,7 +287,7 @@ def test_who_handed_over_does_not_take_back_until_allowed() -> None:
     one.engine.handover(one.now)
     run_together([one, other], 20)
     assert other.state() is State.MASTER
-    one.engine.restraint.lift()
+    one.engine.hold_off.lift()
     run_together([one, other], 2)
     assert one.state() is State.MASTER
 

@@ -152,11 +152,10 @@ def test_beside_a_compatible_group_of_its_sync_group_only_demotions_count():
 )
 def test_checks_that_demote_by_less_than_the_default_are_a_preference(checks, required, fitness):
     check = HealthCheck(name="", action=TcpSocket(port=80))
-    standings = [
-        (replace(check, name=str(number), demotion=amount), standing)
-        for number, (amount, standing) in enumerate(checks)
+    statuses = [
+        (replace(check, name=str(number), demotion=amount), status) for number, (amount, status) in enumerate(checks)
     ]
-    assert health_fitness(standings, health_demotions(standings, required, demoted=False)) is fitness
+    assert health_fitness(statuses, health_demotions(statuses, required, demoted=False)) is fitness
 
 
 @pytest.mark.parametrize(

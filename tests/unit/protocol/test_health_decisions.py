@@ -1,4 +1,6 @@
-"""Health checks: when one counts as passing, what all of a group mean for the member, and how often a flapping one moves the address."""
+"""Health checks: when one counts as passing, what all of a group mean for the member, and how often a flapping one
+moves the address.
+"""
 
 import random
 from collections.abc import Iterator
@@ -98,7 +100,7 @@ def check(name: str, demotion: int | None = 128) -> HealthCheck:
 
 
 @pytest.mark.parametrize(
-    "standings, required, demoted, expected",
+    "statuses, required, demoted, expected",
     [
         ((P, P), 0, False, (0, 0)),
         ((P, F), 0, False, (0, 128)),
@@ -114,9 +116,9 @@ def check(name: str, demotion: int | None = 128) -> HealthCheck:
     ],
 )
 def test_checks_demote_a_member_when_too_few_pass(
-    standings: tuple[HealthStatus, ...], required: int, demoted: bool, expected: tuple[int, ...]
+    statuses: tuple[HealthStatus, ...], required: int, demoted: bool, expected: tuple[int, ...]
 ) -> None:
-    checks = [(check(str(index)), standing) for index, standing in enumerate(standings)]
+    checks = [(check(str(index)), status) for index, status in enumerate(statuses)]
     assert tuple(health_demotions(checks, required, demoted=demoted).values()) == expected
 
 

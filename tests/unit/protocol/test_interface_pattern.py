@@ -33,7 +33,7 @@ def test_useful_patterns(pattern: str) -> None:
         ("a*" * 9 + "$", "has 9 repetitions and alternatives"),
     ],
 )
-def test_other_patterns_get_a_sentence(pattern: str, words: str) -> None:
+def test_other_patterns_get_a_message(pattern: str, words: str) -> None:
     assert words in (pattern_problem(pattern) or "")
 
 

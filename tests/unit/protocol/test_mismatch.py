@@ -1,4 +1,6 @@
-"""The sentence that says which side is wrong, and the notes on settings that work badly with a BSD."""
+"""The message that says which side's settings are wrong, and the warnings about settings that work
+badly with a BSD.
+"""
 
 import random
 from ipaddress import ip_address
@@ -82,7 +84,7 @@ def test_strict_adverts_are_recognized_by_a_compatible_member_only():
 
 
 @pytest.mark.parametrize("dialect", Dialect)
-def test_a_member_with_our_settings_gets_no_sentence(dialect):
+def test_a_member_with_our_settings_gets_no_message(dialect):
     config = compatible("fd00::1 fe80::1", dialect=dialect)
     assert cause(config, advert_of(config)) == ""
 
@@ -119,7 +121,7 @@ CHECKED = {"health_checks": (HealthCheck(name="web", action=TcpSocket(port=80)),
         (make_config(advskew=250, **UNICAST, **CHECKED), []),
     ],
 )
-def test_doubtful_settings(config, expected):
+def test_interop_warnings(config, expected):
     assert [setting for setting, _ in interop_warnings(config)] == expected
 
 

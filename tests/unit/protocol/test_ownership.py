@@ -23,7 +23,7 @@ V4, V6 = "10.0.0.100", "fd00::100"
 
 
 class Owner:
-    """One member and the questions it has for its kernel."""
+    """One member and its requests to the kernel."""
 
     def __init__(self, member: Member) -> None:
         self.member = member
@@ -43,8 +43,8 @@ class Owner:
                 found.append(type(effect))
         return found
 
-    def troubles(self) -> list[str]:
-        """The sentences for the log."""
+    def problems(self) -> list[str]:
+        """Return the messages for the log."""
         return [effect.sentence for effect in self.seen if isinstance(effect, ReportProblem)]
 
     def reasons(self) -> list[Reason]:
@@ -134,7 +134,7 @@ def test_a_kernel_that_refuses_or_says_nothing_costs_the_mastership(owner: Owner
     assert owner.reasons()[-1] is Reason.ADDRESS_FAILED
     assert owner.ownership.state is AddressState.DROPPING
     assert owner.ownership.refusal
-    assert owner.troubles() == [owner.ownership.refusal]
+    assert owner.problems() == [owner.ownership.refusal]
 
 
 def test_answers_to_earlier_requests_mean_nothing(owner: Owner) -> None:
@@ -169,11 +169,13 @@ def test_what_another_program_removes_is_put_back_but_not_for_ever(owner: Owner)
         owner.added()
     owner.ownership.lost("10.0.0.100 was removed", owner.member.now)
     assert owner.look() == [RemoveAddresses]
-    assert owner.troubles()[-1] == "10.0.0.100 was removed again and again; stepping down"
+    assert owner.problems()[-1] == "10.0.0.100 was removed again and again; stepping down"
 
 
 def test_all_addresses_that_are_removed_at_once_count_once(owner: Owner) -> None:
-    """The kernel reports one removal after the other, and the member may have added some again before it reads the last report."""
+    """The kernel reports one removal after the other, and the member may have added some again before it reads the last
+    report.
+    """
     owner.added()
     for last in range(100, 132):
         owner.ownership.lost(f"10.0.0.{last} was removed", owner.member.now)

@@ -104,7 +104,7 @@ def test_a_successor_of_an_earlier_version_counts_as_ready_after_a_second(monkey
     assert successor.state() is State.BACKUP
 
 
-def test_a_recorded_question_starts_no_program() -> None:
+def test_a_replayed_request_starts_no_program() -> None:
     master, successor = members = cluster(0, 50, prepare=PROGRAM)
     master.engine.prepare(master.now, successor_id=2)
     recorded = master.packets()

@@ -31,7 +31,7 @@ def test_a_rule_is_written_as_it_was_read(text: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "parse, text, sentence",
+    "parse, text, message",
     [
         (parse_route, "", "'' is not a network; write it as 10.9.0.0/16, with zeros behind the prefix"),
         (
@@ -47,6 +47,6 @@ def test_a_rule_is_written_as_it_was_read(text: str) -> None:
         (parse_rule, "from 10.0.0.1", "names no table; write for example from 198.51.100.10 table 100"),
     ],
 )
-def test_a_mistake_gets_a_sentence(parse: Callable[[str], object], text: str, sentence: str) -> None:
-    with pytest.raises(ValueError, match=re.escape(sentence)):
+def test_a_mistake_gets_a_message(parse: Callable[[str], object], text: str, message: str) -> None:
+    with pytest.raises(ValueError, match=re.escape(message)):
         parse(text)

@@ -1,4 +1,6 @@
-"""Strict packets: nothing altered passes, nothing old moves anybody, and nobody is locked out."""
+"""Strict packets: altered packets are rejected, replays have no effect, and no member is locked
+out.
+"""
 
 import random
 import struct
@@ -49,7 +51,7 @@ def with_checksum(data: bytes) -> bytes:
 
 
 def acquainted(asker: StrictCodec, other: StrictCodec) -> None:
-    """``asker`` has ``other`` on record: one question, one answer."""
+    """``asker`` verifies ``other`` with one challenge and its answer."""
     question = receive(other, asker.question(MINE, 0.0), source=1)
     assert receive(asker, other.notice(MINE, question)).trust is Trust.FRESH
 
@@ -136,11 +138,11 @@ def test_a_member_that_speaks_otherwise(alter: Any, reason: str) -> None:
 
 
 def test_the_wrong_key() -> None:
-    stranger = make_codec(2, authentication=Authentication(key=OTHER_KEY))
-    assert reason_of(make_codec(), stranger.advert(MINE, 0, 0)) == "bad-digest"
+    newcomer = make_codec(2, authentication=Authentication(key=OTHER_KEY))
+    assert reason_of(make_codec(), newcomer.advert(MINE, 0, 0)) == "bad-digest"
 
 
-def test_what_was_recorded_in_another_group_with_the_same_key_and_vhid_is_a_strangers() -> None:
+def test_what_was_recorded_in_another_group_with_the_same_key_and_vhid_is_unverified() -> None:
     """As on another segment. Its counter is later than that of the same host in this group."""
     here = make_codec(1)
     names = ("web", "db")
@@ -159,7 +161,7 @@ def test_vrrp_is_named() -> None:
     assert reason_of(make_codec(), with_checksum(body)) == "vrrp"
 
 
-def test_a_stranger_is_believed_after_it_answered() -> None:
+def test_an_unknown_sender_is_trusted_after_it_answered() -> None:
     codec, other = make_codec(1), make_codec(2)
     heard = receive(codec, other.advert(MINE, 1.5, 0))
     assert heard.trust is Trust.UNKNOWN
@@ -205,13 +207,13 @@ def test_what_was_heard_before_is_a_replay() -> None:
     acquainted(codec, other)
     first, second = other.advert(MINE, 0, 0), other.advert(MINE, 0, 0)
     assert receive(codec, second).trust is Trust.FRESH
-    on_record = replace(codec.peers[2])
+    recorded_peer = replace(codec.peers[2])
     assert reason_of(codec, second) == "replay"
     assert receive(codec, first).trust is Trust.STALE
-    assert codec.peers[2] == on_record
+    assert codec.peers[2] == recorded_peer
 
 
-def test_recordings_of_a_former_life_are_strangers_after_everybody_restarted() -> None:
+def test_replays_of_a_former_run_are_unverified_after_everybody_restarted() -> None:
     other = make_codec(2)
     recorded = [
         other.advert(MINE, 0, 0),
@@ -300,7 +302,7 @@ def test_keys_rotate_without_a_gap() -> None:
     assert reason_of(one, make_codec(3).advert(MINE, 0, 0)) == "bad-digest"
 
 
-def test_peers_on_record_are_bounded_and_who_was_silent_longest_goes() -> None:
+def test_known_peers_are_bounded_and_who_was_silent_longest_goes() -> None:
     codec = make_codec(1)
     for number in range(2, 300):
         other = make_codec(number)
@@ -311,14 +313,14 @@ def test_peers_on_record_are_bounded_and_who_was_silent_longest_goes() -> None:
     assert 299 in codec.peers
 
 
-def test_a_master_that_answers_a_stranger_asks_back() -> None:
-    master, stranger = make_codec(1), make_codec(2)
-    question = receive(master, stranger.question(MINE, 0.0))
+def test_a_master_that_answers_an_unknown_sender_challenges_it() -> None:
+    master, newcomer = make_codec(1), make_codec(2)
+    question = receive(master, newcomer.question(MINE, 0.0))
     _, answer = parse(master.advert(MINE, 3.0, 0.0, answer_to=question))
-    assert (answer.kind, answer.answer, answer.peer_id) == (Kind.ADVERT, stranger._challenge, 2)
+    assert (answer.kind, answer.answer, answer.peer_id) == (Kind.ADVERT, newcomer._challenge, 2)
     assert answer.challenge != 0
-    acquainted(master, stranger)
-    _, answer = parse(master.advert(MINE, 3.0, 0.0, answer_to=receive(master, stranger.question(MINE, 0.1))))
+    acquainted(master, newcomer)
+    _, answer = parse(master.advert(MINE, 3.0, 0.0, answer_to=receive(master, newcomer.question(MINE, 0.1))))
     assert answer.challenge == 0
 
 
@@ -336,7 +338,7 @@ def test_only_those_meant_reply() -> None:
     assert codec.reply(MINE, everybody._replace(trust=Trust.STALE, peer_id=3), None, 0.0) == []
 
 
-def test_a_flood_of_recorded_questions_leaves_room_for_the_real_ones() -> None:
+def test_a_flood_of_recorded_challenges_leaves_room_for_the_real_ones() -> None:
     codec, other = make_codec(1), make_codec(2)
     recorded = receive(codec, other.question(MINE, 0.0))._replace(trust=Trust.STALE)
     assert sum(len(codec.reply(MINE, recorded, 1.0, 0.0)) for _ in range(1000)) <= 8

@@ -1,4 +1,7 @@
-"""The timeline of a failover: which lines count, and what a page may contain. `netns/test_timeline.py` has the logs of real members."""
+"""The timeline of a failover: which lines count, and what a page may contain.
+
+`netns/test_timeline.py` has the logs of real members.
+"""
 
 import json
 from typing import Any

@@ -24,7 +24,8 @@ COMMON, OPENBSD, STRICT = Dialect.COMMON, Dialect.OPENBSD, None
 @pytest.mark.parametrize(
     "dialect, interval_s, advskew, dead_s",
     [
-        (COMMON, 1, 0, 3.000), (COMMON, 1, 100, 3.391), (COMMON, 1, 254, 3.992), (COMMON, 2, 100, 6.391), (COMMON, 255, 254, 765.992),
+        (COMMON, 1, 0, 3.000), (COMMON, 1, 100, 3.391), (COMMON, 1, 254, 3.992),
+        (COMMON, 2, 100, 6.391), (COMMON, 255, 254, 765.992),
         (OPENBSD, 1, 0, 3.000), (OPENBSD, 1, 100, 4.172), (OPENBSD, 1, 254, 5.977), (OPENBSD, 2, 100, 7.172),
         (STRICT, 1, 0, 3.125), (STRICT, 1, 100, 3.516), (STRICT, 0.1, 100, 0.3516), (STRICT, 2, 100, 7.031),
     ],
@@ -91,7 +92,7 @@ def test_a_master_steps_down_before_the_best_backup_acts(dialect: Dialect | None
 
 
 @pytest.mark.parametrize("interval_s", [0.01, 0.1, 1.0, 60.0])
-def test_ranks_follow_the_standing_and_the_demoted_come_last(interval_s: float) -> None:
+def test_ranks_follow_the_advskew_and_the_demoted_come_last(interval_s: float) -> None:
     timing = timing_of(config(STRICT, interval_s, 0))
     ranks = [Rank(1, skew, demotion) for demotion in (0, 1, 128, 254) for skew in (0, 1, 100, 254)]
     delays = [timing.rank_delay_s(rank) for rank in ranks]

@@ -1,6 +1,7 @@
-"""Random histories of a group, and a judge that knows which members can really serve.
+"""Random histories of a group, and an oracle that knows which members can really serve.
 
-The members decide with the real engine and the real pure functions. The judge never asks them, but looks at their hosts and services.
+The members decide with the real engine and the real pure functions. The oracle never asks them, but
+inspects their hosts and services.
 """
 
 __all__ = ["LIMIT_S", "History", "Machine", "MixedHistory"]
@@ -65,7 +66,7 @@ class Machine:
         return self.runs and self.has_address and self.service_runs and self.manual is not None
 
     def start(self):
-        self.thresholds, self.wanted, self.lacks_route = Thresholds(1, 3), None, None
+        self.thresholds, self.desired, self.lacks_route = Thresholds(1, 3), None, None
         self.world.boot(self.number)
         self.apply_manual()
         self.apply_health()
@@ -87,15 +88,15 @@ class Machine:
         self.thresholds.observe(self.service_runs, self.world.now)
         self.apply_health()
 
-    def standings(self):
+    def statuses(self):
         unless_passing = HealthStatus.RECOVERING if self.thresholds.is_recovering else HealthStatus.FAILING
         return [(CHECK, HealthStatus.PASSING if self.thresholds.passing else unless_passing)]
 
     def apply_health(self):
-        amounts = health.health_demotions(self.standings(), 0, demoted=True)
-        self.demote("health/service", amounts["service"], health.health_fitness(self.standings(), amounts))
+        amounts = health.health_demotions(self.statuses(), 0, demoted=True)
+        self.demote("health/service", amounts["service"], health.health_fitness(self.statuses(), amounts))
 
-    def look_at_routes(self):
+    def poll_routes(self):
         self.lacks_route = not self.has_address
         self.reconcile()
 
@@ -104,21 +105,24 @@ class Machine:
         links.replace(
             [ETH0], [Address(index=2, address=address_of(self.number), prefix=24, family=4)] if self.has_address else []
         )
-        wanted = desired_state(self.config, self.picture(links), self.wanted)
-        self.wanted = None if isinstance(wanted, NoInterface) else wanted
-        if self.wanted:
-            self.apply_wanted()
-        self.world.do(self.number, lambda engine, now: engine.link_changed(self.wanted is not None, now))
+        desired = desired_state(self.config, self.snapshot(links), self.desired)
+        self.desired = None if isinstance(desired, NoInterface) else desired
+        if self.desired:
+            self.apply_desired()
+        self.world.do(self.number, lambda engine, now: engine.link_changed(self.desired is not None, now))
 
-    def picture(self, links):
+    def snapshot(self, links):
         return HostSnapshot(links, defaultdict(int), "", lacks_route=self.lacks_route, last_subnets=self.last_subnets)
 
-    def apply_wanted(self):
-        self.last_subnets = "eth0", self.wanted.subnets
-        self.demote("host", self.wanted.demotion, self.wanted.fitness)
+    def apply_desired(self):
+        self.last_subnets = "eth0", self.desired.subnets
+        self.demote("host", self.desired.demotion, self.desired.fitness)
 
     def hand_over(self, *, force):
-        """Without the question that the command asks first. The election alone has to correct a move to the wrong member."""
+        """Hand over without the check that the command makes first.
+
+        The election alone has to correct a move to the wrong member.
+        """
         self.world.do(self.number, lambda engine, now: engine.handover(now, force=force))
 
 
@@ -150,14 +154,14 @@ class BsdMachine(Machine):
 
         self.world.do(self.number, apply)
 
-    apply_manual = reconcile = look_at_routes = check
+    apply_manual = reconcile = poll_routes = check
 
     def hand_over(self, *, force):
         self.world.do(self.number, lambda kernel, now: kernel.become_backup(now))
 
 
 class History:
-    """``run`` raises AssertionError with the events so far if the judge objects."""
+    """``run`` raises AssertionError with the events so far if the oracle finds a violation."""
 
     limit_s = LIMIT_S
 
@@ -167,7 +171,7 @@ class History:
         self.world = World(self.configs(), seed)
         self.machines = [machine(self.world, number) for number in self.world.hosts]
         self.apart = set()
-        self.steps = self.verdicts = 0
+        self.steps = self.checks_made = 0
         self.due = self.world.now + self.limit_s
 
     def configs(self):
@@ -270,17 +274,17 @@ class History:
                 if machine.runs and (self.steps + machine.number) % CHECK_STEPS == 0:
                     machine.check()
                 if machine.runs and (self.steps + machine.number) % ROUTE_STEPS == 0:
-                    machine.look_at_routes()
-            objection = self.objection()
-            assert not objection, "\n".join([objection, *self.events])
+                    machine.poll_routes()
+            violation = self.violation()
+            assert not violation, "\n".join([violation, *self.events])
 
-    def objection(self):
+    def violation(self):
         for machine in self.machines:
             if machine.is_deaf and self.world.hosts[machine.number].state is State.MASTER:
                 return f"{machine.number} is master although no advert can reach it"
         if self.world.now < self.due:
             return ""
-        self.verdicts += 1
+        self.checks_made += 1
         for side in self.sides():
             machines = [self.machines[number - 1] for number in side]
             masters = side.intersection(self.world.masters())
@@ -293,7 +297,10 @@ class History:
 
 
 class MixedHistory(History):
-    """A Compatible group with members of one BSD. FreeBSD shows a demotion only to members that preempt, so there all of them do."""
+    """A Compatible group with members of one BSD.
+
+    FreeBSD shows a demotion only to members that preempt, so there all of them do.
+    """
 
     limit_s = 13.0
     """The worst backup waits for 5.4 s, and again if two masters of equal rank have both stepped down."""
@@ -317,5 +324,8 @@ class MixedHistory(History):
         return self.kernel is FreeBsd or super().preempts()
 
     def is_candidate(self, machine):
-        """Adverts of carp(4) do not say why a member is demoted. So one that a person has demoted looks like one that cannot serve."""
+        """Adverts of carp(4) do not say why a member is demoted.
+
+        So one that a person has demoted looks like one that cannot serve.
+        """
         return machine.can_serve and not (machine.manual or machine.config.demotion)

@@ -1,4 +1,6 @@
-"""A Strict member that meets what it does not expect: another master, strangers, recordings, twins, and changes under way."""
+"""How a Strict member handles another master, unknown senders, replays, cloned identities and
+reloads.
+"""
 
 from dataclasses import replace
 
@@ -61,10 +63,10 @@ def test_a_race_is_not_called_a_split_brain() -> None:
     ]
 
 
-# ---- strangers, replays, twins --------------------------------------------------------------------------------
+# ---- unknown senders, replays, twins --------------------------------------------------------------------------
 
 
-def test_a_stranger_is_asked_before_it_is_followed() -> None:
+def test_an_unknown_sender_is_challenged_before_it_is_followed() -> None:
     (master,) = cluster(0)
     advert = master.advance(1.0)[-1][1]
     backup = Member.make(2, advskew=100)
@@ -75,20 +77,20 @@ def test_a_stranger_is_asked_before_it_is_followed() -> None:
     backup.hear(advert, 1)
     assert backup.engine.master is None
     assert backup.rejections() == ["unverified"]
-    (question,) = backup.packets()
-    assert parse(question)[1].peer_id == 1
-    master.hear(question, 2)
+    (challenge,) = backup.packets()
+    assert parse(challenge)[1].peer_id == 1
+    master.hear(challenge, 2)
     talk(master, backup)
     assert backup.engine.master is not None
 
 
-def test_a_recording_is_asked_about_within_a_budget_and_changes_nothing() -> None:
+def test_a_replay_is_challenged_within_a_budget_and_changes_nothing() -> None:
     one, other = cluster(0, 100)
     recorded = [packet for _, packet in one.advance(5)]
     for packet in recorded:
         other.hear(packet, 1)
     other.effects()
-    dead_at, master, peers = other.engine._dead_at, other.engine.master, dict(other.engine.strict.peers)  # type: ignore[union-attr]
+    dead_at, master, peers = other.engine._dead_at, other.engine.master, dict(other.engine.strict.peers)
     for _ in range(200):
         other.hear(recorded[0], 1)
     assert (other.engine._dead_at, other.engine.master) == (dead_at, master)
@@ -97,7 +99,7 @@ def test_a_recording_is_asked_about_within_a_budget_and_changes_nothing() -> Non
     assert set(other.rejections()) == {"replay"}
 
 
-def test_a_network_that_doubles_every_packet_causes_no_questions() -> None:
+def test_a_network_that_doubles_every_packet_causes_no_challenges() -> None:
     one, other = cluster(0, 100)
     for _, packet in one.advance(5):
         other.hear(packet, 1)
@@ -119,7 +121,7 @@ def test_replays_do_not_keep_a_dead_master_alive() -> None:
     assert other.now - died_at < 3.391 + 0.1 + 0.15
 
 
-def test_doubt_puts_a_takeover_off_once_and_keeps_the_ranks_apart() -> None:
+def test_an_unverified_advert_postpones_a_takeover_once_and_keeps_the_ranks_apart() -> None:
     members = cluster(0, 16, 32)
     recorded = [packet for _, packet in members[0].advance(2)]
     for member in members[1:]:
@@ -139,7 +141,7 @@ def test_doubt_puts_a_takeover_off_once_and_keeps_the_ranks_apart() -> None:
     assert plans == pytest.approx([0.02 + 16 * 0.128 / 256, 0.02 + 32 * 0.128 / 256])
 
 
-def test_doubt_puts_the_dead_time_off_once_and_by_little() -> None:
+def test_an_unverified_advert_postpones_the_dead_time_once_and_by_little() -> None:
     one, other = cluster(0, 16, detection=Detection.DEAD_TIME)
     recorded = [packet for _, packet in one.advance(2)]
     for packet in recorded:
