@@ -6,15 +6,15 @@ The pods read and watch a ConfigMap, to which the test writes the time twice a s
 __all__ = ["ApiClients"]
 
 import contextlib
+import math
 import shutil
 import threading
 import time
 from collections import defaultdict
-from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
 
-from lab.api_clients_program import WATCHES
+from lab.api_clients_program import TIMEOUT_S, WATCHES
 from lab.image import KUBECARP
 from lab.namespace import LabError, wait_until
 from lab.real_cluster import READY_S
@@ -27,8 +27,10 @@ _RBAC = "rbac.authorization.k8s.io"
 
 
 class Result(NamedTuple):
-    at: float
-    succeeded: bool
+    """A request and its answer, or a write and its delivery by a watch. ``ended`` is infinite after a failure."""
+
+    began: float
+    ended: float
 
 
 def _object(api_version, kind, name, **fields):
@@ -107,25 +109,21 @@ class ApiClients:
         for node in self._survivors:
             log = self._folder / f"{node}.log"
             for line in log.read_text().splitlines() if log.exists() else ():
-                client, at, succeeded = line.split()
-                results[node, client].append(Result(float(at), succeeded == "1"))
+                client, began, ended = line.split()
+                results[node, client].append(Result(float(began), float(ended)))
         return results
 
     def _all_are_answered(self):
-        answered = [results for results in self._results().values() if results[-1].succeeded]
+        answered = [results for results in self._results().values() if results[-1].ended < math.inf]
         return len(answered) == len(self._survivors) * (WATCHES + 1)
 
     def requests(self):
-        """The results of all requests on new connections."""
+        """For each request on a new connection, when it began, and whether it was answered in time."""
         clients = [results for (_, client), results in self._results().items() if client == "request"]
-        return [result for results in clients for result in results]
+        return [(result.began, result.ended - result.began < TIMEOUT_S) for results in clients for result in results]
 
     def watches_resumed(self, since):
-        """For each watch, the moment at which its longest pause after ``since`` ended. That is now if it lasts."""
+        """For each watch, when it first delivered a value that was written after ``since``. The default is now."""
         now = time.monotonic()
-        resumed = []
-        for (_, client), results in self._results().items():
-            if client != "request":
-                moments = [since, *(result.at for result in results if result.at > since), now]
-                resumed.append(max(pairwise(moments), key=lambda pause: pause[1] - pause[0])[1])
-        return resumed
+        watches = [results for (_, client), results in self._results().items() if client != "request"]
+        return [min((result.ended for result in results if result.began > since), default=now) for results in watches]

@@ -1,12 +1,14 @@
 """Clients of the ClusterIP `kubernetes`. ``lab.api_clients`` runs this program in a pod on each node.
 
-Each line of the log is one result: the name of the client, a time, and 1 for success or 0 for a failure. All hosts of
-the lab share one monotonic clock.
+Each line of the log is one result, with the name of the client and two times. A request has the times at which it
+began and was answered, and a watch those at which a value was written and delivered. The second time is `inf` after a
+failure. All hosts of the lab share one monotonic clock.
 """
 
 import contextlib
 import http.client
 import json
+import math
 import os
 import ssl
 import subprocess
@@ -23,34 +25,32 @@ WATCHES = 3
 """With several watches in each pod, some are likely to use the API server that will die."""
 
 
-def report(log, client, at, succeeded):
-    os.write(log, f"{client} {at:.3f} {int(succeeded)}\n".encode())
+def report(log, client, began, ended):
+    os.write(log, f"{client} {began:.3f} {ended:.3f}\n".encode())
 
 
 def request(log, context):
-    """Read the ConfigMap on a new connection. The result has the time at which the request began."""
+    """Read the ConfigMap on a new connection."""
     began = time.monotonic()
     headers = {"Authorization": f"Bearer {(ACCOUNT / 'token').read_text()}"}
     connection = http.client.HTTPSConnection(os.environ["KUBERNETES_SERVICE_HOST"], timeout=TIMEOUT_S, context=context)
-    succeeded = False
+    answered = math.inf
     with contextlib.closing(connection), contextlib.suppress(OSError, http.client.HTTPException):
         connection.request("GET", f"{CONFIG_MAPS}/clock", headers=headers)
-        succeeded = connection.getresponse().status == http.client.OK and time.monotonic() - began < TIMEOUT_S
-    report(log, "request", began, succeeded)
+        if connection.getresponse().status == http.client.OK:
+            answered = time.monotonic()
+    report(log, "request", began, answered)
 
 
 def watch(log, client):
-    """Watch the ConfigMap with kubectl, and start again when the watch ends. Only a new value counts as a result."""
-    newest = 0.0
+    """Watch the ConfigMap with kubectl, and start again when the watch ends."""
     command = ["/kubectl", "get", "--raw", f"{CONFIG_MAPS}?watch=1&resourceVersion=0&fieldSelector=metadata.name=clock"]
     while True:
         with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as kubectl:
             for line in kubectl.stdout:
                 with contextlib.suppress(ValueError, KeyError):
                     written = float(json.loads(line)["object"]["data"]["now"])
-                    if written > newest:
-                        newest = written
-                        report(log, client, time.monotonic(), succeeded=True)
+                    report(log, client, written, time.monotonic())
         time.sleep(0.2)
 
 

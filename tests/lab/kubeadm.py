@@ -38,6 +38,11 @@ _TOOLS = {
 }
 _OLDEST_ETCD = (3, 6)
 """kubeadm passes flags that older versions do not know. conda-forge has only such versions."""
+_QUICK_RESTARTS = {
+    "featureGates": {"KubeletCrashLoopBackOffMax": True},
+    "crashLoopBackOff": {"maxContainerRestartPeriod": "2s"},
+}
+"""Tests kill controllers to move their Leases, and the kubelet would wait ever longer before it restarts them."""
 
 _KUBELET = """
 while sleep 0.5; do
@@ -105,7 +110,7 @@ class KubeadmNode:
         self._write("etc/hosts", f"127.0.0.1 localhost\n{self.address} {self.name}\n")
         self._write("etc/resolv.conf", "")  # The kubelet would wait for a name server before it starts each pod.
         self._write("etc/containerd/config.toml", CONTAINERD)
-        self._write("etc/kubelet.conf.d/machine.conf", json.dumps(IN_A_MACHINE))
+        self._write("etc/kubelet.conf.d/machine.conf", json.dumps(IN_A_MACHINE | _QUICK_RESTARTS))
         self._write("etc/cni/net.d/10-pods.conflist", json.dumps(network))
 
     def _make_machine(self, name):

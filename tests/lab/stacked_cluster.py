@@ -144,13 +144,12 @@ class StackedCluster(RealCluster):
         pods = self.api.list("v1/Pod", NAMESPACE)
         return [pod["spec"]["nodeName"] for pod in pods if pod["metadata"]["name"] in holder][0]  # noqa: RUF015
 
-    def etcd_leader(self):
-        """The node whose etcd leads. The result is None if no living member does."""
-        for node in self.nodes.values():
-            if node.is_on:
-                status = node.etcd("status")
-                if status.get("leader") == status["header"]["member_id"]:
-                    return node.name
+    def etcd_leader(self, among=()):
+        """The node whose etcd leads, or None. ``among`` limits the nodes that are asked."""
+        for name in among or self.nodes:
+            status = self[name].etcd("status")
+            if status.get("leader") == status["header"]["member_id"]:
+                return name
         return None
 
     def _lease_holder(self, program):

@@ -18,6 +18,7 @@ __all__ = [
 import contextlib
 import random
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 from lab import ingress, survival
 from lab.api_clients import ApiClients
@@ -98,7 +99,7 @@ def _failures(requests, died):
     return counts | {"until s": round(max(failed, default=0), 1)}
 
 
-def _watch_services(cluster, victims, ways, seconds, meanwhile=lambda: None):
+def _watch_services(cluster, victims, ways, seconds):
     """Cut the power while clients use the address. Returns the moment of the cut, and the counts."""
     with contextlib.ExitStack() as stack:
         active = stack.enter_context(KeepAliveClients(cluster, VIP))
@@ -107,7 +108,6 @@ def _watch_services(cluster, victims, ways, seconds, meanwhile=lambda: None):
         end = time.monotonic() + seconds
         time.sleep(1 + random.random())  # The power fails at any moment between two adverts.
         died = cluster.power_off(*victims)
-        meanwhile()
         time.sleep(max(end - time.monotonic(), 0))
         silences = [silence for own in active.silences(died) for silence in own]
     longest = max(silences, key=lambda silence: silence.length_s)
@@ -120,18 +120,18 @@ def _watch_services(cluster, victims, ways, seconds, meanwhile=lambda: None):
 def leader_dies(cluster, victim, seconds=WATCH_S):
     """Move all leaders of the control plane to ``victim``, and cut its power. All times count from the cut."""
     survivors = [name for name in cluster.nodes if name != victim]
-    elected = []
 
-    def wait_for_etcd():
-        wait_until(cluster.etcd_leader, seconds, "etcd has a leader", 0.1)
-        elected.append(time.monotonic())
+    def wait_for_election():
+        wait_until(lambda: cluster.etcd_leader(survivors), 2 * seconds, "etcd has a new leader", 0.2)
+        return time.monotonic()
 
     cluster.move_leaders(victim)
-    with ApiClients(cluster, survivors) as api:
+    with ApiClients(cluster, survivors) as api, ThreadPoolExecutor(1) as pool:
         cluster.move_leaders(victim)  # The start of the pods is a burst of load, in which a leader can change.
-        died, counts = _watch_services(cluster, [victim], WAYS, seconds, wait_for_etcd)
+        elected = pool.submit(wait_for_election)
+        died, counts = _watch_services(cluster, [victim], WAYS, seconds)
         return counts | {
-            "etcd leader s": round(elected[0] - died, 1),
+            "etcd leader s": round(elected.result() - died, 1),
             "API": _failures(api.requests(), died),
             "API watches s": round(max(api.watches_resumed(died)) - died, 1),
         }
