@@ -72,7 +72,7 @@ _ADVERTISEMENT = 136
 _SOURCE_LINK_ADDRESS = 1
 _TARGET_LINK_ADDRESS = 2
 
-# bytes (RFC 4861, 4.4)
+# Offsets in a neighbor advertisement (RFC 4861, 4.4).
 _NA_TARGET_AT = 8
 _NA_OPTIONS_AT = 24
 _OPTION_UNIT = 8  # bytes; an option with a MAC has one unit (RFC 4861, 4.6)
