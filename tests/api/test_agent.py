@@ -1,4 +1,8 @@
-"""The agent between a real API server and a real sidecar, with the rights that both have in a cluster; the tests write the CarpNodes."""
+"""The agent between a real API server and a real sidecar, with the permissions that both have in a
+cluster.
+
+The tests write the CarpNodes in the place of the operator.
+"""
 
 import signal
 import stat

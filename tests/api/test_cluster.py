@@ -1,4 +1,7 @@
-"""From `kubectl apply` to an address that answers, and back into the status: operator, agents and sidecars as they run in a cluster."""
+"""From `kubectl apply` to an address that answers, and back into the status.
+
+The operator, the agents and the sidecars run as they do in a cluster.
+"""
 
 import signal
 import threading
@@ -31,7 +34,7 @@ def cluster(control_plane: ControlPlane, lab: Lab) -> Iterator[Cluster]:
 
 
 def master_of(cluster: Cluster, name: str = "web") -> KubeMember:
-    """The node that the status names and that says so itself; on a busy machine a second one may be master for some milliseconds."""
+    """The master by both the status and the node. On a busy machine, a second one may appear for milliseconds."""
 
     def agreed(group: Json) -> bool:
         state: str = cluster[group["status"]["master"]["node"]].sidecar.group(name)["state"]
@@ -63,8 +66,8 @@ def wait_one_master(cluster: Cluster, candidates: set[str]) -> str:
     """Wait until exactly one of the candidates has the address and the status names it. Returns its name."""
 
     def agreed(group: Json) -> bool:
-        holders = [name for name in candidates if cluster[name].host.held_addresses(VIP4)]
-        return holders == [group["status"]["master"]["node"]]
+        masters = [name for name in candidates if cluster[name].host.held_addresses(VIP4)]
+        return masters == [group["status"]["master"]["node"]]
 
     node: str = cluster.api.wait(GROUP, "web", agreed, f"has one master among {candidates}")["status"]["master"]["node"]
     return node
@@ -84,7 +87,7 @@ def test_a_group_answers_and_is_gone_when_it_is_deleted(cluster: Cluster) -> Non
         cluster.api.delete(GROUP, "web")
         prober.wait_silent()
     for member in cluster.members.values():
-        wait_until(lambda: not member.host.held_addresses(VIP4), LONG_S, "the address is gone")  # noqa: B023  called at once
+        wait_until(lambda: not member.host.held_addresses(VIP4), LONG_S, "the address is gone")  # noqa: B023
         wait_until(lambda: member.config().get("group", []) == [], LONG_S, "the configuration is empty")  # noqa: B023
         assert member.config_file.stat().st_mode & 0o777 == 0o640
     cluster.api.wait_gone(SECRET, "kubecarp-key-web", NAMESPACE)
@@ -186,7 +189,7 @@ def test_agents_and_operator_come_and_go_without_anybody_noticing(cluster: Clust
 
 
 def test_maintenance_and_drain_move_the_address_without_loss(cluster: Cluster, goal) -> None:
-    """Either backup may follow node a. test_operator_faults.py counts the Events, with reports that the test chooses."""
+    """Either backup may follow node a. test_operator_faults.py counts the Events, with scripted reports."""
     start_without_election(cluster)
     with Prober(cluster.lab.client, VIP4) as prober:
         prober.wait_answering()

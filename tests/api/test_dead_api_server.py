@@ -26,7 +26,8 @@ table ip proxy {{
 """The worst case: all connections have drawn the server that is going to die."""
 AFTER = f"""
 flush chain ip proxy services
-add rule ip proxy services ip daddr {CLUSTER_IP} dnat to numgen inc mod 3 map {{ 0 : {DEAD}, 1 : 10.99.0.2, 2 : 10.99.0.3 }}
+add rule ip proxy services ip daddr {CLUSTER_IP} dnat to numgen inc mod 3 \
+    map {{ 0 : {DEAD}, 1 : 10.99.0.2, 2 : 10.99.0.3 }}
 add rule ip proxy dead ct direction original ct reply ip saddr {DEAD} drop
 add rule ip proxy dead ct direction reply ct reply ip saddr {DEAD} drop
 """

@@ -1,4 +1,7 @@
-"""What deployment tools conclude from a status: kubectl wait, Helm 4, which judges with Flux's kstatus, and the check for Argo CD."""
+"""What deployment tools conclude from a status.
+
+The tools are kubectl wait, Helm 4, which uses Flux's kstatus, and the health check for Argo CD.
+"""
 
 import json
 import subprocess
@@ -49,7 +52,7 @@ def helm_waits_for(control_plane, tmp_path):
     return deploy
 
 
-def verdicts(plane, kind, name):
+def conclusions(plane, kind, name):
     """Whether kubectl wait succeeds now, and the health in Argo CD."""
     body = plane.api.get(kind, name)
     said = plane.kubectl("wait", "--for=condition=Ready", f"{body['kind']}/{name}", "--timeout=0", check=False)
@@ -67,31 +70,31 @@ def test_they_succeed_only_when_the_newest_generation_runs(agents, api, control_
     def changed(**fields):
         return body | {"spec": body["spec"] | (fields if kind == GROUP else {"group": fields})}
 
-    def wait_for(obstacle):
-        api.wait(kind, name, lambda found: condition(found, obstacle), f"is {obstacle}")
+    def wait_for(condition_type):
+        api.wait(kind, name, lambda found: condition(found, condition_type), f"is {condition_type}")
 
     helm_waits_for(body, "50s")
     if kind == POOL:
         api.create(service())
         assigned(api)
-    assert verdicts(control_plane, kind, name) == (True, "Healthy")
+    assert conclusions(control_plane, kind, name) == (True, "Healthy")
 
     agents.down.update(NODES)
     with pytest.raises(HelmError, match="deadline exceeded"):
         helm_waits_for(changed(advertisementInterval="300ms"), "1s")
     wait_for("Reconciling")
-    assert verdicts(control_plane, kind, name) == (False, "Progressing")
+    assert conclusions(control_plane, kind, name) == (False, "Progressing")
     agents.down.clear()
     agents.report(*NODES)
 
     with pytest.raises(HelmError, match=r"deadline exceeded|Failed"):
         helm_waits_for(changed(interface={"name": "eht0"}), "1s")
     wait_for("Stalled")
-    assert verdicts(control_plane, kind, name) == (False, "Degraded")
+    assert conclusions(control_plane, kind, name) == (False, "Degraded")
 
     helm_waits_for(changed(advertisementInterval="400ms"), "50s")
     assert [group["status"]["advertisementInterval"] for group in api.list(GROUP)] == ["400ms"]
-    assert verdicts(control_plane, kind, name) == (True, "Healthy")
+    assert conclusions(control_plane, kind, name) == (True, "Healthy")
 
 
 @pytest.mark.parametrize(
@@ -103,4 +106,4 @@ def test_they_wait_for_an_object_that_no_operator_has_seen(operator, control_pla
     with pytest.raises(HelmError, match="deadline exceeded"):
         helm_waits_for(body, "1s")
     assert control_plane.api.get(kind, body["metadata"]["name"])["status"] == {"observedGeneration": 0}
-    assert verdicts(control_plane, kind, body["metadata"]["name"]) == (False, "Progressing")
+    assert conclusions(control_plane, kind, body["metadata"]["name"]) == (False, "Progressing")

@@ -1,4 +1,4 @@
-"""``kubectl carp`` as a person has it: the real kubectl starts it, a real API server answers, the operator carries its orders out."""
+"""``kubectl carp`` as a user runs it: with the real kubectl, a real API server and the operator."""
 
 import json
 import os
@@ -43,7 +43,7 @@ class Kubectl:
         )
 
     def run(self, *argv: str) -> tuple[int, str, str]:
-        """Exit code, output, complaints."""
+        """Exit code, stdout and stderr."""
         done = subprocess.run(self._command(*argv), capture_output=True, text=True, timeout=LIMIT_S, check=False)
         return done.returncode, done.stdout, done.stderr
 
@@ -258,14 +258,14 @@ def test_doctor_and_a_condition_name_what_other_programs_do_wrong(agents, api, k
 
 
 def test_kubectl_asks_the_plugin_for_completion(kubectl: Kubectl) -> None:
-    """Unit tests complete the names of a cluster. The plugin gives up on those after 2 s, which a busy machine can need."""
+    """Names from the cluster are left to the unit tests, because a busy machine can exceed their timeout of 2 s."""
     assert kubectl.run("__complete", "carp", "des")[1].splitlines() == [
         "describe\tshow everything about one group",
         ":4",
     ]
 
 
-def test_an_unknown_context_is_one_sentence(kubectl: Kubectl) -> None:
+def test_an_unknown_context_is_one_message(kubectl: Kubectl) -> None:
     code, _, err = kubectl.run("carp", "status", "--context", "nowhere")
     assert (code, err.count("\n")) == (1, 1)
     assert "no cluster to talk to" in err

@@ -1,4 +1,6 @@
-"""The operator against a real API server, with stub agents on three nodes: what it writes, what it refuses, what it tells."""
+"""The operator with a real API server and stub agents on three nodes: its writes, rejections and
+Events.
+"""
 
 import pytest
 
@@ -47,7 +49,7 @@ def test_a_key_is_made_and_never_shown(agents: StubAgents, api: KubeClient, oper
 
 
 @pytest.mark.parametrize("case", REFUSED_LATER, ids=lambda case: case.title)
-def test_what_only_a_look_at_other_objects_shows_is_refused_with_a_sentence(
+def test_what_conflicts_with_other_objects_is_refused_with_a_message(
     agents: StubAgents, api: KubeClient, case: RefusedLater
 ) -> None:
     for name, spec in case.others.items():

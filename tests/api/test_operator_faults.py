@@ -1,4 +1,8 @@
-"""The operator on its worst days: killed between any two writes, two at once, an API server that goes, nodes that contradict each other."""
+"""The operator under faults.
+
+It is killed between any two writes, runs twice, loses its API server, or gets contradicting reports
+from nodes.
+"""
 
 import contextlib
 import datetime as dt
@@ -29,7 +33,7 @@ def ago(seconds: float) -> str:
 
 @pytest.fixture
 def kill_at_every_write(another: Callable[[], Operator]) -> Callable[[Callable[[], bool]], list[str]]:
-    """An operator dies before its first write, the next one before its second..., until one lives to finish. Returns what they died at."""
+    """Kill one operator before its first write, the next before its second, and so on. Return those writes."""
 
     def kill(is_done: Callable[[], bool]) -> list[str]:
         deaths: list[str] = []
@@ -38,7 +42,9 @@ def kill_at_every_write(another: Callable[[], Operator]) -> Callable[[Callable[[
             doomed.start(
                 "--no-leader-election", program=CRASHING, wait=False, environment={"KUBECARP_CRASH": str(number)}
             )
-            wait_until(lambda: not doomed.running or (is_done() and _rests(doomed)), 60, "it dies, or it is done")  # noqa: B023  called at once
+            wait_until(
+                lambda doomed=doomed: not doomed.running or (is_done() and _rests(doomed)), 60, "it dies, or it is done"
+            )
             if doomed.running:
                 doomed.stop()
                 break
@@ -234,7 +240,8 @@ def test_two_living_masters_are_a_split_brain_until_one_gives_way(agents: StubAg
     agents.report("a", "b", "c")
     told = wait_condition(api, "web", "SplitBrain", "True")
     assert told["message"] == (
-        "a and b are masters and receive no adverts from each other; `kubectl carp doctor` tests the network between them"
+        "a and b are masters and receive no adverts from each other; "
+        "`kubectl carp doctor` tests the network between them"
     )
     assert condition(api.get(GROUP, "web"), "Ready")["status"] == "False"
     agents.masters["web"] = {"b": ago(5)}

@@ -1,4 +1,4 @@
-"""What ends the watches of an operator that runs on: CRDs that come late, go and come again, and connections that die silently."""
+"""The operator's watches when CRDs come late or are replaced, and when connections die silently."""
 
 import contextlib
 from collections import Counter

@@ -1,4 +1,6 @@
-"""What the API server refuses at `kubectl apply`, with the sentence a user reads; what it fills in; and how kubectl shows it."""
+"""The CRD's schema in a real API server: rejections with their messages, defaults, and kubectl's
+output.
+"""
 
 import json
 from typing import Any
@@ -23,7 +25,7 @@ def as_yaml(case: Refused, *, before: bool = False) -> str:
 
 
 @pytest.mark.parametrize("case", REFUSED_AT_APPLY, ids=lambda case: case.title)
-def test_a_bad_group_is_refused_with_a_sentence(shared_control_plane: ControlPlane, case: Refused) -> None:
+def test_a_bad_group_is_refused_with_a_message(shared_control_plane: ControlPlane, case: Refused) -> None:
     """A dry run stores nothing, so the control plane needs no reset."""
     with pytest.raises(LabError) as refusal:
         shared_control_plane.kubectl("apply", "--validate=strict", "--dry-run=server", "-f", "-", stdin=as_yaml(case))
@@ -31,7 +33,7 @@ def test_a_bad_group_is_refused_with_a_sentence(shared_control_plane: ControlPla
 
 
 @pytest.mark.parametrize("case", REFUSED_CHANGES, ids=lambda case: case.title)
-def test_a_change_that_cannot_be_is_refused_with_a_sentence(control_plane: ControlPlane, case: Refused) -> None:
+def test_a_change_that_cannot_be_is_refused_with_a_message(control_plane: ControlPlane, case: Refused) -> None:
     control_plane.kubectl("apply", "-f", "-", stdin=as_yaml(case, before=True))
     with pytest.raises(LabError) as refusal:
         control_plane.kubectl("apply", "-f", "-", stdin=as_yaml(case))

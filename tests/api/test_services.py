@@ -13,7 +13,7 @@ pytestmark = pytest.mark.needs("netns", "kubernetes")
 
 
 def waits(api: KubeClient, reason: str, name: str = "web") -> str:
-    """Until it waits for an address for this reason; the sentence."""
+    """Wait until the Service waits for an address for this reason, and return the message."""
     body = api.wait(
         SERVICE, name, lambda one: assignment(one).get("reason") == reason, f"says {reason}", namespace="default"
     )
@@ -229,10 +229,10 @@ def test_services_have_their_addresses_after_a_restore_without_statuses(
         if "10.77.0.201" in group["spec"]["addresses"]:
             api.create(without_status(group))
     api.create(without_status(exported) | {"spec": service()["spec"]})
-    api.create(service("stranger"))
+    api.create(service("newcomer"))
     operator.start()
     assert assigned(api, "exported") == ["10.77.0.200"]
-    assert "kept for Service default/installed" in waits(api, "PoolExhausted", "stranger")
+    assert "kept for Service default/installed" in waits(api, "PoolExhausted", "newcomer")
     api.create(service("installed"))
     assert assigned(api, "installed") == ["10.77.0.201"]
 

@@ -1,4 +1,9 @@
-"""``kubectl carp doctor``: checks the settings of other programs, and runs ``carp-sidecar doctor`` on all nodes at the same time."""
+"""``kubectl carp doctor``: looks for anything in the cluster that would break virtual IPs.
+
+It checks that kubecarp's own pods start, and that the settings of kube-proxy and the CNI plugin fit
+(see ``cni_checks.py``). With an address, it also runs ``carp-sidecar doctor`` on all nodes at the
+same time, which tests the network between them.
+"""
 
 __all__ = ["command"]
 
@@ -19,17 +24,18 @@ from carp_operator.plan.node_ports import exposure_warning
 from . import cni_checks
 from .cluster import Cluster
 from .findings import Finding, Level, evaluate_pods, worst
+from .pod_exec import error_output, run_sidecar
 from .session import DONE, FAILED, Session, cluster_options
 from .snapshot import GroupSnapshot
 from .terminal import Screen, message_table
 from .text import listed
 
-_HELP = """Checks whether the pods of kubecarp start, and whether settings of kube-proxy, Calico, Flannel or Cilium do harm together with
-your groups.
+_HELP = """Checks whether the pods of kubecarp start, and whether settings of kube-proxy, Calico,
+Flannel or Cilium do harm together with your groups.
 
-With an ADDRESS, it also tests the network between your nodes, before you create a group with it: multicast, IP protocol 112, the virtual
-MAC, ARP and the MTU. Choose a free address in the network of your nodes, or that of a group, which is not disturbed. Each problem
-is a sentence that says what to change.
+With an ADDRESS, it also tests the network between your nodes, before you create a group with it:
+multicast, IP protocol 112, the virtual MAC, ARP and the MTU. Choose a free address in the network
+of your nodes, or that of a group, which is not disturbed. Each problem comes with what to change.
 
 The test runs in the kubecarp pods, so you need the right to run commands there.
 
@@ -39,12 +45,14 @@ examples:
   kubectl carp doctor 192.0.2.10
   kubectl carp doctor 192.0.2.10 node-a node-b
 """
-_WAIT_S = 20
-"""For the slowest node to begin."""
-_LIMIT_S = 60
+_START_TIMEOUT_S = 20
+"""How long each node waits for the others to start the test."""
+_TEST_TIMEOUT_S = 60
 
 
-def _ipv4(_context: click.Context, _parameter: click.Parameter, value: str | None) -> str | None:
+def _parse_ipv4(
+    _context: click.Context, _parameter: click.Parameter, value: str | None
+) -> str | None:
     if value is None:
         return None
     try:
@@ -54,12 +62,12 @@ def _ipv4(_context: click.Context, _parameter: click.Parameter, value: str | Non
 
 
 @click.command("doctor", help=_HELP, short_help="check CNI plugin, kube-proxy and network")
-@click.argument("address", metavar="[ADDRESS]", required=False, callback=_ipv4)
+@click.argument("address", metavar="[ADDRESS]", required=False, callback=_parse_ipv4)
 @click.argument("nodes", nargs=-1, metavar="[NODE...]")
 @cluster_options()
 @click.pass_obj
 def command(session: Session, address: str | None, nodes: tuple[str, ...]) -> int:
-    """The command."""
+    """Run ``kubectl carp doctor``, and return the exit code."""
     findings = [
         *_check_pods(session.cluster),
         *dict.fromkeys(_check_settings(session.cluster, address)),
@@ -70,7 +78,8 @@ def command(session: Session, address: str | None, nodes: tuple[str, ...]) -> in
         )
     elif address is None:
         Screen().say(
-            "no harmful setting of kube-proxy or a CNI plugin was found; name an address to test the network too"
+            "no harmful setting of kube-proxy or a CNI plugin was found; "
+            "name an address to test the network too"
         )
     result = _test_network(session, address, nodes) if address else DONE
     return FAILED if worst(findings) > Level.NOTE else result
@@ -89,7 +98,10 @@ def _check_pods(cluster: Cluster) -> list[Finding]:
 
 
 def _check_settings(cluster: Cluster, address: str | None) -> Iterator[Finding]:
-    """An address that no group has counts as a group with the defaults."""
+    """Check the settings of other programs against the groups.
+
+    If no group has ``address``, it is checked as if it were a group with the default settings.
+    """
     groups = list(cluster.groups().values())
     nodes = cluster.nodes()
     if address and not any(address in group.addresses for group in groups):
@@ -98,8 +110,8 @@ def _check_settings(cluster: Cluster, address: str | None) -> Iterator[Finding]:
         yield Finding(
             Level.NOTE, "nodes", "their addresses were not checked, because you may not list nodes"
         )
-    known = list((nodes or {}).values())
-    yield from cni_checks.check_nodes(known, groups, cluster.visible_carp_nodes())
+    node_list = list((nodes or {}).values())
+    yield from cni_checks.check_nodes(node_list, groups, cluster.visible_carp_nodes())
     yield from (Finding(Level.NOTE, "detour", warning) for warning in cluster.handover_warnings())
     yield from _check_node_ports(cluster, groups)
     yield from _suggest_marks(cluster)
@@ -120,18 +132,18 @@ def _check_settings(cluster: Cluster, address: str | None) -> Iterator[Finding]:
             "Cilium",
             paths.config_maps(),
             "cilium-config",
-            lambda body: cni_checks.check_cilium(body.get("data") or {}, known, groups),
+            lambda body: cni_checks.check_cilium(body.get("data") or {}, node_list, groups),
         ),
     ]
     for program, path, name, check in checks:
         bodies = cluster.foreign_objects(path, name)
-        if (
-            bodies is None
-        ):  # Without a note, the user would take a check that was forbidden for one that has passed.
+        if bodies is None:
+            # Without a note, the user would take a forbidden check for one that has passed.
             yield Finding(
                 Level.NOTE,
                 program,
-                f"not checked, because you may not list {path.rpartition('/')[2]} in all namespaces",
+                f"not checked, because you may not list {path.rpartition('/')[2]} in all "
+                "namespaces",
             )
         for body in bodies or ():
             yield from check(body)
@@ -158,27 +170,33 @@ def _check_node_ports(cluster: Cluster, groups: Iterable[GroupSnapshot]) -> Iter
 
 
 def _suggest_marks(cluster: Cluster) -> Iterator[Finding]:
-    """Suggests marks where requests reach pods past the detour. It suggests nothing on the basis of what the user may not read."""
+    """Suggest ``detour.markPods`` if some requests could reach the pods of a dead node.
+
+    The detour, a program on each node, steers connections to Services away from dead hosts. With
+    ``markPods``, the operator also sets their pods to not ready, which protects all other traffic.
+    Nothing is suggested on the basis of objects that the user may not read.
+    """
     operator = cluster.operator()
-    # The leader notes on its Lease whether it marks pods. While no replica holds the Lease, we cannot know whether marks are on.
+    # The leader notes on its Lease whether it marks pods. Without a leader, we cannot know.
     if operator is None or not operator.holder or operator.marks_pods:
         return
     detours = cluster.detours().values()
-    # Pods are marked only when other nodes find their host silent, so marks cannot help a single node.
+    # Pods are marked when other nodes find their host silent, which needs at least two nodes.
     if len(detours) < 2:
         return
     unprotected = []
-    # An ingress controller connects to pods directly, and the detour redirects only connections to Services.
-    if cluster.foreign_objects(paths.ingress_classes()) or cluster.foreign_objects(
-        paths.gateway_classes()
-    ):
+    # An ingress controller connects to pods directly, so the detour does not protect it.
+    if any(map(cluster.foreign_objects, (paths.ingress_classes(), paths.gateway_classes()))):
         unprotected.append("your ingress controller")
-    # ``reason`` says why a detour is off, as with IPVS or without kube-proxy. If it is ``probing`` all the same, it still finds
-    # dead hosts, so marks would work where its own rules do not.
+    # ``reason`` says why a detour is off, as with IPVS or without kube-proxy. If it is still
+    # ``probing``, it finds dead hosts, so marks would work where its own firewall rules do not.
     if any(detour.probing and detour.reason for detour in detours):
         unprotected.append("the proxy of your Services")
     if unprotected:
-        sentence = f"after a node has died, its pods get requests from {listed(unprotected)} for about a minute"
+        problem = (
+            "after a node has died, "
+            f"its pods get requests from {listed(unprotected)} for about a minute"
+        )
         has_detour = any(detour.reported for detour in detours)
         values = (
             "detour.markPods=true" if has_detour else "detour.markPods=true and detour.enabled=true"
@@ -186,107 +204,83 @@ def _suggest_marks(cluster: Cluster) -> Iterator[Finding]:
         yield Finding(
             Level.NOTE,
             "markPods",
-            f"{sentence}; set {values} in the chart, as docs/how-to/ingress.md describes",
+            f"{problem}; set {values} in the chart, as docs/how-to/ingress.md describes",
         )
 
 
 def _test_network(session: Session, address: str, nodes: tuple[str, ...]) -> int:
-    """Run the test on these nodes, or on all if none is named, and print what it has found. Returns the exit code."""
+    """Test the network between ``nodes``, or between all.
+
+    Print the result, return the exit code.
+    """
     screen = Screen()
     pods = session.cluster.agent_pods()
     if unknown := sorted(set(nodes) - pods.keys()):
         raise OperatorError(
             f"no kubecarp pod runs on {listed(unknown)}; the nodes are {listed(sorted(pods))}"
         )
-    # A pod on a dead node is still listed, but it cannot run the test. For a user who may not list nodes, all count as alive.
+    # A pod on a dead node is still listed, but cannot run the test. If the user may not list Nodes,
+    # we assume that all are alive.
     dead = {name for name, node in (session.cluster.nodes() or {}).items() if not node.ready}
     chosen = {
         node: pod for node, pod in pods.items() if node not in dead and (not nodes or node in nodes)
     }
     if len(chosen) < 2:
         raise OperatorError("the test needs kubecarp pods on two nodes that are ready")
-    asked_for = set(nodes) or pods.keys()
-    if left_out := sorted(dead & asked_for):
-        screen.say(
-            f"without {listed(left_out)}, because Kubernetes says that the node is not ready"
-        )
+    requested = set(nodes) or pods.keys()
+    if skipped := sorted(dead & requested):
+        screen.say(f"without {listed(skipped)}, because Kubernetes says that the node is not ready")
     # The nodes test the network with each other, so all have to run at the same time.
     with screen.progress() as progress, ThreadPoolExecutor(len(chosen)) as threads:
         progress(f"testing {len(chosen)} nodes")
-        results = dict(
-            zip(
-                chosen,
-                threads.map(lambda pod: _run(session, pod, address), chosen.values()),
-                strict=True,
-            )
-        )
-    found = _nodes_by_problem(results)
+        outputs = threads.map(lambda pod: _test_node(session, pod, address), chosen.values())
+        results = dict(zip(chosen, outputs, strict=True))
+    problems = _nodes_by_problem(results)
     # Several nodes receive the adverts of the same router or group, so each VHID is shown once.
-    in_use = {
+    vhid_users = {
         user["vhid"]: user for result in results.values() for user in result.get("vhids_in_use", ())
     }
-    if in_use:
-        screen.say(
-            "VHIDs in use: "
-            + ", ".join(
-                f"{vhid} ({user['protocol']}, {user['source']})"
-                for vhid, user in sorted(in_use.items())
-            )
-        )
-    if not found:
+    if vhid_users:
+        entries = [
+            f"{vhid} ({user['protocol']}, {user['source']})"
+            for vhid, user in sorted(vhid_users.items())
+        ]
+        screen.say(f"VHIDs in use: {', '.join(entries)}")
+    if not problems:
         screen.say(f"{listed(sorted(results))}: no problem was found")
         return DONE
     screen.show(
-        message_table((f"{listed(nodes)}:", problem, "") for problem, nodes in found.items())
+        message_table((f"{listed(nodes)}:", problem, "") for problem, nodes in problems.items())
     )
     return FAILED
 
 
 def _nodes_by_problem(results: dict[str, dict[str, Any]]) -> dict[str, list[str]]:
-    """Several nodes may report the same sentence, which is then shown once. ``results``: by node."""
-    found: dict[str, list[str]] = {}
+    """Turn the results by node into the nodes by problem, so that each problem is shown once."""
+    nodes: dict[str, list[str]] = {}
     for node, result in sorted(results.items()):
-        for problem in result["problems"]:
-            found.setdefault(problem, []).append(node)
-        # A node does not know how many take part, so it cannot notice that it has found only some of the others.
-        found_only_some = 1 < len(result["members"]) < len(results)
-        if found_only_some:
-            found.setdefault(f"Only {listed(result['members'])} can reach each other.", []).append(
-                node
-            )
-    return found
+        problems = list(result["problems"])
+        # A node does not know how many nodes take part, so it cannot notice that some are missing.
+        if 1 < len(result["members"]) < len(results):
+            problems.append(f"Only {listed(result['members'])} can reach each other.")
+        for problem in problems:
+            nodes.setdefault(problem, []).append(node)
+    return nodes
 
 
-def _run(session: Session, pod: str, address: str) -> dict[str, Any]:
-    """The result on one node. If the test could not run there, that is its problem."""
-    inside = ["carp-sidecar", "doctor", address, f"--wait={_WAIT_S}", "--output=json"]
-    place = [f"--namespace={session.cluster.namespace}", pod, "--container=sidecar"]
-    argv = ["kubectl", *session.options, "exec", *place, "--", *inside]
+def _test_node(session: Session, pod: str, address: str) -> dict[str, Any]:
+    """Run the test in one pod. If it cannot run there, the result has that as its problem."""
+    target = [f"--namespace={session.cluster.namespace}", pod, "--container=sidecar"]
+    arguments = ["doctor", address, f"--wait={_START_TIMEOUT_S}", "--output=json"]
     try:
-        done = subprocess.run(
-            argv,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            timeout=_LIMIT_S,
-            check=False,
-        )
+        process = run_sidecar(session, target, arguments, _TEST_TIMEOUT_S)
     except FileNotFoundError:
-        raise OperatorError(
-            "kubectl is not installed here, and the test needs it to reach the nodes"
-        ) from None
+        message = "kubectl is not installed here, and the test needs it to reach the nodes"
+        raise OperatorError(message) from None
     except subprocess.TimeoutExpired:
-        return {"members": [], "problems": [f"the test did not end within {_LIMIT_S} s"]}
+        return {"members": [], "problems": [f"the test did not end within {_TEST_TIMEOUT_S} s"]}
     try:
-        result: dict[str, Any] = json.loads(done.stdout)
+        result: dict[str, Any] = json.loads(process.stdout)
     except ValueError:
-        said = [
-            line
-            for line in done.stderr.splitlines()
-            if not line.startswith("command terminated with exit code")
-        ]
-        return {
-            "members": [],
-            "problems": [" ".join(" ".join(said).split()) or "the test gave no result"],
-        }
+        return {"members": [], "problems": [error_output(process) or "the test gave no result"]}
     return result

@@ -1,6 +1,12 @@
-"""What is wrong, most urgent first: findings about groups, nodes and the operator, each a word and a sentence. No IO.
+"""Evaluates a snapshot of the cluster, and lists what is wrong. No IO.
 
-DOWN: clients notice. LOOK: it works, and you should look before the next failure. NOTE: worth knowing, nothing is wrong.
+The result is a ``ClusterStatus`` with findings about groups, nodes, Services, pools, kubecarp's own
+pods and the operator. ``kubectl carp status``, ``describe`` and ``drain`` all start from it.
+
+The status of a group can be out of date, because the operator may be slow or dead. So the
+evaluation corrects it with fresher evidence: the reports of the nodes, and the pings of the detour.
+The detour is the program on each node that pings the other hosts and steers connections away from
+dead ones.
 """
 
 __all__ = ["ClusterStatus", "Finding", "Level", "evaluate", "evaluate_pods", "worst"]
@@ -8,6 +14,7 @@ __all__ = ["ClusterStatus", "Finding", "Level", "evaluate", "evaluate_pods", "wo
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import IntEnum
+from typing import NamedTuple
 
 from carp_operator.api.group import parse_time
 from carp_operator.api.node import CarpNode, Node
@@ -22,63 +29,79 @@ from .snapshot import GroupSnapshot, MemberSnapshot, Snapshot
 from .stuck_pods import PodProblem
 from .text import age, count, format_duration, listed
 
-_LAG_S = 10.0
-"""A report becomes a status within a second; an older difference stays."""
-_SILENT_S = 60.0
-"""The operator renews its lease every 5 s. Its clock may differ from that of the API server by some seconds."""
-_NO_FAULTS = (SpreadReason.PENDING, SpreadReason.ONE_NODE)
-"""A master may serve a spread address alone for these reasons although all is well."""
-_AVOIDED, _RESETS_IN_HANDOVER = "Avoided", "ResetsInHandover"
-_SILENT, _UNINSTALLED = "OperatorSilent", "Uninstalled"
+_STATUS_LAG_S = 10.0
+"""A node's report reaches the status within a second. A difference this old will not go away."""
+_LEASE_STALE_S = 60.0
+"""The operator counts as silent if its Lease is this old.
+
+It renews the Lease every 5 s, but its clock may differ from the API server's by some seconds.
+"""
+_HARMLESS_SPREAD_REASONS = (SpreadReason.PENDING, SpreadReason.ONE_NODE)
+"""For these reasons, one node serves a spread address alone although nothing is wrong.
+
+A spread address is normally served by several nodes at once.
+"""
+_AVOIDED = "Avoided"
+_RESETS_IN_HANDOVER = "ResetsInHandover"
+_SILENT = "OperatorSilent"
+_UNINSTALLED = "Uninstalled"
 _OPERATOR_HEADLINES = {_SILENT: "the operator is silent", _UNINSTALLED: "kubecarp is not installed"}
-_RESET = ", and clients that wait for them are reset"
+_RESET_SUFFIX = ", and clients that wait for them are reset"
 
 
 class Level(IntEnum):
     """How urgent a finding is."""
 
     NOTE = 0
+    """Worth knowing, but nothing is wrong."""
     LOOK = 1
+    """It works, but needs attention before the next failure."""
     DOWN = 2
+    """Clients are affected."""
 
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """One thing to know."""
+    """One problem, or one fact that the user should know."""
 
     level: Level
     word: str
-    """For programs and for a narrow column."""
+    """A reason code in CamelCase, for scripts and for a narrow column."""
     sentence: str
+    """The message for the user."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterStatus:
-    """The judgement of a whole cluster."""
+    """The evaluation of a whole cluster."""
 
     groups: tuple[GroupSnapshot, ...]
-    """The most urgent first, then by name; a master that the status does not know yet is put right."""
+    """The groups, sorted by urgency and then by name, with the corrections from the nodes."""
     group_findings: Mapping[str, tuple[Finding, ...]]
     node_findings: Mapping[str, tuple[Finding, ...]]
-    """Only of nodes about which there is something to say."""
+    """Only the nodes that have findings."""
     operator_findings: tuple[Finding, ...]
     service_findings: Mapping[str, tuple[Finding, ...]] = field(default_factory=dict)
-    """Only of Services that do not get what they ask for, as namespace/name."""
+    """Only the Services that do not get what they ask for, by namespace/name."""
     without_address: frozenset[str] = frozenset()
     """The Services that have no address."""
     not_spread: int = 0
-    """How many Services one node serves alone because of a fault. One finding may stand for several of them."""
+    """How many Services should be served by several nodes, but are not because of a fault.
+
+    One finding may cover several of them.
+    """
     pool_findings: Mapping[str, tuple[Finding, ...]] = field(default_factory=dict)
-    """Only of CarpPools with something wrong."""
+    """Only the CarpPools that have findings."""
     pod_findings: Mapping[str, tuple[Finding, ...]] = field(default_factory=dict)
-    """By the name of the Deployment or DaemonSet of kubecarp whose pods do not start."""
+    """Why pods of kubecarp do not start, by the name of their Deployment or DaemonSet."""
     unreported: tuple[str, ...] = ()
-    """Nodes from which no agent has ever reported."""
+    """The nodes whose kubecarp pod has never reported."""
     hidden: frozenset[str] = field(default_factory=frozenset)
-    """What the user may not see: ``nodes``."""
+    """What the user may not read. The only possible entry is ``nodes``."""
 
     @property
     def wrong_groups(self) -> list[str]:
+        """The names of the groups that need attention."""
         return [
             group.name
             for group in self.groups
@@ -87,7 +110,7 @@ class ClusterStatus:
 
     @property
     def level(self) -> Level:
-        return worst(finding for findings in self._all() for finding in findings)
+        return worst(finding for findings in self._all_findings() for finding in findings)
 
     @property
     def healthy(self) -> bool:
@@ -95,7 +118,7 @@ class ClusterStatus:
 
     @property
     def headline(self) -> str:
-        """One line that says whether to go on sleeping."""
+        """A summary in one line, such as ``3 groups, all is well``."""
         groups = len(self.groups)
         parts = []
         if wrong := len(self.wrong_groups):
@@ -104,16 +127,17 @@ class ClusterStatus:
             parts.append(f"{subject} {verb} attention")
         if any(worst(findings) > Level.NOTE for findings in self.pod_findings.values()):
             parts.append("pods of kubecarp do not start")
-        nodes_in_trouble = sum(
+        failing_nodes = sum(
             worst(findings) > Level.NOTE for findings in self.node_findings.values()
         )
-        parts += [f"{count(nodes_in_trouble, 'node')} in trouble"] if nodes_in_trouble else []
-        parts += (
-            [f"{count(len(self.pool_findings), 'pool')} in trouble"] if self.pool_findings else []
-        )
-        parts += self._about_services()
+        if failing_nodes:
+            parts.append(f"{count(failing_nodes, 'node')} in trouble")
+        if self.pool_findings:
+            parts.append(f"{count(len(self.pool_findings), 'pool')} in trouble")
+        parts += self._summarize_services()
         parts += [_OPERATOR_HEADLINES[finding.word] for finding in self.operator_findings]
-        # This is only a note, so no count above has it. But the line must not say that all is well.
+        # This finding is only a note, so no count above includes it. But the headline must not say
+        # that all is well.
         if any(
             finding.word == _RESETS_IN_HANDOVER
             for findings in self.node_findings.values()
@@ -125,26 +149,19 @@ class ClusterStatus:
         summary = ", ".join(parts) or "all is well"
         return f"{count(groups, 'group')}, {summary}"
 
-    def _about_services(self) -> list[str]:
-        wrong = {
+    def _summarize_services(self) -> list[str]:
+        failing = {
             name for name, findings in self.service_findings.items() if worst(findings) > Level.NOTE
         }
-        parts = (
-            (
-                len(wrong & self.without_address),
-                "Service waits for an address",
-                "Services wait for an address",
-            ),
-            (
-                len(wrong - self.without_address),
-                "Service needs attention",
-                "Services need attention",
-            ),
+        waiting = len(failing & self.without_address)
+        counts = (
+            (waiting, "Service waits for an address", "Services wait for an address"),
+            (len(failing) - waiting, "Service needs attention", "Services need attention"),
             (self.not_spread, "Service is not spread", "Services are not spread"),
         )
-        return [count(number, one, several) for number, one, several in parts if number]
+        return [count(number, singular, plural) for number, singular, plural in counts if number]
 
-    def _all(self) -> Iterable[tuple[Finding, ...]]:
+    def _all_findings(self) -> Iterable[tuple[Finding, ...]]:
         yield from self.group_findings.values()
         yield from self.node_findings.values()
         yield from self.service_findings.values()
@@ -153,81 +170,107 @@ class ClusterStatus:
         yield self.operator_findings
 
 
+class _Master(NamedTuple):
+    """A node that reports that it is master, and since when."""
+
+    node: str
+    since: str
+
+
 def worst(findings: Iterable[Finding]) -> Level:
+    """Return the highest level among the findings, or NOTE if there are none."""
     return max((finding.level for finding in findings), default=Level.NOTE)
 
 
 def evaluate(snapshot: Snapshot, now: float, names: Iterable[str] = ()) -> ClusterStatus:
-    """Everything that is to be said; with ``names``, only of these groups and their nodes. ``now``: seconds since 1970."""
-    wanted = set(names)
+    """Evaluate the snapshot at the time ``now``, in seconds since 1970.
+
+    With ``names``, only these groups and their nodes are evaluated, and no Services or pools.
+    """
+    selected = set(names)
     silent = snapshot.silent_hosts()
-    found: dict[str, tuple[Finding, ...]] = {}
-    groups = []
-    # A detour that is off still reports silent hosts, but it resets no connection.
-    resets = any(
-        node.detour.avoided and not node.detour.reason for node in snapshot.carp_nodes.values()
-    )
-    for seen in snapshot.groups:
-        if wanted and seen.name not in wanted:
-            continue
-        group = _without_dead(seen, snapshot.nodes or {}, silent, resets=resets)
-        late = _late(group, snapshot, now)
-        found[group.name] = tuple(_of_group(group, late, now))
-        if late:
-            # The nodes know better than the status. Its successor is that of the former master, so none is shown.
-            master, since = late
-            group = replace(group, master=master, since=since, successor="")
-        groups.append(group)
-    groups.sort(key=lambda group: (-worst(found[group.name]), group.name))
-    judged_nodes = _nodes_of(groups, snapshot) if wanted else snapshot.nodes or {}
-    nodes = {
-        name: tuple(_of_node(node, snapshot.carp_nodes.get(name), wanted))
-        for name, node in sorted(judged_nodes.items())
+    groups, group_findings = _evaluate_groups(snapshot, selected, silent, now)
+    all_nodes = snapshot.nodes or {}
+    nodes = _member_nodes(groups, snapshot) if selected else all_nodes
+    node_findings = {
+        name: tuple(_node_findings(node, snapshot.carp_nodes.get(name), selected))
+        for name, node in sorted(nodes.items())
     }
-    for name, finding in _of_detours(snapshot, silent, now):
-        if name in nodes:
-            nodes[name] += (finding,)
+    for name, finding in _detour_findings(snapshot, silent, now):
+        if name in node_findings:
+            node_findings[name] += (finding,)
+    services = () if selected else snapshot.services
+    pools = () if selected else snapshot.pools
+    pool_findings = {pool.name: tuple(_pool_findings(pool)) for pool in pools}
+    without_address = [service.key for service in snapshot.services if not service.addresses]
+    unreported = [name for name in all_nodes if not _has_reported(snapshot.carp_nodes.get(name))]
     return ClusterStatus(
         groups=tuple(groups),
-        group_findings=found,
-        node_findings={name: findings for name, findings in nodes.items() if findings},
-        operator_findings=tuple(_of_operator(snapshot, now)),
-        service_findings={}
-        if wanted
-        else _of_services(snapshot.services, has_pools=bool(snapshot.pools)),
-        without_address=frozenset(one.key for one in snapshot.services if not one.addresses),
-        not_spread=0 if wanted else sum(map(_is_not_spread, snapshot.services)),
-        pool_findings={}
-        if wanted
-        else {one.name: wrong for one in snapshot.pools if (wrong := tuple(_of_pool(one)))},
+        group_findings=group_findings,
+        node_findings={name: findings for name, findings in node_findings.items() if findings},
+        operator_findings=tuple(_operator_findings(snapshot, now)),
+        service_findings=_findings_by_service(services, has_pools=bool(snapshot.pools)),
+        without_address=frozenset(without_address),
+        not_spread=sum(map(_is_not_spread, services)),
+        pool_findings={name: findings for name, findings in pool_findings.items() if findings},
         pod_findings=evaluate_pods(snapshot.obstacles),
-        unreported=tuple(
-            sorted(
-                name for name in snapshot.nodes or () if not _reports(snapshot.carp_nodes.get(name))
-            )
-        ),
-        hidden=frozenset() if snapshot.nodes is not None else frozenset({"nodes"}),
+        unreported=tuple(sorted(unreported)),
+        hidden=frozenset({"nodes"}) if snapshot.nodes is None else frozenset(),
     )
 
 
 def evaluate_pods(obstacles: Iterable[PodProblem]) -> dict[str, tuple[Finding, ...]]:
-    """By workload. Beside ready pods it is a note, because a node or a group that suffers from it has a finding of its own."""
-    found: dict[str, tuple[Finding, ...]] = {}
-    for obstacle in obstacles:
-        name = obstacle.workload.name
-        level = Level.NOTE if obstacle.workload.ready else Level.LOOK
-        found[name] = (*found.get(name, ()), Finding(level, obstacle.word, obstacle.sentence))
-    return found
+    """Turn the problems of kubecarp's own pods into findings, by workload.
+
+    If the workload also has ready pods, a problem is only a note. A node or a group that is
+    affected gets a finding of its own.
+    """
+    findings: dict[str, tuple[Finding, ...]] = {}
+    for problem in obstacles:
+        name = problem.workload.name
+        level = Level.NOTE if problem.workload.ready else Level.LOOK
+        findings[name] = (*findings.get(name, ()), Finding(level, problem.word, problem.sentence))
+    return findings
 
 
-# ---- groups ---------------------------------------------------------------------------------------------------
+# ---- groups --------------------------------------------------------------------------------------
 
 
-def _without_dead(
+def _evaluate_groups(
+    snapshot: Snapshot, selected: set[str], silent: Mapping[str, str], now: float
+) -> tuple[list[GroupSnapshot], dict[str, tuple[Finding, ...]]]:
+    """Return the corrected groups, the most urgent first, and the findings of each."""
+    # A detour that is off still reports silent hosts, but it resets no connections.
+    resets = any(
+        node.detour.avoided and not node.detour.reason for node in snapshot.carp_nodes.values()
+    )
+    groups = []
+    findings: dict[str, tuple[Finding, ...]] = {}
+    for stored in snapshot.groups:
+        if selected and stored.name not in selected:
+            continue
+        group = _exclude_dead_members(stored, snapshot.nodes or {}, silent, resets=resets)
+        master = _newer_master(group, snapshot, now)
+        findings[group.name] = tuple(_group_findings(group, master, now))
+        if master:
+            # The status names the successor of the previous master, so we show none.
+            group = replace(group, master=master.node, since=master.since, successor="")
+        groups.append(group)
+    groups.sort(key=lambda group: (-worst(findings[group.name]), group.name))
+    return groups, findings
+
+
+def _exclude_dead_members(
     group: GroupSnapshot, nodes: Mapping[str, Node], silent: Mapping[str, str], *, resets: bool
 ) -> GroupSnapshot:
-    """The group, whose members cannot take over if their nodes are not ready or answer no ping. The status needs up to 60 s for that."""
-    members = tuple(_as_found(member, nodes, silent, resets=resets) for member in group.members)
+    """Set the members to not ready whose nodes are not ready or do not answer pings.
+
+    The status of the group can take up to 60 s to show that. ``silent`` has the state of each host
+    that does not answer, and ``resets`` says whether the detour resets the clients of a dead host.
+    """
+    members = tuple(
+        _correct_member(member, nodes, silent, resets=resets) for member in group.members
+    )
     lost = sum(member.ready for member in group.members) - sum(member.ready for member in members)
     group = replace(group, members=members, ready_count=max(0, group.ready_count - lost))
     if group.successor in silent or (group.successor in nodes and not nodes[group.successor].ready):
@@ -235,7 +278,7 @@ def _without_dead(
     return group
 
 
-def _as_found(
+def _correct_member(
     member: MemberSnapshot, nodes: Mapping[str, Node], silent: Mapping[str, str], *, resets: bool
 ) -> MemberSnapshot:
     if member.ready and member.node in nodes and not nodes[member.node].ready:
@@ -243,17 +286,19 @@ def _as_found(
     if member.node not in silent:
         return member
     if member.ready:
-        message = "it does not answer pings" + (
-            _RESET if silent[member.node] == "Dead" and resets else ""
-        )
+        message = "it does not answer pings"
+        if resets and silent[member.node] == "Dead":
+            message += _RESET_SUFFIX
         member = replace(member, ready=False, reason=_AVOIDED, message=message)
     return replace(member, state=silent[member.node], since="")
 
 
-def _of_group(group: GroupSnapshot, late: tuple[str, str] | None, now: float) -> Iterable[Finding]:
-    if late:
-        yield Finding(Level.LOOK, "OperatorLate", _late_sentence(group, late, now))
-    # A group runs nowhere before the operator has looked at it, and it has no status that could be judged.
+def _group_findings(
+    group: GroupSnapshot, newer_master: _Master | None, now: float
+) -> Iterable[Finding]:
+    if newer_master:
+        yield Finding(Level.LOOK, "OperatorLate", _newer_master_message(group, newer_master, now))
+    # Until the operator has processed a group, it runs nowhere and has no status to evaluate.
     if not group.looked_at:
         yield Finding(Level.DOWN, "NotSeen", "the operator has not looked at it yet; does it run?")
         return
@@ -263,47 +308,52 @@ def _of_group(group: GroupSnapshot, late: tuple[str, str] | None, now: float) ->
             "NotSeen",
             "the operator has not looked at its newest version yet; does it run?",
         )
-    findings = [*_of_conditions(group)]
+    findings = [*_condition_findings(group)]
     avoided = [member.node for member in group.members if member.reason == _AVOIDED]
     if avoided:
         verb = "do" if len(avoided) > 1 else "does"
-        sentence = f"{listed(avoided)} {verb} not answer pings; the status and the conditions of the group do not show that yet"
-        findings.append(
-            Finding(Level.LOOK if group.ready_count else Level.DOWN, _AVOIDED, sentence)
+        message = (
+            f"{listed(avoided)} {verb} not answer pings; "
+            "the status and the conditions of the group do not show that yet"
         )
-    # If all nodes die, the operator may die with them. Then the status still names a master, and no condition complains.
+        findings.append(Finding(Level.LOOK if group.ready_count else Level.DOWN, _AVOIDED, message))
+    # If all nodes die, the operator may die with them. The status then still names a master, and
+    # all its conditions look good.
     has_only_dead_members = group.members and not group.ready_count
     if group.master and has_only_dead_members and not findings:
-        sentence = f"Kubernetes calls none of its nodes ready, so its addresses are probably offline; {group.master} had them last"
-        findings.append(Finding(Level.DOWN, Reason.NO_READY_NODE, sentence))
+        message = (
+            "Kubernetes calls none of its nodes ready, "
+            f"so its addresses are probably offline; {group.master} had them last"
+        )
+        findings.append(Finding(Level.DOWN, Reason.NO_READY_NODE, message))
     yield from sorted(findings, key=lambda finding: -finding.level)
 
 
-def _of_conditions(group: GroupSnapshot) -> Iterable[Finding]:
-    """What the conditions say, without saying anything twice."""
+def _condition_findings(group: GroupSnapshot) -> Iterable[Finding]:
+    """Yield the findings from the group's conditions, without reporting one cause twice."""
     accepted = group.conditions.get(ConditionType.ACCEPTED)
     programmed = group.conditions.get(ConditionType.PROGRAMMED)
     ready = group.conditions.get(ConditionType.READY)
     split = group.conditions.get(ConditionType.SPLIT_BRAIN)
     degraded = group.conditions.get(ConditionType.DEGRADED)
-    is_refused = accepted is not None and accepted.status == "False"
+    is_rejected = accepted is not None and accepted.status == "False"
     newest_is_held_back = (
         programmed is not None
         and programmed.status == "False"
         and programmed.reason == Reason.NOT_ACCEPTED
     )
     runs_nowhere = newest_is_held_back and not group.members
-    if accepted is not None and is_refused:
-        # Clients notice a refusal only if no earlier version runs on.
+    if accepted is not None and is_rejected:
+        # Clients notice a rejected spec only if no earlier version of the group keeps running.
         yield Finding(Level.DOWN if runs_nowhere else Level.LOOK, accepted.reason, accepted.message)
-    # A split brain already explains why the group is not ready, and so does a refusal that lets nothing run.
+    # A split brain already explains why the group is not ready, and so does a rejected spec.
     if split is not None and split.status == "True":
         yield Finding(Level.DOWN, "SplitBrain", split.message)
-    elif ready is not None and ready.status != "True" and not (is_refused and runs_nowhere):
+    elif ready is not None and ready.status != "True" and not (is_rejected and runs_nowhere):
         yield Finding(
             Level.DOWN if ready.status == "False" else Level.LOOK, ready.reason, ready.message
         )
-    # Ready has said already that there is no master.
+    # The condition Ready already says that there is no master.
     if group.outage and group.outage.reason != Reason.NO_MASTER:
         yield Finding(Level.DOWN, group.outage.reason, group.outage.message)
     if (
@@ -318,8 +368,8 @@ def _of_conditions(group: GroupSnapshot) -> Iterable[Finding]:
         yield Finding(Level.LOOK, degraded.reason, degraded.message)
 
 
-def _late(group: GroupSnapshot, snapshot: Snapshot, now: float) -> tuple[str, str] | None:
-    """The master and its time as the nodes report them, when the status has not followed for a while."""
+def _newer_master(group: GroupSnapshot, snapshot: Snapshot, now: float) -> _Master | None:
+    """Return the master that the nodes report, if the status has failed to follow for a while."""
     if snapshot.nodes is None or not group.looked_at:
         return None
     reports = {
@@ -330,29 +380,33 @@ def _late(group: GroupSnapshot, snapshot: Snapshot, now: float) -> tuple[str, st
     master = find_masters(reports, snapshot.nodes, snapshot.carp_nodes, now).node
     since = reports[master].since if master else ""
     changed = parse_time(since)
-    if not master or master == group.master or changed is None or now - changed < _LAG_S:
+    if not master or master == group.master or changed is None or now - changed < _STATUS_LAG_S:
         return None
-    return master, since
+    return _Master(master, since)
 
 
-def _late_sentence(group: GroupSnapshot, late: tuple[str, str], now: float) -> str:
+def _newer_master_message(group: GroupSnapshot, newer_master: _Master, now: float) -> str:
     before = (
         f"the status still says {group.master}"
         if group.master
         else "the status names no master yet"
     )
-    return f"{late[0]} reports that it has the addresses, for {age(late[1], now)}, and {before}: the operator does not keep up; does it run?"
+    return (
+        f"{newer_master.node} reports that it has the addresses, for "
+        f"{age(newer_master.since, now)}, and {before}: the operator does not keep up; does it "
+        "run?"
+    )
 
 
-# ---- nodes and the operator -----------------------------------------------------------------------------------
+# ---- nodes and the operator ----------------------------------------------------------------------
 
 
-def _reports(carp_node: CarpNode | None) -> bool:
+def _has_reported(carp_node: CarpNode | None) -> bool:
     return carp_node is not None and carp_node.reported
 
 
-def _nodes_of(groups: Iterable[GroupSnapshot], snapshot: Snapshot) -> dict[str, Node]:
-    """Their members. A status lists only the best 64, so the CarpNodes count too."""
+def _member_nodes(groups: Iterable[GroupSnapshot], snapshot: Snapshot) -> dict[str, Node]:
+    """Return the members of the groups. A status lists only 64, so we check the CarpNodes too."""
     members: set[str] = set()
     for group in groups:
         members.update(member.node for member in group.members)
@@ -365,13 +419,15 @@ def _nodes_of(groups: Iterable[GroupSnapshot], snapshot: Snapshot) -> dict[str, 
 
 
 def _concerns(problem: str, groups: Iterable[str]) -> bool:
-    """Whether it is a problem of the whole node, or of one of these groups. Without any, all groups count."""
-    places = tuple(f"group[{name}]" for name in groups)
-    return not places or problem.startswith(places) or not problem.startswith("group[")
+    """Whether a node's problem concerns the whole node or one of ``groups``. Empty means all."""
+    prefixes = tuple(f"group[{name}]" for name in groups)
+    return not prefixes or problem.startswith(prefixes) or not problem.startswith("group[")
 
 
-def _of_node(node: Node, carp_node: CarpNode | None, groups: Iterable[str]) -> Iterable[Finding]:
-    # Only a node with an agent can have addresses, so the troubles of the others are not ours.
+def _node_findings(
+    node: Node, carp_node: CarpNode | None, groups: Iterable[str]
+) -> Iterable[Finding]:
+    # Only a node that runs our pod can have virtual IPs, so we ignore the state of the others.
     if carp_node is not None and carp_node.reported:
         if not node.ready:
             yield Finding(Level.LOOK, "NotReady", "Kubernetes says that the node is not ready")
@@ -389,7 +445,7 @@ def _of_node(node: Node, carp_node: CarpNode | None, groups: Iterable[str]) -> I
             if _concerns(problem, groups):
                 yield Finding(Level.LOOK, "Problem", problem)
     elif carp_node is not None and carp_node.spec_groups:
-        # A node may be without an agent on purpose, so that is a fault only if groups should run there.
+        # A node may lack our pod on purpose, so this is a fault only if groups should run there.
         yield Finding(
             Level.LOOK,
             "NotReporting",
@@ -403,19 +459,21 @@ def _of_node(node: Node, carp_node: CarpNode | None, groups: Iterable[str]) -> I
         )
 
 
-def _of_detours(
+def _detour_findings(
     snapshot: Snapshot, silent: Mapping[str, str], now: float
 ) -> Iterable[tuple[str, Finding]]:
-    """Each with its node."""
-    yield from _of_avoided_hosts(snapshot, silent, now)
-    yield from _of_detour_faults(snapshot)
+    """Yield the findings from the detours' reports, each with the node that it is about."""
+    yield from _avoided_host_findings(snapshot, silent, now)
+    yield from _detour_fault_findings(snapshot)
 
 
-def _of_avoided_hosts(
+def _avoided_host_findings(
     snapshot: Snapshot, silent: Mapping[str, str], now: float
 ) -> Iterable[tuple[str, Finding]]:
+    """Yield the findings about hosts that stopped answering pings, and whose pods are avoided."""
     nodes = snapshot.nodes or {}
-    # ``first`` is the node that missed the host first. Without ``has_rules``, as without kube-proxy, its detour only reports.
+    # ``first`` is the node that noticed it first. A detour without ``has_rules``, as in a cluster
+    # without kube-proxy, only reports a host and does not avoid it.
     for name, (since, first, has_rules) in find_avoided(nodes, snapshot.carp_nodes).items():
         is_returning = (
             name not in silent
@@ -423,122 +481,113 @@ def _of_avoided_hosts(
         )
         if is_returning and not has_rules:
             continue  # It is back, and the detour has no rules that would still avoid it.
-        sentence = f"it stopped answering {first} {age(since, now)} ago"
+        message = f"it stopped answering {first} {age(since, now)} ago"
         if is_returning:
-            sentence = "it answers again, but new connections still avoid its pods until Kubernetes has dropped the former ones"
-        elif has_rules:
-            sentence += ", so new connections avoid its pods" + (
-                _RESET if silent.get(name) == "Dead" else ""
+            message = (
+                "it answers again, but new connections still avoid its pods until Kubernetes has "
+                "dropped the former ones"
             )
-        # A host that is back needs no attention, because its pods get connections again within a minute.
-        yield name, Finding(Level.NOTE if is_returning else Level.LOOK, _AVOIDED, sentence)
+        elif has_rules:
+            message += ", so new connections avoid its pods"
+            if silent.get(name) == "Dead":
+                message += _RESET_SUFFIX
+        # A host that is back needs no attention, because its pods get connections within a minute.
+        yield name, Finding(Level.NOTE if is_returning else Level.LOOK, _AVOIDED, message)
         if name in silent and (mark := snapshot.mark_of(name, since)):
             yield name, Finding(Level.NOTE, mark.reason, mark.note)
 
 
-def _of_detour_faults(snapshot: Snapshot) -> Iterable[tuple[str, Finding]]:
-    """They are only notes, because no address depends on the detour."""
-    nodes = snapshot.nodes or {}
-    ready = {
-        name for name, node in nodes.items() if node.ready
-    }  # The reports of the others may be old.
-    off: dict[str, list[str]] = {}
+def _detour_fault_findings(snapshot: Snapshot) -> Iterable[tuple[str, Finding]]:
+    """Yield the detours' faults. They are only notes, because failover does not need a detour."""
+    # The report of a node that is not ready may be stale.
+    ready = {name for name, node in (snapshot.nodes or {}).items() if node.ready}
+    nodes_by_off_reason: dict[str, list[str]] = {}
     for name in sorted(ready & snapshot.carp_nodes.keys()):
         detour = snapshot.carp_nodes[name].detour
-        # ``reason`` says why the detour is off. It protects the connections of Services, so it is not needed without one.
+        # ``reason`` says why the detour is off. That matters only in a cluster with Services.
         if detour.reason and snapshot.services:
-            off.setdefault(detour.reason, []).append(name)
+            nodes_by_off_reason.setdefault(detour.reason, []).append(name)
         for problem in detour.problems:
-            if (
-                problem not in detour.handover_warnings
-            ):  # A ring that the kernel refuses stands in both lists.
+            if problem not in detour.handover_warnings:  # Those are reported below.
                 yield name, Finding(Level.NOTE, "DetourProblem", problem)
         for warning in detour.handover_warnings:
             yield name, Finding(Level.NOTE, _RESETS_IN_HANDOVER, warning)
-        # These hosts answer no ping, but are not avoided. If Kubernetes calls one ready, the pings are probably filtered.
+        # These hosts do not answer pings, but are not avoided. If Kubernetes says that one is
+        # ready, a firewall probably drops the pings.
         if unknown := sorted(ready.intersection(detour.unknown)):
-            yield (
-                name,
-                Finding(
-                    Level.NOTE,
-                    "NoPing",
-                    f"its pings to {listed(unknown)} get no answer; allow them between the nodes",
-                ),
-            )
-    for reason, (name, *others) in off.items():  # usually all nodes
-        yield (
-            name,
-            Finding(
-                Level.NOTE,
-                "DetourOff",
-                f"{reason} (also on {listed(others)})" if others else reason,
-            ),
-        )
+            message = f"its pings to {listed(unknown)} get no answer; allow them between the nodes"
+            yield name, Finding(Level.NOTE, "NoPing", message)
+    # One reason usually applies to all nodes, so it is reported only for the first.
+    for reason, (name, *others) in nodes_by_off_reason.items():
+        message = f"{reason} (also on {listed(others)})" if others else reason
+        yield name, Finding(Level.NOTE, "DetourOff", message)
 
 
-def _of_services(services: Sequence[Service], *, has_pools: bool) -> dict[str, tuple[Finding, ...]]:
-    """That an address is not spread is only a note, because its master serves it."""
-    found = {service.key: waits for service in services if (waits := tuple(_of_service(service)))}
+def _findings_by_service(
+    services: Sequence[Service], *, has_pools: bool
+) -> dict[str, tuple[Finding, ...]]:
+    """Return the findings of the Services that have any, by namespace/name."""
+    findings = {service.key: tuple(_service_findings(service)) for service in services}
+    findings = {key: entries for key, entries in findings.items() if entries}
     if not has_pools:
-        # Only a note, because kubecarp may be there for CarpGroups alone, beside another load balancer.
-        found |= {
-            service.key: (Finding(Level.NOTE, "NoPool", NO_POOL),)
-            for service in services
-            if is_unclaimed(service)
-        }
-    alone: dict[str, list[str]] = {}
-    for service in services:
-        if _is_not_spread(service):
-            alone.setdefault(str(service.spread_condition.get("message", "")), []).append(
-                service.key
-            )
-    for sentence, (
-        key,
-        *others,
-    ) in alone.items():  # One fault usually concerns all Services of a pool.
+        # This is only a note, because kubecarp may serve just CarpGroups, beside another load
+        # balancer.
+        for service in filter(is_unclaimed, services):
+            findings[service.key] = (Finding(Level.NOTE, "NoPool", NO_POOL),)
+    # One fault usually keeps all Services of a pool from being spread, so it is reported only for
+    # the first. It is only a note, because the master still serves the address.
+    services_by_fault: dict[str, list[str]] = {}
+    for service in filter(_is_not_spread, services):
+        fault = str(service.spread_condition.get("message", ""))
+        services_by_fault.setdefault(fault, []).append(service.key)
+    for fault, (key, *others) in services_by_fault.items():
         also = f" (also {listed(others)})" if others else ""
-        found[key] = (
-            *found.get(key, ()),
-            Finding(Level.NOTE, "NotSpread", f"one node serves it alone: {sentence}{also}"),
-        )
-    return found
+        finding = Finding(Level.NOTE, "NotSpread", f"one node serves it alone: {fault}{also}")
+        findings[key] = (*findings.get(key, ()), finding)
+    return findings
 
 
 def _is_not_spread(service: Service) -> bool:
     return (
         service.spread_condition.get("status") == "False"
-        and service.spread_condition.get("reason") not in _NO_FAULTS
+        and service.spread_condition.get("reason") not in _HARMLESS_SPREAD_REASONS
     )
 
 
-def _of_service(service: Service) -> Iterable[Finding]:
+def _service_findings(service: Service) -> Iterable[Finding]:
     condition = service.condition
-    if condition.get("reason", ServiceReason.ASSIGNED) != ServiceReason.ASSIGNED and condition.get(
-        "message"
-    ):
+    is_assigned = condition.get("reason", ServiceReason.ASSIGNED) == ServiceReason.ASSIGNED
+    if not is_assigned and condition.get("message"):
         yield Finding(Level.LOOK, str(condition["reason"]), str(condition["message"]))
 
 
-def _of_pool(pool: CarpPool) -> Iterable[Finding]:
+def _pool_findings(pool: CarpPool) -> Iterable[Finding]:
     conditions = pool.status.get("conditions") or ()
     if not conditions:
         yield Finding(
             Level.LOOK,
             "NotSeen",
-            "the operator has not looked at it yet; does it run, and with loadBalancer.enabled=true?",
+            "the operator has not looked at it yet; "
+            "does it run, and with loadBalancer.enabled=true?",
         )
     for condition in conditions:
         if condition["type"] == ConditionType.READY and condition["reason"] != PoolReason.SERVING:
             yield Finding(Level.LOOK, str(condition["reason"]), str(condition["message"]))
 
 
-def _of_operator(snapshot: Snapshot, now: float) -> Iterable[Finding]:
+def _operator_findings(snapshot: Snapshot, now: float) -> Iterable[Finding]:
     operator = snapshot.operator
-    if operator and now - operator.renewed < _SILENT_S:
+    if operator and now - operator.renewed < _LEASE_STALE_S:
         return
     if snapshot.uninstalled:
-        sentence = "it is gone with the agents, so the groups show their last status; install the chart again, or delete them"
-        yield Finding(Level.LOOK, _UNINSTALLED, sentence)
+        message = (
+            "it is gone with the agents, so the groups show their last status; "
+            "install the chart again, or delete them"
+        )
+        yield Finding(Level.LOOK, _UNINSTALLED, message)
     elif operator:
-        sentence = f"the operator has been silent for {format_duration(now - operator.renewed)}: what is shown may be old. Failover does not need it"
-        yield Finding(Level.LOOK, _SILENT, sentence)
+        message = (
+            f"the operator has been silent for {format_duration(now - operator.renewed)}: "
+            "what is shown may be old. Failover does not need it"
+        )
+        yield Finding(Level.LOOK, _SILENT, message)

@@ -1,6 +1,11 @@
-"""Turns the objects that the watches deliver into the World, and notes what changed since the last plan. Knows neither kopf nor requests.
+"""The operator's cache of Kubernetes objects, and the record of what has changed in it.
 
-A report of a CarpNode changes one group, a heartbeat of a kubelet nothing: telling these apart is what keeps a large cluster cheap.
+The watches pass every object to ``Cache``. It parses them into the ``World``, the typed view of the
+cluster that the planner reads. It also notes in ``Changes`` which groups and nodes have to be
+planned again. That keeps a large cluster cheap: a node's report about one group affects only that
+group, and the heartbeat of a kubelet affects nothing.
+
+This module does no IO, and does not depend on kopf.
 """
 
 __all__ = ["Cache", "Kind", "SeenVersions", "VersionedCache"]
@@ -30,12 +35,12 @@ _log = logging.getLogger(__name__)
 Body = Mapping[str, Any]
 _T = TypeVar("_T")
 
-_REMEMBERED = 4096
-"""Deleted objects: far more than are deleted while one request is under way."""
+_MAX_DELETED_UIDS = 4096
+"""How many deletions are remembered. Far fewer happen while one request is in flight."""
 
 
 class Kind(StrEnum):
-    """What is watched."""
+    """The kinds of objects that the operator watches."""
 
     GROUP = "CarpGroup"
     NODE = "Node"
@@ -48,28 +53,32 @@ class Kind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class SeenVersions:
-    """What the API server had sent of one kind at some moment. A list that is requested afterwards cannot be older."""
+    """The resourceVersions of one kind that had arrived at some moment.
+
+    A list that is requested afterwards cannot be older, unless etcd has been restored from a
+    backup.
+    """
 
     kind: Kind
     newest: int
     versions: Mapping[str, int]
-    """By name."""
+    """The version of each object, by name."""
     gone: frozenset[str]
-    """uids of objects that were deleted."""
+    """The uids of deleted objects."""
 
     def is_undone_by(self, bodies: Iterable[Body], version: int) -> bool:
-        """Whether such a list is older all the same, because etcd was restored.
+        """Whether a later list is older than these versions, which shows a restore of etcd.
 
-        The version of the list may have caught up, or an administrator has raised it. Then only the objects show the restore.
+        The version of the list itself may have caught up since the restore, or an administrator may
+        have raised it. So we also look for objects that have become older or have come back.
         """
         if 0 < version < self.newest:
             return True
         for body in bodies:
             metadata = body["metadata"]
             is_back = metadata.get("uid") in self.gone and not metadata.get("deletionTimestamp")
-            if is_back or _number(metadata.get("resourceVersion")) < self.versions.get(
-                _name_of(self.kind, metadata), 0
-            ):
+            seen_version = self.versions.get(_name_of(self.kind, metadata), 0)
+            if is_back or _parse_version(metadata.get("resourceVersion")) < seen_version:
                 return True
         return False
 
@@ -86,7 +95,7 @@ class VersionedCache(ABC):
         self._versions: dict[tuple[Kind, str], int] = {}
         self._newest: dict[Kind, int] = {}
         self._uids: dict[tuple[Kind, str], str] = {}
-        self._gone: dict[str, None] = {}
+        self._deleted_uids: dict[str, None] = {}
         """The uids of deleted objects, the oldest first.
 
         The response to one of our own writes can arrive after the watch has reported the deletion.
@@ -105,8 +114,8 @@ class VersionedCache(ABC):
         metadata = body.get("metadata") or {}
         name = _name_of(kind, metadata)
         uid = str(metadata.get("uid", ""))
-        version = _number(metadata.get("resourceVersion"))
-        if version < self._versions.get((kind, name), 0) or (uid and uid in self._gone):
+        version = _parse_version(metadata.get("resourceVersion"))
+        if version < self._versions.get((kind, name), 0) or (uid and uid in self._deleted_uids):
             return
         self._versions[kind, name] = version
         self._uids[kind, name] = uid
@@ -118,9 +127,9 @@ class VersionedCache(ABC):
         uid = str(body["metadata"].get("uid", ""))
         if self._uids.get((kind, name), uid) == uid:
             self._forget(kind, name)
-        self._gone[uid] = None
-        if len(self._gone) > _REMEMBERED:
-            del self._gone[next(iter(self._gone))]
+        self._deleted_uids[uid] = None
+        if len(self._deleted_uids) > _MAX_DELETED_UIDS:
+            del self._deleted_uids[next(iter(self._deleted_uids))]
 
     def replace_all(self, kind: Kind, bodies: Iterable[Body], version: int) -> None:
         """Store the complete list of a kind, which has the resourceVersion ``version``.
@@ -137,13 +146,13 @@ class VersionedCache(ABC):
 
     def note_version(self, kind: Kind, version: object) -> None:
         """Record that the API server has reached this resourceVersion."""
-        self._newest[kind] = max(self._newest.get(kind, 0), _number(version))
+        self._newest[kind] = max(self._newest.get(kind, 0), _parse_version(version))
 
     def seen(self, kind: Kind) -> SeenVersions:
         """Return the versions that have arrived so far, to compare them with a later list."""
         versions = self._versions_of(kind)
         newest = max([self._newest.get(kind, 0), *versions.values()])
-        return SeenVersions(kind, newest, versions, frozenset(self._gone))
+        return SeenVersions(kind, newest, versions, frozenset(self._deleted_uids))
 
     def _versions_of(self, kind: Kind) -> dict[str, int]:
         return {
@@ -159,17 +168,21 @@ class VersionedCache(ABC):
 
 
 class Cache(VersionedCache):
-    """Fill it with ``put``, ``drop`` and ``replace_all``; take what changed with ``take_changes``."""
+    """The leader's cache of all watched objects.
+
+    Fill it with ``put``, ``drop`` and ``replace_all``. Read the objects from ``world``, and call
+    ``take_changes`` to learn what has to be planned again.
+    """
 
     def __init__(self, first_vhid: int = 1, last_vhid: int = 255) -> None:
         super().__init__()
         self.world = World(first_vhid=first_vhid, last_vhid=last_vhid)
         self._changes = Changes()
-        self._logged: set[str] = set()
-        """Fields that the API server did not store."""
+        self._logged_fields: set[str] = set()
+        """The fields about which we have logged that the API server does not store them."""
         self.ring_versions: dict[str, str] = {}
-        """resourceVersion of each group's Secret, for replacing it."""
-        self._put: dict[Kind, Callable[[str, Body], None]] = {
+        """The resourceVersion of each group's key ring, the Secret with its keys."""
+        self._put_by_kind: dict[Kind, Callable[[str, Body], None]] = {
             Kind.GROUP: self._put_group,
             Kind.NODE: self._put_node,
             Kind.CARP_NODE: self._put_carp_node,
@@ -178,23 +191,23 @@ class Cache(VersionedCache):
             Kind.SERVICE: self._put_service,
             Kind.NAMESPACE: self._put_namespace,
         }
-        self._drop: dict[Kind, Callable[[str], None]] = {
+        self._drop_by_kind: dict[Kind, Callable[[str], None]] = {
             Kind.GROUP: self._drop_group,
             Kind.NODE: self._drop_node,
             Kind.CARP_NODE: self._drop_carp_node,
             Kind.SECRET: self._drop_secret,
-            Kind.POOL: lambda name: self._change(self.world.pools, name, None),
+            Kind.POOL: lambda name: self._set_service_input(self.world.pools, name, None),
             Kind.SERVICE: self._drop_service,
-            Kind.NAMESPACE: lambda name: self._change(self.world.namespaces, name, None),
+            Kind.NAMESPACE: lambda name: self._set_service_input(self.world.namespaces, name, None),
         }
 
     def take_changes(self) -> Changes:
-        """What became different since this was last called."""
+        """Return what has changed since the last call, and start a new record."""
         if self._changes.services:
             self._update_node_ports()
-        taken = self._changes
+        changes = self._changes
         self._changes = Changes()
-        return taken
+        return changes
 
     def _update_node_ports(self) -> None:
         """Mark the groups with closed NodePorts as changed if other ports have to be closed."""
@@ -205,24 +218,26 @@ class Cache(VersionedCache):
             self._changes.groups |= {group.name for group in groups if has_closed_node_ports(group)}
 
     def only_reports(self) -> bool:
-        """Whether nothing changed but what nodes see."""
+        """Whether the only changes are reports of nodes and statuses of groups."""
         changes = self._changes
         return bool(changes.reports or changes.statuses) and not (
             changes.groups or changes.nodes or changes.written or changes.services
         )
 
     def users_changed(self) -> bool:
-        """Whether groups, Services or pools changed."""
+        """Whether objects that users edit have changed: groups, Services or pools."""
         return bool(self._changes.groups or self._changes.services)
 
     def give_back(self, changes: Changes) -> None:
-        """What could not be acted upon: it comes again with the next changes."""
+        """Add changes to the record, so that the next plan covers them (again)."""
         self._changes.add(changes)
 
     def put_answer(self, kind: Kind, sent: Body, answer: Body) -> None:
-        """An object as the API server stored it when the operator sent ``sent``.
+        """Store ``answer``, the API server's response to our write of ``sent``.
 
-        An old CustomResourceDefinition drops the fields that it does not know. We note them, or the planner would write them forever.
+        An outdated CustomResourceDefinition drops the fields that it does not know. We record such
+        an altered write, because the planner would otherwise see a difference and repeat it for
+        ever.
         """
         name = sent["metadata"]["name"]
         if kind is Kind.CARP_NODE:
@@ -239,7 +254,8 @@ class Cache(VersionedCache):
             if difference := compare(entry, stored.get(entry["name"])):
                 altered[entry["name"]] = difference
         altered_before = self.world.altered_entries.get(node, {})
-        # The status of a group shows that its entry is altered, so it changes when that begins or ends.
+        # A group's status says whether its entry is altered, so it changes when that starts or
+        # ends.
         self._changes.reports |= altered.keys() ^ altered_before.keys()
         self.world.altered_entries[node] = altered
         self._log_altered("CarpNode", altered.values())
@@ -251,66 +267,70 @@ class Cache(VersionedCache):
             self._log_altered("CarpGroup", [difference])
 
     def _log_altered(self, kind: str, altered: Iterable[AlteredWrite]) -> None:
-        """Every field once."""
-        fields = {f"{field} of {kind}" for one in altered if one.stored for field in one.fields}
-        for field in sorted(fields - self._logged):
+        """Log each field that the API server has not stored, but only once."""
+        fields = {
+            f"{field} of {kind}" for write in altered if write.stored for field in write.fields
+        }
+        for field in sorted(fields - self._logged_fields):
             _log.error(
                 "the API server does not store the field %s as it was sent; "
                 "apply the CustomResourceDefinitions of this release",
                 field,
             )
-        self._logged |= fields
+        self._logged_fields |= fields
 
     def _store(self, kind: Kind, name: str, body: Body) -> None:
         try:
-            self._put[kind](name, body)
+            self._put_by_kind[kind](name, body)
         except BadObject as error:
             _log.error("%s %s stays as it is: %s", kind, name, error)
 
     def _remove(self, kind: Kind, name: str) -> None:
-        self._drop[kind](name)
+        self._drop_by_kind[kind](name)
 
     def replace_all(self, kind: Kind, bodies: Iterable[Body], version: int) -> None:
         if kind is Kind.CARP_NODE:
-            self._send_again()
+            self._retry_altered_writes()
         super().replace_all(kind, bodies, version)
 
-    def _send_again(self) -> None:
-        """What was not stored as it was sent: the definitions may have been brought up to date."""
+    def _retry_altered_writes(self) -> None:
+        """Have the altered writes repeated, because the CRDs may have been upgraded meanwhile."""
         for node, altered in self.world.altered_entries.items():
             if altered:
                 self.world.altered_entries[node] = {
-                    group: replace(one, again=True) for group, one in altered.items()
+                    group: replace(write, again=True) for group, write in altered.items()
                 }
                 self._changes.written.add(node)
-        for group, one in self.world.altered_statuses.items():
-            self.world.altered_statuses[group] = replace(one, again=True)
+        for group, write in self.world.altered_statuses.items():
+            self.world.altered_statuses[group] = replace(write, again=True)
             self._changes.statuses.add(group)
 
     # ---- services --------------------------------------------------------------------------------
 
     def _put_pool(self, name: str, body: Body) -> None:
-        self._change(self.world.pools, name, read_pool(body))
+        self._set_service_input(self.world.pools, name, read_pool(body))
 
     def _put_service(self, name: str, body: Body) -> None:
-        self._change(self.world.services, name, read_service(body))
-        self._change(self.world.unserved, name, read_unserved(body))
+        self._set_service_input(self.world.services, name, read_service(body))
+        self._set_service_input(self.world.unserved, name, read_unserved(body))
 
     def _drop_service(self, name: str) -> None:
-        self._change(self.world.services, name, None)
-        self._change(self.world.unserved, name, None)
+        self._set_service_input(self.world.services, name, None)
+        self._set_service_input(self.world.unserved, name, None)
 
     def _put_namespace(self, name: str, body: Body) -> None:
-        self._change(self.world.namespaces, name, (body.get("metadata") or {}).get("labels") or {})
+        self._set_service_input(
+            self.world.namespaces, name, (body.get("metadata") or {}).get("labels") or {}
+        )
 
-    def _change(self, objects: dict[str, _T], name: str, now: _T | None) -> None:
-        """``now``: None if there is no such object, or none that matters."""
-        if objects.get(name) != now:
+    def _set_service_input(self, objects: dict[str, _T], name: str, new: _T | None) -> None:
+        """Update an object that the planner of Services reads. ``None`` removes it."""
+        if objects.get(name) != new:
             self._changes.services = True
-        if now is None:
+        if new is None:
             objects.pop(name, None)
         else:
-            objects[name] = now
+            objects[name] = new
 
     # ---- groups ----------------------------------------------------------------------------------
 
@@ -324,11 +344,11 @@ class Cache(VersionedCache):
             group = read_group(body)
         except BadObject as error:
             group = unreadable_group(body, str(error))
-        known = self.world.groups.get(name)
+        old = self.world.groups.get(name)
         self.world.groups[name] = group
-        if known is None or _user_input(group) != _user_input(known):
+        if old is None or _user_fields(group) != _user_fields(old):
             self._changes.groups.add(name)
-        elif group.status != known.status:
+        elif group.status != old.status:
             self._changes.statuses.add(name)
 
     def _drop_group(self, name: str) -> None:
@@ -341,95 +361,102 @@ class Cache(VersionedCache):
 
     def _put_node(self, name: str, body: Body) -> None:
         node = read_node(body)
-        known = self.world.nodes.get(name)
+        old = self.world.nodes.get(name)
         self.world.nodes[name] = node
-        if known is None or _eligibility(node) != _eligibility(known):
+        if old is None or _membership_fields(node) != _membership_fields(old):
             self._changes.nodes.add(name)
-        if known is None or (node.ready, node.detected) != (known.ready, known.detected):
-            self._report_all(name)
-        if known and node.ready_since_ms > known.ready_since_ms:
+        if old is None or (node.ready, node.detected) != (old.ready, old.detected):
+            self._refresh_statuses(name)
+        if old and node.ready_since_ms > old.ready_since_ms:
             self._changes.written.add(name)  # Its CarpNode needs a roll call.
-            self._report_all(name)
+            self._refresh_statuses(name)
 
     def _drop_node(self, name: str) -> None:
         if self.world.nodes.pop(name, None) is not None:
             self._changes.nodes.add(name)
-            self._report_all(name)
+            self._refresh_statuses(name)
         if (Kind.CARP_NODE, name) not in self._uids:
             self.world.carp_nodes.pop(name, None)
 
     def _put_carp_node(self, name: str, body: Body) -> None:
-        known = self.world.carp_nodes.get(name)
+        old = self.world.carp_nodes.get(name)
         try:
-            now = read_carp_node(body, known)
+            new = read_carp_node(body, old)
         except BadObject:
             self.world.unreadable_nodes.add(name)
             raise
         self.world.unreadable_nodes.discard(name)
-        self.world.carp_nodes[name] = now
-        if known is None:
+        self.world.carp_nodes[name] = new
+        if old is None:
             self._changes.nodes.add(name)
             self._changes.written.add(name)
-            self._report_all(name)
+            self._refresh_statuses(name)
         else:
-            self._note_differences(name, known, now)
+            self._note_differences(name, old, new)
 
-    def _note_differences(self, name: str, known: CarpNode, now: CarpNode) -> None:
-        """Agents report often, so each difference marks only what depends on it."""
-        if _networks(now) != _networks(known):
+    def _note_differences(self, name: str, old: CarpNode, new: CarpNode) -> None:
+        """Record what depends on each changed field of a CarpNode.
+
+        Nodes report often, so this avoids planning more than is necessary.
+        """
+        if _network_fields(new) != _network_fields(old):
             self._changes.nodes.add(name)
-        elif _vhids_in_use(now) != _vhids_in_use(known):
-            # A group keeps the VHID that it has, so only those that still wait for one care.
+        elif _vhids_in_use(new) != _vhids_in_use(old):
+            # A group keeps its VHID, so this affects only the groups that still wait for one.
             self._changes.groups |= {
                 group.name for group in self.world.groups.values() if group.status.vhid is None
             }
 
         has_services = bool(self.world.services or self.world.pools)
-        if has_services and _seen_by_services(now) != _seen_by_services(known):
+        if has_services and _service_fields(new) != _service_fields(old):
             self._changes.services = True
 
-        if (now.host_ports, now.legacy_host_ports) != (known.host_ports, known.legacy_host_ports):
-            self._report_all(name)
+        if (new.host_ports, new.legacy_host_ports) != (old.host_ports, old.legacy_host_ports):
+            self._refresh_statuses(name)
 
-        if _written(now) != _written(known):
+        if _write_fields(new) != _write_fields(old):
             self._changes.written.add(name)
 
-        # The answer to a roll call changes no report, but it proves that all reports of the node are current.
-        if known.answered_roll_call is None and now.answered_roll_call is not None:
+        # A roll call asks a node to confirm its reports. The answer changes no report, but proves
+        # that all of them are current.
+        if old.answered_roll_call is None and new.answered_roll_call is not None:
             self._changes.written.add(name)  # This agent can get its first roll call.
-        if now.answered_roll_call is None:
-            has_new_generation = now.observed_generation != known.observed_generation
-            answers_roll_call = now.roll_call > 0 and has_new_generation
+        if new.answered_roll_call is None:
+            has_new_generation = new.observed_generation != old.observed_generation
+            has_answered_roll_call = new.roll_call > 0 and has_new_generation
         else:
-            answers_roll_call = now.answered_roll_call != known.answered_roll_call
-        health_differs = (
-            now.sidecar_running != known.sidecar_running or now.problems != known.problems
-        )
-        if answers_roll_call or health_differs:
-            self._report_all(name)
-        for group in now.groups.keys() | known.groups.keys():
-            if now.groups.get(group) != known.groups.get(group):
+            has_answered_roll_call = new.answered_roll_call != old.answered_roll_call
+        health_differs = new.sidecar_running != old.sidecar_running or new.problems != old.problems
+        if has_answered_roll_call or health_differs:
+            self._refresh_statuses(name)
+        for group in new.groups.keys() | old.groups.keys():
+            if new.groups.get(group) != old.groups.get(group):
                 self._changes.reports.add(group)
 
     def _drop_carp_node(self, name: str) -> None:
-        self._report_all(name)
+        self._refresh_statuses(name)
         self.world.unreadable_nodes.discard(name)
         self.world.altered_entries.pop(name, None)
-        known = self.world.carp_nodes.pop(name, None)
-        if known is None:
+        old = self.world.carp_nodes.pop(name, None)
+        if old is None:
             return
         self._changes.nodes.add(name)
-        if name in self.world.nodes and self.world.nodes[name].uid == known.owner_uid:
-            # The node still runs these groups, so the CarpNode is made again with them. It is written because it has no owner.
+        if name in self.world.nodes and self.world.nodes[name].uid == old.owner_uid:
+            # Someone has deleted the CarpNode, but the node still runs these groups. We keep a copy
+            # without an owner, which makes the planner create the object again with the same
+            # groups.
             self.world.carp_nodes[name] = CarpNode(
                 name=name,
-                spec_groups=known.spec_groups,
-                public_key=known.public_key,
-                has_first_agent=known.has_first_agent,
+                spec_groups=old.spec_groups,
+                public_key=old.public_key,
+                has_first_agent=old.has_first_agent,
             )
 
-    def _report_all(self, node: str) -> None:
-        """Something about the whole node changed, so every group of it needs a new status. An address may wait for the node too."""
+    def _refresh_statuses(self, node: str) -> None:
+        """Plan the status of every group on the node again, after a change of the whole node.
+
+        Services are planned again too, because an address may be waiting for this node.
+        """
         self._changes.services |= bool(self.world.services or self.world.pools)
         carp_node = self.world.carp_nodes.get(node)
         if carp_node is not None:
@@ -438,41 +465,48 @@ class Cache(VersionedCache):
     # ---- secrets ---------------------------------------------------------------------------------
 
     def _put_secret(self, name: str, body: Body) -> None:
-        if (found := read_ring(body)) is not None:
-            self._put_ring(*found, str(body["metadata"].get("resourceVersion", "")))
+        """Store a key ring of ours, or the fields of a user's Secret that could be a key."""
+        if group_and_ring := read_ring(body):
+            self._put_ring(*group_and_ring, str(body["metadata"].get("resourceVersion", "")))
             return
-        ours = body.get("type") == KEY_RING_TYPE
-        entries = (
-            {}
-            if ours
-            else {field: value for field, value in read_secret(body).items() if field in KEY_FIELDS}
-        )
+        entries = {}
+        if body.get("type") != KEY_RING_TYPE:
+            entries = {key: value for key, value in read_secret(body).items() if key in KEY_FIELDS}
         if self.world.secrets.get(name) != entries:
             self.world.secrets[name] = entries
-            self._touch_users(name)
+            self._note_secret_change(name)
 
     def _put_ring(self, name: str, ring: KeyRing, version: str) -> None:
         self.ring_versions[name] = version
         if self.world.secrets.pop(key_ring_name(name), None) is not None:
-            self._touch_users(key_ring_name(name))
-        known = self.world.rings.get(name)
+            self._note_secret_change(key_ring_name(name))
+        old = self.world.rings.get(name)
         self.world.rings[name] = ring
-        if known != ring:
-            self._touch_ring(name, ring.is_usable and (known is None or known.is_usable))
+        if old != ring:
+            self._note_ring_change(name, ring.is_usable and (old is None or old.is_usable))
 
     def _drop_secret(self, name: str) -> None:
         if self.world.secrets.pop(name, None) is not None:
-            self._touch_users(name)
-        for group in [one for one in self.world.rings if key_ring_name(one) == name]:
-            self._touch_ring(group, self.world.rings.pop(group).is_usable)
-        for group in [one for one in self.ring_versions if key_ring_name(one) == name]:
+            self._note_secret_change(name)
+        for group in [
+            candidate for candidate in self.world.rings if key_ring_name(candidate) == name
+        ]:
+            self._note_ring_change(group, self.world.rings.pop(group).is_usable)
+        for group in [
+            candidate for candidate in self.ring_versions if key_ring_name(candidate) == name
+        ]:
             del self.ring_versions[group]
 
-    def _touch_ring(self, group: str, usable: bool) -> None:
-        """A ring that cannot be used, or could not, decides whether the group is accepted; any other is a step of its rotation."""
+    def _note_ring_change(self, group: str, usable: bool) -> None:
+        """Record that a group's key ring has changed.
+
+        If the ring is and was ``usable``, this is only a step of a key rotation. Otherwise it
+        decides whether the group is accepted, so the whole group has to be planned again.
+        """
         (self._changes.reports if usable else self._changes.groups).add(group)
 
-    def _touch_users(self, secret: str) -> None:
+    def _note_secret_change(self, secret: str) -> None:
+        """Plan every group again that uses the Secret with this name."""
         self._changes.groups |= {
             name
             for name, group in self.world.groups.items()
@@ -480,18 +514,21 @@ class Cache(VersionedCache):
         }
 
 
-def _number(version: object) -> int:
+def _parse_version(version: object) -> int:
     return int(str(version)) if str(version).isdigit() else 0
 
 
 def _name_of(kind: Kind, metadata: Mapping[str, Any]) -> str:
-    """What an object is known by: its name, of Services with the namespace."""
+    """Return the key of an object in the cache: namespace/name for a Service, else its name."""
     name = str(metadata.get("name", ""))
     return f"{metadata['namespace']}/{name}" if kind is Kind.SERVICE else name
 
 
-def _user_input(group: CarpGroup) -> tuple[object, ...]:
-    """What a user can change about a group. A new definition can reveal stored fields without a new generation."""
+def _user_fields(group: CarpGroup) -> tuple[object, ...]:
+    """The fields of a group that a user can change.
+
+    The generation is not enough, because a new CRD can reveal stored fields without changing it.
+    """
     return (
         group.uid,
         group.generation,
@@ -504,18 +541,18 @@ def _user_input(group: CarpGroup) -> tuple[object, ...]:
     )
 
 
-def _networks(node: CarpNode) -> tuple[object, ...]:
-    """What decides which groups a node can be a member of."""
+def _network_fields(node: CarpNode) -> tuple[object, ...]:
+    """The fields that decide which groups a node can be a member of."""
     return node.reported, node.interfaces, node.gateways
 
 
 def _vhids_in_use(node: CarpNode) -> list[object]:
-    """Two interfaces are equal even if they differ in this."""
+    """The VHIDs that a node sees on its networks. Comparing two interfaces ignores them."""
     return [interface.vhids_in_use for interface in node.interfaces]
 
 
-def _seen_by_services(node: CarpNode) -> tuple[object, ...]:
-    """The addresses and conditions of Services depend on these fields, although no group's status shows them."""
+def _service_fields(node: CarpNode) -> tuple[object, ...]:
+    """The fields that affect Services, but that do not appear in the status of any group."""
     return (
         node.links_down,
         node.detour.reported,
@@ -527,8 +564,8 @@ def _seen_by_services(node: CarpNode) -> tuple[object, ...]:
     )
 
 
-def _written(node: CarpNode) -> tuple[object, ...]:
-    """What decides whether the operator has to write the CarpNode."""
+def _write_fields(node: CarpNode) -> tuple[object, ...]:
+    """The fields that decide whether the operator has to write the CarpNode."""
     return (
         node.spec_groups,
         node.owner_uid,
@@ -539,6 +576,9 @@ def _written(node: CarpNode) -> tuple[object, ...]:
     )
 
 
-def _eligibility(node: Node) -> tuple[object, ...]:
-    """What makes a node another kind of candidate; its being ready does not: that is for its members to show."""
+def _membership_fields(node: Node) -> tuple[object, ...]:
+    """The fields of a Node that decide its membership and its rank in groups.
+
+    Readiness is not among them, because the election reacts to a dead node without the operator.
+    """
     return node.uid, node.labels, node.cordoned, node.maintenance, node.addresses

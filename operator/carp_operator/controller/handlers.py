@@ -1,7 +1,11 @@
-"""The handlers that kopf calls. Each passes an event to the cache, and the reconciler then makes one plan for the whole cluster.
+"""The handlers that kopf, the operator framework, calls for each event of a watch.
 
-There are no handlers for create, update or delete, because the VHID and the ranks of one group depend on all other groups.
-So kopf writes no finalizer and no annotation. ``watch.py`` starts kopf.
+Each handler only passes the object to the cache. The reconciler (``reconciler.py``) then makes one
+plan for the whole cluster. We do not use kopf's handlers for create, update and delete, because
+they treat each object alone, while the VHID and the order of members of one group depend on all
+other groups. As a result, kopf writes no finalizer and no annotation.
+
+``watch.py`` starts kopf with one of the registries below.
 """
 
 __all__ = [
@@ -28,33 +32,42 @@ from .cache import Kind
 
 # One run of kopf watches either one namespace or all of them, so each scope has a registry.
 GROUPS = kopf.OperatorRegistry()
-"""What CarpGroups need. The operator may read Secrets only in its own namespace."""
+"""The handlers for CarpGroups and what they depend on.
+
+They watch one namespace, because the operator may read Secrets only in its own.
+"""
 SERVICES = kopf.OperatorRegistry()
-"""What Services of type LoadBalancer need, in all namespaces. It does not run with ``--no-services``."""
+"""The handlers for Services of type LoadBalancer, in all namespaces.
+
+They do not run with ``--no-services``.
+"""
 QUORUM = kopf.OperatorRegistry()
 """The handlers for ``quorum.py``. With ``--mark-pods`` they run in every replica."""
 
 SECRET_FIELDS = "type!=helm.sh/release.v1"  # noqa: S105  a field selector
-"""Helm keeps each release in a Secret of up to 1 MB."""
+"""A field selector that skips Helm's Secrets, each of which has a release of up to 1 MB."""
 SERVER_TIMEOUT_S = 300
-"""The API server ends each watch after this time, and kopf asks for the next one."""
+"""The API server ends each watch after this time, and kopf starts the next one."""
 CONNECT_TIMEOUT_S = 10
 RECONNECT_S = 0.5
 _BACKOFFS_S = (0.5, 1.0, 2.0, 4.0)
-"""kopf repeats a request that was refused after these times. Then it ends, which costs little: everything is listed and watched again."""
+"""The pauses between kopf's retries of a failed request.
+
+After the last one, kopf stops. That costs little, because the operator then starts it again.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Memo:
-    """What kopf passes to every handler as ``memo``."""
+    """The context that kopf passes to every handler."""
 
     session: kopf.AiohttpSession
     deliver: Callable[[Kind, kopf.RawEvent], None]
-    """Passes an event from the thread of kopf to that of the cache."""
+    """Passes an event from kopf's thread to the main thread, which owns the cache."""
 
 
 class _NoDifferences(kopf.AnnotationsDiffBaseStorage):
-    """kopf would copy each object three times, to find differences that only other kinds of handlers need."""
+    """Keeps kopf from copying each object three times to compute a diff that we never use."""
 
     def build(self, **_: Any) -> kopf.BodyEssence:
         return {}
@@ -64,11 +77,11 @@ class _NoDifferences(kopf.AnnotationsDiffBaseStorage):
 @kopf.on.startup(registry=SERVICES)
 @kopf.on.startup(registry=QUORUM)
 async def configure(settings: kopf.OperatorSettings, **_: Any) -> None:
+    """Turn off the features of kopf that we do not need, and set its timeouts."""
     settings.posting.enabled = False
     settings.scanning.disabled = True  # Scanning needs the right to list all CRDs and namespaces.
-    settings.process.ultimate_exiting_timeout = (
-        None  # It would kill the whole process when only the watches end.
-    )
+    # This timeout would kill the whole process when only the watches end.
+    settings.process.ultimate_exiting_timeout = None
     settings.watching.field_selectors["v1", "secrets"] = SECRET_FIELDS
     settings.watching.chunk_size = PAGE_SIZE
     settings.watching.server_timeout = SERVER_TIMEOUT_S
@@ -95,45 +108,48 @@ async def shorten_timeouts(settings: kopf.OperatorSettings, **_: Any) -> None:
 @kopf.on.login(registry=SERVICES)
 @kopf.on.login(registry=QUORUM)
 async def login(memo: Memo, **_: Any) -> kopf.AiohttpSession:
-    """The session renews its own token. If the API server refuses it, kopf asks again, gets the same session, and ends."""
+    """Give kopf our HTTP session, which renews its own token.
+
+    If the API server rejects the token, kopf calls this again, gets the same session, and stops.
+    """
     return memo.session
 
 
 @kopf.on.event(GROUP, VERSION, "carpgroups", registry=GROUPS)
 async def carp_group_changed(event: kopf.RawEvent, memo: Memo, **_: Any) -> None:
-    """A user asks for addresses, a handover or a new key."""
+    """A user has changed a group, or has asked for a handover or a new key."""
     memo.deliver(Kind.GROUP, event)
 
 
 @kopf.on.event(GROUP, VERSION, "carpnodes", registry=GROUPS)
 @kopf.on.event(GROUP, VERSION, "carpnodes", registry=QUORUM)
 async def carp_node_changed(event: kopf.RawEvent, memo: Memo, **_: Any) -> None:
-    """An agent reports the interfaces of its node and the state of its groups."""
+    """A node has reported its interfaces and the state of its groups."""
     memo.deliver(Kind.CARP_NODE, event)
 
 
 @kopf.on.event("v1", "nodes", registry=GROUPS)
 @kopf.on.event("v1", "nodes", registry=QUORUM)
 async def node_changed(event: kopf.RawEvent, memo: Memo, **_: Any) -> None:
-    """Labels and cordons decide which nodes are members of a group, and in which order."""
+    """A Node's labels and cordon decide which groups it is a member of, and its rank."""
     memo.deliver(Kind.NODE, event)
 
 
 @kopf.on.event("v1", "secrets", registry=GROUPS)
 async def secret_changed(event: kopf.RawEvent, memo: Memo, **_: Any) -> None:
-    """A Secret has a user's key or the key ring of a group."""
+    """A Secret holds a user's key, or the keys that the operator has made for a group."""
     memo.deliver(Kind.SECRET, event)
 
 
 @kopf.on.event(GROUP, VERSION, "carppools", registry=SERVICES)
 async def carp_pool_changed(event: kopf.RawEvent, memo: Memo, **_: Any) -> None:
-    """A pool has the addresses that Services can get."""
+    """A CarpPool lists the addresses that Services can get."""
     memo.deliver(Kind.POOL, event)
 
 
 @kopf.on.event("v1", "services", registry=SERVICES)
 async def service_changed(event: kopf.RawEvent, memo: Memo, **_: Any) -> None:
-    """A Service of type LoadBalancer needs an address, or returns one."""
+    """A Service of type LoadBalancer needs an address, or no longer does."""
     memo.deliver(Kind.SERVICE, event)
 
 

@@ -1,7 +1,11 @@
-"""Runs kopf with the handlers of ``handlers.py``, and finds out what kopf does not report to a handler.
+"""Runs kopf to fill the cache, and lists objects to correct what the watches have missed.
 
-kopf does not report that a list is complete, that a watch has broken, or what was deleted meanwhile. We see all that in the answers
-that its HTTP session gets.
+kopf passes events to the handlers in ``handlers.py``. But it does not tell them that a list is
+complete, that a watch has broken, or which objects were deleted in the gap. We need all three. So
+we give kopf an HTTP session of our own, and observe its requests and responses there.
+
+kopf takes over the event loop in which it runs, so it gets a thread of its own. Everything that
+touches the cache is passed back to the main loop.
 """
 
 __all__ = [
@@ -48,13 +52,13 @@ GROUPS = {
     "secrets": Kind.SECRET,
 }
 SERVICES = {"services": Kind.SERVICE, "namespaces": Kind.NAMESPACE, "carppools": Kind.POOL}
-"""The kinds that the two registries of ``handlers.py`` watch, by the plural of their names."""
-_FIRST_S = 20.0
-"""Every kind must be watched this long after kopf has started, or after the last page of its first list."""
-_AGAIN_S = SERVER_TIMEOUT_S + 60.0
-"""The next watch of a kind must be accepted this long after the one before."""
+"""The kinds that the registries GROUPS and SERVICES watch, by their plural name in URLs."""
+_FIRST_WATCH_TIMEOUT_S = 20.0
+"""The time for starting to watch a kind, from kopf's start or the last page of its list."""
+_NEXT_WATCH_TIMEOUT_S = SERVER_TIMEOUT_S + 60.0
+"""The longest time between the starts of two consecutive watches of a kind."""
 _CANCEL_S = 1.0
-_REFUSED_S = 60.0
+_MAX_RETRY_AFTER_S = 60.0
 """kopf waits for as long as an overloaded API server asks, which is at most this long."""
 
 
@@ -62,16 +66,23 @@ _log = logging.getLogger(__name__)
 
 
 class WatchError(OperatorError):
-    """Changes do not arrive any more; the text says why."""
+    """The watches have stopped delivering changes. The message says why."""
 
 
 class Watches:
-    """One run of kopf. It fills the cache and calls ``wake`` after each change.
+    """One run of kopf, which fills ``cache``.
 
-    It calls ``relist`` when the cache may have missed something: after kopf has listed a kind again, because kopf does not report what
-    was deleted meanwhile, and after a watch that broke, because the API server may have come back with an older etcd.
-    ``namespace``: where objects that belong to one are watched; None: everywhere.
-    ``registry`` has the handlers for the kinds in ``watched``. You need not name it for GROUPS and SERVICES.
+    It calls these functions in the main loop:
+
+    - ``wake``, after each change of the cache.
+    - ``relist``, when the cache may have missed something. That is so after kopf has listed a kind
+      again, because kopf does not report deletions in the gap. It is also so after a broken watch,
+      because the API server may have come back with a restored etcd.
+    - ``streaming_changed``, when ``are_streaming`` may have changed.
+
+    Namespaced objects are watched in ``namespace``, or in all namespaces if that is None.
+    ``registry`` has the handlers for the kinds in ``watched``. It is chosen automatically for
+    GROUPS and SERVICES.
     """
 
     def __init__(
@@ -96,24 +107,27 @@ class Watches:
             registry = handlers.SERVICES if watched == SERVICES else handlers.GROUPS
         self._registry = registry
         self.has_listed = asyncio.Event()
-        """The cache has the first list of every kind, so an object that it lacks does not exist."""
-        self._in_cache: set[Kind] = set()
+        """Set once the cache has the first list of every kind.
+
+        From then on, an object that is not in the cache does not exist.
+        """
+        self._listed_kinds: set[Kind] = set()
         self._streaming: set[Kind] = set()
         self._streaming_changed = streaming_changed
 
-        # Only the thread of kopf changes the rest once it runs.
+        # Once kopf runs, only its thread changes the following attributes.
         self._first_lists: dict[str, list[Json]] = {name: [] for name in watched}
-        """The objects so far of each first list that is not complete."""
-        self._listed_again: set[str] = set()
-        """Kinds that kopf has listed again and does not watch yet."""
+        """The objects that have arrived so far, for each first list that is not yet complete."""
+        self._relisted: set[str] = set()
+        """The kinds that kopf has listed again, but does not watch again yet."""
         self._accepted: set[str] = set()
-        self._due: dict[str, float] = {}
-        """Until when the API server must accept the next watch of each kind (monotonic)."""
+        self._deadlines: dict[str, float] = {}
+        """When the API server must have accepted the next watch of each kind (monotonic)."""
         self._credentials_refused = False
 
     @property
     def are_open(self) -> bool:
-        """Whether changes of every kind arrive."""
+        """Whether the API server has accepted a watch of every kind during this run."""
         return self._accepted == self._watched.keys()
 
     @property
@@ -125,31 +139,31 @@ class Watches:
         return len(self._streaming) == len(self._watched)
 
     async def run(self) -> None:
-        """Fill the cache with what happens and call ``wake``, until cancelled. If the watches end or do not begin: WatchError."""
-        self._due = dict.fromkeys(self._watched, time.monotonic() + _FIRST_S)
-        work = asyncio.create_task(self._run_kopf())
+        """Run until cancelled. Raises WatchError if the watches end or do not start in time."""
+        self._deadlines = dict.fromkeys(self._watched, time.monotonic() + _FIRST_WATCH_TIMEOUT_S)
+        kopf_task = asyncio.create_task(self._run_kopf())
         try:
-            while not work.done():
-                name = min(self._due, key=self._due.__getitem__)
-                if (left_s := self._due[name] - time.monotonic()) <= 0:
+            while not kopf_task.done():
+                name = min(self._deadlines, key=self._deadlines.__getitem__)
+                remaining_s = self._deadlines[name] - time.monotonic()
+                if remaining_s <= 0:
                     raise WatchError(f"the API server has not accepted a watch of {name} in time")
-                await asyncio.wait({work}, timeout=left_s)
-            await work
+                await asyncio.wait({kopf_task}, timeout=remaining_s)
+            await kopf_task
         finally:
-            work.cancel()
+            kopf_task.cancel()
 
     async def _run_kopf(self) -> None:
-        """It gets a thread and an event loop of its own, because it takes over the loop in which it runs."""
+        """Run kopf in a thread with its own event loop. Raises WatchError when kopf stops."""
         runner = asyncio.Runner(loop_factory=asyncio.new_event_loop)
         loop = runner.get_loop()
-        loop.set_exception_handler(_ignore)
+        loop.set_exception_handler(_log_loop_error)
 
         def run() -> None:
             with runner:
                 loop.run_forever()
-                while tasks := asyncio.all_tasks(
-                    loop
-                ):  # a watcher of kopf that is cancelled between two requests goes on
+                # A task of kopf that is cancelled between two requests keeps running, so we repeat.
+                while tasks := asyncio.all_tasks(loop):
                     for task in tasks:
                         task.cancel()
                     loop.run_until_complete(asyncio.wait(tasks, timeout=_CANCEL_S))
@@ -160,102 +174,122 @@ class Watches:
         try:
             await asyncio.wrap_future(operator)
         except Exception as error:
-            why = (
+            cause = (
                 "the API server does not accept the credentials"
                 if self._credentials_refused
-                else _reason(error)
+                else _error_message(error)
             )
-            raise WatchError(f"the watches ended: {why}") from error
+            raise WatchError(f"the watches ended: {cause}") from error
         finally:
             loop.call_soon_threadsafe(loop.stop)
         raise WatchError("the watches ended, and kopf does not say why")
 
-    async def _operate(self, main: asyncio.AbstractEventLoop) -> None:
-        """Until the first of kopf's tasks ends. ``kopf.operator`` would wait for all of them, and some do not end."""
+    async def _operate(self, main_loop: asyncio.AbstractEventLoop) -> None:
+        """Run kopf's tasks until the first one ends.
+
+        ``kopf.operator`` would wait for all of them, and some never end.
+        """
+
+        def deliver(kind: Kind, event: kopf.RawEvent) -> None:
+            main_loop.call_soon_threadsafe(self._take_event, kind, event)
+
         async with open_session(
             self._api,
-            partial(self._note_answer, main),
-            partial(self._note_page, main),
-            partial(self._note_request, main),
+            answered=partial(self._note_response, main_loop),
+            received=partial(self._note_page, main_loop),
+            requesting=partial(self._note_request, main_loop),
         ) as session:
-
-            def deliver(kind: Kind, event: kopf.RawEvent) -> None:
-                main.call_soon_threadsafe(self._take_event, kind, event)
-
+            kopf_session = kopf.AiohttpSession(server=self._api.server, aiohttp_session=session)
             tasks = await kopf.spawn_tasks(
                 registry=self._registry,
-                memo=handlers.Memo(
-                    kopf.AiohttpSession(server=self._api.server, aiohttp_session=session), deliver
-                ),
+                memo=handlers.Memo(kopf_session, deliver),
                 standalone=True,
                 namespaces=[self._namespace] if self._namespace else (),
                 clusterwide=self._namespace is None,
-                identity=CONTROLLER,  # type: ignore[arg-type]  # its own default needs the name of a user, which a container may not have
+                # kopf's default identity needs a user name, which a container may not have.
+                identity=CONTROLLER,  # type: ignore[arg-type]
             )
             ended, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             for task in ended:
                 task.result()
 
-    def _note_request(self, main: asyncio.AbstractEventLoop, url: URL) -> None:
-        """kopf sends a request. If it is about a watched kind, the last watch of that has ended."""
-        if kind := self._watched.get(url.name):
-            main.call_soon_threadsafe(self._set_streaming, kind, False)
+    def _note_request(self, main_loop: asyncio.AbstractEventLoop, url: URL) -> None:
+        """Handle a request of kopf.
 
-    def _note_page(self, main: asyncio.AbstractEventLoop, url: URL, page: Json) -> None:
-        """kopf has received a page of a list. Its first list of each kind is ours too, which spares the API server a second one."""
+        One about a watched kind means that its last watch has ended.
+        """
+        if kind := self._watched.get(url.name):
+            main_loop.call_soon_threadsafe(self._set_streaming, kind, False)
+
+    def _note_page(self, main_loop: asyncio.AbstractEventLoop, url: URL, page: Json) -> None:
+        """Handle a page of a list that kopf has received.
+
+        We fill the cache from kopf's first list of each kind, which saves the API server a second
+        one.
+        """
         name = url.name
         if name not in self._watched:
             return
         if name not in self._first_lists:
-            self._listed_again.add(name)
+            self._relisted.add(name)
             return
-        if (
-            "continue" not in url.query
-        ):  # kopf begins again if the connection breaks between two pages.
+        if "continue" not in url.query:
+            # kopf starts the list over if the connection breaks between two pages.
             self._first_lists[name] = []
         self._first_lists[name] += page.get("items") or ()
-        self._due[name] = max(self._due[name], time.monotonic() + _FIRST_S)
+        self._deadlines[name] = max(
+            self._deadlines[name], time.monotonic() + _FIRST_WATCH_TIMEOUT_S
+        )
         metadata = page.get("metadata") or {}
         if not metadata.get("continue"):
             version = int(metadata.get("resourceVersion") or 0)
-            main.call_soon_threadsafe(
+            main_loop.call_soon_threadsafe(
                 self._take_first_list, self._watched[name], self._first_lists.pop(name), version
             )
 
-    async def _note_answer(self, main: asyncio.AbstractEventLoop, url: URL, status: int) -> None:
-        """The API server has begun to answer a request of kopf."""
+    async def _note_response(
+        self, main_loop: asyncio.AbstractEventLoop, url: URL, status: int
+    ) -> None:
+        """Handle the start of a response to kopf, before its body has arrived.
+
+        If it opens a watch, we work out whether the previous watch of that kind has broken.
+        """
         if status == HTTPStatus.UNAUTHORIZED:
-            self._credentials_refused = (
-                True  # kopf closes the other watches, and may report only those.
-            )
-        if status == HTTPStatus.TOO_MANY_REQUESTS:  # A new run of kopf would begin all lists again.
+            # kopf now closes the other watches, and may report only their errors.
+            self._credentials_refused = True
+        # We extend the deadlines, because a restart of kopf would begin all lists again.
+        if status == HTTPStatus.TOO_MANY_REQUESTS:
             for waiting in self._watched.keys() - self._accepted:
-                self._due[waiting] = time.monotonic() + _REFUSED_S + _FIRST_S
+                self._deadlines[waiting] = (
+                    time.monotonic() + _MAX_RETRY_AFTER_S + _FIRST_WATCH_TIMEOUT_S
+                )
         name = url.name
         if status != HTTPStatus.OK or name not in self._watched or "watch" not in url.query:
             return
-        main.call_soon_threadsafe(
+        main_loop.call_soon_threadsafe(
             self._cache.note_version, self._watched[name], url.query.get("resourceVersion")
         )
 
         now = time.monotonic()
-        previous_began_at = self._due[name] - _AGAIN_S
+        previous_began_at = self._deadlines[name] - _NEXT_WATCH_TIMEOUT_S
         previous_lasted_s = now - previous_began_at
         previous_has_broken = (
             name in self._accepted and previous_lasted_s < SERVER_TIMEOUT_S - CONNECT_TIMEOUT_S
         )
         self._accepted.add(name)
-        main.call_soon_threadsafe(self._set_streaming, self._watched[name], True)
-        if name in self._listed_again:
-            self._listed_again.remove(name)
-            if not self._listed_again:  # Our list covers all kinds, so one is enough.
-                main.call_soon_threadsafe(self._relist)
+        main_loop.call_soon_threadsafe(self._set_streaming, self._watched[name], True)
+        if name in self._relisted:
+            self._relisted.remove(name)
+            # Our own list covers all kinds, so we ask for it only once.
+            if not self._relisted:
+                main_loop.call_soon_threadsafe(self._relist)
         elif previous_has_broken:
-            main.call_soon_threadsafe(self._relist)
+            main_loop.call_soon_threadsafe(self._relist)
 
-        # kopf asks for the next watch without a pause, so a proxy that closes every stream would keep both sides busy.
+        # kopf starts the next watch without a pause. Behind a proxy that closes every stream, that
+        # would be a busy loop, so we delay the response.
         pause_s = max(0.0, RECONNECT_S - previous_lasted_s)
-        self._due[name] = now + pause_s + _AGAIN_S
+        self._deadlines[name] = now + pause_s + _NEXT_WATCH_TIMEOUT_S
         await asyncio.sleep(pause_s)
 
     def _set_streaming(self, kind: Kind, is_streaming: bool) -> None:
@@ -267,8 +301,8 @@ class Watches:
 
     def _take_first_list(self, kind: Kind, bodies: list[Json], version: int) -> None:
         self._cache.replace_all(kind, bodies, version)
-        self._in_cache.add(kind)
-        if len(self._in_cache) == len(self._watched):
+        self._listed_kinds.add(kind)
+        if len(self._listed_kinds) == len(self._watched):
             self.has_listed.set()
 
     def _take_event(self, kind: Kind, event: kopf.RawEvent) -> None:
@@ -279,24 +313,31 @@ class Watches:
         self._wake()
 
 
-def _ignore(_: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-    """kopf 1.45 breaks its own assertion when it stops while a watch begins. What ends the watches is raised elsewhere."""
+def _log_loop_error(_: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    """Log an unhandled error in kopf's event loop, but only at debug level.
+
+    kopf 1.45 fails one of its own assertions if it stops while a watch starts. The error that
+    really ends the watches is raised elsewhere.
+    """
     _log.debug("kopf: %s", context["message"])
 
 
-def _reason(error: BaseException) -> str:
-    """What the API server said, or what happened to the connection."""
+def _error_message(error: BaseException) -> str:
+    """Return the API server's message, or else a description of the connection error."""
     return str(getattr(error, "message", None) or error) or repr(error)
 
 
 async def check_definitions(api: Api, *, services: bool = False) -> None:
-    """ApiError unless the API server names our kinds in its discovery. kopf reads that once, and watches only what it finds."""
+    """Raise ApiError unless the API server's discovery lists our custom resources.
+
+    kopf reads the discovery only once, and silently skips the kinds that it does not find.
+    """
     groups = await asyncio.to_thread(api.get, "/apis")
     resources: Json = {}
     if any(group["name"] == GROUP for group in groups.get("groups") or ()):
         resources = await asyncio.to_thread(api.get, f"/apis/{GROUP}/{VERSION}")
-    wanted = {"carpgroups", "carpnodes"} | ({"carppools"} if services else set())
-    if not wanted <= {resource["name"] for resource in resources.get("resources") or ()}:
+    required = {"carpgroups", "carpnodes"} | ({"carppools"} if services else set())
+    if not required <= {resource["name"] for resource in resources.get("resources") or ()}:
         raise ApiError(
             404,
             "NotFound",
@@ -306,30 +347,31 @@ async def check_definitions(api: Api, *, services: bool = False) -> None:
 
 
 async def fill_cache(api: Api, cache: Cache, namespace: str, *, services: bool = False) -> None:
-    """Fill a cache once, without watches. ApiError."""
+    """Fill a cache once, without watches. Raises ApiError."""
     await check_definitions(api, services=services)
     await relist(api, cache, namespace, services=services)
 
 
 async def relist(api: Api, cache: Cache, namespace: str, *, services: bool = False) -> None:
-    """Bring the cache up to date with lists of our own, which also show what was deleted. ApiError.
+    """Update the cache from lists of our own, which also reveal deletions. Raises ApiError.
 
-    WatchError if etcd was restored. The cache would reject every older object then, and the watches wait for versions that do not exist.
+    Raises WatchError if etcd has been restored. The caller then has to start over: the cache would
+    ignore all the older objects, and the watches would wait for versions that do not exist.
     """
-    where = {
+    collections = {
         Kind.GROUP: paths.carp_groups(),
         Kind.NODE: paths.nodes(),
         Kind.CARP_NODE: paths.carp_nodes(),
         Kind.SECRET: paths.secrets(namespace),
     }
     if services:
-        where |= {
+        collections |= {
             Kind.POOL: paths.carp_pools(),
             Kind.NAMESPACE: paths.namespaces(),
             Kind.SERVICE: paths.services(),
         }
         await refresh_api_servers(api, cache)
-    for kind, path in where.items():
+    for kind, path in collections.items():
         await relist_kind(api, cache, kind, path)
 
 
@@ -352,7 +394,7 @@ async def _list(api: Api, listing: Listing) -> tuple[list[Json], int]:
 
 
 async def refresh_api_servers(api: Api, cache: Cache) -> None:
-    """Read the addresses of the API servers and of the control plane. Raises ApiError."""
+    """Update the addresses of the API servers and of the control plane. Raises ApiError."""
     world = cache.world
     api_servers = await find_api_servers(api)
     control_plane = await find_control_plane(api, world.control_plane)

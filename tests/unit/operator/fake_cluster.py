@@ -1,4 +1,4 @@
-"""A cluster in a dictionary, and a clock that stands still: what ``kubectl carp`` talks to in unit tests."""
+"""A fake cluster in a dictionary and a fake clock, for the unit tests of ``kubectl carp``."""
 
 __all__ = [
     "NODES",
@@ -86,7 +86,7 @@ class FakeApi:
         self.objects: dict[str, Json] = {}
         self.forbidden: set[str] = set()
         self.down = ""
-        self.trouble: Refused | None = None
+        self.error: Refused | None = None
         """What is said to everything."""
         self.installed = True
         self.has_namespace = True
@@ -194,8 +194,8 @@ class FakeApi:
     def _check(self, path: str) -> None:
         if self.down:
             raise Refused(0, f"the API server {self.server} cannot be reached: {self.down}", "Unreachable")
-        if self.trouble is not None:
-            raise self.trouble
+        if self.error is not None:
+            raise self.error
         if path in self.forbidden:
             raise Refused(403, f"{path} is forbidden", "Forbidden")
         if not self.installed and "kubecarp.io" in path:
@@ -228,7 +228,7 @@ def _path(body: Json) -> str:
 
 
 def run(api: FakeApi, *argv: str, clock: FakeClock | None = None) -> tuple[int, str, str]:
-    """One command: exit code, output, complaints."""
+    """Run one command, and return its exit code, stdout and stderr."""
     session = Session(clock=clock or FakeClock(), connected=Cluster(api, "kubecarp-system"))
     out, err = io.StringIO(), io.StringIO()
     with redirect_stdout(out), redirect_stderr(err):
@@ -270,7 +270,10 @@ def members(master: str = "node-a", **fields: Json) -> tuple[Json, ...]:
 
 
 def group(name: str, *members: Json, addresses: tuple[str, ...] = ("10.0.0.5",), **fields: Any) -> Json:
-    """A healthy group; its master is the member that says so. ``fields``: spec, conditions (by type), metadata, or of the status."""
+    """Build a healthy CarpGroup, whose master is the member in that state.
+
+    ``fields`` may be ``spec``, ``conditions`` (by type), ``metadata``, or any field of the status.
+    """
     spec, metadata, conditions = fields.pop("spec", {}), fields.pop("metadata", {}), fields.pop("conditions", {})
     ready = [one["node"] for one in members if one["ready"]]
     master = next((one for one in members if one["state"] == "Master"), None)

@@ -1,4 +1,6 @@
-"""What an API server, or a program in front of it, refuses with, and what a user reads then."""
+"""The API client: error responses of an API server or a proxy and their messages, retries and
+deadlines.
+"""
 
 import asyncio
 import json
@@ -30,7 +32,10 @@ Answering = Callable[..., Api]
 
 @contextmanager
 def serve(status: int, reason: str, body: bytes, first, asked) -> Iterator[str]:
-    """The URL of a server that gives the same answer to every request, after the ``first`` ones: status, headers and object."""
+    """Start a server that gives the same response to every request, and yield its URL.
+
+    The responses in ``first`` come before that. Each is a status, headers and an object.
+    """
     first = [(code, headers, json.dumps(document).encode()) for code, headers, document in first]
 
     class Handler(BaseHTTPRequestHandler):
@@ -85,7 +90,7 @@ def answering(tmp_path: Path, asked) -> Iterator[Answering]:
 
 
 @pytest.mark.parametrize(
-    "status, reason, body, sentence",
+    "status, reason, body, message",
     [
         (403, "Forbidden", b'{"kind": "Status", "reason": "Forbidden", "message": "you may not"}', "you may not"),
         (404, "Not Found", b"404 page not found\n", f"{PATH}: 404 page not found"),
@@ -102,12 +107,12 @@ def answering(tmp_path: Path, asked) -> Iterator[Answering]:
     ],
 )
 def test_a_refusal_keeps_its_status_whatever_it_is_written_in(
-    answering: Answering, status: int, reason: str, body: bytes, sentence: str
+    answering: Answering, status: int, reason: str, body: bytes, message: str
 ) -> None:
     api = answering(status, reason, body)
     with pytest.raises(ApiError) as refused:
         api.get(PATH)
-    assert (refused.value.status, str(refused.value)) == (status, sentence.replace("SERVER", api.server))
+    assert (refused.value.status, str(refused.value)) == (status, message.replace("SERVER", api.server))
 
 
 @pytest.mark.parametrize("body", [b"<html>welcome</html>", b"[1]", b"\xff"])
@@ -119,7 +124,7 @@ def test_an_answer_that_is_no_object_comes_from_no_api_server(answering: Answeri
 
 
 @pytest.mark.filterwarnings("ignore:SOCKS")
-def test_a_proxy_that_cannot_be_used_is_a_sentence(answering: Answering, tmp_path: Path) -> None:
+def test_a_proxy_that_cannot_be_used_is_a_message(answering: Answering, tmp_path: Path) -> None:
     answering(200, "OK", b"{}")
     config = yaml.safe_load((tmp_path / "kubeconfig").read_text())
     config["clusters"][0]["cluster"]["proxy-url"] = "socks5://127.0.0.1:1080"
@@ -138,7 +143,7 @@ def test_a_cluster_without_kubecarp_is_told_so(answering: Answering, capsys: pyt
 @pytest.mark.parametrize("status", [429, 503])
 def test_a_request_is_repeated_after_the_pause_that_the_server_names(answering, monkeypatch, status):
     api, pauses = answering(200, "OK", b'{"kind": "List"}', first=[(status, {"Retry-After": "2"}, {})] * 2), []
-    # Only for this module, because the web servers of earlier tests still run in their threads, and sleep once a second.
+    # We patch only this module, because the web servers of earlier tests still sleep in threads.
     monkeypatch.setattr("carp_operator.kube.api.time", Mock(wraps=time, sleep=pauses.append))
     assert api.get(PATH) == {"kind": "List"}
     assert [int(pause) for pause in pauses] == [2, 2]
@@ -195,13 +200,13 @@ def pauses(monkeypatch):
     return made
 
 
-async def test_a_list_goes_on_where_it_was_put_off(answering, asked, pauses):
+async def test_a_list_is_resumed_after_retry_after(answering, asked, pauses):
     api = answering(200, "OK", LAST_PAGE, first=REFUSED_PAGE)
     assert await watch._list(api, Listing(PATH)) == (["a", "b"], 9)
     assert (["continue=next" in path for path in asked], pauses) == ([False, True, True], [32])
 
 
-async def test_so_does_a_list_for_marks(answering, asked, pauses):
+async def test_a_list_for_marks_is_resumed_after_retry_after(answering, asked, pauses):
     with async_api.open_async_api(answering(200, "OK", LAST_PAGE, first=REFUSED_PAGE)) as api:
         assert [page["items"] async for page in api.pages(PATH)] == [["a"], ["b"]]
     assert (["continue=next" in path for path in asked], pauses) == ([False, True, True], [32])

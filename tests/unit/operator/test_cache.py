@@ -1,4 +1,7 @@
-"""What the cache believes, and what it tells the planner of it: a report costs one group, a heartbeat nothing."""
+"""The cache and the changes that it records.
+
+A node's report affects one group, and a kubelet's heartbeat affects nothing.
+"""
 
 from typing import Any
 
@@ -70,7 +73,7 @@ def told(cache: Cache, kind: Kind, *bodies: Json) -> Changes:
 # ---- what is believed -------------------------------------------------------------------------------------------
 
 
-def test_everything_is_news_at_first() -> None:
+def test_everything_is_a_change_at_first() -> None:
     cache = Cache()
     cache.put(Kind.GROUP, a_group())
     cache.put(Kind.NODE, a_node())
@@ -99,7 +102,7 @@ def test_versions_are_numbers(cache: Cache) -> None:
     assert cache.world.groups["web"].status.vhid == 7
 
 
-def test_an_answer_to_a_write_that_comes_after_the_news_of_a_deletion_brings_nothing_back(cache: Cache) -> None:
+def test_an_answer_to_a_write_that_comes_after_the_event_of_a_deletion_brings_nothing_back(cache: Cache) -> None:
     cache.drop(Kind.GROUP, a_group())
     assert told(cache, Kind.GROUP, a_group(version=9, status={"vhid": 7})) == Changes(groups={"web"}, reports=set())
     assert "web" not in cache.world.groups
@@ -111,7 +114,7 @@ def test_a_new_object_of_the_name_is_another_one(cache: Cache) -> None:
     assert cache.world.groups["web"].uid == "uid-new"
 
 
-def test_the_news_of_a_deletion_that_comes_late_leaves_the_next_object_of_the_name(cache: Cache) -> None:
+def test_the_event_of_a_deletion_that_comes_late_leaves_the_next_object_of_the_name(cache: Cache) -> None:
     """The operator has made a CarpNode again before it heard that the one before was deleted."""
     cache.put(Kind.CARP_NODE, a_carp_node(version=10) | body("a", 10, uid="uid-new"))
     cache.take_changes()
@@ -191,17 +194,17 @@ def test_what_could_not_be_acted_upon_comes_again(cache: Cache) -> None:
 
 
 @pytest.mark.parametrize("kind, name", [(Kind.GROUP, "x"), (Kind.NODE, "x"), (Kind.CARP_NODE, "x"), (Kind.SECRET, "x")])
-def test_dropping_what_was_never_known_is_no_news(cache: Cache, kind: Kind, name: str) -> None:
+def test_dropping_what_was_never_known_is_no_change(cache: Cache, kind: Kind, name: str) -> None:
     cache.drop(kind, body(name))
     assert not cache.take_changes()
 
 
 def test_deleted_objects_are_not_remembered_for_ever(cache: Cache, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("carp_operator.controller.cache._REMEMBERED", 10)
+    monkeypatch.setattr("carp_operator.controller.cache._MAX_DELETED_UIDS", 10)
     for number in range(50):
         cache.put(Kind.NODE, a_node(f"n{number}"))
         cache.drop(Kind.NODE, a_node(f"n{number}"))
-    assert len(cache._gone) == 10
+    assert len(cache._deleted_uids) == 10
 
 
 # ---- what is told -----------------------------------------------------------------------------------------------
@@ -314,7 +317,7 @@ def test_carrier_comes_and_goes_without_anybody_being_told(cache: Cache) -> None
     assert not told(cache, Kind.CARP_NODE, with_state(3, "Down"))
 
 
-def test_an_answer_to_a_roll_call_is_told_for_every_group(cache: Cache) -> None:
+def test_an_answer_to_a_roll_call_is_recorded_for_every_group(cache: Cache) -> None:
     called = SPEC | {"rollCall": 3}
     told(cache, Kind.CARP_NODE, a_carp_node(version=2, groups=BEFORE, spec=called, observedGeneration=1))
     answer = a_carp_node(version=3, groups=BEFORE, spec=called, observedGeneration=2)
@@ -328,7 +331,7 @@ def test_a_node_and_a_carp_node_that_go(cache: Cache) -> None:
     assert cache.take_changes() == Changes(nodes={"a"}, reports={"web", "db", "new"})
 
 
-def test_a_secret_is_told_to_those_that_name_it(cache: Cache) -> None:
+def test_a_secret_is_recorded_to_those_that_name_it(cache: Cache) -> None:
     for name in ("web", "db"):
         named = a_group(name, version=3, generation=3)
         named["spec"]["authentication"] = {"secretRef": {"name": "mine"}}
@@ -348,7 +351,7 @@ def test_of_a_users_secret_only_what_could_be_a_key_is_kept(cache: Cache) -> Non
     assert cache.world.secrets["token"] == {}, "there, and without a key: another mistake than not being there"
 
 
-def test_a_ring_is_told_when_it_is_another_one(cache: Cache) -> None:
+def test_a_ring_is_recorded_when_it_is_another_one(cache: Cache) -> None:
     assert not told(cache, Kind.SECRET, a_ring(version=2))
     assert cache.ring_versions["web"] == "2"
     assert told(cache, Kind.SECRET, a_ring(version=3, key=b"y")) == Changes(reports={"web"})
@@ -367,10 +370,10 @@ def test_a_secret_that_only_looks_like_a_ring_is_none(cache: Cache) -> None:
     assert cache.world.secrets["kubecarp-key-db"] == {}
 
 
-def test_what_becomes_a_ring_is_no_stranger_any_more(cache: Cache) -> None:
-    stranger = a_ring("db")
-    del stranger["metadata"]["labels"]
-    cache.put(Kind.SECRET, stranger)
+def test_what_becomes_a_ring_is_no_foreign_secret_any_more(cache: Cache) -> None:
+    foreign = a_ring("db")
+    del foreign["metadata"]["labels"]
+    cache.put(Kind.SECRET, foreign)
     cache.put(Kind.GROUP, a_group("db"))
     cache.take_changes()
     assert told(cache, Kind.SECRET, a_ring("db", version=2)) == Changes(groups={"db"}, reports={"db"})

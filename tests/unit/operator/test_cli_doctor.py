@@ -5,7 +5,7 @@ import pytest
 from carp_operator.kube import paths
 from unit.operator.fake_cluster import FakeApi, group, members, node, run
 
-ON_CARD = {"macAddress": "Interface", "hostPorts": "Closed"}
+ON_NIC = {"macAddress": "Interface", "hostPorts": "Closed"}
 
 
 def config_map(name, data):
@@ -77,13 +77,13 @@ def doctor(*bodies, forbidden=()):
         ({}, calico("cidr=10.0.0.0/24"), "internal-ip", calico("cidr=10.0.0.8/29")),
         ({}, calico("skip-interface=eth1"), "internal-ip", calico("skip-interface=eth1,carp.*")),
         ({}, calico("can-reach=10.0.0.5"), "internal-ip", calico("can-reach=router.example")),
-        (ON_CARD, calico("interface=eth0", "IP6"), "internal-ip", calico("first-found", "IP6")),
+        (ON_NIC, calico("interface=eth0", "IP6"), "internal-ip", calico("first-found", "IP6")),
         ({}, host_endpoint("eth0"), 'interfaceName: "*"', host_endpoint("*")),
         ({}, host_endpoint(""), "HostEndpoint of node-a", host_endpoint("eth0", "no-member")),
         ({}, cilium(devices="eth0"), "add carp+", cilium(devices="eth0 carp+")),
         ({}, cilium(devices="!carp+,+"), "add carp+", cilium()),
         (
-            ON_CARD,
+            ON_NIC,
             cilium(routing_mode="native"),
             "10.0.0.5 of web as the source",
             cilium(devices="eth0", enable_bpf_masquerade="true"),

@@ -1,4 +1,6 @@
-"""handover, maintenance and rotate-key: what they refuse, what they write, what they wait for, and what they say when nothing happens."""
+"""The commands that change something: what they reject, write and wait for, and their messages on a
+timeout.
+"""
 
 from collections.abc import Callable
 from functools import partial
@@ -92,7 +94,7 @@ def test_handover_to_the_master_is_done_already() -> None:
 
 
 @pytest.mark.parametrize(
-    "body, argv, sentence",
+    "body, argv, message",
     [
         (group("intranet", *members()), ("intrant",), "there is no CarpGroup intrant; did you mean intranet?"),
         (group("intranet", *members("")), ("intranet",), "no node has its addresses, so there is nothing to hand over"),
@@ -125,11 +127,11 @@ def test_handover_to_the_master_is_done_already() -> None:
         ),
     ],
 )
-def test_handover_refuses_what_cannot_succeed(body: dict[str, Any], argv: tuple[str, ...], sentence: str) -> None:
+def test_handover_refuses_what_cannot_succeed(body: dict[str, Any], argv: tuple[str, ...], message: str) -> None:
     api = FakeApi(body)
     code, out, err = run(api, "handover", *argv)
     assert (code, out) == (1, "")
-    assert sentence in err
+    assert message in err
     assert not api.written
 
 
@@ -148,19 +150,19 @@ def passed_on(api: FakeApi) -> None:
 
 
 @pytest.mark.parametrize(
-    "happens, sentence",
+    "happens, message",
     [
         (lambda _api: None, "the operator has not passed it on; does it run?"),
         (passed_on, "the agent on node-a has not answered; does its pod run?"),
         (answered(result="Started"), "node-a has bowed out, and no other member reports that it has the addresses"),
     ],
 )
-def test_handover_says_where_it_is_stuck_and_withdraws(happens: Callable[[FakeApi], None], sentence: str) -> None:
+def test_handover_says_where_it_is_stuck_and_withdraws(happens: Callable[[FakeApi], None], message: str) -> None:
     api, clock = cluster(), FakeClock()
     clock.after(1, lambda: happens(api))
     code, out, err = run(api, "handover", "intranet", "--timeout", "5s", clock=clock)
     assert (code, out) == (1, "")
-    assert err == f"kubectl carp: intranet: no other node took over within 5 s, the request is withdrawn: {sentence}\n"
+    assert err == f"kubectl carp: intranet: no other node took over within 5 s, the request is withdrawn: {message}\n"
     assert api.objects[GROUP]["metadata"]["annotations"] == {}
     assert 5 <= clock.monotonic() < 6
 
@@ -346,9 +348,8 @@ def test_maintenance_does_not_wait_for_members_that_cannot_serve():
 def test_maintenance_that_nobody_carries_out() -> None:
     code, _, err = run(cluster(), "maintenance", "node-a", "on", "--timeout", "3s")
     assert code == 1
-    assert (
-        err
-        == "kubectl carp: node-a was not free within 3 s: waiting for intranet; does the operator run, and node-a's pod?\n"
+    assert err == (
+        "kubectl carp: node-a was not free within 3 s: waiting for intranet; does the operator run, and node-a's pod?\n"
     )
 
 
@@ -426,7 +427,7 @@ def test_rotate_key_shows_the_three_steps() -> None:
     assert api.written[0][1]["metadata"]["annotations"]["kubecarp.io/rotate-key"]
 
 
-def test_rotate_key_that_is_over_between_two_looks() -> None:
+def test_rotate_key_that_is_over_between_two_polls() -> None:
     api, clock = cluster(*ring("v1", "key-1")), FakeClock()
     rotating(api, clock, [(1.0, ring("v4", "key-2"))])
     assert [line.split()[0] for line in run(api, "rotate-key", "intranet", clock=clock)[1].splitlines()[1:4]] == [
@@ -437,7 +438,7 @@ def test_rotate_key_that_is_over_between_two_looks() -> None:
 
 
 @pytest.mark.parametrize(
-    "bodies, sentence",
+    "bodies, message",
     [
         (ring("v1", "key-1"), "the operator has not begun; does it run?"),
         (
@@ -447,12 +448,12 @@ def test_rotate_key_that_is_over_between_two_looks() -> None:
         (ring("v3", "key-2", "key-1", late="node-c"), "waiting for node-c"),
     ],
 )
-def test_rotate_key_says_who_holds_it_up(bodies: list[dict[str, Any]], sentence: str) -> None:
+def test_rotate_key_says_who_holds_it_up(bodies: list[dict[str, Any]], message: str) -> None:
     api, clock = cluster(*ring("v1", "key-1")), FakeClock()
     rotating(api, clock, [(1.0, bodies)])
     code, _, err = run(api, "rotate-key", "intranet", "--timeout", "4s", clock=clock)
     assert code == 1
-    assert f"not done within 4 s: {sentence}. It goes on by itself" in err
+    assert f"not done within 4 s: {message}. It goes on by itself" in err
 
 
 def test_rotate_key_follows_one_that_is_under_way() -> None:
@@ -465,20 +466,23 @@ def test_rotate_key_follows_one_that_is_under_way() -> None:
 
 
 @pytest.mark.parametrize(
-    "bodies, sentence",
+    "bodies, message",
     [
         (
             [group("intranet", *members(), spec={"authentication": {"secretRef": {"name": "mine"}}})],
-            "its key comes from your Secret mine in the namespace kubecarp-system. Change it there: the operator rolls it out",
+            (
+                "its key comes from your Secret mine in the namespace kubecarp-system. "
+                "Change it there: the operator rolls it out"
+            ),
         ),
         ([group("intranet")], "no node runs it, so there is no key to replace"),
     ],
 )
-def test_rotate_key_refuses(bodies: list[dict[str, Any]], sentence: str) -> None:
+def test_rotate_key_refuses(bodies: list[dict[str, Any]], message: str) -> None:
     api = FakeApi(*bodies)
     code, out, err = run(api, "rotate-key", "intranet")
     assert (code, out) == (1, "")
-    assert sentence in err
+    assert message in err
     assert not api.written
 
 
@@ -486,8 +490,8 @@ def test_rotate_key_refuses(bodies: list[dict[str, Any]], sentence: str) -> None
 
 
 def away(api: FakeApi, clock: FakeClock, error: Refused, from_s: float, to_s: float) -> None:
-    clock.after(from_s, lambda: setattr(api, "trouble", error))
-    clock.after(to_s, lambda: setattr(api, "trouble", None))
+    clock.after(from_s, lambda: setattr(api, "error", error))
+    clock.after(to_s, lambda: setattr(api, "error", None))
 
 
 @pytest.mark.parametrize(

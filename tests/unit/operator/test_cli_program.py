@@ -125,7 +125,7 @@ def test_an_unknown_command_is_2() -> None:
     assert "No such command 'stats'" in err
 
 
-def test_a_server_that_does_not_answer_is_one_sentence() -> None:
+def test_a_server_that_does_not_answer_is_one_message() -> None:
     kubeconfig = ROOT / "tests" / "unit" / "operator" / "nowhere"
     done = program("status", "--kubeconfig", str(kubeconfig))
     assert (done.returncode, done.stdout, done.stderr.count("\n")) == (1, "", 1)
@@ -146,7 +146,7 @@ def test_what_cannot_be_a_name_is_no_path(name: str, monkeypatch: pytest.MonkeyP
     assert run(api, "maintenance", name, "on")[2].startswith(f"kubectl carp: there is no node {name}; ")
 
 
-def test_an_unreachable_server_is_one_sentence(tmp_path: Path) -> None:
+def test_an_unreachable_server_is_one_message(tmp_path: Path) -> None:
     config = tmp_path / "config"
     config.write_text(
         "{apiVersion: v1, kind: Config, current-context: c, contexts: [{name: c, context: {cluster: c, user: u}}], "
@@ -160,7 +160,7 @@ def test_an_unreachable_server_is_one_sentence(tmp_path: Path) -> None:
     )
 
 
-def test_a_bug_is_a_sentence_too_unless_its_place_is_wanted(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_bug_is_a_message_too_unless_its_place_is_wanted(monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(*_: object) -> NoReturn:
         raise ZeroDivisionError("oh")
 
@@ -175,7 +175,10 @@ def test_a_bug_is_a_sentence_too_unless_its_place_is_wanted(monkeypatch: pytest.
 
 
 def test_a_closed_pipe_is_no_error() -> None:
-    command = f"'{sys.executable}' -c 'import sys; from carp_operator.cli.main import main; sys.exit(main([\"--help\"]))' | head -c 1"
+    command = (
+        f"'{sys.executable}' -c 'import sys; from carp_operator.cli.main import main; "
+        'sys.exit(main(["--help"]))\' | head -c 1'
+    )
     done = subprocess.run(
         ["bash", "-c", command], capture_output=True, text=True, timeout=60, check=False, env=ENVIRONMENT
     )
@@ -197,7 +200,8 @@ def test_kubectl_completes_commands_options_and_choices() -> None:
 def test_the_single_file_writes_the_program_that_kubectl_asks(tmp_path: Path) -> None:
     plugin, asked = tmp_path / "kubectl-carp", tmp_path / "kubectl_complete-carp"
     plugin.write_text(
-        f"#!/usr/bin/env -S '{sys.executable}'\nfrom carp_operator.scripts import kubectl_carp\nraise SystemExit(kubectl_carp())\n"
+        f"#!/usr/bin/env -S '{sys.executable}'\nfrom carp_operator.scripts import kubectl_carp\n"
+        "raise SystemExit(kubectl_carp())\n"
     )
     plugin.chmod(0o755)
     environment = ENVIRONMENT | {"PATH": f"{tmp_path}:{os.environ['PATH']}"}

@@ -1,4 +1,6 @@
-"""``kubectl carp render``: the same decisions as the operator's, refusals with file and field, and files that a sidecar runs."""
+"""``kubectl carp render``: the operator's decisions, errors with file and field, and files that a
+sidecar runs.
+"""
 
 import os
 import subprocess
@@ -138,16 +140,18 @@ def test_vhids_go_by_the_order_of_the_manifests_and_are_told(kitchen: Kitchen) -
 def test_a_group_with_a_secret_is_explained(kitchen: Kitchen) -> None:
     code, _, err = kitchen.run("-f", kitchen.write(manifest(authentication={"secretRef": {"name": "mine"}})), *NODES)
     assert code == 0
-    assert (
-        err
-        == "note: control-plane: there are no Secrets without a cluster; what would be in mine belongs into the key file\n"
+    assert err == (
+        "note: control-plane: there are no Secrets without a cluster; what would be in mine belongs into the key file\n"
     )
 
 
 def test_groups_of_both_modes_need_two_key_files(kitchen: Kitchen) -> None:
     both = manifest(), manifest("old", addresses=["10.0.0.9"], vhid=7, authentication={"mode": "Compatible"})
-    sentence = "/etc/kubecarp/key cannot hold the key of a Strict and the password of a Compatible group; add --key-file old=FILE"
-    assert kitchen.refusal(*both)[0] == f"FILE: CarpGroup old: {sentence}"
+    message = (
+        "/etc/kubecarp/key cannot hold the key of a Strict and the password of a Compatible group; "
+        "add --key-file old=FILE"
+    )
+    assert kitchen.refusal(*both)[0] == f"FILE: CarpGroup old: {message}"
     groups = {
         one["name"]: one
         for one in kitchen.one("cp-1", *both, more=(*NODES, "--key-file", "old=/etc/kubecarp/old"))["group"]
@@ -312,7 +316,7 @@ def test_a_node_without_interface_may_have_any_name_but_fits_no_pattern(kitchen:
 
 
 @pytest.mark.parametrize(
-    "node, sentence",
+    "node, message",
     [
         ("cp-1", "is no node"),
         ("CP=10.0.0.1", "is no node"),
@@ -322,10 +326,10 @@ def test_a_node_without_interface_may_have_any_name_but_fits_no_pattern(kitchen:
         ("a=10.0.0.1/24@averyveryverylongname", "cannot be the name of an interface"),
     ],
 )
-def test_a_node_that_is_none(kitchen: Kitchen, node: str, sentence: str) -> None:
+def test_an_invalid_node(kitchen: Kitchen, node: str, message: str) -> None:
     code, _, err = kitchen.run("-f", kitchen.write(manifest()), "--node", node)
     assert code == 2
-    assert sentence in err
+    assert message in err
     assert "NAME=ADDRESS/PREFIX@INTERFACE" in err
 
 
@@ -353,7 +357,7 @@ CHECKED = {"name": "x", "tcpSocket": {"port": 1}}
 
 
 @pytest.mark.parametrize(
-    "spec, sentence",
+    "spec, message",
     [
         ({"adresses": []}, "spec.adresses: unknown field; did you mean addresses?"),
         ({"macAdress": "Virtual"}, "spec.macAdress: unknown field; did you mean macAddress?"),
@@ -382,7 +386,10 @@ CHECKED = {"name": "x", "tcpSocket": {"port": 1}}
         ({"priorities": [{"node": "a"}]}, "spec.priorities[0].priority: is missing"),
         (
             {"priorities": [{"node": "a", "priority": 1}, {"node": "b", "priority": 1}]},
-            "spec.priorities: two nodes have the same priority; give each its own, so that they never take over at the same moment",
+            (
+                "spec.priorities: two nodes have the same priority; "
+                "give each its own, so that they never take over at the same moment"
+            ),
         ),
         (
             {"priorities": [{"node": "a", "priority": 1}] * 2},
@@ -415,10 +422,10 @@ CHECKED = {"name": "x", "tcpSocket": {"port": 1}}
     ],
 )
 def test_what_an_api_server_would_refuse_is_refused_with_file_and_field(
-    kitchen: Kitchen, spec: dict[str, Any], sentence: str
+    kitchen: Kitchen, spec: dict[str, Any], message: str
 ) -> None:
     first, *_, last = kitchen.refusal(manifest(**spec))
-    assert first.startswith(f"FILE: CarpGroup control-plane: {sentence}")
+    assert first.startswith(f"FILE: CarpGroup control-plane: {message}")
     assert last.endswith("; nothing was written")
 
 
@@ -437,7 +444,7 @@ def test_a_node_object_may_list_the_virtual_address_that_it_holds_now(kitchen: K
 
 
 @pytest.mark.parametrize(
-    "objects, sentence",
+    "objects, message",
     [
         ([manifest(addresses=["10.0.0.11"])], "NodeAddress: 10.0.0.11 is the own address of node cp-1"),
         ([manifest(), manifest("two", vhid=7)], "AddressConflict: 10.0.0.10 belongs to CarpGroup control-plane"),
@@ -453,12 +460,12 @@ def test_a_node_object_may_list_the_virtual_address_that_it_holds_now(kitchen: K
         ([manifest(), manifest()], "is in FILE already"),
     ],
 )
-def test_what_the_operator_would_refuse_is_refused(kitchen: Kitchen, objects: list[Any], sentence: str) -> None:
-    assert sentence in kitchen.refusal(*objects)[-2]
+def test_what_the_operator_would_refuse_is_refused(kitchen: Kitchen, objects: list[Any], message: str) -> None:
+    assert message in kitchen.refusal(*objects)[-2]
 
 
 @pytest.mark.parametrize(
-    "text, sentence",
+    "text, message",
     [
         ("a: [", "line 1: "),
         ("a: 1\na: 2", "line 2: a is written twice"),
@@ -471,17 +478,17 @@ def test_what_the_operator_would_refuse_is_refused(kitchen: Kitchen, objects: li
         ("a: \x01", "is not valid YAML"),
     ],
 )
-def test_files_that_are_no_manifests(kitchen: Kitchen, text: str, sentence: str) -> None:
+def test_files_that_are_no_manifests(kitchen: Kitchen, text: str, message: str) -> None:
     path = kitchen.folder / "bad.yaml"
     path.write_text(text)
     code, out, err = kitchen.run("-f", str(path), *NODES)
     assert (code, out) == (2, "")
     assert f"{path}" in err
-    assert sentence in err
+    assert message in err
 
 
 @pytest.mark.parametrize(
-    "argv, code, sentence",
+    "argv, code, message",
     [
         (["-f", "/nowhere"], 1, "/nowhere cannot be read: No such file or directory; give the right path"),
         (["-f", "GROUP", "--for", "cp-9"], 1, "there is no node cp-9; did you mean"),
@@ -503,11 +510,11 @@ def test_files_that_are_no_manifests(kitchen: Kitchen, text: str, sentence: str)
         (["-f", "EMPTY"], 1, "holds no file that ends in"),
     ],
 )
-def test_wrong_usage(kitchen: Kitchen, argv: list[str], code: int, sentence: str) -> None:
+def test_wrong_usage(kitchen: Kitchen, argv: list[str], code: int, message: str) -> None:
     (kitchen.folder / "empty").mkdir()
     names = {"GROUP": kitchen.write(manifest()), "EMPTY": str(kitchen.folder / "empty")}
     got, _, err = kitchen.run(*(names.get(word, word) for word in argv), *NODES)
-    assert (got, sentence in err) == (code, True), err
+    assert (got, message in err) == (code, True), err
 
 
 def test_nodes_are_needed(kitchen: Kitchen) -> None:

@@ -1,4 +1,6 @@
-"""``kubectl carp status``: what a person sees in every state of a cluster, what a program gets, and what --watch tells."""
+"""``kubectl carp status``: its tables in every state of a cluster, its JSON, and the output of
+--watch.
+"""
 
 import io
 import json
@@ -205,8 +207,8 @@ def test_nodes_believe_themselves_when_the_operator_is_late() -> None:
     shown = lines(api)
     assert cells(shown[3])[3:6] == ["node-b", "1m40s", "-"]
     assert (
-        "node-b reports that it has the addresses, for 1m40s, and the status still says node-a: the operator does not keep up"
-        in "\n".join(shown)
+        "node-b reports that it has the addresses, for 1m40s, "
+        "and the status still says node-a: the operator does not keep up" in "\n".join(shown)
     )
     api.put(carp_node("node-b", report("intranet", "Master", since=2)))
     assert lines(api)[0] == "1 group, all is well"
@@ -258,7 +260,7 @@ def test_a_cluster_without_kubecarp() -> None:
     )
 
 
-def test_control_characters_of_a_stranger_reach_no_terminal() -> None:
+def test_control_characters_from_an_object_reach_no_terminal() -> None:
     evil = group(
         "intranet", *members(), conditions={"Degraded": ("True", "HealthCheckFailed", "it said \x1b[2J\x07 and\nmore")}
     )
@@ -389,7 +391,7 @@ def on_terminal(*argv: str, **environment: str) -> tuple[int, str]:
     return process.wait(10), drawn.decode().replace("\r\n", "\n")
 
 
-def test_a_terminal_gets_colour_and_wrapped_sentences_but_whole_tables() -> None:
+def test_a_terminal_gets_colour_and_wrapped_messages_but_whole_tables() -> None:
     code, drawn = on_terminal("status")
     assert code == 0
     assert "\x1b[1;31m" in drawn
@@ -403,7 +405,7 @@ def test_no_colour_when_it_is_not_wanted() -> None:
     assert "\x1b" not in on_terminal("status", TERM="dumb")[1]
 
 
-def test_a_terminal_gets_a_picture_that_is_drawn_anew() -> None:
+def test_a_terminal_gets_output_that_is_redrawn() -> None:
     code, drawn = on_terminal("status", "--watch")
     assert code == 130
     assert "\x1b[1A" in drawn, "it goes back up"
@@ -438,7 +440,7 @@ def test_a_group_of_the_first_release_looks_like_one_of_today():
         assert run(healthy(old), *command) == run(healthy(today), *command)
 
 
-def test_the_check_of_one_group_judges_only_what_concerns_it():
+def test_the_check_of_one_group_evaluates_only_what_concerns_it():
     api = healthy(
         node("worker", ready=False), carp_node("worker"), carp_node("node-b", problems=("group[other].vhid: is taken",))
     )
@@ -450,7 +452,7 @@ def test_the_check_of_one_group_judges_only_what_concerns_it():
 
 @pytest.mark.parametrize("command", [("status", "--check"), ("drain", "--simulate", "node-a")])
 @pytest.mark.parametrize("wrong_by_s, silent_s, code", [(600, 3, 0), (-600, 120, 1)])
-def test_the_operator_is_judged_by_the_clock_of_the_cluster(command, wrong_by_s, silent_s, code):
+def test_the_operator_is_evaluated_by_the_clock_of_the_cluster(command, wrong_by_s, silent_s, code):
     api, clock = healthy(lease(silent_s=silent_s)), FakeClock()
     clock.now += wrong_by_s
     api.ahead_s = -wrong_by_s

@@ -161,7 +161,7 @@ def test_describe_finds_the_group_of_an_address_or_a_service(word, name):
 
 
 @pytest.mark.parametrize(
-    "word, sentence",
+    "word, message",
     [
         ("shop", "several Services have the name shop; name one of default/shop and test/shop"),
         ("dual", "several CarpGroups match dual; name one of lan-1 and lan-2"),
@@ -175,8 +175,8 @@ def test_describe_finds_the_group_of_an_address_or_a_service(word, name):
         ),
     ],
 )
-def test_describe_says_why_it_finds_no_single_group(word, sentence):
-    assert run(with_services(), "describe", word) == (1, "", f"kubectl carp: {sentence}\n")
+def test_describe_says_why_it_finds_no_single_group(word, message):
+    assert run(with_services(), "describe", word) == (1, "", f"kubectl carp: {message}\n")
 
 
 @pytest.mark.parametrize("word", ["test/shop", "10.0.0.6", "[fd00::6]", "carp/lan-2", "carpgroup.kubecarp.io/lan-2"])
@@ -207,7 +207,7 @@ def test_the_refusal_of_a_namespace_says_how_to_name_a_service():
 
 
 @pytest.mark.parametrize(
-    "spec, sentence",
+    "spec, message",
     [
         (
             {"loadBalancerClass": "kubecarp"},
@@ -216,12 +216,12 @@ def test_the_refusal_of_a_namespace_says_how_to_name_a_service():
         ({}, "with loadBalancer.classless=false, a Service needs the loadBalancerClass kubecarp.io/carp"),
     ],
 )
-def test_a_service_that_waits_because_of_its_class_is_explained(spec, sentence):
+def test_a_service_that_waits_because_of_its_class_is_explained(spec, message):
     pending = service("shop")
     pending["spec"] |= spec
     del pending["status"]
     pool = {"kind": "CarpPool", "metadata": {"name": "lan"}, "spec": {"addresses": ["10.0.0.8"]}}
-    assert sentence in run(FakeApi(pending, pool), "describe", "shop")[2]
+    assert message in run(FakeApi(pending, pool), "describe", "shop")[2]
 
 
 def test_the_status_of_a_service_shows_all_its_groups():
@@ -377,7 +377,7 @@ def test_drain_shows_older_connections_and_waits_for_the_last_one():
 
 
 @pytest.mark.parametrize(
-    "detour, obstacle",
+    "detour, reason",
     [
         ({"olderConnections": 1}, "still carries 1 open connection to addresses that other nodes serve now"),
         (
@@ -390,10 +390,10 @@ def test_drain_shows_older_connections_and_waits_for_the_last_one():
         ),
     ],
 )
-def test_drain_says_what_it_has_waited_for_in_vain(detour, obstacle):
+def test_drain_says_what_it_has_waited_for_in_vain(detour, reason):
     code, _, err = run(FakeApi(counting(**detour)), "drain", "--wait", "--timeout=10s", "node-a")
     assert code == 1
-    assert f"after 10 s, node-a {obstacle}" in err
+    assert f"after 10 s, node-a {reason}" in err
 
 
 @pytest.mark.parametrize(

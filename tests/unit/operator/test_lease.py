@@ -60,7 +60,7 @@ async def test_a_holder_whose_renewal_hangs_stops_before_others_begin(
     api.answers.set()
 
 
-async def test_what_releases_has_the_last_word(api: SlowApi) -> None:
+async def test_a_release_is_not_overtaken_by_a_renewal(api: SlowApi) -> None:
     """A renewal that is under way when the operator is told to stop goes on in its thread."""
     lease = of(api)
     await lease.acquire()

@@ -1,4 +1,7 @@
-"""What an operator does with its lease while the API server lists nothing, or ends its watches: tests/api has the rest."""
+"""The leader and its Lease while lists fail or watches end.
+
+tests/api has the tests with a real API server.
+"""
 
 import asyncio
 import contextlib

@@ -79,7 +79,7 @@ def test_a_key_that_is_no_text_stops_nothing() -> None:
 
 
 @pytest.mark.parametrize("public_key", ["", "nonsense", "AAAA", "A" * 43 + "="])
-def test_a_public_key_that_is_none_gets_nothing(public_key: str) -> None:
+def test_an_invalid_public_key_gets_nothing(public_key: str) -> None:
     """The last one has 32 bytes, all zero: with it, everybody could decrypt the keys."""
     keys = NodeKeys(public_key, KEYS.keys)
     assert seal("a", keys, NO_KEYS) == SealedKeys(keys.version, "")

@@ -1,4 +1,7 @@
-"""API servers whose CA is old: Python 3.13, which the image has, refuses them by default; kubectl and the agent do not."""
+"""API servers with an old CA.
+
+kubectl and the agent accept it, but Python 3.13 rejects it by default.
+"""
 
 import asyncio
 import functools
@@ -49,14 +52,14 @@ def server(folder: Path) -> TlsServer:
     return TlsServer(serve, (authority.certificate, *authority.issue("server", "server", hosts=["127.0.0.1"])))
 
 
-def test_requests_believe_an_old_ca_and_no_other(tmp_path: Path) -> None:
+def test_requests_trust_an_old_ca_and_no_other(tmp_path: Path) -> None:
     with server(tmp_path) as old:
         api = Api(str(kubeconfig(tmp_path / "right", old.url, old.ca, {"token": "x"})))
         assert api.get("/api/v1/nodes/a") == {"kind": "Node"}
         api._client.client.rest_client.pool_manager.clear()
         (tmp_path / "other").mkdir()
-        stranger = Authority(tmp_path / "other", identifiers=False)
-        api = Api(str(kubeconfig(tmp_path / "wrong", old.url, stranger.certificate, {"token": "x"})))
+        other_ca = Authority(tmp_path / "other", identifiers=False)
+        api = Api(str(kubeconfig(tmp_path / "wrong", old.url, other_ca.certificate, {"token": "x"})))
         with pytest.raises(ApiError, match="certificate verify failed"):
             api.get("/api/v1/nodes/a")
         api._client.client.rest_client.pool_manager.clear()
@@ -88,14 +91,14 @@ def test_threads_connect_at_the_same_time_with_a_client_certificate(tmp_path: Pa
     assert answers == [{}] * 600
 
 
-async def test_watches_believe_an_old_ca_and_no_other(tmp_path: Path) -> None:
+async def test_watches_trust_an_old_ca_and_no_other(tmp_path: Path) -> None:
     with server(tmp_path) as old:
         api = Api(str(kubeconfig(tmp_path / "right", old.url, old.ca, {"token": "x"})))
         async with open_session(api, AsyncMock()) as session, session.get(old.url) as response:
             assert response.ok
         (tmp_path / "other").mkdir()
-        stranger = Authority(tmp_path / "other", identifiers=False)
-        api = Api(str(kubeconfig(tmp_path / "wrong", old.url, stranger.certificate, {"token": "x"})))
+        other_ca = Authority(tmp_path / "other", identifiers=False)
+        api = Api(str(kubeconfig(tmp_path / "wrong", old.url, other_ca.certificate, {"token": "x"})))
         async with open_session(api, AsyncMock()) as session:
             with pytest.raises(ClientConnectorCertificateError):
                 await session.get(old.url)

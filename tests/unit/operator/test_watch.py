@@ -1,4 +1,7 @@
-"""The watches with the real kopf, beside a stand-in for an API server that fails as a test says. tests/api has a real one."""
+"""The watches with the real kopf and a fake API server that fails on demand.
+
+tests/api has a real one.
+"""
 
 import asyncio
 import contextlib
@@ -24,7 +27,11 @@ ENDS_S = 30.0
 
 
 class Server:
-    """Four kinds without objects. ``refuse`` is the answer to every request for CarpGroups, ``event`` what their watch sends."""
+    """Serves four kinds without objects.
+
+    ``refuse`` is the HTTP status for every request for CarpGroups, and ``event`` is what their
+    watch sends.
+    """
 
     def __init__(self) -> None:
         self.refuse = 0
@@ -169,11 +176,11 @@ async def test_lists_and_watches_use_the_proxy_of_the_kubeconfig(server: Server)
 
 
 async def test_a_kind_that_discovery_does_not_name_yet(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
-    """kopf reads it once, and watches what it finds. So the first list waits for it; should it lag all the same, kopf begins again."""
+    """kopf reads the discovery once. So the first list waits for it, and if it still lags, kopf is restarted."""
     server.groups_are_known = False
     with pytest.raises(ApiError, match="install the CustomResourceDefinitions"):
         await watch.fill_cache(server.api, Cache(), "kubecarp")
-    monkeypatch.setattr(watch, "_FIRST_S", 0.5)
+    monkeypatch.setattr(watch, "_FIRST_WATCH_TIMEOUT_S", 0.5)
     assert await ends(server) == "the API server has not accepted a watch of carpgroups in time"
 
 
@@ -245,6 +252,6 @@ async def test_watches_that_end_at_once_keep_neither_side_busy(server: Server) -
 async def test_an_overloaded_server_does_not_end_the_first_lists(server: Server) -> None:
     """Its Retry-After can be longer than the time in which the watches have to begin."""
     watches = Watches(server.api, Cache(), lambda: None, lambda: None, "kubecarp")
-    watches._due = dict.fromkeys(watch.GROUPS, 0.0)
-    await watches._note_answer(asyncio.get_running_loop(), URL("/api/v1/nodes"), 429)
-    assert min(watches._due.values()) > time.monotonic() + 60
+    watches._deadlines = dict.fromkeys(watch.GROUPS, 0.0)
+    await watches._note_response(asyncio.get_running_loop(), URL("/api/v1/nodes"), 429)
+    assert min(watches._deadlines.values()) > time.monotonic() + 60
