@@ -1,4 +1,9 @@
-"""A CarpGroup as typed values. The API server has checked it against the schema; what slipped through raises BadObject."""
+"""Parses CarpGroup objects into typed values.
+
+A CarpGroup is a set of virtual IP addresses that one node, the master, serves at a time. Users
+write such groups, and the operator generates more of them for LoadBalancer Services. The API server
+has already validated the object against the schema. Any remaining error raises BadObject.
+"""
 
 __all__ = [
     "HANDOVER_TTL_S",
@@ -45,16 +50,17 @@ from .selector import Selector
 from .settings import read_config
 
 HANDOVER_TTL_S = 120.0
-"""A request to hand over is for now. After an outage of the API server it is void."""
-_LONGEST_ID = 63
-_LONGEST_NAME = 253
+"""How long a handover request is valid. It must not take effect long after it was made, for example
+after an outage of the API server."""
+_MAX_ID_LENGTH = 63
+_MAX_NAME_LENGTH = 253
 _OUR_MANAGERS = {FIELD_MANAGER, "OpenAPI-Generator"}
 """Release 09c477a created groups under the name of its client library."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MasterRecord:
-    """Who has the addresses, as the status last said it."""
+    """The master according to the stored status."""
 
     node: str
     since: str = ""
@@ -62,75 +68,81 @@ class MasterRecord:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GroupStatus:
-    """What the operator wrote the last time, as far as it decides anything."""
+    """The fields of the stored status that influence the operator's decisions."""
 
     vhid: int | None = None
     addresses: frozenset[str] = frozenset()
-    """Those of the last accepted version."""
+    """The addresses of the last accepted version."""
     master: MasterRecord | None = None
     transitions: int = 0
     raw: Mapping[str, Any] = field(default_factory=dict, repr=False)
-    """The whole of it, to compare with what should be written."""
+    """The complete status, for comparison with the desired one."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HandoverRequest:
-    """A handover that a user asked for by annotation."""
+    """A user's request, made by annotation, that the master hand its addresses to another node."""
 
     id: str
     to: str
-    """A node, or empty for the best."""
+    """The node that should take over. Empty for the best backup."""
     at: float
-    """Seconds since 1970."""
+    """The Unix time in the request."""
     was_new: bool = False
-    """It was new when it was written, by the clock of the API server."""
+    """True if that time was recent when the annotation was written, by the API server's clock."""
     force: bool = False
-    """It also goes to a member that cannot serve."""
+    """True if the handover may go to a member that cannot serve."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServiceGroupInfo:
-    """What the operator knows of a group that it made for Services."""
+    """The extra information about a group that the operator has generated for Services."""
 
     pool: str
     version: str
-    """resourceVersion."""
+    """The resourceVersion."""
     spec: Mapping[str, Any] = field(repr=False)
     annotations: Mapping[str, str] = field(default_factory=dict, repr=False)
     spread: frozenset[IPv4Address | IPv6Address] = frozenset()
+    """The addresses that several nodes should serve at once."""
     is_certain: bool = True
-    """False: somebody else wrote the labels of release 09c477a, so it is either a copy or restored from a backup."""
+    """False if the group has the labels of release 09c477a, but somebody else wrote them. It is
+    then either a user's copy or restored from a backup."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CarpGroup:
-    """One group, as its user wrote it."""
+    """A parsed CarpGroup object."""
 
     name: str
     uid: str
     generation: int
     created: str
-    """RFC 3339: of two groups that want the same, the older one gets it."""
+    """The creation time in RFC 3339 format. In a conflict between two groups, the older one
+    wins."""
     addresses: tuple[IPv4Address | IPv6Address, ...]
     vhid: int | None = None
     config: GroupConfig
-    """What all members run, apart from VHID, keys and peers."""
+    """The configuration that all members run, except for the VHID, the keys and the peers."""
     problems: tuple[str, ...] = ()
-    """Why a sidecar would refuse that."""
+    """The errors for which the CARP daemon would reject that configuration."""
     notices: tuple[str, ...] = ()
-    """Old spellings in the object, each with the new one."""
+    """A message for each old field name in the object, with its replacement."""
     node_selector: Selector = Selector()
     priorities: Mapping[str, int] = field(default_factory=dict)
     secret: str | None = None
+    """The name of the user's Secret with the key. None if the operator generates the key."""
     peer_mode: PeerMode = PeerMode.MULTICAST
     hand_over_on_cordon: bool = True
     rotate_key: str = ""
+    """The value of the annotation that requests a key rotation."""
     handover: HandoverRequest | None = None
     status: GroupStatus = field(default_factory=GroupStatus)
     made: ServiceGroupInfo | None = None
-    """For Services, by the operator; None: a user wrote it."""
+    """Set if the operator has generated the group for Services, and None if a user wrote it."""
     unreadable: str = ""
-    """Why this version of the operator cannot read the spec. Only the name, the uid and the status are known then."""
+    """The error, if this release cannot parse the spec. Only the metadata and the status are valid
+    in that case."""
 
     @property
     def mode(self) -> Mode:
@@ -146,19 +158,19 @@ class CarpGroup:
 
     @property
     def is_ours(self) -> bool:
-        """Whether the operator has certainly made it."""
+        """Whether the operator has certainly generated the group."""
         return self.made is not None and self.made.is_certain
 
     @property
     def follows_pods(self) -> bool:
-        """Whether it was made for a Service whose master has to be a node with a ready pod."""
+        """Whether the group serves a Service whose master has to be a node with a ready pod."""
         return self.made is not None and any(
             check.name == ENDPOINT_CHECK for check in self.config.health_checks
         )
 
     @property
     def spread(self) -> frozenset[IPv4Address | IPv6Address]:
-        """The addresses that several nodes should serve. A user's copy has none, whatever its labels say."""
+        """The addresses that several nodes should serve. A user's copy of a group has none."""
         return self.made.spread if self.made and self.is_ours else frozenset()
 
     @property
@@ -167,17 +179,18 @@ class CarpGroup:
 
 
 def read_group(body: Mapping[str, Any]) -> CarpGroup:
-    """The group in an object of the API server; raises BadObject with a sentence."""
+    """Parse a CarpGroup object. Raise BadObject if it is invalid."""
     metadata = body.get("metadata") or {}
     spec = body.get("spec") or {}
     annotations = metadata.get("annotations") or {}
     try:
-        today, notices = upgrade_spec(spec, metadata)
+        upgraded, notices = upgrade_spec(spec, metadata)
         if read_old_handover(annotations.get(HANDOVER_ANNOTATION, "")):
             notices.append(
-                f"JSON in {HANDOVER_ANNOTATION} is an old spelling (write the time there, and the node in {HANDOVER_TO_ANNOTATION})"
+                f"JSON in {HANDOVER_ANNOTATION} is an old spelling (write the time there, and the "
+                f"node in {HANDOVER_TO_ANNOTATION})"
             )
-        config, problems = read_config(metadata["name"], today)
+        config, problems = read_config(metadata["name"], upgraded)
         authentication = spec.get("authentication") or {}
         peers = spec.get("peers") or {}
         return CarpGroup(
@@ -200,15 +213,19 @@ def read_group(body: Mapping[str, Any]) -> CarpGroup:
             rotate_key=annotations.get(ROTATE_KEY_ANNOTATION, ""),
             handover=_read_handover(annotations, metadata.get("managedFields") or ()),
             status=_read_status(body.get("status") or {}),
-            made=_read_made(metadata, spec),
+            made=_read_service_group_info(metadata, spec),
         )
     except (KeyError, TypeError, ValueError, AttributeError, OverflowError) as error:
-        # Any field may be missing or of another type. The caller gets one kind of error, so that one group stops no other.
+        # Any field may be missing or have the wrong type. The caller gets a single exception type,
+        # so that one bad group does not stop the others.
         name = metadata.get("name", "without a name")
-        raise BadObject(f"CarpGroup {name} cannot be read: {_reason(error)}") from error
+        raise BadObject(f"CarpGroup {name} cannot be read: {_describe_error(error)}") from error
 
 
-def _read_made(metadata: Mapping[str, Any], spec: Mapping[str, Any]) -> ServiceGroupInfo | None:
+def _read_service_group_info(
+    metadata: Mapping[str, Any], spec: Mapping[str, Any]
+) -> ServiceGroupInfo | None:
+    """Return None unless the name and the labels are those of a group generated for Services."""
     labels = metadata.get("labels") or {}
     if POOL_LABEL not in labels or not labels.items() >= MANAGED_BY.items():
         return None
@@ -216,7 +233,7 @@ def _read_made(metadata: Mapping[str, Any], spec: Mapping[str, Any]) -> ServiceG
     if labels.get(GROUP_LABEL, name) != name or not name.rpartition("-")[2].isdigit():
         return None
     is_certain = GROUP_LABEL in labels or any(
-        map(_has_labelled, metadata.get("managedFields") or ())
+        map(_wrote_pool_label, metadata.get("managedFields") or ())
     )
     annotations = metadata.get("annotations") or {}
     spread = (
@@ -234,20 +251,30 @@ def _read_made(metadata: Mapping[str, Any], spec: Mapping[str, Any]) -> ServiceG
     )
 
 
-def _has_labelled(manager: Mapping[str, Any]) -> bool:
-    """Whether this entry of managedFields says that the operator wrote the label of the pool."""
-    labels = ((manager.get("fieldsV1") or {}).get("f:metadata") or {}).get("f:labels") or {}
+def _wrote_pool_label(manager: Mapping[str, Any]) -> bool:
+    """Return whether this item of managedFields says that the operator wrote the pool label."""
+    labels = _managed_metadata(manager, "labels")
     return manager.get("manager") in _OUR_MANAGERS and f"f:{POOL_LABEL}" in labels
 
 
-def _reason(error: Exception) -> str:
-    """A ValueError has a sentence; of the others, the text alone says nothing."""
+def _managed_metadata(manager: Mapping[str, Any], field_name: str) -> Mapping[str, Any]:
+    """Return the labels or the annotations that an item of managedFields owns."""
+    metadata = (manager.get("fieldsV1") or {}).get("f:metadata") or {}
+    return metadata.get(f"f:{field_name}") or {}
+
+
+def _describe_error(error: Exception) -> str:
+    """A ValueError has a readable message, but other errors make sense only with their type."""
     return str(error) if isinstance(error, ValueError) else f"{type(error).__name__}: {error}"
 
 
 def unreadable_group(body: Mapping[str, Any], why: str) -> CarpGroup:
-    """A group of which ``read_group`` could not read the spec: enough to leave alone what runs, and to say why."""
-    metadata, spec = body["metadata"], body.get("spec")
+    """Build a placeholder for a group whose spec ``read_group`` has rejected with ``why``.
+
+    It has enough information to leave the running version alone and to report the error.
+    """
+    metadata = body["metadata"]
+    spec = body.get("spec")
     return CarpGroup(
         name=metadata["name"],
         uid=metadata.get("uid", ""),
@@ -263,28 +290,33 @@ def unreadable_group(body: Mapping[str, Any], why: str) -> CarpGroup:
 
 
 def read_addresses(texts: Iterable[Any]) -> tuple[IPv4Address | IPv6Address, ...]:
-    """The addresses among these texts. Lists that the operator wrote itself may hold typing errors of people who edited them."""
-    found = []
+    """Parse IP addresses, and skip any text that is not one.
+
+    Even a list that the operator wrote may contain typos, because a person may have edited it.
+    """
+    addresses = []
     for text in texts:
         with contextlib.suppress(ValueError):
-            found.append(_read_address(without_prefix(text)))
-    return tuple(found)
+            addresses.append(_read_address(without_prefix(text)))
+    return tuple(addresses)
 
 
 _read_address = lru_cache(maxsize=4096)(ip_address)
-"""Each plan of Services reads the addresses of all groups again."""
+"""Cached, because each plan for Services parses the addresses of all groups again."""
 
 
 def _read_handover(
     annotations: Mapping[str, str], managers: Iterable[Mapping[str, Any]]
 ) -> HandoverRequest | None:
-    """A request without a time is none: annotations are free text, and anybody may write them."""
+    """Parse the handover annotations. They are free text, so an invalid request is ignored."""
     text = annotations.get(HANDOVER_ANNOTATION, "")
-    identity, to, time = read_old_handover(text) or (
-        text,
-        annotations.get(HANDOVER_TO_ANNOTATION) or "",
-        text,
-    )
+    if old_request := read_old_handover(text):
+        identity, to, time = old_request
+    else:
+        # The time also serves as the ID of the request.
+        identity = text
+        time = text
+        to = annotations.get(HANDOVER_TO_ANNOTATION) or ""
     at = parse_time(time)
     if at is None or not identity or not identity.isprintable():
         return None
@@ -292,8 +324,8 @@ def _read_handover(
     is_new = written is not None and abs(written - at) < HANDOVER_TTL_S
     force = annotations.get(HANDOVER_FORCE_ANNOTATION) == text
     return HandoverRequest(
-        id=identity[:_LONGEST_ID],
-        to=storable_text(to, _LONGEST_NAME),
+        id=identity[:_MAX_ID_LENGTH],
+        to=storable_text(to, _MAX_NAME_LENGTH),
         at=at,
         was_new=is_new,
         force=force,
@@ -301,35 +333,35 @@ def _read_handover(
 
 
 def _written_at(managers: Iterable[Mapping[str, Any]]) -> float | None:
-    """When the annotation was written, by the clock of the API server."""
+    """Return when the handover annotation was written, by the clock of the API server."""
     for manager in managers:
-        annotations = ((manager.get("fieldsV1") or {}).get("f:metadata") or {}).get(
-            "f:annotations"
-        ) or {}
-        if f"f:{HANDOVER_ANNOTATION}" in annotations:
+        if f"f:{HANDOVER_ANNOTATION}" in _managed_metadata(manager, "annotations"):
             return parse_time(manager.get("time") or "")
     return None
 
 
 def _read_status(status: Mapping[str, Any]) -> GroupStatus:
-    """The operator writes the status again, so it leaves out what it cannot read."""
-    master, vhid, transitions = status.get("master"), status.get("vhid"), status.get("transitions")
+    """Parse a status. Invalid fields are skipped, because the operator will write them again."""
+    vhid = status.get("vhid")
+    transitions = status.get("transitions")
+    master = status.get("master")
+    master_record = None
+    if isinstance(master, Mapping) and master.get("node"):
+        master_record = MasterRecord(node=master["node"], since=master.get("since", ""))
     return GroupStatus(
         vhid=vhid if isinstance(vhid, int) else None,
         addresses=frozenset(map(str, read_addresses(status.get("addresses") or ()))),
-        master=MasterRecord(node=master["node"], since=master.get("since", ""))
-        if isinstance(master, Mapping) and master.get("node")
-        else None,
+        master=master_record,
         transitions=transitions if isinstance(transitions, int) else 0,
         raw=status,
     )
 
 
 def parse_time(text: str) -> float | None:
-    """Seconds since 1970 of an RFC 3339 time; None for anything else."""
+    """Convert an RFC 3339 time to a Unix time. Return None for any other text."""
     return read_time(text)
 
 
 def format_time(seconds: float, precision: str = "seconds") -> str:
-    """RFC 3339 in UTC, as Kubernetes writes it."""
+    """Format a Unix time as RFC 3339 in UTC, as Kubernetes does."""
     return write_time(seconds, precision)

@@ -1,4 +1,8 @@
-"""The CustomResourceDefinition of CarpGroup. ``kubectl explain carp.spec`` prints these descriptions: they are documentation."""
+"""The CustomResourceDefinition of CarpGroup.
+
+Users read its descriptions in ``kubectl explain`` and in the generated reference. The fields that
+the configuration file of the CARP daemon has too come from ``carp_protocol.config_table``.
+"""
 
 __all__ = ["CONDITIONS", "FENCE_RULE", "GROUP_FIELDS", "group_crd"]
 
@@ -28,42 +32,51 @@ from .schema import (
 from .settings_schema import fields_of, old_field
 
 MAX_LISTED_MEMBERS = 64
-"""Members in the status; beyond that only counts, so that a group of a thousand nodes stays a small object."""
+"""Further members are only counted in the status, so that a large group stays a small object."""
 
 _IP = "(isIP({0}) ? ip({0}) : cidr({0}).ip())".format
+"""Builds a CEL expression for the address in a string that may have a prefix length."""
 _ADDRESS = text(
-    "An IPv4 or IPv6 address. A prefix length after it is an old spelling without effect; see network.subnets.",
+    "An IPv4 or IPv6 address. A prefix length is still accepted, but has no effect; use "
+    "network.subnets instead.",
     longest=MAX_CIDR_LENGTH,
     rules=[
         IS_ADDRESS,
         rule(
-            f"!(isIP(self) || isCIDR(self)) || {_IP('self')}.isGlobalUnicast() || {_IP('self')}.isLinkLocalUnicast()",
+            f"!(isIP(self) || isCIDR(self)) || {_IP('self')}.isGlobalUnicast() || "
+            f"{_IP('self')}.isLinkLocalUnicast()",
             "a multicast, loopback, broadcast or unspecified address cannot be a virtual address",
         ),
     ],
 )
 # Kubernetes 1.31 cannot estimate the cost of == between addresses, so the rule compares with `in`.
 _ADDRESSES_DIFFER = rule(
-    f"!self.all(a, isIP(a) || isCIDR(a)) || self.all(a, self.exists_one(b, {_IP('a')} in [{_IP('b')}]))",
+    f"!self.all(a, isIP(a) || isCIDR(a)) || self.all(a, self.exists_one(b, {_IP('a')} in "
+    f"[{_IP('b')}]))",
     "an address is listed twice; remove one",
 )
-_OF_NODE = fields_of(GROUP, Scope.CARP_NODE)
+_ENTRY_FIELDS = fields_of(GROUP, Scope.CARP_NODE)
 _INTERFACE = record(
-    "The network interface that carries the group. Left out: on each node the interface whose subnet holds the first address.",
+    "The network interface that the group uses. By default, each node uses the interface whose "
+    "subnet contains the first address.",
     {
-        "name": _OF_NODE["interface"] | {"pattern": r"^[^\s/]{1,15}$"},
-        "pattern": _OF_NODE["interfacePattern"] | {"minLength": 1},
+        "name": _ENTRY_FIELDS["interface"] | {"pattern": r"^[^\s/]{1,15}$"},
+        "pattern": _ENTRY_FIELDS["interfacePattern"] | {"minLength": 1},
     },
     rules=[rule("has(self.name) != has(self.pattern)", "give exactly one of name and pattern")],
 )
 _PRIORITIES = map_list(
-    "Priorities of nodes by name: the highest wins, 0 never becomes master (advskew = 255 - priority). The operator ranks the other nodes "
-    "below them. The best rank of a new group goes to the node that is the best of the fewest groups, and the ranks stay.",
+    "The priorities of individual nodes. The highest one wins the election, and a node with 0 "
+    "never becomes master (advskew = 255 - priority). The operator ranks all other nodes below "
+    "these. Without priorities, a new group prefers the node that the fewest other groups prefer, "
+    "and then keeps its ranks.",
     record(
         "The priority of one node.",
         {
             "node": text("Name of the Node.", minLength=1),
-            "priority": integer("255 is the best; 0 never becomes master.", 0, 255),
+            "priority": integer(
+                "The highest priority wins. A node with 0 never becomes master.", 0, 255
+            ),
         },
         required=("node", "priority"),
     ),
@@ -72,21 +85,24 @@ _PRIORITIES = map_list(
     rules=[
         rule(
             "self.all(a, a.priority == 0 || self.exists_one(b, b.priority == a.priority))",
-            "two nodes have the same priority; give each its own, so that they never take over at the same moment",
+            "two nodes have the same priority; give each its own, so that they never take over at "
+            "the same moment",
         )
     ],
 )
 
 
 def _settings() -> dict[str, Schema]:
-    """The fields from the table of settings, with the rules and fields that only Kubernetes has."""
+    """Return the fields from the table of settings, plus the rules that only Kubernetes has."""
     fields = fields_of(GROUP, Scope.CARP_GROUP)
     fields["addresses"] |= {
         "items": _ADDRESS,
         RULES: [_ADDRESSES_DIFFER],
         "x-kubernetes-list-type": "atomic",
     }
-    fields["vhid"]["description"] += " Left out: the operator chooses a free one. It never changes."
+    fields["vhid"]["description"] += (
+        " By default, the operator chooses a free one. It cannot be changed later."
+    )
     fields["healthChecks"] |= {
         "x-kubernetes-list-type": "map",
         "x-kubernetes-list-map-keys": ["name"],
@@ -99,13 +115,15 @@ def _settings() -> dict[str, Schema]:
 
 
 def _complete_network(fields: dict[str, Schema]) -> None:
-    to, via = "self.split(' via ')[0]", "self.split(' via ')[1]"
+    to = "self.split(' via ')[0]"
+    via = "self.split(' via ')[1]"
     fields["subnets"]["items"][RULES] = [
         rule("isCIDR(self)", "not a subnet; write it with its prefix length, as 198.51.100.0/24")
     ]
     fields["routes"]["items"][RULES] = [
         rule(
-            f"self.split(' via ').size() == 2 && (self.startsWith('default via ') || isCIDR({to}) || isIP({to})) && isIP({via})",
+            f"self.split(' via ').size() == 2 && (self.startsWith('default via ') || isCIDR({to}) "
+            f"|| isIP({to})) && isIP({via})",
             "not a route; write default via 198.51.100.1, or 10.9.0.0/16 via 198.51.100.1",
         )
     ]
@@ -113,11 +131,16 @@ def _complete_network(fields: dict[str, Schema]) -> None:
 
 def _complete_authentication(authentication: Schema) -> None:
     fields = authentication["properties"]
-    sentence = "mode cannot change while the group runs, its members would not understand each other; delete the group and create it again"
-    fields["mode"][RULES] = [rule("self == oldSelf", sentence)]
+    message = (
+        "mode cannot change while the group runs, its members would not understand each other; "
+        "delete the group and create it again"
+    )
+    fields["mode"][RULES] = [rule("self == oldSelf", message)]
     fields["secretRef"] = record(
-        "A Secret in the operator's namespace with the key: entry `key` (Strict: 32 bytes as 64 hexadecimal digits or base64) or "
-        "`password` (Compatible: 1 to 19 bytes). Left out: a key is made. A changed Secret is rolled out to the members without a gap.",
+        "A Secret in the operator's namespace that contains the key. In Strict mode, its entry "
+        "`key` has 32 bytes, as 64 hexadecimal digits or in base64. In Compatible mode, its entry "
+        "`password` has 1 to 19 bytes. By default, the operator generates a key. If you change "
+        "the Secret, the members switch to the new key without downtime.",
         {"name": text("Name of the Secret.", minLength=1)},
         required=("name",),
     )
@@ -145,22 +168,25 @@ def _complete_health_check(check: Schema) -> None:
             rule("duration(self) <= duration('1h')", "give a duration of at most 1h")
         ]
     fields["onFailure"] = text(
-        "Demote: any healthy member takes over, and if none is healthy the best keeps the addresses. Exclude: leave the election, "
-        "even if no member has them then.",
+        "What happens when the check fails. With Demote, any healthy member takes over, and if "
+        "none is healthy, the best one keeps the addresses. With Exclude, the member leaves the "
+        "election, even if no node has the addresses then.",
         longest=7,
         enum=["Demote", "Exclude"],
         default="Demote",
     )
     check[RULES] = [
         rule(
-            "[has(self.httpGet), has(self.tcpSocket), has(self.ping), has(self.link), has(self.exec)].exists_one(given, given)",
+            "[has(self.httpGet), has(self.tcpSocket), has(self.ping), has(self.link), "
+            "has(self.exec)].exists_one(given, given)",
             "give exactly one of httpGet, tcpSocket, ping, link and exec",
         )
     ]
 
 
 FENCE_RULE = rule(
-    "self.fence != 'Required' || !has(self.advertisementInterval) || duration(self.advertisementInterval) >= duration('50ms')",
+    "self.fence != 'Required' || !has(self.advertisementInterval) || "
+    "duration(self.advertisementInterval) >= duration('50ms')",
     "fence: Required needs an advertisementInterval of at least 50ms; lengthen it, or write Auto",
 )
 _SPEC = record(
@@ -169,12 +195,14 @@ _SPEC = record(
         **_settings(),
         "interface": _INTERFACE,
         "nodeSelector": record(
-            "Which nodes are members, by their labels. Left out: every node that has the network.",
+            "Selects the members by their node labels. By default, every node on the group's "
+            "network is a member.",
             LABEL_SELECTOR,
         ),
         "priorities": _PRIORITIES,
         "onCordon": text(
-            "A cordoned or draining node hands its addresses over to another member without loss (HandOver), or keeps them (Keep).",
+            "What a master does when its node is cordoned or drained. With HandOver, it passes "
+            "its addresses to another member without loss. With Keep, it keeps them.",
             longest=8,
             enum=["HandOver", "Keep"],
             default="HandOver",
@@ -184,7 +212,8 @@ _SPEC = record(
     rules=[
         FENCE_RULE,
         rule(
-            "!has(self.requiredChecks) || (has(self.healthChecks) && self.requiredChecks <= self.healthChecks.size())",
+            "!has(self.requiredChecks) || (has(self.healthChecks) && self.requiredChecks <= "
+            "self.healthChecks.size())",
             "requiredChecks is more than there are healthChecks; leave it out if all have to pass",
         ),
         rule(
@@ -193,13 +222,15 @@ _SPEC = record(
         ),
         rule(
             "self.authentication.mode != 'Strict' || !has(self.advertisementInterval) || "
-            "(duration(self.advertisementInterval) >= duration('10ms') && duration(self.advertisementInterval) <= duration('60s'))",
+            "(duration(self.advertisementInterval) >= duration('10ms') && "
+            "duration(self.advertisementInterval) <= duration('60s'))",
             "advertisementInterval is outside 10ms to 60s, the range of Strict mode",
         ),
         rule(
             "self.authentication.mode != 'Compatible' || !has(self.advertisementInterval) || "
             "(duration(self.advertisementInterval).getMilliseconds() % 1000 == 0 && "
-            "duration(self.advertisementInterval) >= duration('1s') && duration(self.advertisementInterval) <= duration('254s'))",
+            "duration(self.advertisementInterval) >= duration('1s') && "
+            "duration(self.advertisementInterval) <= duration('254s'))",
             "Compatible mode knows whole seconds from 1s to 254s only; use Strict mode for others",
         ),
     ],
@@ -212,7 +243,7 @@ _POOL_FIELDS = (
     "onCordon",
 )
 GROUP_FIELDS = {name: _SPEC["properties"][name] for name in _POOL_FIELDS}
-"""What a CarpPool can say about the groups that are made from it."""
+"""The fields that a CarpPool can set for the groups that are generated from it."""
 GROUP_FIELDS["hostPorts"] = GROUP_FIELDS["hostPorts"] | {"default": "Closed"}
 GROUP_FIELDS["healthChecks"] = GROUP_FIELDS["healthChecks"] | {
     "maxItems": GROUP_FIELDS["healthChecks"]["maxItems"] - 1,  # The operator adds one.
@@ -226,62 +257,75 @@ GROUP_FIELDS["healthChecks"] = GROUP_FIELDS["healthChecks"] | {
 }
 
 _MEMBER = record(
-    "One member, as it sees itself.",
+    "The state of one member, as its node reports it.",
     {
         "node": text("Name of the Node."),
         "state": text(
-            "Master, Backup, Handover (has bowed out and still answers), Init, or Unknown when its agent does not report.",
+            "Master, Backup, Handover (stepping down, but still answering), Init, or Unknown (the "
+            "node does not report).",
             longest=8,
         ),
-        "ready": boolean("It could have the addresses now."),
-        "priority": integer("Its priority: the highest wins.", 0, 255),
+        "ready": boolean("Whether the member could take the addresses now."),
+        "priority": integer("The member's priority. The highest one wins.", 0, 255),
         "advskew": integer(old_field("priority (255 - advskew)"), 0, 255),
         "fitness": text(
-            "Recovering, or why it cannot serve: Failing (health checks) or Unreachable (its host). Left out: it can serve.",
+            "Failing if its health checks fail, Unreachable if clients cannot reach its host, or "
+            "Recovering. Absent if the member is healthy.",
             longest=16,
         ),
         "demotion": integer(
-            "How far it is demoted; among equally fit members, the least demoted wins before the rank counts.",
+            "The member's penalty in the election. Among equally healthy members, the lowest "
+            "demotion wins, and the priority decides only a tie.",
             0,
             65535,
         ),
-        "interface": text("Where it runs.", longest=15),
+        "interface": text("The interface that the group uses on this node.", longest=15),
         "interfaceMac": boolean(
-            "It answers from the MAC of the interface. Left out: from a virtual MAC."
+            "True if the member answers from the MAC address of the interface. Absent if it uses "
+            "a virtual MAC."
         ),
-        "since": time("When it entered the state."),
-        "reason": text("Why it is in the state, or why it is not ready.", longest=64),
-        "message": text("The same as a sentence.", longest=512),
+        "since": time("When the member entered its state."),
+        "reason": text(
+            "A reason code that says why the member is in this state, or why it is not ready.",
+            longest=64,
+        ),
+        "message": text("The details, as a human-readable message.", longest=512),
     },
     required=("node", "state"),
 )
 _CONDITION = record(
-    "One condition, a metav1.Condition of Kubernetes.",
+    "A standard Kubernetes condition (metav1.Condition).",
     {
         "type": text(
-            "Its name.",
+            "The type of the condition.",
             longest=316,
-            pattern=r"^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$",
+            pattern=(
+                r"^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?"
+                r"(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$"
+            ),
         ),
         "status": text("True, False or Unknown.", longest=7, enum=["True", "False", "Unknown"]),
-        "observedGeneration": integer("The generation of the group it speaks of.", 0, 2**53),
-        "lastTransitionTime": time("When status last changed."),
+        "observedGeneration": integer(
+            "The generation of the object that the condition describes.", 0, 2**53
+        ),
+        "lastTransitionTime": time("When the status of the condition last changed."),
         "reason": text(
-            "One word for programs.",
+            "A machine-readable reason code.",
             longest=1024,
             minLength=1,
             pattern="^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$",
         ),
-        "message": text("A sentence for people.", longest=32768),
+        "message": text("A human-readable message.", longest=32768),
     },
     required=("type", "status", "lastTransitionTime", "reason", "message"),
 )
-CONDITIONS = map_list("Conditions.", _CONDITION, keys=("type",), most=16)
+CONDITIONS = map_list("The current conditions of the object.", _CONDITION, keys=("type",), most=16)
 _OUTAGE = record(
-    "One reason.",
+    "One reason why clients get no answer.",
     {
         "service": text(
-            "The Service that it concerns, as namespace/name. Left out: all addresses of the group."
+            "The affected Service, as namespace/name. Absent if all addresses of the group are "
+            "affected."
         ),
         "reason": text("NoLocalPod, NoReadyPod, MasterCannotServe or NoMaster.", longest=64),
         "message": text("What is wrong, and what to do.", longest=1024),
@@ -293,56 +337,68 @@ _STATUS = record(
     {
         "observedGeneration": integer("The newest generation the operator has seen.", 0, 2**53),
         "vhid": integer(
-            "The VHID the group runs with; it stays the group's own while no node can run it.",
+            "The VHID that the group uses. It stays reserved while no node can run the group.",
             1,
             255,
         ),
-        "advertisementInterval": text("Time between two adverts, as it runs.", longest=32),
+        "advertisementInterval": text(
+            "The interval between two adverts that is in effect.", longest=32
+        ),
         "interval": text(old_field("advertisementInterval"), longest=32),
         "addresses": items(
-            "The addresses it runs with: those of the last accepted version.",
+            "The addresses that are in effect, which are those of the last accepted version.",
             text("An address.", longest=MAX_CIDR_LENGTH),
             most=32,
         ),
         "master": record(
-            "Who has the addresses.",
+            "The node that has the addresses.",
             {
                 "node": text("Name of the Node."),
-                "since": time("Since when."),
-                "interface": text("On which interface.", longest=15),
+                "since": time("When the node became master."),
+                "interface": text("The interface that has the addresses.", longest=15),
             },
             required=("node",),
         ),
-        "successor": text("The member that takes over if the master dies now."),
+        "successor": text("The member that would take over if the master failed now."),
         "next": text(old_field("successor")),
-        "transitions": integer("How often the master changed.", 0, 2**53),
-        "memberCount": integer("How many nodes are members.", 0, 65535),
-        "readyCount": integer("How many of them could have the addresses now.", 0, 65535),
+        "transitions": integer("How often the master has changed.", 0, 2**53),
+        "memberCount": integer("The number of members.", 0, 65535),
+        "readyCount": integer("The number of members that could take the addresses now.", 0, 65535),
         "summary": record(
             "Short texts for the columns of kubectl get.",
             {
-                "addresses": text("The addresses, shortened.", longest=128),
-                "members": text("Ready and all members, such as 2/3.", longest=16),
+                "addresses": text(
+                    "The first address, and the number of further ones.", longest=128
+                ),
+                "members": text(
+                    "The numbers of ready members and of all members, such as 2/3.", longest=16
+                ),
             },
         ),
         "members": atomic_list(
-            "The members, best rank first; at most 64 are listed.", _MEMBER, most=MAX_LISTED_MEMBERS
+            "The members, highest priority first. At most 64 are listed.",
+            _MEMBER,
+            most=MAX_LISTED_MEMBERS,
         ),
         "spread": record(
-            "Present while several nodes should serve an address of a Service (spread of its CarpPool, or its annotation).",
+            "Present while several nodes should serve an address of a Service, as requested by "
+            "its CarpPool or its annotation.",
             {
                 "addresses": items(
-                    "These addresses.", text("An address.", longest=MAX_CIDR_LENGTH), most=32
+                    "The addresses that several nodes should serve.",
+                    text("An address.", longest=MAX_CIDR_LENGTH),
+                    most=32,
                 ),
                 "nodes": items(
-                    "The members that may get a share: ready, least demoted, and with their InternalIP on the interface of the group.",
+                    "The members that may get a share of the clients. They are ready, have the "
+                    "lowest demotion, and have their InternalIP on the group's interface.",
                     text("Name of a Node."),
                     most=255,
                 ),
             },
         ),
         "unserved": atomic_list(
-            "Why clients get no answer. Left out while no reason is known.",
+            "The reasons why clients get no answer. Absent if none is known.",
             _OUTAGE,
             most=MAX_OUTAGES,
         ),
@@ -378,39 +434,39 @@ _COLUMNS: list[Schema] = [
         "name": "Ready",
         "type": "string",
         "jsonPath": _ready("status"),
-        "description": "Exactly one master, and it holds every address",
+        "description": "Whether exactly one master has all addresses",
     },
     {
         "name": "Members",
         "type": "string",
         "jsonPath": ".status.summary.members",
-        "description": "Ready and all members",
+        "description": "The numbers of ready members and of all members",
     },
     {
         "name": "Transitions",
         "type": "integer",
         "jsonPath": ".status.transitions",
-        "description": "How often the master changed",
+        "description": "How often the master has changed",
     },
     {
         "name": "Since",
         "type": "date",
         "jsonPath": ".status.master.since",
-        "description": "Since when the master has them",
+        "description": "When the node became master",
         "priority": 1,
     },
     {
         "name": "Successor",
         "type": "string",
         "jsonPath": ".status.successor",
-        "description": "Who takes over if the master dies now",
+        "description": "The node that would take over if the master failed now",
         "priority": 1,
     },
     {
         "name": "Interval",
         "type": "string",
         "jsonPath": ".status.advertisementInterval",
-        "description": "Between two adverts",
+        "description": "The interval between two adverts",
         "priority": 1,
     },
     {
@@ -424,7 +480,7 @@ _COLUMNS: list[Schema] = [
         "name": "Reason",
         "type": "string",
         "jsonPath": _ready("reason"),
-        "description": "Why it is ready or not",
+        "description": "The reason of the Ready condition",
         "priority": 1,
     },
     {
@@ -439,10 +495,13 @@ _COLUMNS: list[Schema] = [
 
 
 def group_crd() -> Schema:
-    """The definition, ready to apply."""
+    """Return the CustomResourceDefinition of CarpGroup."""
     schema = {
         "type": "object",
-        "description": "Virtual IP addresses that one node has at a time; the nodes elect it among themselves, on the wire, with CARP.",
+        "description": (
+            "A set of virtual IP addresses that one node, the master, serves at a time. The nodes "
+            "elect the master among themselves with CARP."
+        ),
         "required": ["spec"],
         "properties": {
             "spec": _SPEC,
@@ -454,8 +513,10 @@ def group_crd() -> Schema:
                 "the name has more than 63 characters; choose a shorter one",
             ),
             rule(
-                "!has(self.spec.vhid) || !has(self.status) || !has(self.status.vhid) || self.spec.vhid == self.status.vhid",
-                "the group already runs with another VHID (status.vhid), which cannot change; delete the group and create it again",
+                "!has(self.spec.vhid) || !has(self.status) || !has(self.status.vhid) || "
+                "self.spec.vhid == self.status.vhid",
+                "the group already runs with another VHID (status.vhid), which cannot change; "
+                "delete the group and create it again",
             ),
         ],
     }

@@ -1,8 +1,23 @@
-"""A Node and its CarpNode as typed values: where a group could run, and what runs there."""
+"""Parses Node and CarpNode objects into typed values.
+
+Each Node has a CarpNode of the same name. The operator writes its spec, which has one *entry* for
+each group that the node should run. The *agent* on the node writes its status, with reports from
+the *sidecar* (the CARP daemon) and from the *detour* (the component that steers the connections of
+Services around dead hosts).
+"""
 
 __all__ = [
-    "NO_KEYS", "CarpNode", "DetourReport", "GroupReport", "Interface", "Node", "SealedKeys", "SpreadReport", "read_carp_node", "read_node",
-]  # fmt: skip
+    "NO_KEYS",
+    "CarpNode",
+    "DetourReport",
+    "GroupReport",
+    "Interface",
+    "Node",
+    "SealedKeys",
+    "SpreadReport",
+    "read_carp_node",
+    "read_node",
+]
 
 import contextlib
 from collections.abc import Iterable, Mapping
@@ -18,144 +33,154 @@ from .names import ADDRESS_LABEL_PREFIX, MAINTENANCE_ANNOTATION
 from .node_addresses import DetectedAddress, read_detected
 from .old_spellings import without_prefix
 
-_BAD = (KeyError, TypeError, ValueError, AttributeError, OverflowError)
-"""What reading an object of another shape raises."""
+_PARSE_ERRORS = (KeyError, TypeError, ValueError, AttributeError, OverflowError)
+"""The exceptions that parsing raises if an object has an unexpected structure."""
 _FIRST_AGENT = {"version": "0.1.0"}
-"""The second release has the same number, but reports a public key too."""
+"""What an agent of the first release reports. The second release has the same version number, but
+also reports a public key."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Node:
-    """What of a Node decides whether and how it is a member."""
+    """The fields of a Kubernetes Node that decide whether and how it is a member of groups."""
 
     name: str
     uid: str = ""
     labels: Mapping[str, str] = field(default_factory=dict)
     address_labels: Mapping[str, str] = field(default_factory=dict)
-    """They are not among ``labels``, because the outcome of an election must not decide who takes part in it."""
+    """The labels that show which virtual IPs the node has. They are kept out of ``labels``, because
+    the outcome of an election must not decide who takes part in it."""
     ready: bool = True
     cordoned: bool = False
     maintenance: bool = False
     addresses: tuple[str, ...] = ()
-    """Its InternalIPs."""
+    """The node's InternalIPs."""
     detected: tuple[DetectedAddress, ...] = ()
+    """The addresses that CNI plugins and the kubelet have detected as the node's own."""
     ready_since_ms: int = 0
     """When the node last became ready, in milliseconds since 1970. 0 if it is not ready."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Interface:
-    """An interface of a node, as its sidecar sees it."""
+    """A network interface of a node, as its sidecar reports it."""
 
     name: str
     addresses: tuple[IPv4Interface | IPv6Interface, ...]
     networks: frozenset[str] = frozenset()
-    """Its subnets, as texts."""
+    """The subnets of the interface in CIDR notation."""
     subnets: tuple[tuple[int, int, int, int], ...] = ()
-    """The same as numbers: IP version, network, mask and prefix length."""
+    """The same subnets as integers, for speed: IP version, network, mask and prefix length."""
     vhids_in_use: frozenset[int] = field(default=frozenset(), compare=False)
-    """What routers and the groups of other hosts advertise there. It concerns only groups that have no VHID yet."""
+    """The VHIDs that foreign routers and groups advertise on this interface. They matter only for
+    groups that have no VHID yet."""
 
     def prefix_holding(self, address: IPv4Address | IPv6Address) -> int:
-        """The length of the longest of its prefixes that holds the address; -1 if none does."""
-        version, number, longest = address.version, int(address), -1
-        for own, network, mask, length in self.subnets:
-            if length > longest and own == version and number & mask == network:
+        """Return the length of the longest prefix that contains the address, or -1 if none does."""
+        address_version = address.version
+        address_bits = int(address)
+        longest = -1
+        for version, network, mask, length in self.subnets:
+            if length > longest and version == address_version and address_bits & mask == network:
                 longest = length
         return longest
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GroupReport:
-    """One group, as the sidecar of one node sees it."""
+    """The report of one node about one group."""
 
     name: str
     version: str = ""
-    """Version of the entry of the spec that runs."""
+    """The version of the entry that the sidecar runs."""
     state: str = "Init"
     since: str = ""
     reason: str = ""
     interface: str = ""
     interface_state: str = "Missing"
     source: str = ""
-    """The address that its adverts come from; empty if it has reported none."""
+    """The source address of this member's adverts. Empty if it has reported none."""
     demotion: int = 0
     excluded: bool = False
     demoted_by: tuple[str, ...] = ()
     fitness: Fitness = Fitness.ABLE
     missing_addresses: tuple[str, ...] = ()
-    """Those that the kernel of this master does not hold."""
+    """The addresses that this node lacks in its kernel although it is master."""
     master_source: str = ""
     master_is_local: bool = False
     authentication_failed: bool = False
     conflicting_mac: str = ""
     checks: Mapping[str, bool | None] = field(default_factory=dict)
-    """Whether each check that runs passes; None: it has no result yet."""
+    """Whether each running health check passes. None means that it has no result yet."""
     failing_checks: Mapping[str, str] = field(default_factory=dict)
-    """What each failing check said."""
+    """The error message of each failing check."""
     http_statuses: Mapping[str, int] = field(default_factory=dict)
-    """The status that made each check fail; 0: it failed without one. Agents before 0.3 report none."""
+    """The HTTP status with which each check failed, or 0 if it failed without one. Agents before
+    0.3 do not report this."""
     parked: bool = False
-    """Its kernel serves the addresses while its sidecar is replaced."""
+    """True if the kernel keeps serving the addresses while the sidecar is replaced."""
     interface_mac: bool = False
     services_without_pods: tuple[str, ...] = ()
-    """As namespace/name. Only a master reports them."""
+    """The Services, as namespace/name, that have no ready pod. Only a master reports them."""
     unfenced: str = ""
-    """Why no lease in nftables silences it if it hangs as master; empty: one does."""
+    """Why this member has no nftables fence, which would block its traffic if the sidecar hung
+    while it is master. Empty if it has one."""
     warnings: tuple[str, ...] = ()
     handover_id: str = ""
     handover_refusal: str = ""
     raw: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
 
     def passes(self, check: str) -> bool:
-        """A check without a result neither passes nor fails."""
+        """Return whether the check passes. A check without a result neither passes nor fails."""
         return bool(self.checks.get(check))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SpreadReport:
-    """Which nodes serve an address, as its master reports it."""
+    """The master's report of how the clients of a spread address are divided among nodes."""
 
     slots: Mapping[str, int]
-    """By node."""
+    """The number of slots of each node. A slot is a fixed share of the clients."""
     reasons: Mapping[str, str]
-    """By node: why it has no slots."""
+    """For each node, the reason code if it has no slots."""
     problem: str
-    """Why the master serves alone."""
+    """The error that makes the master serve alone. Empty if there is none."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DetourReport:
-    """What the detour of one node does."""
+    """The report of the detour on one node."""
 
     reported: bool = False
     reason: str = ""
-    """Why it is off."""
+    """Why the detour is off. Empty if it is active."""
     problems: tuple[str, ...] = ()
     avoided: Mapping[str, str] = field(default_factory=dict)
-    """Since when, by host."""
+    """The hosts that get no new connections from this node, each with the time when that began."""
     host_states: Mapping[str, str] = field(default_factory=dict)
-    """Each avoided host is Silent, Dead or Returning."""
+    """The state of each avoided host: Silent, Dead or Returning."""
     unknown: tuple[str, ...] = ()
+    """The hosts that answer no ping but are not avoided."""
     older_connections: int | None = None
-    """None: the node does not count them."""
+    """The connections that are still draining after a handover. None if the node does not count."""
     has_addresses: bool = False
-    """It had addresses of Services when it counted, so more connections may follow."""
+    """True if the node still had addresses of Services when it counted, so more may be added."""
     spread: Mapping[str, SpreadReport] = field(default_factory=dict)
-    """By address."""
+    """The report for each address that several nodes serve."""
     handover_warnings: tuple[str, ...] = ()
     """Why a planned move would reset open connections."""
     probing: bool = False
-    """It looks for dead hosts, so a host that it does not list has answered or is unknown. It may be off all the same."""
+    """True if the node probes for dead hosts, so that a host it does not list has answered or is
+    unknown. It can probe even while the rest of the detour is off."""
 
 
 class SealedKeys(NamedTuple):
     """The keys of all groups of a node, encrypted for this node alone."""
 
     version: str = ""
-    """Changes with the keys and with the key pair of the node."""
+    """Changes whenever the keys or the node's key pair change."""
     sealed: str = ""
-    """Base64; empty if the node has reported a public key that is none."""
+    """The ciphertext in base64. Empty if the node has reported an invalid public key."""
 
 
 NO_KEYS = SealedKeys()
@@ -163,40 +188,43 @@ NO_KEYS = SealedKeys()
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CarpNode:
-    """The CarpNode of a node: what should run there, and the last report of its agent."""
+    """A parsed CarpNode: what the node should run, and the last report of its agent."""
 
     name: str
     generation: int = 0
     owner_uid: str = ""
     roll_call: int = 0
+    """A counter that the operator raises to make the agent send a fresh report."""
     spec_groups: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
-    """By name, as they stand in the spec."""
+    """The entries of the spec, by the name of their group."""
     keys: SealedKeys = NO_KEYS
     public_key: str = ""
-    """With it, keys are encrypted for this node; empty while its agent has not reported one."""
+    """The key with which group keys are encrypted for this node. Empty until the agent reports
+    it."""
     links_down: frozenset[str] = frozenset()
-    """Names of interfaces. They are apart from ``interfaces``, because a link that flaps changes no membership."""
+    """The names of the interfaces that are down. They are kept apart from ``interfaces``, because a
+    flapping link must not change any membership."""
     has_first_agent: bool = False
-    """Its agent is of the first release, which reads only the old spellings."""
+    """True if the agent is from the first release, which reads only the old field names."""
     reported: bool = False
-    """An agent has written the status."""
+    """True if an agent has written the status."""
     observed_generation: int = 0
     problems: tuple[str, ...] = ()
     sidecar_running: bool = False
     interfaces: tuple[Interface, ...] = ()
-    """By name. Whether one is up is not here: it decides nothing, and it changes often."""
+    """The node's interfaces, sorted by name."""
     gateways: tuple[IPv4Address | IPv6Address, ...] = ()
     """Addresses of the routers behind the node's default routes."""
     host_ports: frozenset[tuple[str, int]] = frozenset()
-    """Protocol and number of the hostPorts of its pods."""
+    """The protocol and number of each hostPort of the node's pods."""
     legacy_host_ports: frozenset[tuple[str, int]] = frozenset()
-    """Those of them that its sidecar cannot close."""
+    """The hostPorts that the sidecar cannot close, because they use iptables-legacy."""
     groups: Mapping[str, GroupReport] = field(default_factory=dict)
     detour: DetourReport = field(default_factory=DetourReport)
     outdated_view: str = ""
-    """Why its view of Services and their pods is old."""
+    """Why the agent's view of Services and their pods is stale. Empty if it is up to date."""
     answered_roll_call: int | None = None
-    """The last roll call that its agent has seen. Agents before 0.4.0 do not report this."""
+    """The last roll call that the agent has seen. None for agents before 0.4.0, which omit it."""
     kube_proxy_port: int = 0
     """The port at which kube-proxy has answered its agent, or 0 if it has not."""
 
@@ -216,26 +244,29 @@ class CarpNode:
         return not self.answered_roll_call or self.answered_roll_call >= node.ready_since_ms
 
     def has_own(self, address: str) -> bool:
-        """A sidecar leaves its virtual addresses out when it reports the interfaces."""
+        """Return whether the node has this address itself. Virtual IPs are not reported as such."""
         return any(
-            str(own.ip) == address for interface in self.interfaces for own in interface.addresses
+            str(configured.ip) == address
+            for interface in self.interfaces
+            for configured in interface.addresses
         )
 
     def problem_of(self, group: str) -> str:
-        """The first problem that keeps the group from running as wanted: one of its own, or one of the whole configuration."""
-        own = f"group[{group}]"
-        return next(
-            (
-                problem
-                for problem in self.problems
-                if problem.startswith(own) or not problem.startswith("group[")
-            ),
-            "",
-        )
+        """Return the first error that keeps this group from running, or "" if there is none.
+
+        That is an error in the group's own entry, or one in the configuration as a whole.
+        """
+        for problem in self.problems:
+            if problem.startswith(f"group[{group}]") or not problem.startswith("group["):
+                return problem
+        return ""
 
 
 def read_node(body: Mapping[str, Any]) -> Node:
-    """The Node in an object of the API server; raises BadObject. An address may be any text there, so one that is none is left out."""
+    """Parse a Node object. Raise BadObject if it is invalid.
+
+    Kubernetes accepts any text as the address of a Node, so invalid addresses are skipped.
+    """
     try:
         metadata = body["metadata"]
         spec = body.get("spec") or {}
@@ -271,7 +302,7 @@ def read_node(body: Mapping[str, Any]) -> Node:
             ready_since_ms=_ready_since_ms(status),
             detected=read_detected(annotations, [str(address) for address in addresses]),
         )
-    except _BAD as error:
+    except _PARSE_ERRORS as error:
         raise BadObject(f"a Node cannot be read: {type(error).__name__}: {error}") from error
 
 
@@ -284,15 +315,17 @@ def _ready_since_ms(status: Mapping[str, Any]) -> int:
 
 
 def read_carp_node(body: Mapping[str, Any], before: CarpNode | None = None) -> CarpNode:
-    """The CarpNode in an object of the API server; raises BadObject. What is as ``before`` is not read again."""
+    """Parse a CarpNode object. Raise BadObject if it is invalid.
+
+    Reports that are unchanged since ``before`` are not parsed again.
+    """
     try:
         metadata = body["metadata"]
         spec = body.get("spec") or {}
         status = body.get("status") or {}
         keys = spec.get("keys") or {}
-        owners = metadata.get("ownerReferences") or [
-            {}
-        ]  # The operator writes one owner, which is the Node.
+        # The operator sets a single owner, which is the Node.
+        owners = metadata.get("ownerReferences") or [{}]
         return CarpNode(
             name=metadata["name"],
             generation=int(metadata.get("generation", 0)),
@@ -308,15 +341,21 @@ def read_carp_node(body: Mapping[str, Any], before: CarpNode | None = None) -> C
             ),
             has_first_agent=status.get("agent") == _FIRST_AGENT,
             reported=bool(status),
-            # The rest is read apart, so that a report that cannot be read does not make the spec unreadable too.
+            # The rest is parsed separately, so that an invalid report leaves the spec readable.
             **_read_status(status, before.groups if before else {}),
         )
-    except _BAD as error:
+    except _PARSE_ERRORS as error:
         raise BadObject(f"a CarpNode cannot be read: {type(error).__name__}: {error}") from error
 
 
-def _read_status(status: Mapping[str, Any], known: Mapping[str, GroupReport]) -> dict[str, Any]:
-    """What the agent reports. An agent of another version may write what cannot be read here: then that is the problem of the node."""
+def _read_status(
+    status: Mapping[str, Any], previous_reports: Mapping[str, GroupReport]
+) -> dict[str, Any]:
+    """Parse the agent's report into fields of ``CarpNode``.
+
+    An agent of another release may write something that we cannot parse. That error is then
+    returned as a problem of the node.
+    """
     try:
         return {
             "observed_generation": int(status.get("observedGeneration") or 0),
@@ -325,7 +364,7 @@ def _read_status(status: Mapping[str, Any], known: Mapping[str, GroupReport]) ->
             "interfaces": tuple(
                 sorted(
                     (_read_interface(entry) for entry in status.get("interfaces") or ()),
-                    key=lambda one: one.name,
+                    key=lambda interface: interface.name,
                 )
             ),
             "gateways": tuple(
@@ -340,14 +379,17 @@ def _read_status(status: Mapping[str, Any], known: Mapping[str, GroupReport]) ->
             "kube_proxy_port": int(status.get("kubeProxyPort") or 0),
             "outdated_view": str(status.get("outdatedView", "")),
             "groups": {
-                entry["name"]: _read_report(entry, known.get(entry["name"]))
+                entry["name"]: _read_report(entry, previous_reports.get(entry["name"]))
                 for entry in status.get("groups") or ()
             },
         }
-    except _BAD as error:
-        sentence = f"this version of the operator cannot read what the agent reports: {type(error).__name__}: {error}"
-        # Nothing says that its sidecar has stopped, so the node goes on counting as one that works.
-        return {"problems": (sentence,), "sidecar_running": True}
+    except _PARSE_ERRORS as error:
+        message = (
+            "this version of the operator cannot read what the agent reports: "
+            f"{type(error).__name__}: {error}"
+        )
+        # Nothing says that the sidecar has stopped, so the node still counts as working.
+        return {"problems": (message,), "sidecar_running": True}
 
 
 def _read_ports(entries: Iterable[Mapping[str, Any]]) -> frozenset[tuple[str, int]]:
@@ -367,11 +409,10 @@ def _read_detour(entry: Mapping[str, Any]) -> DetourReport:
         unknown=tuple(map(str, entry.get("unknownHosts") or ())),
         older_connections=int(entry["olderConnections"]) if "olderConnections" in entry else None,
         has_addresses=bool(entry.get("hasAddresses")),
-        spread=dict(pair for one in entry.get("spread") or () for pair in _read_spread(one)),
+        spread=dict(pair for spread in entry.get("spread") or () for pair in _read_spread(spread)),
         handover_warnings=tuple(map(str, entry.get("handoverWarnings") or ())),
-        probing=bool(
-            entry.get("probing", entry.get("active"))
-        ),  # Earlier releases probe only while they are active.
+        # Earlier releases probe only while they are active.
+        probing=bool(entry.get("probing", entry.get("active"))),
     )
 
 
@@ -386,12 +427,12 @@ def _read_spread(entry: Mapping[str, Any]) -> list[tuple[str, SpreadReport]]:
 
 
 def _read_interfaces(texts: Iterable[Any]) -> tuple[IPv4Interface | IPv6Interface, ...]:
-    """The addresses among these texts, with their prefix length."""
-    found = []
+    """Parse addresses with an optional prefix length, and skip any text that is not one."""
+    addresses = []
     for text in texts:
         with contextlib.suppress(ValueError):
-            found.append(ip_interface(text))
-    return tuple(found)
+            addresses.append(ip_interface(text))
+    return tuple(addresses)
 
 
 def _read_interface(entry: Mapping[str, Any]) -> Interface:
@@ -402,8 +443,8 @@ def _read_interface(entry: Mapping[str, Any]) -> Interface:
         addresses=addresses,
         networks=frozenset(map(str, networks)),
         subnets=tuple(
-            (one.version, int(one.network_address), int(one.netmask), one.prefixlen)
-            for one in networks
+            (network.version, int(network.network_address), int(network.netmask), network.prefixlen)
+            for network in networks
         ),
         vhids_in_use=frozenset(map(int, entry.get("vhidsInUse") or ())),
     )
@@ -457,8 +498,7 @@ def _read_report(entry: Mapping[str, Any], before: GroupReport | None) -> GroupR
 
 def _missing_addresses(entry: Mapping[str, Any]) -> tuple[str, ...]:
     missing = entry.get("missingAddresses") or ()
-    if (
-        not missing and entry.get("state") == "Master"
-    ):  # An agent of the first release has only the other list.
-        missing = [found["address"] for found in entry.get("addresses") or () if not found["held"]]
+    # An agent of the first release reports only the list ``addresses``.
+    if not missing and entry.get("state") == "Master":
+        missing = [item["address"] for item in entry.get("addresses") or () if not item["held"]]
     return tuple(map(without_prefix, missing))

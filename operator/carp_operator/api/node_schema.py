@@ -1,4 +1,10 @@
-"""The CustomResourceDefinition of CarpNode: what one node should run (spec, by the operator) and what it sees (status, by its agent)."""
+"""The CustomResourceDefinition of CarpNode, through which the operator and a node communicate.
+
+The operator writes the spec, which lists the groups that the node should run. The *agent* on the
+node writes the status, with reports from the *sidecar* (the CARP daemon) and from the *detour* (the
+component that steers the connections of Services around dead hosts). Users read the descriptions in
+``kubectl explain``.
+"""
 
 __all__ = ["node_crd"]
 
@@ -26,31 +32,38 @@ from .settings_schema import fields_of, old_field
 _NAME = text("Name of the CarpGroup.", longest=63, minLength=1)
 
 
-_NAMES_OF_KEYS = {
-    "secretName": text("The Secret with the key ring, in the operator's namespace."),
+_KEY_REFERENCES = {
+    "secretName": text("The Secret in the operator's namespace that contains the group's keys."),
     "owner": text(
-        "UID of the CarpGroup that has the keys. A group that was deleted and created again has new keys with the old names.",
+        "The UID of the CarpGroup that owns the keys. If a group is deleted and created again, it "
+        "gets new keys under the old names.",
         longest=63,
     ),
-    "sign": text("Entry of the Secret whose key signs.", longest=63),
+    "sign": text("The name of the key that signs adverts.", longest=63),
     "accept": items(
-        "Further entries whose keys are accepted while a key is rotated.",
-        text("An entry.", longest=63),
+        "The names of further keys that are accepted during a key rotation.",
+        text("The name of a key.", longest=63),
         most=8,
     ),
 }
 _HANDOVER = record(
     "A handover to carry out once, if this node is the master.",
     {
-        "id": text("Identifies the request: it is never carried out twice.", longest=63),
-        "to": text("Address of the member that should take over; left out: the best.", longest=64),
-        "force": boolean("Also to a member that cannot serve."),
-        "requestedAt": time("When it was asked for; an old request is ignored."),
+        "id": text("Identifies the request, so that it is never carried out twice.", longest=63),
+        "to": text(
+            "The address of the member that should take over. By default, the best backup does.",
+            longest=64,
+        ),
+        "force": boolean("If true, the handover may go to a member that cannot serve."),
+        "requestedAt": time("When the handover was requested. An old request is ignored."),
     },
     required=("id", "requestedAt"),
 )
 _CHECK_DEMOTION = {
-    "description": "A failure adds this much to the demotion, or takes the member out of the election (Exclude).",
+    "description": (
+        "A failure adds this much to the demotion, or takes the member out of the election "
+        "(Exclude)."
+    ),
     "x-kubernetes-int-or-string": True,
     "anyOf": [{"type": "integer"}, {"type": "string"}],
     "maxLength": 7,
@@ -58,27 +71,29 @@ _CHECK_DEMOTION = {
 
 
 def _entry() -> Schema:
-    """The fields from the table of settings. Keys are named, never written here."""
+    """Return the schema of one group in the spec. It refers to keys by name and contains none."""
     fields = fields_of(GROUP, Scope.CARP_NODE) | {"name": _NAME, "handover": _HANDOVER}
     fields["addresses"]["minItems"] = 1
     fields["addresses"]["items"][RULES] = [IS_ADDRESS]
-    fields["authentication"]["properties"] |= _NAMES_OF_KEYS
+    fields["authentication"]["properties"] |= _KEY_REFERENCES
     fields["authentication"]["required"] = ["mode", "sign"]
     fields["healthChecks"]["x-kubernetes-list-type"] = "atomic"
     check = fields["healthChecks"]["items"]["properties"]
     check["demotion"] = _CHECK_DEMOTION
     del check["httpGet"]["properties"]["headers"]["items"]["required"]
     return record(
-        "One group, in the sidecar's terms (docs/reference/configuration.md).",
+        "The configuration of one group, in the format of the sidecar's configuration file.",
         fields,
         required=("name", "vhid", "addresses", "authentication"),
     )
 
 
 _SPEC = record(
-    "What the node should run. Written by the operator; changes by hand are undone.",
+    "What the node should run. The operator writes it, and reverts manual changes.",
     {
-        "rollCall": integer("Raised by the operator to get a fresh report.", 0, 2**53),
+        "rollCall": integer(
+            "A counter that the operator raises to make the node send a fresh report.", 0, 2**53
+        ),
         "groups": atomic_list(
             "The groups of which this node is a member.", _entry(), most=MAX_GROUPS_OF_A_NODE
         ),
@@ -86,7 +101,7 @@ _SPEC = record(
             "The keys of these groups, encrypted for this node alone (HPKE, RFC 9180).",
             {
                 "version": text(
-                    "Changes with the keys and with the key pair of the node.", longest=63
+                    "Changes whenever the keys or the node's key pair change.", longest=63
                 ),
                 "sealed": text("The encrypted keys, in base64.", longest=1 << 20),
             },
@@ -96,17 +111,23 @@ _SPEC = record(
 )
 
 _DEMOTION = record(
-    "How far the member is demoted and why.",
+    "The member's penalty in the election, and its causes.",
     {
-        "total": integer("The sum.", 0, 65535),
-        "excluded": boolean("Out of the election."),
+        "total": integer("The sum of all demotions.", 0, 65535),
+        "excluded": boolean("Whether the member is excluded from the election."),
         "reasons": items(
-            "Parts of the sum.",
+            "The causes of the demotion.",
             record(
-                "One part.",
+                "One cause.",
                 {
-                    "name": text("Whose.", longest=128),
-                    "amount": integer("How much; absent: it excludes.", 0, 65535),
+                    "name": text(
+                        "The name of the cause, such as that of a health check.", longest=128
+                    ),
+                    "amount": integer(
+                        "How much it adds to the demotion. Absent if it excludes the member.",
+                        0,
+                        65535,
+                    ),
                 },
                 required=("name",),
             ),
@@ -115,37 +136,43 @@ _DEMOTION = record(
     },
 )
 _STATUS_GROUP = record(
-    "One group, as this node's sidecar sees it.",
+    "The state of one group on this node.",
     {
         "name": _NAME,
-        "version": text("Version of the entry of the spec that the sidecar runs.", longest=63),
+        "version": text(
+            "The version of the group's configuration that the sidecar runs.", longest=63
+        ),
         "vhid": integer("Virtual host ID.", 1, 255),
         "state": text(
             "Init, Backup, Master or Handover.",
             longest=8,
             enum=["Init", "Backup", "Master", "Handover"],
         ),
-        "since": time("When it entered the state."),
-        "reason": text("Why (docs/reference/control-socket.md).", longest=64),
-        "interface": text("The interface.", longest=15),
+        "since": time("When the member entered its state."),
+        "reason": text("The reason code for the last change of state.", longest=64),
+        "interface": text("The interface that the group uses.", longest=15),
         "interfaceState": text("Up, Down or Missing.", longest=7, enum=["Up", "Down", "Missing"]),
         "source": text(
-            "The address that its adverts come from, or its id if it has no address.", longest=64
+            "The source address of the member's adverts, or its ID if it has no address.",
+            longest=64,
         ),
-        "advskew": integer("Its rank.", 0, 255),
+        "advskew": integer("The member's rank in the election. The lowest one wins.", 0, 255),
         "demotion": _DEMOTION,
         "fitness": text(
-            "Recovering, or why it cannot serve: Failing (health checks) or Unreachable (its host). Left out: it can serve.",
+            "Failing if its health checks fail, Unreachable if clients cannot reach its host, or "
+            "Recovering. Absent if the member is healthy.",
             longest=16,
         ),
         "parked": boolean(
-            "The addresses stay in the kernel of the node while its sidecar is replaced."
+            "True while the kernel keeps serving the addresses because the sidecar is being "
+            "replaced."
         ),
         "interfaceMac": boolean(
-            "The addresses answer from the MAC of the interface. Left out: from a virtual MAC."
+            "True if the member answers from the MAC address of the interface. Absent if it uses "
+            "a virtual MAC."
         ),
         "missingAddresses": items(
-            "Addresses that the master's kernel does not hold.",
+            "The addresses that are missing from the kernel although this node is master.",
             text("An address.", longest=64),
             most=32,
         ),
@@ -155,41 +182,52 @@ _STATUS_GROUP = record(
                 "One address.",
                 {
                     "address": text("The address.", longest=MAX_CIDR_LENGTH),
-                    "held": boolean("The kernel holds it."),
+                    "held": boolean("Whether the address is configured in the kernel."),
                 },
                 required=("address", "held"),
             ),
             most=32,
         ),
         "master": record(
-            "The master whose adverts it receives, or itself.",
+            "The current master, as this member sees it.",
             {
-                "source": text("Address its adverts come from.", longest=64),
-                "local": boolean("It is this node."),
+                "source": text("The source address of the master's adverts.", longest=64),
+                "local": boolean("Whether this node is the master."),
             },
         ),
         "mastersSeen": integer(
-            "Masters seen now, itself included; more than one is a split brain.", 0, 255
+            "The number of masters that this member sees, including itself. More than one is a "
+            "split brain.",
+            0,
+            255,
         ),
-        "transitions": integer("State changes since the sidecar started.", 0, 2**53),
-        "splitBrains": integer("Other masters met since the sidecar started.", 0, 2**53),
+        "transitions": integer("The number of state changes since the sidecar started.", 0, 2**53),
+        "splitBrains": integer(
+            "How often this member has met another master since the sidecar started.", 0, 2**53
+        ),
         "authenticationFailed": boolean(
-            "Adverts with a wrong signature were heard during the last minute."
+            "Whether adverts with a wrong signature arrived during the last minute."
         ),
         "addressConflict": record(
-            "A host without CARP answered for an address during the last minute.",
-            {"mac": text("Its MAC.", longest=32), "at": time("When it was seen.")},
+            "Present if a host without CARP has answered for an address during the last minute.",
+            {
+                "mac": text("The MAC address of that host.", longest=32),
+                "at": time("When the conflict was last seen."),
+            },
         ),
         "healthChecks": items(
-            "Health checks.",
+            "The results of the health checks.",
             record(
                 "One check.",
                 {
                     "name": text("Its name.", longest=63),
-                    "passing": boolean("Absent while it is pending."),
-                    "message": text("What it said when it failed.", longest=1024),
+                    "passing": boolean("Whether the check passes. Absent until it has a result."),
+                    "message": text("The error message, if the check fails.", longest=1024),
                     "httpStatus": integer(
-                        "The HTTP status that made it fail; 0 if it failed without one.", 0, 999
+                        "The HTTP status with which the check failed, or 0 if it failed without "
+                        "one.",
+                        0,
+                        999,
                     ),
                 },
                 required=("name",),
@@ -197,27 +235,29 @@ _STATUS_GROUP = record(
             most=8,
         ),
         "fence": record(
-            "What silences the member if it hangs while it is master.",
+            "The mechanism that stops this node from answering if its sidecar hangs while it is "
+            "master.",
             {
                 "active": text(
-                    "Nftables (a lease that ends) or Lifetime (that of its addresses).", longest=8
+                    "Nftables (a firewall lease expires) or Lifetime (the addresses expire).",
+                    longest=8,
                 ),
-                "reason": text("Why nftables does not silence it.", longest=1024),
+                "reason": text("Why nftables is not used.", longest=1024),
             },
             required=("active",),
         ),
         "servicesWithoutPods": items(
             "Services at the master's addresses that have no ready pod.",
-            text("Its namespace and name."),
+            text("The Service, as namespace/name."),
             most=MAX_OUTAGES,
         ),
         "warnings": items(
-            "What else a person should know.", text("A sentence.", longest=1024), most=16
+            "Warnings about this member.", text("A human-readable message.", longest=1024), most=16
         ),
         "handover": record(
-            "The last handover that was asked for.",
+            "The result of the last handover request.",
             {
-                "id": text("The request.", longest=63),
+                "id": text("The ID of the request.", longest=63),
                 "result": text("Started or Refused.", longest=8),
                 "message": text("Why it was refused.", longest=1024),
             },
@@ -228,44 +268,56 @@ _STATUS_GROUP = record(
 _SHARE = record(
     "One node.",
     {
-        "name": text("Its Node."),
+        "name": text("The name of the Node."),
         "slots": integer(
-            "How many of the 512 slots it has. A slot is a share of the clients.", 0, 512
+            "How many of the 512 slots the node has. A slot is a fixed share of the clients.",
+            0,
+            512,
         ),
-        "reason": text("Why it has none: Avoided, NoDetour or Filtered.", longest=64),
+        "reason": text("Why the node has no slots: Avoided, NoDetour or Filtered.", longest=64),
     },
     required=("name", "slots"),
 )
 _SPREAD = record(
-    "Addresses with the same shares.",
+    "Addresses whose clients are divided among the nodes in the same way.",
     {
         "addresses": items(
             "The addresses.", text("An address.", longest=MAX_CIDR_LENGTH), most=1024
         ),
         "nodes": items(
-            "The nodes that may serve them; with policy Local, those that have a ready pod.",
+            "The nodes that may serve the addresses. With externalTrafficPolicy Local, these are "
+            "the nodes with a ready pod.",
             _SHARE,
             most=255,
         ),
-        "problem": text("Why this node serves them alone.", longest=1024),
+        "problem": text("Why this node serves the addresses alone.", longest=1024),
     },
 )
 _DETOUR = record(
-    "How this node keeps the connections of Services alive (docs/explanation/detour.md).",
+    "The state of the detour, which steers the connections of Services around dead hosts.",
     {
-        "active": boolean("The detour can work on this node."),
-        "reason": text("Why it cannot.", longest=1024),
-        "probing": boolean("It looks for dead hosts. That works without kube-proxy too."),
-        "problems": items("What fails now.", text("A sentence.", longest=1024), most=8),
-        "isolated": boolean("Most hosts do not answer, so this node suspects its own network."),
+        "active": boolean("Whether the detour works on this node."),
+        "reason": text("Why the detour is not active.", longest=1024),
+        "probing": boolean(
+            "Whether the node probes for dead hosts. That works without kube-proxy too."
+        ),
+        "problems": items(
+            "The current errors of the detour.",
+            text("A human-readable message.", longest=1024),
+            most=8,
+        ),
+        "isolated": boolean(
+            "True if most hosts do not answer, so that this node suspects its own network."
+        ),
         "avoidedHosts": items(
-            "Hosts that have fallen silent. If the detour is active, their pods get no new connections from this node.",
+            "The hosts that have stopped answering. If the detour is active, their pods get no "
+            "new connections from this node.",
             record(
                 "One host.",
                 {
-                    "name": text("Its Node."),
+                    "name": text("The name of the Node."),
                     "state": text("Silent, Dead or Returning.", longest=16),
-                    "since": time("When it fell silent."),
+                    "since": time("When the host stopped answering."),
                 },
                 required=("name", "since"),
             ),
@@ -274,77 +326,93 @@ _DETOUR = record(
         "unknownHosts": items(
             "Hosts that answer no ping and are not avoided.", text("A Node."), most=64
         ),
-        "translatedServices": integer("Services that are led around these hosts.", 0, 2**53),
+        "translatedServices": integer(
+            "The number of Services whose connections are redirected away from the avoided hosts.",
+            0,
+            2**53,
+        ),
         "skippedServices": items(
-            "Services with pods on these hosts that are left to kube-proxy.",
+            "The Services with pods on avoided hosts that the detour leaves to kube-proxy.",
             record(
                 "One Service.",
-                {"name": text("Its namespace and name."), "reason": text("Why.", longest=1024)},
+                {
+                    "name": text("The Service, as namespace/name."),
+                    "reason": text("Why the Service is skipped.", longest=1024),
+                },
             ),
             most=16,
         ),
         "olderConnections": integer(
-            "Open connections at addresses that this node has handed over.", 0, 2**53
+            "The number of connections that are still draining at addresses that this node has "
+            "handed over.",
+            0,
+            2**53,
         ),
-        "hasAddresses": boolean("It still had addresses of Services when it counted these."),
+        "hasAddresses": boolean(
+            "Whether the node still had addresses of Services when it counted those connections."
+        ),
         "neighbors": items(
-            "The next node by address whose detour answers, in each IP version.",
+            "For each address family, the next node in address order whose detour answers.",
             text("The address of a node."),
             most=2,
         ),
         "handoverWarnings": items(
             "Why a planned move would reset open connections.",
-            text("A sentence.", longest=1024),
+            text("A human-readable message.", longest=1024),
             most=8,
         ),
         "spread": items(
-            "Which nodes serve the spread addresses that this node has.", _SPREAD, most=256
+            "How the clients are divided for the spread addresses of which this node is master.",
+            _SPREAD,
+            most=256,
         ),
     },
 )
 _STATUS = record(
-    "What the node runs and sees. Written by its agent alone, on changes.",
+    "The observed state of the node. Only its agent writes it, whenever something changes.",
     {
         "observedGeneration": integer(
             "The generation of this object that the sidecar runs.", 0, 2**53
         ),
         "problems": items(
-            "What of the newest generation does not run, and why.",
-            text("A sentence.", longest=1024),
+            "The errors that keep parts of the newest generation from running.",
+            text("A human-readable message.", longest=1024),
             most=32,
         ),
         "agent": record(
-            "The agent.",
+            "The agent, which connects this node to the Kubernetes API.",
             {
                 "version": text("Its version.", longest=32),
                 "publicKey": text(
-                    "The operator encrypts the keys of the groups with it (X25519, in base64).",
+                    "The public key with which the operator encrypts the keys of the groups "
+                    "(X25519, in base64).",
                     longest=64,
                 ),
             },
         ),
         "sidecar": record(
-            "The sidecar.",
+            "The sidecar, which is the CARP daemon of this node.",
             {
-                "running": boolean("It answers."),
+                "running": boolean("Whether the sidecar responds."),
                 "version": text("Its version.", longest=32),
                 "started": time("When it started."),
             },
         ),
         "interfaces": atomic_list(
-            "Interfaces of the node that could carry a group.",
+            "The interfaces of the node that a group could use.",
             record(
                 "One interface.",
                 {
                     "name": text("Its name.", longest=15),
                     "state": text("Up or Down.", longest=4),
                     "addresses": items(
-                        "The node's own addresses on it.",
+                        "The node's own addresses on the interface.",
                         text("An address.", longest=MAX_CIDR_LENGTH),
                         most=64,
                     ),
                     "vhidsInUse": items(
-                        "What other VRRP routers and CARP groups advertise there.",
+                        "The VHIDs that foreign VRRP routers and CARP groups advertise on the "
+                        "interface.",
                         integer("A VHID.", 1, 255),
                         most=255,
                     ),
@@ -355,7 +423,7 @@ _STATUS = record(
         ),
         "detour": _DETOUR,
         "outdatedView": text(
-            "Why the agent's view of Services and their pods is old. Left out: it is up to date.",
+            "Why the agent's view of Services and their pods is stale. Absent if it is up to date.",
             longest=1024,
         ),
         "hostPorts": items(
@@ -363,10 +431,11 @@ _STATUS = record(
             record(
                 "One port.",
                 {
-                    "port": integer("Its number.", 0, 65535),
+                    "port": integer("The port number.", 0, 65535),
                     "protocol": text("TCP, UDP or SCTP.", longest=4),
                     "legacy": boolean(
-                        "It is in the rules of iptables-legacy, where the sidecar cannot close it."
+                        "True if the port is in the rules of iptables-legacy, where the sidecar "
+                        "cannot close it."
                     ),
                 },
                 required=("port", "protocol"),
@@ -383,7 +452,7 @@ _STATUS = record(
             most=16,
         ),
         "groups": atomic_list(
-            "The groups, as the sidecar sees them.", _STATUS_GROUP, most=MAX_GROUPS_OF_A_NODE
+            "The state of each group on this node.", _STATUS_GROUP, most=MAX_GROUPS_OF_A_NODE
         ),
     },
 )
@@ -392,19 +461,19 @@ _COLUMNS: list[Schema] = [
         "name": "Sidecar",
         "type": "boolean",
         "jsonPath": ".status.sidecar.running",
-        "description": "The sidecar answers",
+        "description": "Whether the sidecar responds",
     },
     {
         "name": "Generation",
         "type": "integer",
         "jsonPath": ".metadata.generation",
-        "description": "What should run",
+        "description": "The generation that the node should run",
     },
     {
         "name": "Running",
         "type": "integer",
         "jsonPath": ".status.observedGeneration",
-        "description": "What runs",
+        "description": "The generation that the node runs",
     },
     {
         "name": "Version",
@@ -416,7 +485,7 @@ _COLUMNS: list[Schema] = [
         "name": "Problem",
         "type": "string",
         "jsonPath": ".status.problems[0]",
-        "description": "Why the newest does not run",
+        "description": "Why the newest generation does not run",
         "priority": 1,
     },
     {"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"},
@@ -424,10 +493,13 @@ _COLUMNS: list[Schema] = [
 
 
 def node_crd() -> Schema:
-    """The definition, ready to apply."""
+    """Return the CustomResourceDefinition of CarpNode."""
     schema = {
         "type": "object",
-        "description": "The groups of one node: what it should run and what it sees. Made by the operator for every Node.",
+        "description": (
+            "The groups that one node should run, and their state there. The operator creates a "
+            "CarpNode for every Node."
+        ),
         "properties": {
             "spec": _SPEC,
             "status": _STATUS,

@@ -1,4 +1,7 @@
-"""A CarpPool as typed values: addresses that Services of type LoadBalancer may get, and who may have them."""
+"""Parses CarpPool objects into typed values.
+
+A pool lists the addresses that LoadBalancer Services may get, and says which Services may use them.
+"""
 
 __all__ = ["AddressRange", "CarpPool", "read_pool", "read_range"]
 
@@ -17,7 +20,7 @@ from .selector import Selector
 
 @dataclass(frozen=True, slots=True)
 class AddressRange:
-    """All addresses from ``first`` to ``last``, as numbers."""
+    """The IP addresses from ``first`` to ``last``, both included, as integers."""
 
     version: int
     first: int
@@ -28,75 +31,79 @@ class AddressRange:
 
     @property
     def size(self) -> int:
+        """The number of addresses."""
         return self.last - self.first + 1
 
     def overlap(self, other: Self) -> "AddressRange | None":
-        """The addresses that both have."""
-        first, last = max(self.first, other.first), min(self.last, other.last)
-        return (
-            AddressRange(self.version, first, last)
-            if self.version == other.version and first <= last
-            else None
-        )
+        """Return the addresses that are in both ranges, or None if there are none."""
+        first = max(self.first, other.first)
+        last = min(self.last, other.last)
+        if self.version != other.version or first > last:
+            return None
+        return AddressRange(self.version, first, last)
 
     def without(self, other: Self) -> "list[AddressRange]":
-        """Up to two ranges: the addresses that ``other`` does not have."""
+        """Return the addresses that are not in ``other``, as up to two ranges."""
         if (shared := self.overlap(other)) is None:
             return [self]
-        ends = (self.first, shared.first - 1), (shared.last + 1, self.last)
+        ends = [(self.first, shared.first - 1), (shared.last + 1, self.last)]
         return [AddressRange(self.version, first, last) for first, last in ends if first <= last]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CarpPool:
-    """One pool, as its administrator wrote it."""
+    """A parsed CarpPool object."""
 
     name: str
     uid: str = ""
     generation: int = 0
     created: str = ""
-    """RFC 3339: an address of two pools belongs to the older one."""
+    """The creation time in RFC 3339 format. An address in two pools belongs to the older one."""
     ranges: tuple[AddressRange, ...]
     auto_assign: bool = True
     priority: int = 0
     spreads: bool = False
-    """Several nodes serve each of its addresses."""
+    """True if several nodes should serve each address at once."""
     namespaces: Selector = Selector()
     services: Selector = Selector()
     group: Mapping[str, Any] = field(default_factory=dict)
-    """Fields of the CarpGroups that are made from it."""
+    """The fields to copy into the CarpGroups that are generated for this pool."""
     status: Mapping[str, Any] = field(default_factory=dict, repr=False)
 
     def __contains__(self, address: IPv4Address | IPv6Address) -> bool:
-        return any(address in one for one in self.ranges)
+        return any(address in span for span in self.ranges)
 
     @property
     def reserved(self) -> dict[IPv4Address | IPv6Address, str]:
-        """The addresses of its network that no Service gets, and what they are. Its groups report an entry that cannot be read."""
+        """The addresses of the pool's network that no Service may get, each with a description.
+
+        Invalid subnets and routes are skipped here, because the generated groups report them.
+        """
         network = self.group.get("network") or {}
-        found: dict[IPv4Address | IPv6Address, str] = {}
+        reserved: dict[IPv4Address | IPv6Address, str] = {}
         for text in network.get("subnets") or ():
             with contextlib.suppress(ValueError):
                 if (subnet := parse_subnet(text)).num_addresses > 2:
-                    found[subnet[0]] = f"the first address of {subnet}"
-                    found[subnet[-1]] = f"the last address of {subnet}"
+                    reserved[subnet[0]] = f"the first address of {subnet}"
+                    reserved[subnet[-1]] = f"the last address of {subnet}"
         for text in network.get("routes") or ():
             with contextlib.suppress(ValueError):
                 if router := parse_reply_route(text).via:
-                    found[router] = f"a router of CarpPool {self.name}"
-        return found
+                    reserved[router] = f"a router of CarpPool {self.name}"
+        return reserved
 
 
 def read_pool(body: Mapping[str, Any]) -> CarpPool:
-    """The pool in an object of the API server; raises BadObject with a sentence."""
-    metadata, spec = body.get("metadata") or {}, body.get("spec") or {}
+    """Parse a CarpPool object. Raise BadObject if it is invalid."""
+    metadata = body.get("metadata") or {}
+    spec = body.get("spec") or {}
     try:
         return CarpPool(
             name=metadata["name"],
             uid=metadata.get("uid", ""),
             generation=int(metadata.get("generation", 0)),
             created=metadata.get("creationTimestamp") or "",
-            ranges=_without_repeats(map(read_range, spec["addresses"])),
+            ranges=_without_overlaps(map(read_range, spec["addresses"])),
             auto_assign=bool(spec.get("autoAssign", True)),
             priority=int(spec.get("priority", 0)),
             spreads=spec.get("spread") == SPREAD_ON,
@@ -111,15 +118,18 @@ def read_pool(body: Mapping[str, Any]) -> CarpPool:
         ) from error
 
 
-def _without_repeats(ranges: Iterable[AddressRange]) -> tuple[AddressRange, ...]:
-    found: list[AddressRange] = []
+def _without_overlaps(ranges: Iterable[AddressRange]) -> tuple[AddressRange, ...]:
+    disjoint: list[AddressRange] = []
     for added in ranges:
-        found = [*(rest for earlier in found for rest in earlier.without(added)), added]
-    return tuple(found)
+        disjoint = [*(rest for earlier in disjoint for rest in earlier.without(added)), added]
+    return tuple(disjoint)
 
 
 def read_range(text: str) -> AddressRange:
-    """``192.0.2.200-192.0.2.239`` or ``192.0.2.200-239`` with either end first, a CIDR or one address; raises ValueError."""
+    """Parse a range, a CIDR or a single address. Raise ValueError for anything else.
+
+    A range is written as ``192.0.2.200-192.0.2.239`` or ``192.0.2.200-239``, with either end first.
+    """
     first, dash, last = text.partition("-")
     if not dash:
         network = ip_network(text, strict=False)

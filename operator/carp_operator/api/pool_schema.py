@@ -1,4 +1,4 @@
-"""The CustomResourceDefinition of CarpPool."""
+"""The CustomResourceDefinition of CarpPool. Users read its descriptions in ``kubectl explain``."""
 
 __all__ = ["pool_crd"]
 
@@ -18,18 +18,24 @@ from .schema import (
 )
 
 _RANGE_LENGTH = 84
-_FIRST, _LAST = "self.split('-')[0].trim()", "self.split('-')[1].trim()"
+# These are parts of CEL expressions.
+_FIRST = "self.split('-')[0].trim()"
+_LAST = "self.split('-')[1].trim()"
 _HAS_TWO_ENDS = f"self.split('-').size() == 2 && isIP({_FIRST})"
 _IS_RANGE = f"{_HAS_TWO_ENDS} && isIP({_LAST})"
-_IS_SHORT_RANGE = f"{_HAS_TWO_ENDS} && self.matches('^[0-9. ]+- *(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9]) *$')"
+_IS_SHORT_RANGE = (
+    f"{_HAS_TWO_ENDS} && self.matches('^[0-9. ]+- *(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9]) "
+    "*$')"
+)
 _RANGE = text(
-    "A range such as 192.0.2.200-192.0.2.239 or 192.0.2.200-239, a subnet such as 192.0.2.192/28, or one address. IPv4 or IPv6. "
-    "192.0.2.200/28 means the whole subnet 192.0.2.192/28.",
+    "An IPv4 or IPv6 range such as 192.0.2.200-192.0.2.239 or 192.0.2.200-239, a subnet such as "
+    "192.0.2.192/28, or a single address. 192.0.2.200/28 means the whole subnet 192.0.2.192/28.",
     longest=_RANGE_LENGTH,
     rules=[
         rule(
             f"isIP(self) || isCIDR(self) || ({_IS_RANGE}) || ({_IS_SHORT_RANGE})",
-            "not a range of addresses; write 192.0.2.200-192.0.2.239, 192.0.2.192/28 or 192.0.2.200",
+            "not a range of addresses; write 192.0.2.200-192.0.2.239, 192.0.2.192/28 or "
+            "192.0.2.200",
         ),
         rule(
             f"!({_IS_RANGE}) || ip({_FIRST}).family() == ip({_LAST}).family()",
@@ -37,48 +43,57 @@ _RANGE = text(
         ),
         rule(
             f"!({_IS_SHORT_RANGE}) || int({_FIRST}.split('.')[3]) <= int({_LAST})",
-            "the range ends before it begins; write 192.0.2.200-239 for a range, or 192.0.2.0/24 for a subnet",
+            "the range ends before it begins; write 192.0.2.200-239 for a range, or 192.0.2.0/24 "
+            "for a subnet",
         ),
     ],
 )
 _SPEC = record(
-    "Which addresses there are, and who may have them. Only addresses is required.",
+    "The addresses of the pool, and the Services that may use them. Only addresses is required.",
     {
         "addresses": items(
-            "The addresses. Leave out what DHCP gives to others.", _RANGE, most=64, minItems=1
+            "The addresses that Services can get. Do not include addresses that a DHCP server "
+            "hands out.",
+            _RANGE,
+            most=64,
+            minItems=1,
         ),
         "autoAssign": boolean(
-            "false: a Service gets an address only if it names the pool (annotation kubecarp.io/pool) or the address "
-            "(kubecarp.io/addresses).",
+            "If false, a Service gets an address from this pool only if it names the pool "
+            "(annotation kubecarp.io/pool) or the address (kubecarp.io/addresses).",
             default=True,
         ),
         "priority": integer(
-            "Of several pools that a Service may use, the highest priority is tried first.",
+            "If a Service may use several pools, the one with the highest priority is tried first.",
             -1000,
             1000,
             default=0,
         ),
         "namespaceSelector": record(
-            "Namespaces whose Services may use the pool, by their labels. Left out: all.",
+            "Selects, by label, the namespaces whose Services may use the pool. By default, all "
+            "may.",
             LABEL_SELECTOR,
         ),
         "serviceSelector": record(
-            "Services that may use the pool, by their labels. Left out: all.", LABEL_SELECTOR
+            "Selects, by label, the Services that may use the pool. By default, all may.",
+            LABEL_SELECTOR,
         ),
         "spread": text(
-            "Nodes: the master passes a share of the clients of each address to other nodes, which answer them directly. None, or left "
-            "out: the master serves alone. The annotation kubecarp.io/spread of a Service overrides it.",
+            "Whether several nodes serve each address. With Nodes, the master forwards a share of "
+            "the clients to other nodes, which answer them directly. With None, the default, the "
+            "master serves alone. The annotation kubecarp.io/spread of a Service overrides this "
+            "field.",
             longest=5,
             enum=[SPREAD_OFF, SPREAD_ON],
         ),
         "group": record(
-            "Fields of the CarpGroups that are made for the addresses.",
+            "Settings for the CarpGroups that the operator creates for the addresses of this pool.",
             GROUP_FIELDS,
             rules=[
                 FENCE_RULE,
                 rule(
-                    "!has(self.advertisementInterval) || "
-                    "(duration(self.advertisementInterval) >= duration('10ms') && duration(self.advertisementInterval) <= duration('60s'))",
+                    "!has(self.advertisementInterval) || (duration(self.advertisementInterval) >= "
+                    "duration('10ms') && duration(self.advertisementInterval) <= duration('60s'))",
                     "advertisementInterval is outside 10ms to 60s",
                 ),
             ],
@@ -87,18 +102,25 @@ _SPEC = record(
     required=("addresses",),
 )
 _STATUS = record(
-    "How full it is.",
+    "The observed state of the pool.",
     {
         "observedGeneration": integer("The newest generation the operator has seen.", 0, 2**53),
-        "total": integer("How many addresses it has.", 0, 2**53),
-        "assigned": integer("How many of them Services have.", 0, 2**53),
-        "summary": text("Both, for the columns of kubectl get.", longest=40),
+        "total": integer("The number of addresses in the pool.", 0, 2**53),
+        "assigned": integer("The number of addresses that are assigned to Services.", 0, 2**53),
+        "summary": text(
+            "The assigned and the total addresses, as kubectl get shows them.", longest=40
+        ),
         "outside": atomic_list(
-            "Services that keep an address which the pool does not have any more, as namespace/name; at most 32.",
-            text("A Service.", longest=317),
+            "The Services that keep an address which was removed from the pool. At most 32 are "
+            "listed.",
+            text("A Service, as namespace/name.", longest=317),
             most=32,
         ),
-        "outsideCount": integer("How many there are.", 0, 2**31 - 1),
+        "outsideCount": integer(
+            "The number of Services that keep an address which was removed from the pool.",
+            0,
+            2**31 - 1,
+        ),
         "conditions": CONDITIONS,
     },
 )
@@ -107,35 +129,35 @@ _COLUMNS: list[Schema] = [
         "name": "Assigned",
         "type": "string",
         "jsonPath": ".status.summary",
-        "description": "Addresses that Services have, and all",
+        "description": "The assigned and the total addresses",
     },
     {
         "name": "Outside",
         "type": "integer",
         "jsonPath": ".status.outsideCount",
-        "description": "Services with an address that it has no more",
+        "description": "The number of Services whose address was removed from the pool",
     },
     {
         "name": "Auto",
         "type": "boolean",
         "jsonPath": ".spec.autoAssign",
-        "description": "Services get its addresses without asking for them",
+        "description": "Whether Services get its addresses without requesting them",
     },
     {
         "name": "Reason",
         "type": "string",
         "jsonPath": '.status.conditions[?(@.type=="Ready")].reason',
-        "description": "Serving, or what is wrong with it; `kubectl describe` says more",
+        "description": "Serving, or what is wrong; `kubectl describe` has the details",
     },
     {"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"},
 ]
 
 
 def pool_crd() -> Schema:
-    """The definition, ready to apply."""
+    """Return the CustomResourceDefinition of CarpPool."""
     schema = {
         "type": "object",
-        "description": "Addresses that Services of type LoadBalancer get.",
+        "description": "A pool of addresses for Services of type LoadBalancer.",
         "required": ["spec"],
         "properties": {"spec": _SPEC, "status": _STATUS},
         "x-kubernetes-validations": [

@@ -1,4 +1,7 @@
-"""Every word a user may meet in a condition or an Event, with its meaning: documentation, alerts and scripts rely on them."""
+"""The condition types and reason codes that users see in statuses and Events.
+
+Documentation, alerts and scripts rely on these values, so they must not change.
+"""
 
 __all__ = ["ConditionType", "EventReason", "PoolReason", "Reason", "ServiceReason", "SpreadReason"]
 
@@ -6,20 +9,20 @@ from enum import StrEnum
 
 
 class ConditionType(StrEnum):
-    """The conditions of a CarpGroup."""
+    """The types of the conditions of a CarpGroup."""
 
     ACCEPTED = "Accepted"
-    """The group can run as it is written; if not, an earlier version goes on running."""
+    """The group can run as its spec says. If it cannot, the previous version keeps running."""
     PROGRAMMED = "Programmed"
-    """Every member's sidecar runs this version of the group."""
+    """Every member runs the current version of the group."""
     READY = "Ready"
-    """Exactly one master, and its kernel holds every address."""
+    """The group has exactly one master, and all addresses are configured on it."""
     DEGRADED = "Degraded"
-    """It works, and something wants a look before the next failure."""
+    """The group works, but something needs your attention before the next failure."""
     SPLIT_BRAIN = "SplitBrain"
-    """More than one master at the same time."""
+    """More than one node is master at the same time."""
     UNSERVED = "Unserved"
-    """Present while clients get no answer at its addresses, or from one of its Services."""
+    """Present while clients get no answer at the group's addresses, or from one of its Services."""
     RECONCILING = "Reconciling"
     """Present while the newest generation does not run yet. A CarpPool has it too."""
     STALLED = "Stalled"
@@ -27,7 +30,7 @@ class ConditionType(StrEnum):
 
 
 class Reason(StrEnum):
-    """Why a condition is what it is."""
+    """The reasons in the conditions of a CarpGroup."""
 
     # Accepted
     ACCEPTED = "Accepted"
@@ -40,25 +43,25 @@ class Reason(StrEnum):
     ADDRESS_CONFLICT = "AddressConflict"
     """Another group has the address."""
     NODE_ADDRESS = "NodeAddress"
-    """The address is a node's own."""
+    """The address belongs to a node."""
     NO_ELIGIBLE_NODE = "NoEligibleNode"
     """No node can be a member."""
     INTERFACE_NOT_FOUND = "InterfaceNotFound"
-    """The selected nodes have no interface that fits."""
-    SECRET_NOT_FOUND = "SecretNotFound"  # noqa: S105  a word, not a secret
-    """authentication.secretRef names a Secret that is not there."""
+    """The selected nodes have no suitable interface."""
+    SECRET_NOT_FOUND = "SecretNotFound"  # noqa: S105  a reason code, not a secret
+    """authentication.secretRef names a Secret that does not exist."""
     SECRET_TAKEN = "SecretTaken"  # noqa: S105
-    """A Secret that is not the operator's has the name of the group's key ring."""
+    """A user's Secret has the name under which the operator stores the group's keys."""
     KEY_MISSING = "KeyMissing"
     """The Secret has no key or password in it."""
     KEY_INVALID = "KeyInvalid"
-    """What is in the Secret cannot be a key of this mode."""
+    """The value in the Secret is not a valid key for the authentication mode."""
     KEY_TOO_LONG = "KeyTooLong"
-    """A password of more than 19 bytes."""
+    """The password is longer than 19 bytes."""
     INVALID = "Invalid"
-    """The sidecar would refuse it."""
+    """The configuration is invalid, so the nodes would reject it."""
     UNREADABLE = "Unreadable"
-    """This version of the operator cannot read the group or its key ring. What runs stays as it is."""
+    """This release of the operator cannot read the group or its keys. The running version stays."""
 
     # Programmed
     PROGRAMMED = "Programmed"
@@ -66,26 +69,29 @@ class Reason(StrEnum):
     PENDING = "Pending"
     """Some nodes do not run the newest version yet."""
     REFUSED = "Refused"
-    """A sidecar refused the newest version, or its agent cannot build it."""
+    """A node has rejected the newest version."""
     NOT_STORED = "NotStored"
-    """The API server dropped or refused a field, because the CustomResourceDefinitions are older than the operator."""
+    """The API server dropped or refused a field, because the CustomResourceDefinitions are older
+    than the operator."""
     KEY_ROTATION = "KeyRotation"
-    """A key is being replaced and some node has not followed yet."""
+    """A key is being rotated, and some node has not completed the current step."""
 
     # Ready
     MASTER_ELECTED = "MasterElected"
     PARKED = "Parked"
-    """The sidecar of the master is being replaced, and its kernel serves the addresses for up to 60 s meanwhile."""
+    """The master's CARP daemon is being replaced, and its kernel serves the addresses for up to 60
+    s meanwhile."""
     MASTER_OUTSIDE = "MasterOutside"
-    """A member that is no node of the cluster is master, such as an OpenBSD router."""
+    """The master is a host outside the cluster, such as an OpenBSD router."""
     NO_MASTER = "NoMaster"
-    """No node has the addresses. The message says why for each of them."""
+    """No node has the addresses. The message gives the reason for each member."""
     NO_MEMBER = "NoMember"
     """No node runs the group."""
     NO_READY_NODE = "NoReadyNode"
-    """Kubernetes calls no node of the group ready, so no report confirms that the last master still has the addresses."""
+    """No node of the group is ready, so no report confirms that the last master still has the
+    addresses."""
     ADDRESS_NOT_HELD = "AddressNotHeld"
-    """The master's kernel does not hold an address."""
+    """An address is missing from the master's kernel."""
     SEVERAL_MASTERS = "SeveralMasters"
     """Several nodes have the addresses, because they cannot reach each other."""
 
@@ -98,30 +104,35 @@ class Reason(StrEnum):
     ADDRESS_TAKEN = "AddressTaken"
     """A host without CARP answers for an address."""
     USED_AS_NODE_ADDRESS = "UsedAsNodeAddress"
-    """A CNI plugin or the kubelet has taken an address of the group as that of a node, or the node has got it."""
+    """A CNI plugin or the kubelet has mistaken an address of the group for that of a node, or a
+    node really has it as its own."""
     HOST_PORTS_NOT_CLOSED = "HostPortsNotClosed"
-    """The group has hostPorts: Closed, but a member has hostPorts in the rules of iptables-legacy."""
+    """The group has hostPorts: Closed, but a member has hostPorts in the rules of
+    iptables-legacy."""
     AUTHENTICATION_FAILED = "AuthenticationFailed"
-    """Adverts with a wrong signature were heard during the last minute."""
+    """A member has received adverts with a wrong signature during the last minute."""
     HEALTH_CHECK_FAILED = "HealthCheckFailed"
     """A health check fails on a node."""
     HEALTH_CHECK_NOT_ALLOWED = "HealthCheckNotAllowed"
-    """Nodes leave out an exec check, because sidecar.allowExecChecks is not set in the values of the chart."""
+    """Nodes skip an exec check, because sidecar.allowExecChecks is not set in the chart's
+    values."""
 
-    # Unserved, of a group or a Service, which also has the reason NoMaster
+    # Unserved. The condition of a group or a Service can also have the reason NoMaster.
     NO_LOCAL_POD = "NoLocalPod"
-    """The Service has externalTrafficPolicy: Local, and no member that could be master has a ready pod."""
+    """The Service has externalTrafficPolicy: Local, and no member that could be master has a ready
+    pod."""
     NO_READY_POD = "NoReadyPod"
     """The Service has no ready pod on any node."""
     MASTER_CANNOT_SERVE = "MasterCannotServe"
-    """Health checks fail on the master or clients would not reach its host, and no other member has taken over."""
+    """The master fails its health checks or is unreachable for clients, and no other member has
+    taken over."""
 
     # SplitBrain
     ONE_MASTER = "OneMaster"
 
 
 class PoolReason(StrEnum):
-    """Why a condition of a CarpPool is what it is."""
+    """The reasons in the conditions of a CarpPool."""
 
     SERVING = "Serving"
     PENDING = "Pending"
@@ -131,24 +142,24 @@ class PoolReason(StrEnum):
     OVERLAPS = "Overlaps"
     """An older pool has some of its addresses too."""
     RESERVED = "Reserved"
-    """No Service may have any of its addresses, for example because they are those of nodes."""
+    """All of its addresses are reserved, for example because they belong to nodes."""
     NO_NETWORK = "NoNetwork"
     """No node has an interface in the subnet of its addresses."""
 
 
 class ServiceReason(StrEnum):
-    """Why the condition kubecarp.io/AddressAssigned of a Service is what it is."""
+    """The reasons in the condition kubecarp.io/AddressAssigned of a Service."""
 
     ASSIGNED = "Assigned"
     REASSIGN = "Reassign"
-    """`kubectl carp reassign` asked for an address of a pool that is for the Service now."""
+    """`kubectl carp reassign` has asked for an address from a pool that the Service may use."""
     KEPT = "Kept"
-    """`kubectl carp reassign` found no other address for it."""
+    """`kubectl carp reassign` found no other address, so the Service keeps its current one."""
     POOL_EXHAUSTED = "PoolExhausted"
     NO_POOL = "NoPool"
-    """No pool is for the Service, or the one that it names does not exist."""
+    """No pool selects the Service, or the pool that it names does not exist."""
     NOT_ALLOWED = "NotAllowed"
-    """The pool is not for this Service or its namespace."""
+    """The selectors of the pool exclude this Service or its namespace."""
     NOT_IN_POOL = "NotInPool"
     ADDRESS_TAKEN = "AddressTaken"
     INVALID_REQUEST = "InvalidRequest"
@@ -157,42 +168,48 @@ class ServiceReason(StrEnum):
     GROUP_REFUSED = "GroupRefused"
     """The CarpGroup with the address cannot run."""
     RESTORING = "Restoring"
-    """The Service comes from a backup, and waits for the other objects of it."""
+    """The Service was restored from a backup, and is waiting for the rest of that backup."""
     SHARING_CONFLICT = "SharingConflict"
-    """Another Service has the same address, and the two do not fit together."""
+    """Another Service has the same address, and the two are incompatible."""
     ADDRESS_IN_USE = "AddressInUse"
-    """A node or a router has got the address of the Service."""
+    """A node or a router also has the address of the Service."""
     HOST_PORT_CONFLICT = "HostPortConflict"
     """The pool has hostPorts: Open, and a pod has a port of the Service as its hostPort."""
     NOT_SHARED = "NotShared"
-    """The Service works, but a Service with the same text in kubecarp.io/share has another address."""
+    """The Service works, but one with the same kubecarp.io/share has a different address."""
     REQUEST_IGNORED = "RequestIgnored"
-    """The Service works, but not where its externalIPs or an annotation of Cilium or MetalLB ask for."""
+    """The Service works, but not at the address that its externalIPs or an annotation of Cilium or
+    MetalLB request."""
     CONTROL_PLANE_ADDRESS = "ControlPlaneAddress"
     """The Service works, but its address may be that of the control plane."""
 
 
 class SpreadReason(StrEnum):
-    """Why the condition kubecarp.io/Spread of a Service is what it is. With every reason but the first, one node serves alone."""
+    """The reasons in the condition kubecarp.io/Spread of a Service.
+
+    With every reason but the first, the master serves the address alone. The *detour* is the
+    component on each node that forwards a share of the clients to other nodes.
+    """
 
     SPREAD = "Spread"
     """Two or more nodes serve the address."""
     PENDING = "Pending"
     """The address has no master yet, or the master has not reported the shares."""
     ONE_NODE = "OneNode"
-    """No other node is ready, as little demoted, and with policy Local has a ready pod."""
+    """No other node qualifies. It would have to be ready, be no more demoted than the best member,
+    and, with the policy Local, have a ready pod."""
     INVALID_REQUEST = "InvalidRequest"
     """The annotation kubecarp.io/spread is neither Nodes nor None."""
     SHARED_ADDRESS = "SharedAddress"
     """Another Service with the same address does not want it spread."""
     OTHER_NETWORK = "OtherNetwork"
-    """Clients reach the address by another network than that of the InternalIPs."""
+    """Clients reach the address through a different network than that of the InternalIPs."""
     DETOUR_OFF = "DetourOff"
     """The detour of the master is disabled or cannot work, as with Cilium or IPVS."""
     DETOUR_PROBLEM = "DetourProblem"
     """The detour of the master reports a failure."""
     FILTERED = "Filtered"
-    """The network drops packets that a node passes on with a client's source address."""
+    """The network drops the packets that a node forwards with a client's source address."""
     NO_DETOUR = "NoDetour"
     """The other nodes run no detour of this version, answer no ping, or are behind a router."""
     AVOIDED = "Avoided"
@@ -200,7 +217,7 @@ class SpreadReason(StrEnum):
 
 
 class EventReason(StrEnum):
-    """Reasons of Events."""
+    """The reasons of the Events that the operator writes."""
 
     MASTER_ELECTED = "MasterElected"
     MASTER_LOST = "MasterLost"

@@ -1,4 +1,7 @@
-"""A Service of type LoadBalancer as typed values: what it asks for, and which addresses its status names."""
+"""Parses Service objects: which addresses a Service requests, and which ones it has.
+
+To ease a migration, the annotations of MetalLB, kube-vip and Cilium are read too.
+"""
 
 __all__ = ["Service", "last_addresses_text", "read_service"]
 
@@ -24,78 +27,86 @@ from .names import (
 from .reasons import ServiceReason
 
 _VERSIONS = {"IPv4": 4, "IPv6": 6}
-_ADDRESSES = (
+_ADDRESS_ANNOTATIONS = (
     ADDRESSES_ANNOTATION,
     "metallb.io/loadBalancerIPs",
     "metallb.universe.tf/loadBalancerIPs",
     "kube-vip.io/loadbalancerIPs",
 )
-_SHARE = (
+_SHARE_ANNOTATIONS = (
     SHARE_ANNOTATION,
     "metallb.io/allow-shared-ip",
     "metallb.universe.tf/allow-shared-ip",
     "lbipam.cilium.io/sharing-key",
 )
-"""Ours first, then those that a Service may have from another load balancer."""
+"""Our annotation comes first, followed by those of other load balancers."""
 _CILIUM_ADDRESSES = ("lbipam.cilium.io/ips", "io.cilium/lb-ipam-ips")
 _METALLB_POOL = ("metallb.io/address-pool", "metallb.universe.tf/address-pool")
 _WAITING = "waiting"
-"""Among the last addresses of a Service: it did not have all that it asks for."""
-_OURS = frozenset({ADDRESSES_ANNOTATION, POOL_ANNOTATION, SHARE_ANNOTATION, SPREAD_ANNOTATION})
+"""A marker in the annotation with the last addresses: the Service was waiting for an address."""
+_OUR_ANNOTATIONS = frozenset(
+    {ADDRESSES_ANNOTATION, POOL_ANNOTATION, SHARE_ANNOTATION, SPREAD_ANNOTATION}
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Service:
-    """What of a Service decides about its addresses."""
+    """The fields of a Service that decide about its addresses."""
 
     namespace: str
     name: str
     uid: str = ""
     version: str = field(default="", compare=False)
-    """resourceVersion."""
+    """The resourceVersion."""
     is_load_balancer: bool = True
-    """False: it has externalIPs, or it was one and its status still has the condition of the operator."""
+    """False for a Service of another type that has externalIPs, or still has our conditions."""
     created: str = ""
-    """RFC 3339: the older one of two that want the same gets it."""
+    """The creation time in RFC 3339 format. If two Services want one address, the older one
+    wins."""
     labels: Mapping[str, str] = field(default_factory=dict)
     load_balancer_class: str = ""
     versions: tuple[int, ...] = (4,)
-    """The IP versions it wants, most important first."""
+    """The IP versions of its ``ipFamilies``, the primary one first."""
     needs_all: bool = True
-    """One address of each version, or none at all."""
+    """True if it needs an address in each family or none at all. False with PreferDualStack."""
     ports: frozenset[tuple[str, int]] = frozenset()
-    """Protocol and number."""
+    """The protocol and number of each port."""
     endpoint_port: int = 0
-    """With ``externalTrafficPolicy: Local``: where kube-proxy says on each node whether a ready pod is there. Else 0."""
+    """With ``externalTrafficPolicy: Local``, the healthCheckNodePort, at which kube-proxy says
+    whether a node has a ready pod. Otherwise 0."""
     selector: Mapping[str, str] = field(default_factory=dict)
-    """Labels of its pods."""
+    """The labels that select its pods."""
     requests: tuple[str, ...] = ()
-    """Addresses that it asks for, as they are written."""
+    """The addresses that it requests, as the user wrote them."""
     cilium_requests: tuple[str, ...] = ()
-    """The same in an annotation of Cilium. Releases up to 0.2.0 ignored it, so it moves no Service that has an address."""
+    """The addresses in Cilium's annotation. Releases up to 0.2.0 ignored that annotation, so it
+    does not move a Service that already has an address."""
     external_ips: tuple[IPv4Address | IPv6Address, ...] = ()
-    """kube-proxy takes the ports of the Service at these addresses too."""
+    """kube-proxy forwards the ports of the Service at these addresses too."""
     names_kubecarp: bool = False
-    """It has one of our annotations."""
+    """True if it has one of our annotations."""
     pool: str = ""
     metallb_pool: str = ""
-    """The same in an annotation of MetalLB. Releases up to 0.2.0 ignored that too. A request for an address wins over it."""
+    """The pool in MetalLB's annotation, which releases up to 0.2.0 ignored too. A request for a
+    specific address overrides it."""
     unknown_annotation: str = ""
-    """One that looks like ours and is none."""
+    """An annotation that has our prefix but does not exist, probably a typo."""
     share: str = ""
-    """Services of one namespace with the same word may have the same address."""
+    """The sharing key. Services in one namespace with the same key may share an address."""
     wants_to_share: bool = False
-    """The word is in our annotation. Those of other programs only permit sharing."""
+    """True if the key is in our own annotation. Those of other programs merely permit sharing."""
     spread: str = ""
-    """Its annotation, as it is written. Empty: the pool decides."""
+    """The annotation that asks for several nodes to serve the address. If empty, the pool
+    decides."""
     addresses: tuple[IPv4Address | IPv6Address, ...] = ()
-    """What its status names."""
+    """The addresses in its status."""
     last_text: str = ""
-    """The annotation in which the operator repeats the addresses. A user who may edit the Service can write it too."""
+    """The annotation in which the operator repeats the addresses for a restore from a backup. Any
+    user who may edit the Service can write it too."""
     is_foreign: bool = False
-    """Its status names something that is no address, such as the host name that a cloud gives."""
+    """True if its status has something other than an address, such as a host name from a cloud."""
     condition: Mapping[str, Any] = field(default_factory=dict)
-    """The condition in which the operator says how it stands."""
+    """The stored condition kubecarp.io/AddressAssigned. Empty if it has none."""
     spread_condition: Mapping[str, Any] = field(default_factory=dict)
     node_ports: frozenset[int] = frozenset()
     has_source_ranges: bool = False
@@ -103,28 +114,32 @@ class Service:
 
     @property
     def reassigned(self) -> bool:
-        """A user asked for an address of a pool that is for it now, if its own is not of one."""
+        """Whether a user has run ``kubectl carp reassign``, and the operator has yet to answer.
+
+        The command asks for a new address if the current one is not from a suitable pool.
+        """
         return self.condition.get("reason") == ServiceReason.REASSIGN
 
     @property
     def last_addresses(self) -> tuple[IPv4Address | IPv6Address, ...]:
+        """The addresses in the operator's annotation."""
         return read_addresses(self.last_text.split(","))
 
     @property
     def has_waited(self) -> bool:
-        """Whether it waited for an address when the operator last wrote its annotation."""
+        """Whether it was waiting for an address when the operator last wrote the annotation."""
         return _WAITING in self.last_text.split(",")
 
     @property
     def is_restored(self) -> bool:
-        """Whether it has the operator's annotation, but not the status that was written with it."""
+        """Whether it has the operator's annotation but not its status, as after a restore."""
         return bool(self.last_text) and self.condition.get("reason") in (
             None,
             ServiceReason.RESTORING,
         )
 
     def was_given(self, address: IPv4Address | IPv6Address) -> bool:
-        """Whether the operator has written this address into the status, and not another program after it."""
+        """Return whether the operator, and not another program, put this address in the status."""
         # 0.2.0 wrote no annotation, but with this reason its message is the list of the addresses.
         listed = (
             self.condition.get("message", "").split()
@@ -135,26 +150,30 @@ class Service:
 
     @property
     def key(self) -> str:
+        """The namespace and the name, as namespace/name."""
         return f"{self.namespace}/{self.name}"
 
 
 def last_addresses_text(addresses: Iterable[IPv4Address | IPv6Address], *, waits: bool) -> str:
-    """The annotation that ``Service.last_addresses`` and ``Service.has_waited`` read."""
-    words = [str(address) for address in addresses]
-    return ",".join([*words, _WAITING] if waits else words)
+    """Build the annotation that ``Service.last_addresses`` and ``Service.has_waited`` read."""
+    items = [str(address) for address in addresses]
+    return ",".join([*items, _WAITING] if waits else items)
 
 
 def read_service(body: Mapping[str, Any]) -> Service | None:
-    """The Service in an object of the API server; None if it has nothing to do with addresses of pools. Raises BadObject."""
+    """Parse a Service object. Raise BadObject if it is invalid.
+
+    Return None if the Service has nothing to do with the addresses of pools.
+    """
     metadata = body.get("metadata") or {}
     spec = body.get("spec") or {}
     status = body.get("status") or {}
-    conditions = {one.get("type"): one for one in status.get("conditions") or ()}
+    conditions = {entry.get("type"): entry for entry in status.get("conditions") or ()}
     condition = conditions.get(ASSIGNED_CONDITION, {})
     spread_condition = conditions.get(SPREAD_CONDITION, {})
     is_load_balancer = spec.get("type") == "LoadBalancer"
-    # A Service of another type matters if we have to remove our conditions from it, or if it takes ports at addresses of a pool.
-    # It also matters if its NodePorts show that the cluster has an unusual range for them.
+    # A Service of another type matters if we have to remove our conditions from it, if it takes
+    # ports at addresses of a pool, or if its NodePorts show that the cluster uses an unusual range.
     node_ports = _read_node_ports(spec)
     widens_range = not all(map(DEFAULT_NODE_PORTS.includes, node_ports))
     has_our_condition = condition or spread_condition
@@ -164,15 +183,20 @@ def read_service(body: Mapping[str, Any]) -> Service | None:
     ingress = (status.get("loadBalancer") or {}).get("ingress") or ()
     is_local = spec.get("externalTrafficPolicy") == "Local"
     try:
-        requests = _split(_first(annotations, _ADDRESSES))
-        # This field is deprecated, but still a request. A Service that comes from kube-vip has the same address in an annotation too.
-        if (old := spec.get("loadBalancerIP")) and old not in requests:
-            requests.append(old)
-        cilium_requests = [] if requests else _split(_first(annotations, _CILIUM_ADDRESSES))
+        requests = _split(_first_annotation(annotations, _ADDRESS_ANNOTATIONS))
+        # This field is deprecated, but still a request. A Service that comes from kube-vip has the
+        # same address in an annotation too.
+        if (requested_ip := spec.get("loadBalancerIP")) and requested_ip not in requests:
+            requests.append(requested_ip)
+        cilium_requests = (
+            [] if requests else _split(_first_annotation(annotations, _CILIUM_ADDRESSES))
+        )
         pool = annotations.get(POOL_ANNOTATION, "")
-        metallb_pool = "" if pool or requests else _first(annotations, _METALLB_POOL)
+        metallb_pool = "" if pool or requests else _first_annotation(annotations, _METALLB_POOL)
         unknown_annotations = [
-            name for name in annotations if name.startswith(f"{GROUP}/") and name not in _OURS
+            name
+            for name in annotations
+            if name.startswith(f"{GROUP}/") and name not in _OUR_ANNOTATIONS
         ]
         return Service(
             namespace=metadata["namespace"],
@@ -193,11 +217,11 @@ def read_service(body: Mapping[str, Any]) -> Service | None:
             requests=tuple(requests),
             cilium_requests=tuple(cilium_requests),
             external_ips=read_addresses(spec.get("externalIPs") or ()),
-            names_kubecarp=not _OURS.isdisjoint(annotations),
+            names_kubecarp=not _OUR_ANNOTATIONS.isdisjoint(annotations),
             pool=pool,
             metallb_pool=metallb_pool,
             unknown_annotation=min(unknown_annotations, default=""),
-            share=_first(annotations, _SHARE),
+            share=_first_annotation(annotations, _SHARE_ANNOTATIONS),
             wants_to_share=bool(annotations.get(SHARE_ANNOTATION)),
             spread=annotations.get(SPREAD_ANNOTATION, ""),
             addresses=tuple(ip_address(entry["ip"]) for entry in ingress if entry.get("ip")),
@@ -223,9 +247,9 @@ def _has_source_ranges(spec: Mapping[str, Any]) -> bool:
 
 
 def _split(text: str) -> list[str]:
-    return [word.strip() for word in text.split(",") if word.strip()]
+    return [item.strip() for item in text.split(",") if item.strip()]
 
 
-def _first(annotations: Mapping[str, str], names: Iterable[str]) -> str:
-    """The value of the first of these annotations that is there."""
+def _first_annotation(annotations: Mapping[str, str], names: Iterable[str]) -> str:
+    """Return the value of the first of these annotations that is set, or "" if none is."""
     return next((annotations[name] for name in names if annotations.get(name)), "")

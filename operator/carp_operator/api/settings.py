@@ -1,4 +1,8 @@
-"""Reads the settings in the spec of a CarpGroup with the reader of the sidecar, so that both accept the same."""
+"""Validates the spec of a CarpGroup with the configuration parser of the CARP daemon.
+
+The spec is converted to the format of the daemon's configuration file first. Using the same parser
+guarantees that the operator accepts exactly what the nodes accept.
+"""
 
 __all__ = ["read_config"]
 
@@ -11,55 +15,62 @@ from carp_protocol.config_reader import read_group
 from carp_protocol.config_table import GROUP
 from carp_protocol.document import Fields, Problems
 
-_ANY_KEY = {"Strict": "01" * 32, "Compatible": "any"}
+_PLACEHOLDER_KEYS = {"Strict": "01" * 32, "Compatible": "any"}
 
 
 def read_config(name: str, spec: Mapping[str, Any]) -> tuple[GroupConfig, tuple[str, ...]]:
-    """What all members run, and why a sidecar would refuse it. The planner decides about VHID, keys and peers later."""
-    document = {"name": name, "vhid": 1} | _in_file(spec, GROUP, "spec")
+    """Return the configuration that all members run, and the errors in it.
+
+    The VHID, the keys and the peers are placeholders, because the planner decides them later.
+    """
+    document = {"name": name, "vhid": 1} | _to_file_format(spec, GROUP, "spec")
     document.pop("peers", None)
     authentication = document.setdefault("authentication", {})
-    authentication["key"] = _ANY_KEY[authentication.get("mode", "Strict")]
+    authentication["key"] = _PLACEHOLDER_KEYS[authentication.get("mode", "Strict")]
 
-    # These fields have another shape than in a file.
+    # These fields have a different structure in the configuration file.
     interface = spec.get("interface") or {}
     document |= {
         key: interface[field]
         for field, key in (("name", "interface"), ("pattern", "interface_pattern"))
         if field in interface
     }
-    for given, check in zip(spec["healthChecks"], document["health_checks"], strict=True):
-        if given.get("onFailure") == "Exclude":
+    for spec_check, check in zip(spec["healthChecks"], document["health_checks"], strict=True):
+        if spec_check.get("onFailure") == "Exclude":
             check["demotion"] = "Exclude"
         if "http_get" in check:
-            check["http_get"]["headers"] = given["httpGet"].get("httpHeaders") or []
+            check["http_get"]["headers"] = spec_check["httpGet"].get("httpHeaders") or []
 
     problems = Problems()
     config = read_group(Fields(document, "group", problems), lambda _path: b"")
     return config, tuple(str(problem).removeprefix("group.") for problem in problems.found)
 
 
-def _in_file(value: Any, kind: Kind, place: str) -> Any:
-    """The value as a file has it, without the fields that are not in the table. Raises ValueError for a word of a later version."""
+def _to_file_format(value: Any, kind: Kind, path: str) -> Any:
+    """Convert a value of the spec to the file format, dropping fields that only Kubernetes has.
+
+    Raise ValueError for an enum value that only a later release knows.
+    """
     match kind:
         case Table():
-            given = [
+            present = [
                 setting
                 for setting in kind.within(Scope.CARP_GROUP)
                 if value.get(setting.field) is not None
             ]
             return {
-                setting.key: _in_file(
-                    value[setting.field], setting.kind, f"{place}.{setting.field}"
+                setting.key: _to_file_format(
+                    value[setting.field], setting.kind, f"{path}.{setting.field}"
                 )
-                for setting in given
+                for setting in present
             }
         case ListOf():
             return [
-                _in_file(item, kind.item, f"{place}[{index}]") for index, item in enumerate(value)
+                _to_file_format(item, kind.item, f"{path}[{index}]")
+                for index, item in enumerate(value)
             ]
         case Choice() if value not in kind.by_word:
             raise ValueError(
-                f"{place} is {value!r}, but this version knows only {', '.join(kind.by_word)}"
+                f"{path} is {value!r}, but this version knows only {', '.join(kind.by_word)}"
             )
     return value

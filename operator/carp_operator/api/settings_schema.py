@@ -1,4 +1,8 @@
-"""The settings of ``carp_protocol.config_table`` as fields of CarpGroup and CarpNode."""
+"""Generates schema fields of CarpGroup and CarpNode from ``carp_protocol.config_table``.
+
+That table describes each setting once, for both the configuration file and the Kubernetes API. A
+setting's ``Reach`` says in which kinds of objects it appears.
+"""
 
 __all__ = ["fields_of", "old_field"]
 
@@ -22,7 +26,7 @@ from .schema import DURATION, Schema, boolean, integer, items, record, text
 
 
 def fields_of(table: Table, reach: Scope) -> dict[str, Schema]:
-    """The schemas by name of the field, old names included. The caller may change them."""
+    """Return the schema of each field by name, including old names. The caller may modify them."""
     fields = {}
     for setting in table.within(reach):
         fields[setting.field] = _schema(setting.kind, setting.meaning, reach)
@@ -34,12 +38,12 @@ def fields_of(table: Table, reach: Scope) -> dict[str, Schema]:
 
 
 def old_field(new: str) -> str:
-    """The description of a field that has a new name."""
+    """Return the description of a deprecated field whose replacement is ``new``."""
     return f"Old spelling, which still works. Use {new} instead."
 
 
 def _default(table: Table, setting: Setting) -> Schema:
-    """The default for the API server to fill in, or else for the user to read."""
+    """Return the default for the API server to fill in, or else a description that states it."""
     default = table.default(setting)
     if isinstance(setting.kind, Table):
         return {"default": {}} if setting.filled_in else {}
@@ -48,14 +52,17 @@ def _default(table: Table, setting: Setting) -> Schema:
     if not setting.left_out and default in (MISSING, None, "", ()):
         return {}
     return {
-        "description": f"{setting.meaning} Default: {setting.left_out or write_value(default, setting.kind)}."
+        "description": (
+            f"{setting.meaning} Default: {setting.left_out or write_value(default, setting.kind)}."
+        )
     }
 
 
 def _schema(kind: Kind, description: str, reach: Scope) -> Schema:
-    # A CarpNode has bounds only. If it refused the value of a later operator, it would refuse all groups of the node with it.
+    # The schema of CarpNode has only size limits. If it rejected a value from a later operator, it
+    # would reject all groups of the node along with it.
     is_strict = reach is Scope.CARP_GROUP
-    demands: Schema = {}
+    constraints: Schema = {}
     match kind:
         case Flag():
             schema = boolean(description)
@@ -66,13 +73,13 @@ def _schema(kind: Kind, description: str, reach: Scope) -> Schema:
             schema = text(description, longest=16 if is_strict else 32, pattern=pattern)
         case Choice():
             schema = text(description, longest=max(map(len, kind.by_word)))
-            demands = {"enum": list(kind.by_word)}
+            constraints = {"enum": list(kind.by_word)}
         case Text():
             schema = text(description, longest=kind.longest)
-            demands = {"pattern": kind.pattern, "minLength": kind.shortest}
+            constraints = {"pattern": kind.pattern, "minLength": kind.shortest}
         case ListOf():
             schema = items(description, _schema(kind.item, "One entry.", reach), most=kind.most)
-            demands = {"minItems": kind.least}
+            constraints = {"minItems": kind.least}
         case _:
             required = tuple(
                 setting.field for setting in kind.within(reach) if kind.requires(setting)
@@ -80,5 +87,5 @@ def _schema(kind: Kind, description: str, reach: Scope) -> Schema:
             schema = record(description, fields_of(kind, reach), required=required)
     if not is_strict:
         return schema
-    # An empty pattern or a minimum of 0 demands nothing, so it is left out.
-    return schema | {name: demand for name, demand in demands.items() if demand}
+    # An empty pattern or a minimum of 0 constrains nothing, so it is left out.
+    return schema | {name: constraint for name, constraint in constraints.items() if constraint}

@@ -1,4 +1,12 @@
-"""From a group and its members to the entries of their CarpNodes, and to what a sidecar reads. One contract: ``carp_protocol.config``."""
+"""Builds the entries of a group: its configuration for each member.
+
+The spec of a CarpNode has one entry for each group that the node should run. The *agent* on the
+node passes the entries to the *sidecar*, the CARP daemon, whose configuration format is defined in
+``carp_protocol.config``.
+
+Each entry has a ``version``, which is a digest of its content. The node reports the version that it
+runs, so the operator can tell when a change has arrived.
+"""
 
 __all__ = [
     "Entry",
@@ -39,16 +47,22 @@ from .node_ports import NodePortUsage
 from .world import KeyRing, Member, Refusal
 
 _VERSION_LENGTH = 12
-"""Hexadecimal digits: enough that two versions of one entry never look alike."""
-_OWN = ("advskew", "demotion", "peers")
-"""What differs from member to member."""
+"""The number of hex digits in a version. It is enough to make collisions negligible."""
+_PER_MEMBER_FIELDS = ("advskew", "demotion", "peers")
+"""The fields in which the entries of one group differ."""
 _DEFAULT_NODE_PORT_USAGE = NodePortUsage()
+
+_NOT_DIGESTED = frozenset({"version", "demotion", "handover"})
+"""The fields to remove from a stored entry before its common digest is computed again."""
 
 Entry = dict[str, Any]
 
 
 def refuse_invalid(group: CarpGroup) -> Refusal | None:
-    """What a sidecar would say against the group; None if it would run it. The schema has said most of it before."""
+    """Refuse a group that cannot be parsed, or whose configuration a sidecar would reject.
+
+    The schema has already caught most such errors.
+    """
     if group.unreadable:
         return Refusal(
             Reason.UNREADABLE, f"{group.unreadable}; upgrade the operator, or change the group"
@@ -59,7 +73,7 @@ def refuse_invalid(group: CarpGroup) -> Refusal | None:
 
 
 def demotion_of(group: CarpGroup, node: Node | None) -> int:
-    """The standing demotion of a member: maintenance, or a cordoned node."""
+    """Return the demotion, a penalty in the election, that follows from the state of the Node."""
     if node is None:
         return 0
     if node.maintenance:
@@ -78,7 +92,7 @@ def entries_for(
     before: Mapping[str, Mapping[str, Any]] = MappingProxyType({}),
     node_ports: NodePortUsage = _DEFAULT_NODE_PORT_USAGE,
 ) -> dict[str, Entry]:
-    """The entry of each member's CarpNode; ``before``: what stands there now."""
+    """Build the entry of each member, by node. ``before`` has the current entries."""
     authentication: Entry = {
         "mode": group.mode.value,
         "secretName": key_ring_name(group.name),
@@ -107,25 +121,28 @@ def entries_for(
                 json.dumps(entry["healthChecks"]).replace("$(NODE_IP)", host)
             )
             digest = _common_digest(entry)
-        entries[name] = _stamp(entry, digest)
+        entries[name] = _with_version(entry, digest)
     return entries
 
 
-def _endpoint_host(group: CarpGroup, interface: Interface | None, node: Node | None) -> str:
-    """Where a member asks kube-proxy for the pods of a Service; empty if the group has no such check, or the node no address.
+def _endpoint_host(group: CarpGroup, interface: Interface | None, node: Node | None) -> str | None:
+    """Return the address at which a member asks kube-proxy whether it has a pod of a Service.
 
-    kube-proxy answers only in the IP versions of the Service, and may do so only at the addresses in the Node. The agent could fill in
-    ``$(NODE_IP)`` itself, but it knows only the address that the node had when its container started.
+    The result is None if the group has no such check, or if the node has no address.
+
+    kube-proxy answers only in the address families of the Service, and may listen only on the
+    addresses in the Node object. The agent could substitute ``$(NODE_IP)`` itself, but it knows
+    only the address that the node had when its container started.
     """
     if not group.follows_pods or node is None:
-        return ""
+        return None
     versions = {address.version for address in group.addresses}
-    fitting = [
-        str(own)
-        for own in read_addresses(node.addresses)
-        if own.version in versions and own not in group.addresses
+    usable = [
+        str(internal_ip)
+        for internal_ip in read_addresses(node.addresses)
+        if internal_ip.version in versions and internal_ip not in group.addresses
     ]
-    return fitting[0] if fitting else source_address(group, interface, node)
+    return usable[0] if usable else source_address(group, interface, node) or None
 
 
 def _peers_of(
@@ -134,68 +151,70 @@ def _peers_of(
     nodes: Mapping[str, Node],
     before: Mapping[str, Mapping[str, Any]],
 ) -> dict[str, list[str]]:
-    """The addresses of the other members, by member. A peer stays on the list while its node reports no address."""
+    """Return the unicast peers of each member, which are the addresses of all other members."""
     sources = {
         name: source_address(group, member.interface, nodes.get(name))
         for name, member in members.items()
     }
-    known = {
-        address
-        for entry in before.values()
-        for address in (entry.get("peers") or {}).get("addresses") or ()
-    }
-    everybody = {source for source in sources.values() if source} | (
-        set() if all(sources.values()) else known
-    )
-    return {name: sorted(everybody - {source}) for name, source in sources.items()}
+    all_peers = {source for source in sources.values() if source}
+    if not all(sources.values()):
+        # A node reports no address at the moment. We keep the previous peers, so it stays listed.
+        for entry in before.values():
+            all_peers.update((entry.get("peers") or {}).get("addresses") or ())
+    return {name: sorted(all_peers - {source}) for name, source in sources.items()}
 
 
 def source_address(group: CarpGroup, interface: Interface | None, node: Node | None) -> str:
-    """The address from which a member's adverts come: its interface's own, of the family of the group's first address; empty if unknown."""
+    """Return the source address of a member's adverts, or "" if it is unknown.
+
+    That is an address of its interface, in the same family as the group's first address. If the
+    interface is unknown, an InternalIP of the Node is used.
+    """
     version = group.addresses[0].version
-    own = [
+    on_interface = [
         str(address.ip)
         for address in (interface.addresses if interface else ())
         if address.version == version
     ]
-    family = [
+    internal_ips = [
         address
         for address in (node.addresses if node else ())
         if (":" in address) == (version == 6) and address not in group.address_texts
     ]
-    return next(iter([*own, *family]), "")
+    return next(iter([*on_interface, *internal_ips]), "")
 
 
 def refresh_entry(
     entry: Mapping[str, Any], demotion: int, owner: str, ring: KeyRing | None
 ) -> Entry:
-    """An entry that runs on although its group's change was refused: only maintenance still reaches it.
+    """Update an entry that keeps running because the group's newest version was refused.
 
-    ``owner``: UID of the group, which the previous version did not write. ``ring``: the keys that there are.
+    The configuration stays, but a new demotion still applies, so that maintenance works. ``owner``
+    is the UID of the group, which an earlier release did not write. Keys that are no longer in
+    ``ring`` are dropped.
     """
     authentication = entry["authentication"] | {"owner": owner}
     if ring and not ring.keys.keys() >= set(authentication.get("accept", ())):
         authentication["accept"] = [name for name in authentication["accept"] if name in ring.keys]
     entry = upgrade_entry(entry) | {"authentication": authentication}
     if entry.get("demotion", 0) == demotion:
-        return {
-            key: value for key, value in entry.items() if key != "handover"
-        }  # another version may count versions otherwise
-    return _stamp_again(entry, demotion)
+        # We keep the stored version, because another release may have computed it differently.
+        return {key: value for key, value in entry.items() if key != "handover"}
+    return _with_new_version(entry, demotion)
 
 
 def with_addresses(
     entry: Mapping[str, Any], addresses: Container[object]
 ) -> Mapping[str, Any] | None:
-    """An entry that runs on with no other addresses than these; None if it has none of them."""
-    left = [
+    """Remove all but ``addresses`` from a running entry. Return None if no address is left."""
+    remaining = [
         text
         for text in entry["addresses"]
         if any(address in addresses for address in read_addresses([text]))
     ]
-    if left == entry["addresses"]:
+    if remaining == entry["addresses"]:
         return entry
-    return _stamp_again(upgrade_entry(entry) | {"addresses": left}) if left else None
+    return _with_new_version(upgrade_entry(entry) | {"addresses": remaining}) if remaining else None
 
 
 def with_members(
@@ -204,59 +223,57 @@ def with_members(
     members: Mapping[str, Member],
     nodes: Mapping[str, Node],
 ) -> dict[str, Mapping[str, Any]]:
-    """The entries that run on, and copies of them for further members."""
-    model = upgrade_entry(held[min(held)])
+    """Return the running entries ``held``, plus a copy for each new node in ``members``."""
+    template = upgrade_entry(held[min(held)])
     entries = {
-        name: held.get(name) or _stamp_again(model | {"advskew": member.advskew})
+        name: held.get(name) or _with_new_version(template | {"advskew": member.advskew})
         for name, member in members.items()
     }
-    if (model.get("peers") or {}).get("addresses") or (
-        len(held) == 1 and group.peer_mode is PeerMode.UNICAST
-    ):
+    has_peers = bool((template.get("peers") or {}).get("addresses"))
+    # The entry of a single member lists no peers, so only the spec shows that it uses unicast.
+    if has_peers or (len(held) == 1 and group.peer_mode is PeerMode.UNICAST):
         for name, addresses in _peers_of(group, members, nodes, held).items():
             if addresses:
                 peers = {"mode": PeerMode.UNICAST.value, "addresses": addresses}
-                entries[name] = _stamp_again(upgrade_entry(entries[name]) | {"peers": peers})
+                entries[name] = _with_new_version(upgrade_entry(entries[name]) | {"peers": peers})
     return entries
 
 
-def _stamp_again(entry: Mapping[str, Any], demotion: int = 0) -> Entry:
-    kept = {
-        key: value for key, value in entry.items() if key not in {"version", "demotion", "handover"}
-    }
-    return _stamp(kept | ({"demotion": demotion} if demotion else {}), _common_digest(kept))
+def _with_new_version(entry: Mapping[str, Any], demotion: int = 0) -> Entry:
+    """Return a stored entry with this demotion, without a handover, and with a new version."""
+    content = {key: value for key, value in entry.items() if key not in _NOT_DIGESTED}
+    demoted = {"demotion": demotion} if demotion else {}
+    return _with_version(content | demoted, _common_digest(content))
 
 
 def _common_digest(entry: Mapping[str, Any]) -> str:
-    """A digest of what is the same for every member."""
+    """Return a digest of the fields that are the same for every member."""
     text = json.dumps(
-        {key: value for key, value in entry.items() if key not in _OWN},
+        {key: value for key, value in entry.items() if key not in _PER_MEMBER_FIELDS},
         sort_keys=True,
         separators=(",", ":"),
     )
     return hashlib.sha256(text.encode()).hexdigest()
 
 
-def _stamp(entry: Entry, common: str) -> Entry:
-    """The entry with its version, which differs from that of every other entry."""
-    own = f"{entry.get('advskew')} {entry.get('demotion', 0)} {(entry.get('peers') or {}).get('addresses')}"
-    return entry | {
-        "version": hashlib.sha256(f"{common} {own}".encode()).hexdigest()[:_VERSION_LENGTH]
-    }
+def _with_version(entry: Entry, common_digest: str) -> Entry:
+    """Add the version, a digest of the common fields and of this member's own fields."""
+    peers = (entry.get("peers") or {}).get("addresses")
+    text = f"{common_digest} {entry.get('advskew')} {entry.get('demotion', 0)} {peers}"
+    return entry | {"version": hashlib.sha256(text.encode()).hexdigest()[:_VERSION_LENGTH]}
 
 
 def has_valid_version(entry: Mapping[str, Any]) -> bool:
-    """Whether an operator of this version has written the entry as it stands."""
-    entry = upgrade_entry(entry)
-    kept = {
-        key: value for key, value in entry.items() if key not in {"version", "demotion", "handover"}
-    }
-    demotion = {"demotion": entry["demotion"]} if "demotion" in entry else {}
-    return bool(_stamp(kept | demotion, _common_digest(kept))["version"] == entry.get("version"))
+    """Return whether the entry is unchanged since an operator of this release wrote it."""
+    expected = _with_new_version(upgrade_entry(entry), entry.get("demotion", 0))
+    return bool(expected["version"] == entry.get("version"))
 
 
 def with_handover(entry: Entry, request: HandoverRequest, to: str) -> Entry:
-    """The entry with a one-shot; its version stays, because what should run is the same."""
+    """Add a handover request to an entry. ``to`` is the successor's address, or "" for any.
+
+    The version stays, because the configuration is the same.
+    """
     options = {name: value for name, value in (("to", to), ("force", request.force)) if value}
     return entry | {
         "handover": {"id": request.id, "requestedAt": format_time(request.at), **options}
@@ -264,11 +281,14 @@ def with_handover(entry: Entry, request: HandoverRequest, to: str) -> Entry:
 
 
 def entries_for_agent(node: CarpNode | None, entries: Mapping[str, Entry]) -> Mapping[str, Entry]:
-    """The entries as the node's agent reads them. A group that needs a later agent stays as it is there until the node has one."""
+    """Convert a node's entries to the format that its agent can read.
+
+    If a group needs a newer agent, its stored entry stays unchanged until the node is upgraded.
+    """
     if node is None or not node.has_first_agent:
         return entries
-    spelled = {
+    converted = {
         name: entry_for_first_agent(entry) or node.spec_groups.get(name)
         for name, entry in entries.items()
     }
-    return {name: dict(entry) for name, entry in spelled.items() if entry}
+    return {name: dict(entry) for name, entry in converted.items() if entry}

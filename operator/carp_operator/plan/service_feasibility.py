@@ -26,7 +26,7 @@ from .service_addresses import Address
 from .subnets import Subnets
 from .world import Refusal, World
 
-_CHECKS_OF_THE_OPERATOR = (ENDPOINT_CHECK, KUBE_PROXY_CHECK)
+_GENERATED_CHECKS = (ENDPOINT_CHECK, KUBE_PROXY_CHECK)
 
 
 class FeasibilityCheck:
@@ -133,8 +133,8 @@ def settings_of(group: CarpGroup) -> dict[str, Any]:
     settings = dict(group.made.spec)
     settings.pop("addresses", None)
     checks = settings.pop("healthChecks", None) or ()
-    own_checks = [check for check in checks if check["name"] not in _CHECKS_OF_THE_OPERATOR]
-    return settings | {"healthChecks": own_checks} if own_checks else settings
+    pool_checks = [check for check in checks if check["name"] not in _GENERATED_CHECKS]
+    return settings | {"healthChecks": pool_checks} if pool_checks else settings
 
 
 def _template_group(settings: Mapping[str, Any], address: Address) -> CarpGroup:

@@ -1,12 +1,16 @@
-"""In which CarpGroups the addresses of Services are. Addresses share groups, so that a thousand Services need some thirty elections.
+"""Distributes the addresses of LoadBalancer Services over generated CarpGroups.
 
-The addresses of a Service with ``externalTrafficPolicy: Local`` have a group of their own.
+Addresses share groups, so that a thousand Services need only about thirty elections. The exception
+is a Service with ``externalTrafficPolicy: Local``. It gets its own group, because its master has to
+be a node with one of its pods.
 
-An address stays in its group while its pool and policy are the same. A new one goes to the group with the fewest. There is about one group
-for each node, so that every node can be the master of some, and more when these are full.
+An address stays in its group as long as its pool and its traffic policy stay the same. A new
+address goes to the smallest group. There is about one group for each node, so that every node can
+be a master, and more groups are created when these are full.
 
-An address moves in two steps. First the next group gets it too. When the planner has a VHID and a working node for that group, the former
-group releases the address. Both steps stand in the objects, so an operator may die between them.
+An address moves to another group in two steps. First it is added to the target group. When that
+group has a VHID and a working node, the former group releases the address. Both steps are visible
+in the objects, so the operator may restart between them.
 """
 
 __all__ = [
@@ -36,40 +40,42 @@ from .subnets import Subnets
 from .world import World
 
 MAX_ADDRESSES = 32
-"""Of one CarpGroup."""
-_MOST_SPREAD = 32
-"""Groups of one pool and network that are made although those there are have room."""
+"""The maximum number of addresses in one CarpGroup."""
+_MAX_GROUPS_FOR_BALANCE = 32
+"""Beyond this many groups for one pool and network, another is created only when they are full."""
 
 
 @dataclass(frozen=True, slots=True)
 class PoolPlacement:
-    """What the addresses of a group have in common, apart from their network."""
+    """What all addresses of a generated group have in common, apart from their network."""
 
     pool: str
     endpoint_port: int = 0
-    """Of the only Service in the group, whose master has to be a node with a pod of it."""
+    """The healthCheckNodePort of the group's Service if that has the policy Local, or else 0."""
 
 
 @dataclass(slots=True)
 class PlannedGroup:
-    """A group as it should be."""
+    """The desired state of one generated group."""
 
     place: PoolPlacement
     settings: Mapping[str, Any]
+    """The fields of the spec that come from the pool."""
     objection: str = ""
-    """Why it could not serve with the settings of its pool."""
+    """Why the group could not serve with the settings of its pool. Empty if it could."""
     is_behind: bool = False
-    """It keeps its former settings for that reason, and takes no further address."""
+    """True if the group keeps its former settings for that reason. It then takes no new address."""
     addresses: list[Address] = field(default_factory=list)
 
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """The groups that there should be."""
+    """The desired groups for Services, by name."""
 
     groups: Mapping[str, PlannedGroup]
     targets: Mapping[Address, str]
-    """The group to which each address belongs. An address that moves is in its former group too."""
+    """The group to which each address belongs. A moving address is also still in its former
+    group."""
 
 
 def place_addresses(
@@ -79,49 +85,66 @@ def place_addresses(
     subnets: Subnets,
     trial: FeasibilityCheck,
 ) -> Layout:
-    """``made``: the groups that there are, and those that have to be made again."""
-    placing = _Placing(wanted, made, world, subnets, trial)
-    placing.keep()
-    placing.merge()
-    placing.add_missing()
-    placing.hold()
+    """Assign each address in ``wanted`` to an existing or a new group.
+
+    ``made`` has the groups that the operator has generated, including deleted ones that it has to
+    create again.
+    """
+    builder = _LayoutBuilder(wanted, made, world, subnets, trial)
+    builder.keep()
+    builder.merge()
+    builder.add_missing()
+    builder.hold()
     return Layout(
-        {name: group for name, group in placing.groups.items() if group.addresses}, placing.targets
+        {name: group for name, group in builder.groups.items() if group.addresses}, builder.targets
     )
 
 
-class _Placing:
-    """A layout while it is being decided."""
+class _LayoutBuilder:
+    """Builds a ``Layout``.
+
+    Call ``keep``, ``merge``, ``add_missing`` and ``hold``, in this order.
+    """
 
     def __init__(
         self,
-        wanted: Mapping[Address, PoolPlacement],
-        made: Mapping[str, CarpGroup],
+        desired: Mapping[Address, PoolPlacement],
+        generated: Mapping[str, CarpGroup],
         world: World,
         subnets: Subnets,
-        trial: FeasibilityCheck,
+        feasibility: FeasibilityCheck,
     ) -> None:
-        self._wanted = wanted
-        self._made = dict(sorted(made.items()))
+        self._desired = desired
+        self._generated = dict(sorted(generated.items()))
         self._world = world
         self._subnets = subnets
-        self._trial = trial
-        self._listed: dict[Address, list[CarpGroup]] = {}
-        """The groups that have each address in their spec. The one from which it moves is the first."""
-        for group in self._made.values():
-            for address in filter(wanted.__contains__, group.addresses):
-                self._listed.setdefault(address, []).append(group)
-        for address, groups in self._listed.items():
+        self._feasibility = feasibility
+        self._groups_by_address: dict[Address, list[CarpGroup]] = {}
+        """The groups that list each address in their spec. If it moves, its former group is
+        first."""
+        for group in self._generated.values():
+            for address in filter(desired.__contains__, group.addresses):
+                self._groups_by_address.setdefault(address, []).append(group)
+        for address, groups in self._groups_by_address.items():
             if len(groups) > 1:
                 groups.sort(
-                    key=lambda group: (not self._runs(group, address), bool(trial.refusal(group)))
+                    key=lambda group: (
+                        not self._runs(group, address),
+                        bool(feasibility.refusal(group)),
+                    )
                 )
         self._without_vhid = [
-            group for group in world.groups.values() if _reason(group) == Reason.VHIDS_EXHAUSTED
+            group
+            for group in world.groups.values()
+            if _accepted_reason(group) == Reason.VHIDS_EXHAUSTED
         ]
-        self._open: defaultdict[tuple[PoolPlacement, str, str], list[str]] = defaultdict(list)
-        """Groups that take further addresses, by ``_kind``."""
-        self.groups = {name: self._updated(group) for name, group in self._made.items()}
+        self._open_groups: defaultdict[tuple[PoolPlacement, str, str], list[str]] = defaultdict(
+            list
+        )
+        """The groups that accept more addresses, by ``_kind``."""
+        self.groups = {
+            name: self._plan_existing_group(group) for name, group in self._generated.items()
+        }
         self.targets: dict[Address, str] = {}
 
     def _runs(self, group: CarpGroup, address: Address) -> bool:
@@ -130,34 +153,39 @@ class _Placing:
             for entry in self._world.entries(group).values()
         )
 
-    def _updated(self, group: CarpGroup) -> PlannedGroup:
-        """A group gets the settings of its pool, unless they would take its addresses offline."""
+    def _plan_existing_group(self, group: CarpGroup) -> PlannedGroup:
+        """Apply the settings of the group's pool, unless they would take its addresses offline."""
         assert group.made is not None
-        addresses = [address for address in group.addresses if address in self._wanted]
-        places = {
-            self._wanted[address] for address in addresses if self._listed[address][0] is group
+        addresses = [address for address in group.addresses if address in self._desired]
+        placements = {
+            self._desired[address]
+            for address in addresses
+            if self._groups_by_address[address][0] is group
         }
-        # Where all of its addresses go, the group goes, and nothing is away for a moment.
-        where = (
-            places.pop()
-            if len(places) == 1
-            else PoolPlacement(group.made.pool, endpoint_port_of(group))
-        )
+        # If all of its addresses need the same new placement, the group itself changes. Then no
+        # address has to move, which would interrupt it briefly.
+        if len(placements) == 1:
+            placement = placements.pop()
+        else:
+            placement = PoolPlacement(group.made.pool, endpoint_port_of(group))
         former = settings_of(group)
-        pool = self._world.pools.get(where.pool)
+        pool = self._world.pools.get(placement.pool)
         settings = pool.group if pool else former
-        objection = self._trial.objection(settings, addresses)
-        if objection:
-            former_objection = self._trial.objection(former, addresses)
-            if not former_objection or group.status.vhid:
-                # If both fail for the same reason, such as dead nodes, the settings are not to blame.
-                return PlannedGroup(
-                    where, former, objection, is_behind=former_objection != objection
-                )
-        return PlannedGroup(where, settings, objection)
+        error = self._feasibility.objection(settings, addresses)
+        if error:
+            former_error = self._feasibility.objection(former, addresses)
+            if not former_error or group.status.vhid:
+                # If both fail for the same reason, such as dead nodes, the settings are not to
+                # blame.
+                return PlannedGroup(placement, former, error, is_behind=former_error != error)
+        return PlannedGroup(placement, settings, error)
 
     def _kind(self, group: PlannedGroup, address: Address) -> tuple[PoolPlacement, str, str]:
-        """Addresses of one kind can share a group. One that cannot be served must not join others that can."""
+        """Return a key that is equal for addresses that can share a group.
+
+        It includes the group's error, so that an address that cannot be served is kept apart from
+        those that can.
+        """
         network = "" if group.settings.get("interface") else self._subnets.holding(address)
         return group.place, network, group.objection
 
@@ -166,66 +194,79 @@ class _Placing:
         self.targets[address] = name
 
     def _fits(self, address: Address, name: str) -> bool:
+        """Return whether the address has the placement and the network of this group."""
         group = self.groups[name]
-        if group.place != self._wanted[address]:
+        if group.place != self._desired[address]:
             return False
         if not group.addresses or group.settings.get("interface"):
             return True
         return not self._subnets.separates(group.addresses[0], address)
 
     def keep(self) -> None:
-        """An address stays in a group where it fits. Of two such groups it belongs to the next one, unless that cannot serve."""
-        for address, (former, *others) in self._listed.items():
-            choices = (
-                sorted([*others, former], key=lambda group: bool(self._trial.refusal(group)))
-                if others
-                else [former]
-            )
-            if name := next(
-                (group.name for group in choices if self._fits(address, group.name)), ""
-            ):
-                self._put(address, name)
+        """Leave each address in a group that already has it, if it still fits there.
+
+        A moving address is in two groups. It belongs to the target group, unless that cannot serve.
+        """
+        for address, (former, *others) in self._groups_by_address.items():
+            choices = [*others, former]
+            if others:
+                choices.sort(key=lambda group: bool(self._feasibility.refusal(group)))
+            for choice in choices:
+                if self._fits(address, choice.name):
+                    self._put(address, choice.name)
+                    break
         for name, group in self.groups.items():
             if group.addresses and not group.is_behind:
-                self._open[self._kind(group, group.addresses[0])].append(name)
+                self._open_groups[self._kind(group, group.addresses[0])].append(name)
 
     def merge(self) -> None:
-        """Empty groups into others of their kind: each that cannot start, and one that runs if another group needs its VHID."""
+        """Dissolve groups by moving their addresses to other groups of the same kind.
+
+        This applies to each group that cannot start, and to one running group if another group
+        needs its VHID.
+        """
         scarce = self._scarce_networks()
-        for names in self._open.values():
+        for names in self._open_groups.values():
             for name in sorted(names, key=self._size):
+                if not self._should_dissolve(name, scarce):
+                    continue
                 addresses = self.groups[name].addresses
-                if self._should_go(name, scarce) and len(addresses) <= sum(
-                    self._room(other) for other in names if other != name
-                ):
-                    names.remove(name)
-                    while addresses:
-                        self._put(addresses.pop(), max(names, key=self._room))
-                    scarce = set()  # Addresses pause while they move, so the next plan has to show whether one VHID was enough.
+                room_elsewhere = sum(self._room(other) for other in names if other != name)
+                if len(addresses) > room_elsewhere:
+                    continue
+                names.remove(name)
+                while addresses:
+                    self._put(addresses.pop(), max(names, key=self._room))
+                # A move interrupts the addresses briefly. So we free only one VHID, and let the
+                # next plan show whether that was enough.
+                scarce = set()
 
     def _scarce_networks(self) -> set[str]:
-        """Those in which a group waits for a VHID. None while addresses move, because a group that they leave may free one."""
-        for name, group in self._made.items():
-            waits_for_addresses = _reason(group) in (None, Reason.ADDRESS_CONFLICT)
+        """Return the networks on which a group is waiting for a VHID.
+
+        The result is empty while addresses are moving, because the move may free a VHID anyway.
+        """
+        for name, group in self._generated.items():
+            waits_for_addresses = _accepted_reason(group) in (None, Reason.ADDRESS_CONFLICT)
             if waits_for_addresses and not self._is_refused(name):
                 return set()
         return {network for group in self._without_vhid for network in self._networks(group)}
 
-    def _should_go(self, name: str, scarce: set[str]) -> bool:
-        group = self._made[name]
+    def _should_dissolve(self, name: str, scarce: set[str]) -> bool:
+        group = self._generated[name]
         if self._is_refused(name) and not group.status.addresses:
             return True
         keeps_all_addresses = len(self.groups[name].addresses) == len(group.addresses)
         return bool(scarce) and keeps_all_addresses and not scarce.isdisjoint(self._networks(group))
 
     def _is_refused(self, name: str) -> bool:
-        return name in self._made and bool(self._trial.refusal(self._made[name]))
+        return name in self._generated and bool(self._feasibility.refusal(self._generated[name]))
 
     def _size(self, name: str) -> int:
-        """With the addresses that the group may have to hold until they have moved."""
-        listed = self._made[name].addresses if name in self._made else ()
+        """Count the group's addresses, including those that it keeps until they have moved."""
+        listed = self._generated[name].addresses if name in self._generated else ()
         leaving = sum(
-            address in self._wanted and self.targets.get(address) != name for address in listed
+            address in self._desired and self.targets.get(address) != name for address in listed
         )
         return len(self.groups[name].addresses) + leaving
 
@@ -233,32 +274,36 @@ class _Placing:
         return 0 if self._is_refused(name) else MAX_ADDRESSES - self._size(name)
 
     def _networks(self, group: CarpGroup) -> frozenset[str]:
-        where = placement_of(group)
+        placement = placement_of(group)
         return networks_of(
-            where,
-            [find_interface(where, node.interfaces) for node in self._world.carp_nodes.values()],
+            placement,
+            [
+                find_interface(placement, node.interfaces)
+                for node in self._world.carp_nodes.values()
+            ],
         )
 
     def add_missing(self) -> None:
-        """Each address without a group goes to the smallest one of its kind, or to a new one."""
+        """Put each remaining address into the smallest group of its kind, or into a new group."""
         taken = {*self._world.groups, *self._world.terminating, *self.groups}
         sizes = {name: self._size(name) for name in self.groups}
         for address in sorted(
-            self._wanted.keys() - self.targets.keys(),
+            self._desired.keys() - self.targets.keys(),
             key=lambda address: (address.version, address),
         ):
             new = self._new_group(address)
             kind = self._kind(new, address)
             _, network, _ = kind
-            names = self._open[kind]
-            # A refused group that runs cannot be merged, so a new address would be stuck in it.
-            roomy = [
+            names = self._open_groups[kind]
+            # A refused group that still runs cannot be dissolved, so a new address would be stuck
+            # in it.
+            with_room = [
                 name
                 for name in names
                 if sizes[name] < MAX_ADDRESSES and (new.objection or not self._runs_refused(name))
             ]
-            if roomy and not self._wants_another_group(new, network, len(names), len(taken)):
-                name = min(roomy, key=lambda name: (self._is_refused(name), sizes[name], name))
+            if with_room and not self._wants_another_group(new, network, len(names), len(taken)):
+                name = min(with_room, key=lambda name: (self._is_refused(name), sizes[name], name))
             else:
                 name = new_name(new.place.pool, taken)
                 self.groups[name] = new
@@ -269,70 +314,69 @@ class _Placing:
             sizes[name] += 1
 
     def _wants_another_group(
-        self, new: PlannedGroup, network: str, of_its_kind: int, in_all: int
+        self, new: PlannedGroup, network: str, groups_of_kind: int, total_groups: int
     ) -> bool:
-        """Although one has room. With one group for each node, every node can be the master of some addresses."""
+        """Return whether to create a group although an existing one has room.
+
+        With one group for each node, every node can be the master of some addresses.
+        """
         if new.place.endpoint_port or new.objection:
             return False
         has_vhids = (
-            not self._without_vhid and in_all <= self._world.last_vhid - self._world.first_vhid
+            not self._without_vhid
+            and total_groups <= self._world.last_vhid - self._world.first_vhid
         )
-        return has_vhids and of_its_kind < min(self._subnets.nodes.get(network, 1), _MOST_SPREAD)
+        return has_vhids and groups_of_kind < min(
+            self._subnets.nodes.get(network, 1), _MAX_GROUPS_FOR_BALANCE
+        )
 
     def _runs_refused(self, name: str) -> bool:
-        return self._is_refused(name) and bool(self._made[name].status.addresses)
+        return self._is_refused(name) and bool(self._generated[name].status.addresses)
 
     def _new_group(self, address: Address) -> PlannedGroup:
-        """If the pool is deleted, its other groups still have its settings."""
-        where = self._wanted[address]
-        if pool := self._world.pools.get(where.pool):
+        """Plan a new, empty group for this address."""
+        placement = self._desired[address]
+        if pool := self._world.pools.get(placement.pool):
             settings = pool.group
         else:
-            settings = next(
-                (
-                    group.settings
-                    for group in self.groups.values()
-                    if group.place.pool == where.pool
-                ),
-                {},
-            )
-        return PlannedGroup(where, settings, self._trial.objection(settings, [address]))
+            # The pool was deleted, but its other groups still have its settings.
+            siblings = [
+                group for group in self.groups.values() if group.place.pool == placement.pool
+            ]
+            settings = siblings[0].settings if siblings else {}
+        return PlannedGroup(placement, settings, self._feasibility.objection(settings, [address]))
 
     def hold(self) -> None:
-        """An address stays in its former group too, until the next one can take it."""
-        for address, (former, *_) in self._listed.items():
+        """Keep each moving address in its former group too, until the target can take it."""
+        for address, (former, *_) in self._groups_by_address.items():
             if self.targets[address] == former.name:
                 continue
             target = self._world.groups.get(self.targets[address])
-            is_served = self._runs(former, address) or not self._trial.refusal(former)
-            can_move = target is not None and self._trial.can_take(target, address)
+            is_served = self._runs(former, address) or not self._feasibility.refusal(former)
+            can_move = target is not None and self._feasibility.can_take(target, address)
             if is_served and not can_move:
                 self.groups[former.name].addresses.append(address)
-        for (
-            name,
-            group,
-        ) in self._made.items():  # The first address decides on the interface, so the order stays.
+        # The first address selects the interface, so the order of the addresses is preserved.
+        for name, group in self._generated.items():
             planned = self.groups[name].addresses
             staying = [address for address in group.addresses if address in planned]
             self.groups[name].addresses = list(dict.fromkeys([*staying, *planned]))
 
 
-def _reason(group: CarpGroup) -> str | None:
+def _accepted_reason(group: CarpGroup) -> str | None:
     return accepted_condition(group).get("reason")
 
 
 def endpoint_port_of(group: CarpGroup) -> int:
-    return next(
-        (
-            one.action.port
-            for one in group.config.health_checks
-            if one.name == ENDPOINT_CHECK and isinstance(one.action, HttpGet)
-        ),
-        0,
-    )
+    """Return the port of the group's health check for a local pod, or 0 if it has no such check."""
+    for check in group.config.health_checks:
+        if check.name == ENDPOINT_CHECK and isinstance(check.action, HttpGet):
+            return check.action.port
+    return 0
 
 
 def new_name(pool: str, taken: Collection[str]) -> str:
+    """Return the first name of the form ``<pool>-<number>`` that is not taken."""
     number = 1
     while f"{pool}-{number}" in taken:
         number += 1

@@ -1,6 +1,14 @@
-"""From all Services of type LoadBalancer and all CarpPools to the CarpGroups, statuses and Events that should be written. No IO.
+"""Computes what the operator has to write so that LoadBalancer Services get their addresses.
 
-An address is written into a CarpGroup first. The status of the Service names it when the group runs, so what a user reads there answers.
+A plan has three steps:
+
+1. Each Service gets addresses from the CarpPools (``service_addresses``).
+2. Each address is placed in a CarpGroup that the operator generates (``service_groups``). The
+   planner in ``planner`` then configures the nodes for these groups, like for any other group.
+3. The statuses, conditions and Events of the Services and pools are derived from the groups.
+
+An address appears in the status of a Service only when its group runs with it, so an address that a
+user reads there is being served. This module does no IO.
 """
 
 __all__ = ["GroupWrite", "ServicePlan", "ServicePlanner", "ServiceWrite"]
@@ -36,132 +44,148 @@ from .world import World
 
 Json = dict[str, Any]
 
-_REMEMBERED = 4096
-"""Deleted Services whose addresses the operator remembers."""
-_REMIND_S = 1800.0
+_MAX_REMEMBERED_SERVICES = 4096
+"""The number of deleted Services whose addresses the operator remembers."""
+_REMINDER_INTERVAL_S = 1800.0
 """The API server deletes an Event after an hour, so one about a lasting state is written again."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GroupWrite:
-    """A CarpGroup that is made for Services, as it should be."""
+    """The desired state of a CarpGroup that is generated for Services."""
 
     name: str
     pool: str
     spec: Json
     spread: frozenset[Address] = frozenset()
+    """The addresses that several nodes should serve at once."""
     annotations: Mapping[str, str] = field(default_factory=dict)
-    """Those that it has. Users order handovers and new keys there, so they stay."""
+    """All annotations. Existing ones are kept, because users request handovers and key rotations
+    with them."""
     version: str = ""
-    """The resourceVersion that it replaces; empty: it is new."""
+    """The resourceVersion to replace. Empty if the group has to be created."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServicePlan:
-    """Everything to write, in the order in which to write it."""
+    """Everything to write for Services, in the order in which to write it."""
 
     groups: tuple[GroupWrite, ...] = ()
     empty_groups: tuple[CarpGroup, ...] = ()
-    """To be deleted."""
+    """The groups to delete."""
     services: tuple[ServiceWrite, ...] = ()
     spread: tuple[SpreadWrite, ...] = ()
     unserved: tuple[UnservedWrite, ...] = ()
     pools: tuple[tuple[str, Json], ...] = ()
-    """Their statuses."""
+    """Pairs of a pool's name and its new status."""
     events: tuple[Event, ...] = ()
     again_in_s: float | None = None
 
 
 class ServicePlanner:
-    """``plan`` it again whenever something changed. ``classless``: Services without a loadBalancerClass get addresses too."""
+    """Plans all Services and CarpPools. Call ``plan`` whenever something has changed.
+
+    If ``classless`` is true, Services without a loadBalancerClass get addresses too.
+    """
 
     def __init__(self, *, classless: bool = True) -> None:
         self._classes = {LOAD_BALANCER_CLASS, ""} if classless else {LOAD_BALANCER_CLASS}
         self._written: dict[str, tuple[Json, Mapping[str, Any]]] = {}
-        """By group: the spec that was sent last, and what the API server made of it, because it adds defaults."""
-        self._served: dict[tuple[str, Address], MasterRecord] | None = None
-        """The master of each address of each Service at the last look."""
+        """For each group, the spec that was last sent and the spec that the API server stored. They
+        differ because the server adds defaults."""
+        self._masters: dict[tuple[str, Address], MasterRecord] | None = None
+        """The master of each address of each Service at the last plan. None before the first
+        plan."""
         self._needed: list[CarpGroup] = []
-        """The groups of the last plan, to make them again if a user deletes them."""
+        """The groups of the last plan, so that they can be recreated if a user deletes them."""
         self._former: dict[str, tuple[Address, ...]] = {}
-        """The last addresses of each Service, for one that is deleted and made again. Those deleted first come first."""
+        """The last addresses of each Service, in case it is deleted and created again. The Services
+        that were deleted first come first."""
         self._reminded: set[Event] = set()
-        """The Events of the last plan about Services that are left alone."""
+        """The Events of the last plan about lasting states."""
         self._spread = SpreadConditions()
-        self._fights = ServiceWriteBackoff()
+        self._backoff = ServiceWriteBackoff()
 
     def note(self, write: GroupWrite, stored: Mapping[str, Any]) -> None:
-        """The API server has stored this spec."""
+        """Record the spec that the API server has stored for this write."""
         self._written[write.name] = write.spec, stored
 
     def note_status(self, write: StatusWrite, now: float) -> Event | None:
-        """The API server has accepted this write. Returns a warning if another program keeps undoing it."""
-        return self._fights.note(write, now)
+        """Record a successful write. Return a warning Event if another program keeps undoing it."""
+        return self._backoff.note(write, now)
 
     def plan(self, world: World, now: float) -> ServicePlan:
-        """What to write; ``now`` in seconds since 1970."""
+        """Return the writes that bring ``world`` to the desired state. ``now`` is a Unix time."""
         time = format_time(now)
-        made = own_groups(world, self._needed)
-        stored = {
-            name: group for name, group in made.items() if name in world.groups
-        }  # without those that a user has deleted
-        services = [one for one in world.services.values() if one.is_load_balancer]
+        generated = own_groups(world, self._needed)
+        # ``generated`` also has the groups that a user has deleted, but ``stored`` does not.
+        stored = {name: group for name, group in generated.items() if name in world.groups}
+        services = [service for service in world.services.values() if service.is_load_balancer]
         subnets = Subnets(world.carp_nodes.values())
         records = AddressRecords(stored.values(), world.services, now)
-        pools = self._pools(world, made, subnets, records)
+        pools = self._pools(world, generated, subnets, records)
 
-        # First each Service gets its addresses. Without a pool, the cluster may have another load balancer. Then only a Service that
-        # names this one gets a condition.
-        classes = self._classes if made or world.pools else {LOAD_BALANCER_CLASS}
+        # 1. Assign addresses to Services. If there is no pool, the cluster may have another load
+        # balancer. Then only a Service with our loadBalancerClass gets a condition.
+        classes = self._classes if generated or world.pools else {LOAD_BALANCER_CLASS}
         assignments = assign(world.services.values(), pools, world.namespaces, classes)
-        self._remember(assignments)
-        ours = [(one, assignments[one.key]) for one in services if one.key in assignments]
+        self._remember_addresses(assignments)
+        managed = [
+            (service, assignments[service.key])
+            for service in services
+            if service.key in assignments
+        ]
 
-        # Then each address gets its group.
-        trial = FeasibilityCheck(world, subnets)
-        places = _kept(records, stored) | _wanted(ours, pools)
+        # 2. Place the addresses in groups.
+        feasibility = FeasibilityCheck(world, subnets)
+        placements = _reserved_placements(records, stored) | _desired_placements(managed, pools)
         for address in pools.withdrawn:
-            places.pop(address, None)
-        layout = place_addresses(places, made, world, subnets, trial)
-        self._needed = [group for name, group in made.items() if name in layout.groups]
-        wishes = SpreadRequests(ours, places, world.pools, made)
-        recorded = records.after((service, assignment.addresses) for service, assignment in ours)
+            placements.pop(address, None)
+        layout = place_addresses(placements, generated, world, subnets, feasibility)
+        self._needed = [group for name, group in generated.items() if name in layout.groups]
+        spread_requests = SpreadRequests(managed, placements, world.pools, generated)
+        recorded = records.after((service, assignment.addresses) for service, assignment in managed)
         checks = ServiceChecks(world.carp_nodes.values())
-        groups = self._group_writes(layout, stored, wishes.spread, recorded, checks)
+        groups = self._group_writes(layout, stored, spread_requests.spread, recorded, checks)
         statuses = pool_statuses(
-            pools, assignments, layout, stored, [write.name for write in groups], trial, time
+            pools, assignments, layout, stored, [write.name for write in groups], feasibility, time
         )
 
-        # A Service is written once in a round, because the second write would name an old resourceVersion.
-        running = _running(made.values())
-        refused = _refused(layout, stored, trial, services)
+        # 3. Update the Services. Each is written at most once per plan, because a second write
+        # would carry an outdated resourceVersion.
+        running = _running_groups(generated.values())
+        refused = _refused_addresses(layout, stored, feasibility, services)
         writes = [
             write
-            for one, assignment in ours
-            if (write := status_write(one, assignment, running, refused, time))
+            for service, assignment in managed
+            if (write := status_write(service, assignment, running, refused, time))
         ]
         releases = [
-            release_write(one)
-            for one in world.services.values()
-            if one.condition and one.key not in assignments
+            release_write(service)
+            for service in world.services.values()
+            if service.condition and service.key not in assignments
         ]
-        self._fights.begin()
-        writes = self._fights.allowed(writes, now)
-        releases = self._fights.allowed(releases, now)
+        self._backoff.begin()
+        writes = self._backoff.allowed(writes, now)
+        releases = self._backoff.allowed(releases, now)
         written = {write.service.key for write in (*writes, *releases)}
-        unwritten = [one for one in world.services.values() if one.key not in written]
-        spread = self._fights.allowed(
-            self._spread.plan(world, unwritten, wishes, running, now), now
+        unwritten = [service for service in world.services.values() if service.key not in written]
+        spread = self._backoff.allowed(
+            self._spread.plan(world, unwritten, spread_requests, running, now), now
         )
         written |= {write.service.key for write in spread}
-        unserved = self._fights.allowed(plan_unserved(world, written, running, time), now)
+        unserved = self._backoff.allowed(plan_unserved(world, written, running, time), now)
 
         # Without a pool, no user can expect an address from us, so no Service gets a reminder.
-        left_alone = [one for one in services if one.key not in assignments] if world.pools else []
+        unmanaged = (
+            [service for service in services if service.key not in assignments]
+            if world.pools
+            else []
+        )
         events = (
-            *_warnings(writes, pools),
-            *self._remind(world, left_alone, now),
-            *self._tell_masters(running, services, writes),
+            *_warning_events(writes, pools),
+            *self._remind(world, unmanaged, now),
+            *self._master_events(running, services, writes),
         )
         return ServicePlan(
             groups=tuple(groups),
@@ -188,62 +212,62 @@ class ServicePlanner:
         recorded: Mapping[Address, Sequence[AddressRecord]],
         checks: ServiceChecks,
     ) -> list[GroupWrite]:
-        """Only those that change something."""
-        wanted = (
+        """Return the writes for those groups of the layout that have to change."""
+        writes = (
             _group_write(name, planned, stored.get(name), spread, recorded, checks)
             for name, planned in layout.groups.items()
         )
-        return [write for write in wanted if self._differs(write, stored.get(write.name))]
+        return [write for write in writes if self._differs(write, stored.get(write.name))]
 
     def _again_in_s(self, records: AddressRecords, now: float) -> float | None:
-        """When the next plan can differ although no object has changed."""
+        """Return the delay after which a plan can change although no object has changed."""
         waits_s = [deadline - now for deadline in records.deadlines()]
-        waits_s += self._fights.waits_s
+        waits_s += self._backoff.waits_s
         if self._reminded:
-            waits_s.append(_reminded_at(now) + _REMIND_S - now)
+            waits_s.append(_last_reminder_time(now) + _REMINDER_INTERVAL_S - now)
         if (spread_s := self._spread.again_in_s(now)) is not None:
             waits_s.append(spread_s)
         return min(waits_s, default=None)
 
-    def _remind(self, world: World, left_alone: Iterable[Service], now: float) -> list[Event]:
+    def _remind(self, world: World, unmanaged: Iterable[Service], now: float) -> list[Event]:
         """Return the Events about lasting states that are new, or due to be repeated.
 
         They concern Services that may expect an address but belong to another load balancer, and
         Services whose NodePorts bypass their source ranges.
         """
-        when = format_time(_reminded_at(now))
+        when = format_time(_last_reminder_time(now))
         events = [
-            _service_event(service, EventReason.ADDRESS_NOT_ASSIGNED, "AssignAddress", why, when)
-            for service in left_alone
-            if (why := _why_left_alone(service, self._classes))
+            _service_event(service, EventReason.ADDRESS_NOT_ASSIGNED, "AssignAddress", note, when)
+            for service in unmanaged
+            if (note := _why_unmanaged(service, self._classes))
         ]
         events += _exposure_events(world, when)
         before = self._reminded
         self._reminded = set(events)
         return [event for event in events if event not in before]
 
-    def _tell_masters(
+    def _master_events(
         self,
         running: Mapping[Address, CarpGroup],
         services: Iterable[Service],
         writes: Iterable[ServiceWrite],
     ) -> list[Event]:
-        """An Event on each Service whose address is new, or has another master than at the last look."""
+        """Return an Event for each address of a Service that is new or has a new master."""
         written = {write.service.key: write.addresses for write in writes}
-        before = self._served
-        self._served = {}
+        before = self._masters
+        self._masters = {}
         events = []
         for service in services:
             for address in written.get(service.key, service.addresses):
                 if address not in running or (master := running[address].status.master) is None:
                     continue
-                self._served[service.key, address] = master
-                # After a start we do not know what the former operator has reported, so only a Service that we write gets an Event.
-                is_known = (
-                    service.key not in written
-                    if before is None
-                    else before.get((service.key, address)) == master
-                )
+                self._masters[service.key, address] = master
+                # After a start we do not know what the former operator has reported, so only a
+                # Service that we write gets an Event.
+                if before is None:
+                    is_known = service.key not in written
+                else:
+                    is_known = before.get((service.key, address)) == master
                 if not is_known:
                     note = f"node {master.node} serves {address}"
                     events.append(
@@ -254,9 +278,14 @@ class ServicePlanner:
         return events
 
     def _pools(
-        self, world: World, made: Mapping[str, CarpGroup], subnets: Subnets, records: AddressRecords
+        self,
+        world: World,
+        generated: Mapping[str, CarpGroup],
+        subnets: Subnets,
+        records: AddressRecords,
     ) -> Pools:
-        in_use = _in_use(world, subnets)
+        """Collect the pools, and all addresses that are reserved or already assigned."""
+        in_use = _infrastructure_addresses(world, subnets)
         closed = closed_addresses(world.control_plane, world.services.values())
         withdrawn = closed - world.control_plane.likely
         certified = dict.fromkeys(closed, "in the certificate or a DNS name of the API server")
@@ -264,43 +293,45 @@ class ServicePlanner:
         return Pools(
             pools=list(world.pools.values()),
             networks=subnets.ranges,
-            reserved=certified | published | _of_other_groups(world, made) | in_use,
-            made=own_addresses(world, made, in_use),
+            reserved=certified | published | _addresses_of_user_groups(world, generated) | in_use,
+            made=own_addresses(world, generated, in_use),
             former=self._former,
             has_reports=any(node.interfaces for node in world.carp_nodes.values()),
             of_hosts=subnets.reserved,
             records=records,
-            host_ports=_open_host_ports(world, made.values()),
+            host_ports=_open_host_ports(world, generated.values()),
             control_plane=closed,
             withdrawn=withdrawn,
         )
 
-    def _remember(self, assignments: Mapping[str, Assignment]) -> None:
+    def _remember_addresses(self, assignments: Mapping[str, Assignment]) -> None:
+        """Record the addresses of all Services, and keep those of recently deleted ones."""
         deleted = [
             (key, addresses) for key, addresses in self._former.items() if key not in assignments
         ]
         present = {
-            key: given.addresses or self._former.get(key, ()) for key, given in assignments.items()
+            key: assignment.addresses or self._former.get(key, ())
+            for key, assignment in assignments.items()
         }
-        self._former = dict(deleted[-_REMEMBERED:]) | present
+        self._former = dict(deleted[-_MAX_REMEMBERED_SERVICES:]) | present
 
     def _differs(self, write: GroupWrite, group: CarpGroup | None) -> bool:
-        """Whether the group is not there, or is not as it was stored when this was sent."""
-        if group is None or group.made is None or not group.is_ours or group.spread != write.spread:
+        """Return whether the group is missing, or differs from what this write would store."""
+        if group is None or group.made is None or not group.is_ours:
             return True
-        if (
-            group.made.annotations.get(SERVICES_ANNOTATION)
-            != write.annotations[SERVICES_ANNOTATION]
-        ):
-            return True
-        return group.made.pool != write.pool or self._written.get(write.name) != (
-            write.spec,
-            group.made.spec,
+        stored_records = group.made.annotations.get(SERVICES_ANNOTATION)
+        return (
+            group.spread != write.spread
+            or group.made.pool != write.pool
+            or stored_records != write.annotations[SERVICES_ANNOTATION]
+            or self._written.get(write.name) != (write.spec, group.made.spec)
         )
 
 
-def _kept(records: AddressRecords, stored: Mapping[str, CarpGroup]) -> dict[Address, PoolPlacement]:
-    """The addresses that stay in restored groups for Services that have not come yet."""
+def _reserved_placements(
+    records: AddressRecords, stored: Mapping[str, CarpGroup]
+) -> dict[Address, PoolPlacement]:
+    """Return the addresses that restored groups keep for Services that are not restored yet."""
     kept = {record.address for record in records.still_kept()}
     return {
         address: PoolPlacement(group.made.pool, endpoint_port_of(group))
@@ -310,30 +341,33 @@ def _kept(records: AddressRecords, stored: Mapping[str, CarpGroup]) -> dict[Addr
     }
 
 
-def _wanted(
-    given: Sequence[tuple[Service, Assignment]], pools: Pools
+def _desired_placements(
+    managed: Sequence[tuple[Service, Assignment]], pools: Pools
 ) -> dict[Address, PoolPlacement]:
-    """Every address that a group should have, and what kind of group.
+    """Return every address that a group should have, and which kind of group it needs.
 
-    A Service that gets another address keeps the former one until its status names the new one. Of Services that share an address, any
-    with the policy Local can be asked for the pod, because they have the same pods. One with the policy Cluster works on every node.
+    A Service that gets a new address keeps the former one until its status shows the new one. If
+    Services with the policy Local share an address, the health check port of any of them will do,
+    because they have the same pods. A Service with the policy Cluster works on every node.
     """
     former = {
         address: service.endpoint_port
-        for service, _ in given
+        for service, _ in managed
         for address in service.addresses
         if pools.is_ours(address)
     }
     ports: defaultdict[Address, list[int]] = defaultdict(list)
-    for service, assignment in given:
+    for service, assignment in managed:
         for address in assignment.addresses:
             ports[address].append(service.endpoint_port)
-    assigned = {address: min(filter(None, found), default=0) for address, found in ports.items()}
-    wanted = {}
+    assigned = {
+        address: min(filter(None, candidates), default=0) for address, candidates in ports.items()
+    }
+    placements = {}
     for address, port in (former | assigned).items():
         owner = pools.owner(address)
-        wanted[address] = PoolPlacement(owner.name if owner else pools.made[address], port)
-    return wanted
+        placements[address] = PoolPlacement(owner.name if owner else pools.made[address], port)
+    return placements
 
 
 def _group_write(
@@ -366,22 +400,26 @@ def _group_write(
     )
 
 
-def _of_other_groups(world: World, made: Container[str]) -> dict[Address, str]:
-    """What the groups of users want, and what they run with, which differs after a refused change. Of two, the one that runs is named."""
-    others = [group for name, group in world.groups.items() if name not in made]
-    wanted = {address: group.name for group in others for address in group.addresses}
+def _addresses_of_user_groups(world: World, generated: Container[str]) -> dict[Address, str]:
+    """Describe the addresses that users' groups ask for or run with.
+
+    The two differ after a refused change. If two groups have an address, the running one is named.
+    """
+    others = [group for name, group in world.groups.items() if name not in generated]
+    requested = {address: group.name for group in others for address in group.addresses}
     running = {
         address: group.name
         for group in others
         for address in read_addresses(group.status.addresses)
     }
     return {
-        address: f"an address of CarpGroup {name}" for address, name in (wanted | running).items()
+        address: f"an address of CarpGroup {name}"
+        for address, name in (requested | running).items()
     }
 
 
-def _running(groups: Iterable[CarpGroup]) -> dict[Address, CarpGroup]:
-    """The group that runs with each address."""
+def _running_groups(groups: Iterable[CarpGroup]) -> dict[Address, CarpGroup]:
+    """Map each address to the group that runs with it."""
     return {
         address: group
         for group in groups
@@ -393,8 +431,12 @@ def _running(groups: Iterable[CarpGroup]) -> dict[Address, CarpGroup]:
 def _open_host_ports(
     world: World, groups: Iterable[CarpGroup]
 ) -> dict[Address, dict[tuple[str, int], str]]:
-    """Every member counts, because it may become the master. The status of a group reports hostPorts that should be closed."""
-    found: dict[Address, dict[tuple[str, int], str]] = {}
+    """Return the hostPorts that answer at each address of a group with ``hostPorts: Open``.
+
+    Every member counts, because it may become the master. For groups with ``hostPorts: Closed``,
+    the group's own status reports ports that cannot be closed.
+    """
+    host_ports: dict[Address, dict[tuple[str, int], str]] = {}
     for group in groups:
         if group.config.host_ports is HostPorts.OPEN:
             members = [
@@ -403,30 +445,33 @@ def _open_host_ports(
                 if group.name in node.spec_groups
             ]
             ports = {port: node.name for node in members for port in node.host_ports}
-            found |= dict.fromkeys(group.addresses, ports)
-    return found
+            host_ports |= dict.fromkeys(group.addresses, ports)
+    return host_ports
 
 
-def _in_use(world: World, subnets: Subnets) -> dict[Address, str]:
-    """Addresses that belong to hosts and networks, and what they are."""
+def _infrastructure_addresses(world: World, subnets: Subnets) -> dict[Address, str]:
+    """Describe the addresses that belong to hosts, routers and networks."""
     nodes = {
-        address: f"an address of node {one.name}"
-        for one in world.nodes.values()
-        for address in read_addresses(one.addresses)
+        address: f"an address of node {node.name}"
+        for node in world.nodes.values()
+        for address in read_addresses(node.addresses)
     }
     api_servers = dict.fromkeys(read_addresses(world.api_servers), "the address of an API server")
     of_pools = {
-        address: what for pool in world.pools.values() for address, what in pool.reserved.items()
+        address: description
+        for pool in world.pools.values()
+        for address, description in pool.reserved.items()
     }
     return of_pools | nodes | subnets.reserved | api_servers
 
 
-def _reminded_at(now: float) -> float:
-    """The same for every operator, so that all give an Event the same name."""
-    return now - now % _REMIND_S
+def _last_reminder_time(now: float) -> float:
+    """Round down to the reminder interval, so that all operators give an Event the same name."""
+    return now - now % _REMINDER_INTERVAL_S
 
 
 def _exposure_events(world: World, when: str) -> Iterator[Event]:
+    """Yield a warning for each Service whose NodePorts bypass its source ranges."""
     open_groups = [
         (group.name, group.made.pool if group.made else "")
         for group in world.groups.values()
@@ -437,69 +482,81 @@ def _exposure_events(world: World, when: str) -> Iterator[Event]:
             yield _service_event(service, EventReason.NODE_PORT_EXPOSED, "Serve", warning, when)
 
 
-def _why_left_alone(service: Service, classes: Container[str]) -> str:
-    """Empty for a Service that is meant for another load balancer."""
+def _why_unmanaged(service: Service, classes: Container[str]) -> str | None:
+    """Explain why the Service gets no address, or return None if its user expects none from us."""
     command = f"run `kubectl carp reassign {service.key}` to give it an address of a CarpPool"
     if service.load_balancer_class in classes:
-        theirs = _names(service.addresses) or "a host name"
-        return f"its status has {theirs} from another load balancer, such as ServiceLB of k3s; switch that off, and {command}"
+        foreign = _join(service.addresses) or "a host name"
+        return (
+            f"its status has {foreign} from another load balancer, such as ServiceLB of k3s; "
+            f"switch that off, and {command}"
+        )
     if not service.names_kubecarp:
-        return ""
+        return None
     if service.load_balancer_class:
-        return f"its annotations of kubecarp have no effect; create it again with the loadBalancerClass {LOAD_BALANCER_CLASS}"
-    return f"kubecarp serves only the loadBalancerClass {LOAD_BALANCER_CLASS} here; create the Service again with it, or {command}"
+        return (
+            "its annotations of kubecarp have no effect; create it again with the "
+            f"loadBalancerClass {LOAD_BALANCER_CLASS}"
+        )
+    return (
+        f"kubecarp serves only the loadBalancerClass {LOAD_BALANCER_CLASS} here; create the "
+        f"Service again with it, or {command}"
+    )
 
 
-def _names(things: Iterable[object]) -> str:
+def _join(things: Iterable[object]) -> str:
     return " and ".join(map(str, things))
 
 
-def _refused(
+def _refused_addresses(
     layout: Layout,
     stored: Mapping[str, CarpGroup],
-    trial: FeasibilityCheck,
+    feasibility: FeasibilityCheck,
     services: Iterable[Service],
 ) -> dict[Address, AddressProblem]:
-    """The addresses that wait for a group which cannot take them, and why."""
-    shown = {address for service in services for address in service.addresses}
-    found: dict[Address, AddressProblem] = {}
+    """Return the addresses that are waiting for a group that cannot take them, with the reason."""
+    published = {address for service in services for address in service.addresses}
+    problems: dict[Address, AddressProblem] = {}
     for address, name in layout.targets.items():
-        if name not in stored or not (why := trial.refusal(stored[name])):
+        if name not in stored or not (error := feasibility.refusal(stored[name])):
             continue
-        # A refused group goes on with its former version, so an address that it already serves is not affected.
-        if address not in shown or str(address) not in stored[name].status.addresses:
-            found[address] = AddressProblem(
+        # A refused group goes on with its former version, so an address that it already serves is
+        # not affected.
+        if address not in published or str(address) not in stored[name].status.addresses:
+            problems[address] = AddressProblem(
                 ServiceReason.GROUP_REFUSED,
-                f"CarpGroup {name}, which should serve it, cannot run: {why}",
+                f"CarpGroup {name}, which should serve it, cannot run: {error}",
             )
-    return found
+    return problems
 
 
-def _warnings(writes: Iterable[ServiceWrite], pools: Pools) -> list[Event]:
-    found = (
-        _withdrawal(write, pools.withdrawn) or _refusal(write) or _lost_address(write)
+def _warning_events(writes: Iterable[ServiceWrite], pools: Pools) -> list[Event]:
+    events = (
+        _withdrawal_event(write, pools.withdrawn)
+        or _problem_event(write)
+        or _lost_address_event(write)
         for write in writes
     )
-    return [event for event in found if event]
+    return [event for event in events if event]
 
 
-def _withdrawal(write: ServiceWrite, withdrawn: Container[Address]) -> Event | None:
-    """An Event for a Service that loses the address of the control plane."""
+def _withdrawal_event(write: ServiceWrite, withdrawn: Container[Address]) -> Event | None:
+    """Return an Event if the Service loses its address because the control plane has it."""
     service = write.service
     lost = [address for address in service.addresses if address in withdrawn]
     if write.condition is None or not lost:
         return None
-    note = f"it loses {_names(lost)}, which is the address of the control plane"
+    note = f"it loses {_join(lost)}, which is the address of the control plane"
     if write.addresses:
-        note += f", and has {_names(write.addresses)} now; update its clients and DNS records"
+        note += f", and has {_join(write.addresses)} now; update its clients and DNS records"
     else:
         note += f"; {write.condition['message']}"
     when = write.condition["lastTransitionTime"]
     return _service_event(service, EventReason.ADDRESS_NOT_ASSIGNED, "AssignAddress", note, when)
 
 
-def _refusal(write: ServiceWrite) -> Event | None:
-    """An Event for a Service that does not get what it asks for, if its condition did not say so before."""
+def _problem_event(write: ServiceWrite) -> Event | None:
+    """Return an Event if the Service's condition reports a new problem."""
     service = write.service
     condition = write.condition
     if (
@@ -517,13 +574,16 @@ def _refusal(write: ServiceWrite) -> Event | None:
     )
 
 
-def _lost_address(write: ServiceWrite) -> Event | None:
-    """An Event for a restored Service that gets another address than it had."""
+def _lost_address_event(write: ServiceWrite) -> Event | None:
+    """Return an Event if a restored Service gets a different address than it had."""
     service = write.service
     lost = [address for address in service.last_addresses if address not in write.addresses]
     if write.condition is None or service.addresses or not write.addresses or not lost:
         return None
-    note = f"it gets {_names(write.addresses)} in place of its former address {_names(lost)}; update its clients and DNS records"
+    note = (
+        f"it gets {_join(write.addresses)} in place of its former address {_join(lost)}; update "
+        "its clients and DNS records"
+    )
     return _service_event(
         service,
         EventReason.ADDRESS_NOT_ASSIGNED,

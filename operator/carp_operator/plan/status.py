@@ -1,11 +1,16 @@
-"""From the reports of the nodes to the status of a group: who has it, who could have it, and what is wrong, in sentences."""
+"""Computes the status of a CarpGroup from the reports of its nodes.
+
+The status says which node is master, which nodes could take over, and what is wrong. Each node has
+a *sidecar*, the CARP daemon, that runs the group's *entry* from the spec of the node's CarpNode.
+The node reports the result in the status of the same CarpNode.
+"""
 
 __all__ = ["StatusInput", "WarningKey", "build_status", "member_warnings", "outages_of"]
 
 import functools
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 from carp_operator.api.conditions import Condition, find_condition
 from carp_operator.api.group import CarpGroup
@@ -26,20 +31,21 @@ from .unserved import find_outages, fitness_of, unserved_condition
 from .world import Member, Refusal
 
 WarningKey = tuple[Reason, str, str]
-"""Reason, node and subject: what makes it the same complaint as before."""
+"""The reason code, the node and the subject of a warning. Equal keys mean the same warning."""
 
 _READY_STATES = {"Master", "Backup", "Handover"}
-_SHOWN_NODES = 5
+_MAX_NAMED_NODES = 5
 _COMPATIBLE_IS_WEAK = "; Compatible mode: an attacker who records one advert can take the address"
 
 
 @dataclass(frozen=True, kw_only=True)
 class StatusInput:
-    """Everything that a status is made from."""
+    """Everything from which the status of one group is computed."""
 
     group: CarpGroup
     decision: Decision
     reports: Mapping[str, GroupReport]
+    """The last report of each node about this group."""
     masters: MasterStatus
     nodes: Mapping[str, Node]
     carp_nodes: Mapping[str, CarpNode]
@@ -48,25 +54,39 @@ class StatusInput:
 
     @functools.cached_property
     def unready(self) -> Mapping[str, tuple[str, str]]:
-        """Members that could not have the addresses now: why, as a word and a sentence."""
-        return {name: why for name in self.members if (why := _not_ready(self, name))}
+        """The members that could not take the addresses now, with a reason code and a message."""
+        reasons = {name: _why_not_ready(self, name) for name in self.members}
+        return {name: reason for name, reason in reasons.items() if reason}
 
     @property
     def refusal(self) -> Refusal | None:
+        """Why the newest version of the group is refused, or None if it is accepted."""
         return self.decision.refusal
 
     @property
     def members(self) -> Mapping[str, Member]:
+        """The members by node, best rank first."""
         return self.decision.members
 
     @property
     def running(self) -> Mapping[str, Any]:
-        """Any member's entry; empty: nothing runs."""
+        """The entry of any one member. Empty if the group runs nowhere."""
         return next(iter(self.decision.entries.values()), {})
 
 
+class _Problem(NamedTuple):
+    """One cause of the Degraded condition."""
+
+    reason: Reason
+    message: str
+
+
 def build_status(given: StatusInput, time: str, outages: Sequence[Outage] = ()) -> dict[str, Any]:
-    """The status to write; ``time`` is now, RFC 3339. ``outages``: those that have lasted."""
+    """Return the complete status of a group.
+
+    ``time`` is the current time in RFC 3339 format. ``outages`` has those outages that have lasted
+    long enough to report.
+    """
     group = given.group
     before = group.status
     ready = [name for name in given.members if name not in given.unready]
@@ -78,57 +98,62 @@ def build_status(given: StatusInput, time: str, outages: Sequence[Outage] = ()) 
         "transitions": before.transitions + has_new_master,
         "memberCount": len(given.members),
         "readyCount": len(ready),
-        "members": [_member(given, name) for name in list(given.members)[:MAX_LISTED_MEMBERS]],
-        **_settings(given),
+        "members": [
+            _member_status(given, name) for name in list(given.members)[:MAX_LISTED_MEMBERS]
+        ],
+        **_running_settings(given),
     }
     if master:
-        status["master"] = _master(given, master)
+        status["master"] = _master_status(given, master)
     if best := _successor(given, ready):
-        status["successor"] = status["next"] = best  # The second one is its former name.
+        status["successor"] = best
+        status["next"] = best  # The former name of the field.
     if group.spread and given.running:
         status |= spread_status(
-            group, given.decision, _demotions_of_the_fittest(given, ready), master, given.nodes
+            group, given.decision, _demotions_of_healthiest(given, ready), master, given.nodes
         )
     status["summary"] = {
-        "addresses": _short(status.get("addresses", list(map(str, group.addresses)))),
+        "addresses": _summarize_addresses(status.get("addresses", list(map(str, group.addresses)))),
         "members": f"{len(ready)}/{len(given.members)}",
     }
-    accepted = _accepted(given)
-    programmed = _programmed(given)
+    accepted = _accepted_condition(given)
+    programmed = _programmed_condition(given)
     conditions = [
         accepted,
         programmed,
-        _parked(given, outages) or _ready(given),
-        _degraded(given, ready),
-        _split_brain(given),
+        _parked_condition(given, outages) or _ready_condition(given),
+        _degraded_condition(given, ready),
+        _split_brain_condition(given),
     ]
     if outages:
         status["unserved"] = [outage.entry() for outage in outages]
         conditions.append(unserved_condition(outages))
-    obstacle = _obstacle(given, accepted, programmed)
+    rollout = _rollout_condition(given, accepted, programmed)
     status["conditions"] = with_rollout_condition(
-        before.raw, conditions, obstacle, generation=group.generation, time=time
+        before.raw, conditions, rollout, generation=group.generation, time=time
     )
     return status
 
 
-def _settings(given: StatusInput) -> dict[str, Any]:
-    """What the group runs with. One that does not run keeps its VHID, so that it gets the same one again."""
-    running = given.running
+def _running_settings(inputs: StatusInput) -> dict[str, Any]:
+    """Return the status fields that show the settings with which the group runs.
+
+    A group that does not run keeps its VHID in the status, so that it gets the same one again.
+    """
+    running = inputs.running
     if not running:
-        vhid = given.group.status.vhid
+        vhid = inputs.group.status.vhid
         return {} if vhid is None else {"vhid": vhid}
     settings = {"vhid": running["vhid"], "addresses": list(running["addresses"])}
     if "advertisementInterval" in running:
-        settings["advertisementInterval"] = settings["interval"] = running[
-            "advertisementInterval"
-        ]  # The second one is its former name.
+        settings["advertisementInterval"] = running["advertisementInterval"]
+        settings["interval"] = running["advertisementInterval"]  # The former name of the field.
     return settings
 
 
-def _demotions_of_the_fittest(given: StatusInput, ready: list[str]) -> dict[str, int]:
-    """Only these members may serve a spread address."""
-    reports = {name: given.reports[name] for name in ready}
+def _demotions_of_healthiest(inputs: StatusInput, ready: list[str]) -> dict[str, int]:
+    """Return the demotions of the healthiest ready members. Only these may share an address."""
+    reports = {name: inputs.reports[name] for name in ready}
     best_level = min((report.fitness.level for report in reports.values()), default=0)
     return {
         name: report.demotion
@@ -138,21 +163,23 @@ def _demotions_of_the_fittest(given: StatusInput, ready: list[str]) -> dict[str,
 
 
 def outages_of(given: StatusInput) -> list[Outage]:
-    """Why clients get no answer at this moment."""
+    """Return the reasons why clients get no answer at this moment."""
     reports = {
         name: report
         for name, report in given.reports.items()
         if name in given.members or name == given.masters.node
     }
-    return find_outages(given.group, _ready(given), given.masters.node, reports, given.unready)
+    return find_outages(
+        given.group, _ready_condition(given), given.masters.node, reports, given.unready
+    )
 
 
-def _short(addresses: Sequence[str]) -> str:
+def _summarize_addresses(addresses: Sequence[str]) -> str:
     return f"{addresses[0]} +{len(addresses) - 1}" if len(addresses) > 1 else "".join(addresses)
 
 
-def _master(given: StatusInput, node: str) -> dict[str, Any]:
-    report = given.reports[node]
+def _master_status(inputs: StatusInput, node: str) -> dict[str, Any]:
+    report = inputs.reports[node]
     return _without_empty({"node": node, "since": report.since, "interface": report.interface})
 
 
@@ -160,74 +187,81 @@ def _without_empty(fields: Mapping[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if value}
 
 
-def _successor(given: StatusInput, ready: list[str]) -> str:
-    """The best of those who wait: fittest, then least demoted, then best rank."""
-    waiting = {
-        name: (given.reports[name].demotion, given.members[name].advskew)
+def _successor(inputs: StatusInput, ready: list[str]) -> str:
+    """Return the ready backup that would take over, or "" if there is none."""
+    backups = {
+        name: (inputs.reports[name].demotion, inputs.members[name].advskew)
         for name in ready
-        if name != given.masters.node
+        if name != inputs.masters.node
     }
-    fitness = {name: given.reports[name].fitness for name in waiting}
-    return successor(waiting, given.group.mode, given.group.config.authentication.dialect, fitness)
+    fitness = {name: inputs.reports[name].fitness for name in backups}
+    return successor(
+        backups, inputs.group.mode, inputs.group.config.authentication.dialect, fitness
+    )
 
 
-def _member(given: StatusInput, name: str) -> dict[str, Any]:
-    member = given.members[name]
-    shown: dict[str, Any] = {
+def _member_status(inputs: StatusInput, name: str) -> dict[str, Any]:
+    """Build one item of ``status.members``."""
+    member = inputs.members[name]
+    status: dict[str, Any] = {
         "node": name,
         "state": "Unknown",
-        "ready": name not in given.unready,
+        "ready": name not in inputs.unready,
         "priority": member.priority,
         "advskew": member.advskew,
         "demotion": member.demotion,
     }
     reason = message = ""
-    if report := given.reports.get(name):
-        shown["demotion"] = report.demotion
-        shown |= _without_empty(
+    if report := inputs.reports.get(name):
+        status["demotion"] = report.demotion
+        status |= _without_empty(
             {"interface": report.interface, "interfaceMac": report.interface_mac}
         )
-        if (fitness := fitness_of(given.group, report)).level:
-            shown["fitness"] = fitness.name.capitalize()
-        if _alive(given, name):  # The last report of a dead node may still call it the master.
-            shown["state"] = report.state
-            shown |= _without_empty({"since": report.since})
+        if (fitness := fitness_of(inputs.group, report)).level:
+            status["fitness"] = fitness.name.capitalize()
+        if _is_alive(inputs, name):  # The last report of a dead node may still call it the master.
+            status["state"] = report.state
+            status |= _without_empty({"since": report.since})
         reason = report.reason
-        message = "; ".join(_notes(given, report))
-    if name in given.unready:  # This matters more to a user than anything that it reports.
-        reason, message = given.unready[name]
-    return shown | _without_empty({"reason": reason, "message": message[:512]})
+        message = "; ".join(_notes(inputs, report))
+    # Why it is not ready matters more to a user than anything that it reports.
+    if name in inputs.unready:
+        reason, message = inputs.unready[name]
+    return status | _without_empty({"reason": reason, "message": message[:512]})
 
 
-def _notes(given: StatusInput, report: GroupReport) -> list[str]:
-    notes = (
-        [f"demoted by {report.demotion} ({', '.join(report.demoted_by)})"]
-        if report.demotion
-        else []
-    )
-    if report.unfenced and given.group.config.fence is not Fence.LIFETIME:
+def _notes(inputs: StatusInput, report: GroupReport) -> list[str]:
+    notes = []
+    if report.demotion:
+        notes.append(f"demoted by {report.demotion} ({', '.join(report.demoted_by)})")
+    if report.unfenced and inputs.group.config.fence is not Fence.LIFETIME:
         notes.append(
-            f"if it hangs as master, only the lifetime of its addresses silences it: {report.unfenced}"
+            "if it hangs as master, only the lifetime of its addresses silences it: "
+            f"{report.unfenced}"
         )
     return notes + list(report.warnings)
 
 
-def _alive(given: StatusInput, name: str) -> bool:
-    """Whether its report still counts."""
-    if name in given.masters.unresponsive:
+def _is_alive(inputs: StatusInput, name: str) -> bool:
+    """Return whether the node is alive, so that its report still counts."""
+    if name in inputs.masters.unresponsive:
         return False
-    if name == given.masters.node:
+    if name == inputs.masters.node:
         return True  # Other members receive its adverts, even if Kubernetes calls it not ready.
-    node = given.nodes.get(name)
-    carp_node = given.carp_nodes.get(name)
+    node = inputs.nodes.get(name)
+    carp_node = inputs.carp_nodes.get(name)
     return bool(node and node.ready and carp_node and carp_node.sidecar_running)
 
 
-def _not_ready(given: StatusInput, name: str) -> tuple[str, str] | None:
-    """The first obstacle on the way from the node to the election, because it may be the cause of all later ones."""
-    node = given.nodes.get(name)
-    carp_node = given.carp_nodes.get(name)
-    report = given.reports.get(name)
+def _why_not_ready(inputs: StatusInput, name: str) -> tuple[str, str] | None:
+    """Return a reason code and a message if the member could not take the addresses.
+
+    The checks go from the node up to the election, and the first failure is reported, because it
+    may be the cause of all later ones.
+    """
+    node = inputs.nodes.get(name)
+    carp_node = inputs.carp_nodes.get(name)
+    report = inputs.reports.get(name)
     if node is None or not node.ready:
         return "NodeNotReady", "the node is not ready"
     if carp_node is None or not carp_node.sidecar_running:
@@ -235,13 +269,17 @@ def _not_ready(given: StatusInput, name: str) -> tuple[str, str] | None:
     if not carp_node.has_reported_since_ready(node):
         remedy = "check that kube-proxy and the kubecarp pod run there"
         return "NotReporting", f"its agent has not reported since the node came back; {remedy}"
-    if name in given.masters.unresponsive:
-        sentence = f"it was master until {given.masters.node} took over, and has stopped responding"
-        return "Silent", f"{sentence}; check the host, its kubelet, and the log of the kubecarp pod"
+    if name in inputs.masters.unresponsive:
+        what_happened = (
+            f"it was master until {inputs.masters.node} took over, and has stopped responding"
+        )
+        return (
+            "Silent",
+            f"{what_happened}; check the host, its kubelet, and the log of the kubecarp pod",
+        )
     if report is None:
-        return "NotProgrammed", carp_node.problem_of(
-            given.group.name
-        ) or "the sidecar does not run the group yet"
+        problem = carp_node.problem_of(inputs.group.name)
+        return "NotProgrammed", problem or "the sidecar does not run the group yet"
     if report.interface_state != "Up":
         where = f"interface {report.interface}" if report.interface else "the interface"
         return f"Interface{report.interface_state}", f"{where} is {report.interface_state.lower()}"
@@ -249,150 +287,179 @@ def _not_ready(given: StatusInput, name: str) -> tuple[str, str] | None:
         return "Excluded", f"out of the election ({', '.join(report.demoted_by)})"
     if report.state not in _READY_STATES:
         return "Starting", f"the sidecar is in state {report.state}"
-    if given.members[name].advskew == 255:  # The advskew is 255 minus the priority.
+    if inputs.members[name].advskew == 255:  # The advskew is 255 minus the priority.
         return "PriorityZero", "priority 0: it never becomes master"
     return None
 
 
-# ---- conditions -----------------------------------------------------------------------------------------------
+# ---- conditions ----------------------------------------------------------------------------------
 
 
-def _accepted(given: StatusInput) -> Condition:
-    if given.refusal is None:
-        sentence = f"runs with VHID {given.running['vhid']} on {_nodes(list(given.members))}"
-        weak = _COMPATIBLE_IS_WEAK if given.group.mode is Mode.COMPATIBLE else ""
+def _accepted_condition(inputs: StatusInput) -> Condition:
+    """Build the Accepted condition: whether the group can run as its spec says."""
+    if inputs.refusal is None:
+        message = f"runs with VHID {inputs.running['vhid']} on {_join_nodes(list(inputs.members))}"
+        security_warning = _COMPATIBLE_IS_WEAK if inputs.group.mode is Mode.COMPATIBLE else ""
         return Condition(
             ConditionType.ACCEPTED,
             True,
             Reason.ACCEPTED,
-            "; ".join([sentence + weak, *given.group.notices]),
+            "; ".join([message + security_warning, *inputs.group.notices]),
         )
-    kept = "; the version before goes on running" if given.running else ""
+    suffix = "; the version before goes on running" if inputs.running else ""
     return Condition(
-        ConditionType.ACCEPTED, False, given.refusal.reason, given.refusal.message + kept
+        ConditionType.ACCEPTED, False, inputs.refusal.reason, inputs.refusal.message + suffix
     )
 
 
-def _programmed(given: StatusInput) -> Condition:
-    """The first place where the newest version is stuck on its way: in the API server, in a node, or in the operator."""
+def _programmed_condition(inputs: StatusInput) -> Condition:
+    """Build the Programmed condition: whether every member runs the newest version.
+
+    If not, it names the first place where that version is stuck: the API server, a node, or the
+    operator.
+    """
     kind = ConditionType.PROGRAMMED
-    if not given.running:
+    if not inputs.running:
         return Condition(
             kind, False, Reason.NOT_ACCEPTED, "nothing runs, because the group is not accepted"
         )
-    if given.altered:
-        return Condition(kind, False, Reason.NOT_STORED, _why_not_stored(given.altered))
-    waiting = _behind(given)
-    if refusal := _why_refused(given, waiting):
-        return Condition(kind, False, Reason.REFUSED, refusal)
-    if waiting:
+    if inputs.altered:
+        return Condition(kind, False, Reason.NOT_STORED, _why_not_stored(inputs.altered))
+    outdated = _outdated_members(inputs)
+    if error := _why_refused(inputs, outdated):
+        return Condition(kind, False, Reason.REFUSED, error)
+    if outdated:
         return Condition(
-            kind, False, Reason.PENDING, f"waiting for {_nodes(waiting)} to run the newest version"
+            kind,
+            False,
+            Reason.PENDING,
+            f"waiting for {_join_nodes(outdated)} to run the newest version",
         )
-    if given.refusal:
+    if inputs.refusal:
         return Condition(
             kind,
             False,
             Reason.NOT_ACCEPTED,
             "the newest version is not accepted; the one before runs on every member",
         )
-    sentence = f"runs on {_nodes(list(given.decision.entries))}"
-    if given.decision.rotating:
+    message = f"runs on {_join_nodes(list(inputs.decision.entries))}"
+    if inputs.decision.rotating:
         return Condition(
             kind,
             True,
             Reason.KEY_ROTATION,
-            f"{sentence}; its key is being replaced, which goes on when every member has followed",
+            f"{message}; its key is being replaced, which goes on when every member has followed",
         )
-    return Condition(kind, True, Reason.PROGRAMMED, sentence)
+    return Condition(kind, True, Reason.PROGRAMMED, message)
 
 
 def _why_not_stored(altered: Mapping[str, AlteredWrite]) -> str:
     if without := sorted(node for node, entry in altered.items() if not entry.stored):
         return (
-            f"the API server did not store the group for {_nodes(without)}, and the log of the operator says why; if the CarpNode is "
-            "full, divide the groups with nodeSelector, and otherwise apply the CustomResourceDefinitions of this release"
+            f"the API server did not store the group for {_join_nodes(without)}, and the log of "
+            "the operator says why; if the CarpNode is full, divide the groups with "
+            "nodeSelector, and otherwise apply the CustomResourceDefinitions of this release"
         )
     fields = sorted({field for entry in altered.values() for field in entry.fields})
     return (
-        f"the API server did not store {', '.join(fields)} for {_nodes(sorted(altered))}, because the definition of CarpNode is older "
-        "than this operator; apply the CustomResourceDefinitions of this release"
+        f"the API server did not store {', '.join(fields)} for {_join_nodes(sorted(altered))}, "
+        "because the definition of CarpNode is older than this operator; apply the "
+        "CustomResourceDefinitions of this release"
     )
 
 
-def _why_refused(given: StatusInput, waiting: list[str]) -> str:
-    """Empty if none of these nodes reports a problem with the group."""
-    reporting = [given.carp_nodes[name] for name in waiting if name in given.carp_nodes]
+def _why_refused(inputs: StatusInput, outdated: list[str]) -> str | None:
+    """Return the error that these nodes report about the group, or None if they report none."""
+    reporting = [inputs.carp_nodes[name] for name in outdated if name in inputs.carp_nodes]
     problems = [
         f"{node.name}: {problem}"
         for node in reporting
-        if (problem := node.problem_of(given.group.name))
+        if (problem := node.problem_of(inputs.group.name))
     ]
     if not problems:
-        return ""
+        return None
     first, *others = problems
-    more = f" (and {_more(len(others))})" if others else ""
+    more = f" (and {_more_nodes(len(others))})" if others else ""
     return f"{first}{more}; the version before runs on there"
 
 
-def _behind(given: StatusInput) -> list[str]:
-    """The members that do not run their newest entry."""
-    return [name for name, entry in given.decision.entries.items() if not _runs(given, name, entry)]
+def _outdated_members(inputs: StatusInput) -> list[str]:
+    """Return the members that do not run their newest entry."""
+    return [
+        name for name, entry in inputs.decision.entries.items() if not _runs(inputs, name, entry)
+    ]
 
 
-def _obstacle(given: StatusInput, accepted: Condition, programmed: Condition) -> Condition | None:
-    """Why the newest generation does not run. Unlike Programmed it does not wait for dead nodes, or one would block every deployment."""
+def _rollout_condition(
+    inputs: StatusInput, accepted: Condition, programmed: Condition
+) -> Condition | None:
+    """Return the Stalled or Reconciling condition, or None if the newest generation runs.
+
+    Unlike Programmed, this does not wait for dead nodes, because a single dead node would then
+    block every deployment.
+    """
     # Deployment tools wait while a group is Reconciling, and fail if it is Stalled.
-    if given.refusal and _may_pass(given, given.refusal):
+    if inputs.refusal and _may_be_transient(inputs, inputs.refusal):
         return reconciling(accepted.reason, accepted.message)
-    if given.refusal:
+    if inputs.refusal:
         return stalled(accepted.reason, accepted.message)
-    if given.altered:
+    if inputs.altered:
         return reconciling(programmed.reason, programmed.message)
     # This generation has run already, so a node that joins or fails later begins no new rollout.
-    if has_rolled_out(given.group.status.raw, given.group.generation):
+    if has_rolled_out(inputs.group.status.raw, inputs.group.generation):
         return None
-    entries = given.decision.entries
-    behind = _behind(given)
-    runs_nowhere = len(behind) == len(
-        entries
-    )  # Then we do wait for dead nodes, or a group without a living one would be rolled out.
-    if runs_nowhere or any(_alive(given, name) for name in behind):
+    entries = inputs.decision.entries
+    outdated = _outdated_members(inputs)
+    # If no member runs it, we do wait for dead nodes. Otherwise a group without any live member
+    # would count as rolled out.
+    runs_nowhere = len(outdated) == len(entries)
+    if runs_nowhere or any(_is_alive(inputs, name) for name in outdated):
         return reconciling(programmed.reason, programmed.message)
-    if leaving := sorted(
-        name for name in given.reports if name not in entries and _alive(given, name)
-    ):
-        return reconciling(Reason.PENDING, f"waiting for {_nodes(leaving)} to leave the group")
+    leaving = sorted(
+        name for name in inputs.reports if name not in entries and _is_alive(inputs, name)
+    )
+    if leaving:
+        return reconciling(Reason.PENDING, f"waiting for {_join_nodes(leaving)} to leave the group")
     return None
 
 
-def _may_pass(given: StatusInput, refusal: Refusal) -> bool:
-    """Whether the group lacks what is often installed together with it: its Secret, or the agents. Stalled would fail that installation."""
+def _may_be_transient(inputs: StatusInput, refusal: Refusal) -> bool:
+    """Return whether the refusal may end without any user action.
+
+    A group is often installed together with its Secret, or with kubecarp's pods on the nodes.
+    Reporting Stalled while these are still missing would fail that installation.
+    """
     if refusal.reason is Reason.ADDRESS_CONFLICT:
-        return given.group.is_ours  # The address of a Service is on its way from another group.
+        return inputs.group.is_ours  # The address of a Service is on its way from another group.
     if refusal.reason not in (Reason.NO_ELIGIBLE_NODE, Reason.INTERFACE_NOT_FOUND):
         return refusal.reason is Reason.SECRET_NOT_FOUND
     selected = (
-        name for name, node in given.nodes.items() if given.group.node_selector.matches(node.labels)
+        name
+        for name, node in inputs.nodes.items()
+        if inputs.group.node_selector.matches(node.labels)
     )
     return any(
-        name not in given.carp_nodes or not given.carp_nodes[name].interfaces for name in selected
+        name not in inputs.carp_nodes or not inputs.carp_nodes[name].interfaces for name in selected
     )
 
 
-def _runs(given: StatusInput, name: str, entry: Mapping[str, Any]) -> bool:
-    report = given.reports.get(name)
+def _runs(inputs: StatusInput, name: str, entry: Mapping[str, Any]) -> bool:
+    report = inputs.reports.get(name)
     return report is not None and report.version == entry["version"]
 
 
-def _parked(given: StatusInput, outages: Sequence[Outage]) -> Condition | None:
-    """Ready while the kernel of the last master serves alone. If the lack of a master has lasted, the addresses have expired."""
+def _parked_condition(inputs: StatusInput, outages: Sequence[Outage]) -> Condition | None:
+    """Return a true Ready condition if the last master has parked the addresses.
+
+    Parked addresses stay in the kernel while the sidecar is replaced. If the group has been without
+    a master for long enough to count as an outage, they have expired.
+    """
     has_expired = any(outage.reason == Reason.NO_MASTER for outage in outages)
-    if given.masters.node or given.masters.external or has_expired:
+    if inputs.masters.node or inputs.masters.external or has_expired:
         return None
-    for name in given.members:
-        has_parked = name in given.reports and given.reports[name].parked
-        if has_parked and name in given.nodes and given.nodes[name].ready:
+    for name in inputs.members:
+        has_parked = name in inputs.reports and inputs.reports[name].parked
+        if has_parked and name in inputs.nodes and inputs.nodes[name].ready:
             return Condition(
                 ConditionType.READY,
                 True,
@@ -402,27 +469,28 @@ def _parked(given: StatusInput, outages: Sequence[Outage]) -> Condition | None:
     return None
 
 
-def _without_master(given: StatusInput) -> Condition:
+def _ready_condition_without_master(inputs: StatusInput) -> Condition:
     kind = ConditionType.READY
-    if external := given.masters.external:
+    if external := inputs.masters.external:
         return Condition(
             kind,
             True,
             Reason.MASTER_OUTSIDE,
             f"{external} has the addresses: a member that is no node of the cluster",
         )
-    if not given.members:
+    if not inputs.members:
         return Condition(
             kind, False, Reason.NO_MEMBER, "no node runs the group; the condition Accepted says why"
         )
-    if claimant := _unconfirmed(given):
+    if claimant := _unconfirmed_master(inputs):
         message = (
-            f"{claimant} was the last master, but Kubernetes calls no node of the group ready. Either the kubelets do not reach the "
-            "API server, or the hosts are dead; `carp-sidecar status` on a node says which"
+            f"{claimant} was the last master, but Kubernetes calls no node of the group ready. "
+            "Either the kubelets do not reach the API server, or the hosts are dead; "
+            "`carp-sidecar status` on a node says which"
         )
         return Condition(kind, None, Reason.NO_READY_NODE, message)
     detail = "; ".join(
-        f"{name}: {why}" for name, (_, why) in list(given.unready.items())[:_SHOWN_NODES]
+        f"{name}: {error}" for name, (_, error) in list(inputs.unready.items())[:_MAX_NAMED_NODES]
     )
     return Condition(
         kind,
@@ -432,147 +500,166 @@ def _without_master(given: StatusInput) -> Condition:
     )
 
 
-def _ready(given: StatusInput) -> Condition:
+def _ready_condition(inputs: StatusInput) -> Condition:
+    """Build the Ready condition: whether exactly one master has all addresses."""
     kind = ConditionType.READY
-    master = given.masters.node
+    master = inputs.masters.node
     if not master:
-        return _without_master(given)
-    if given.masters.rivals:
+        return _ready_condition_without_master(inputs)
+    if inputs.masters.rivals:
         return Condition(
             kind,
             False,
             Reason.SEVERAL_MASTERS,
-            f"{_nodes([master, *given.masters.rivals])} have the addresses at the same time",
+            f"{_join_nodes([master, *inputs.masters.rivals])} have the addresses at the same time",
         )
-    if missing := sorted(given.reports[master].missing_addresses):
+    if missing := sorted(inputs.reports[master].missing_addresses):
         return Condition(
             kind,
             False,
             Reason.ADDRESS_NOT_HELD,
-            f"{master} is the master, but its kernel does not hold {', '.join(missing)}; look at the log of its sidecar",
+            f"{master} is the master, but its kernel does not hold {', '.join(missing)}; look at "
+            "the log of its sidecar",
         )
     return Condition(kind, True, Reason.MASTER_ELECTED, f"{master} has the addresses")
 
 
-def _unconfirmed(given: StatusInput) -> str:
-    """The last master by its own report, when no member's node is ready. Empty if there is none, or if a living member knows better."""
-    if any(name in given.nodes and given.nodes[name].ready for name in given.members):
-        return ""
-    return next(
-        (
-            name
-            for name in given.members
-            if name in given.reports and given.reports[name].state == "Master"
-        ),
-        "",
+def _unconfirmed_master(inputs: StatusInput) -> str | None:
+    """Return the member that last reported being master, if no member's node is ready."""
+    if any(name in inputs.nodes and inputs.nodes[name].ready for name in inputs.members):
+        return None
+    for name in inputs.members:
+        if name in inputs.reports and inputs.reports[name].state == "Master":
+            return name
+    return None
+
+
+def _degraded_condition(inputs: StatusInput, ready: list[str]) -> Condition:
+    """Build the Degraded condition: whether something needs attention before the next failure."""
+    kind = ConditionType.DEGRADED
+    problems = _problems(inputs, ready)
+    if not problems:
+        healthy = (
+            f"{len(ready)} members could have the addresses" if inputs.running else "nothing runs"
+        )
+        return Condition(kind, False, Reason.HEALTHY, healthy)
+    return Condition(
+        kind, True, problems[0].reason, "; ".join(problem.message for problem in problems)
     )
 
 
-def _degraded(given: StatusInput, ready: list[str]) -> Condition:
-    kind = ConditionType.DEGRADED
-    found = _problems(given, ready)
-    if not found:
-        healthy = (
-            f"{len(ready)} members could have the addresses" if given.running else "nothing runs"
-        )
-        return Condition(kind, False, Reason.HEALTHY, healthy)
-    return Condition(kind, True, found[0].reason, "; ".join(problem.message for problem in found))
-
-
-def _problems(given: StatusInput, ready: list[str]) -> list[Refusal]:
-    """What wants a look, the most urgent first."""
-    found = [Refusal(reason, message) for (reason, _, _), message in member_warnings(given).items()]
-    found.sort(key=lambda problem: _URGENCY.index(problem.reason))
-    found = [
-        *_used_as_node_address(given),
-        *found,
-        *_forbidden_checks(given),
-        *_unclosed_host_ports(given),
-        *_unready_members(given),
+def _problems(inputs: StatusInput, ready: list[str]) -> list[_Problem]:
+    """Return the problems of the group, the most urgent first."""
+    problems = [
+        _Problem(reason, message) for (reason, _, _), message in member_warnings(inputs).items()
     ]
-    has_backup = any(name != given.masters.node for name in ready)
-    if given.running and not has_backup:
-        found.append(
-            Refusal(
+    problems.sort(key=lambda problem: _URGENCY.index(problem.reason))
+    problems = [
+        *_used_as_node_address(inputs),
+        *problems,
+        *_forbidden_checks(inputs),
+        *_unclosed_host_ports(inputs),
+        *_unready_members(inputs),
+    ]
+    has_backup = any(name != inputs.masters.node for name in ready)
+    if inputs.running and not has_backup:
+        problems.append(
+            _Problem(
                 Reason.NO_BACKUP,
                 "no other node could take over; status.members says why, or add a node",
             )
         )
-    return found
+    return problems
 
 
-def _unready_members(given: StatusInput) -> Iterator[Refusal]:
-    """A member with the priority 0 is no problem, because its user does not want it to take over."""
-    unready = [name for name in given.unready if given.members[name].advskew != 255]
+def _unready_members(inputs: StatusInput) -> Iterator[_Problem]:
+    """Report members that could not take over, except those to which the user gave priority 0."""
+    unready = [name for name in inputs.unready if inputs.members[name].advskew != 255]
     if not unready:
         return
     first, *others = unready
-    _, why = given.unready[first]
-    what = "has the addresses, but" if first == given.masters.node else "could not take over:"
-    rest = f", and {_more(len(others))}" if others else ""
-    yield Refusal(Reason.MEMBER_NOT_READY, f"{first} {what} {why}{rest}")
+    _, error = inputs.unready[first]
+    verb = "has the addresses, but" if first == inputs.masters.node else "could not take over:"
+    rest = f", and {_more_nodes(len(others))}" if others else ""
+    yield _Problem(Reason.MEMBER_NOT_READY, f"{first} {verb} {error}{rest}")
 
 
-def _unclosed_host_ports(given: StatusInput) -> Iterator[Refusal]:
-    """Every member counts, because it may become the master."""
-    if given.group.config.host_ports is not HostPorts.CLOSED:
+def _unclosed_host_ports(inputs: StatusInput) -> Iterator[_Problem]:
+    """Report hostPorts that a member cannot close. Any member may become the master."""
+    if inputs.group.config.host_ports is not HostPorts.CLOSED:
         return
     nodes = [
         name
-        for name in given.members
-        if name in given.carp_nodes and given.carp_nodes[name].legacy_host_ports
+        for name in inputs.members
+        if name in inputs.carp_nodes and inputs.carp_nodes[name].legacy_host_ports
     ]
     if nodes:
-        protocol, port = min(given.carp_nodes[nodes[0]].legacy_host_ports)
-        fault = f"hostPorts such as {port}/{protocol} stay open on {_nodes(nodes)}, where portmap uses iptables-legacy"
-        remedy = "switch to iptables-nft there, or exclude the addresses with conditionsV4 and conditionsV6 of portmap, and boot"
-        yield Refusal(
+        protocol, port = min(inputs.carp_nodes[nodes[0]].legacy_host_ports)
+        fault = (
+            f"hostPorts such as {port}/{protocol} stay open on {_join_nodes(nodes)}, where "
+            "portmap uses iptables-legacy"
+        )
+        remedy = (
+            "switch to iptables-nft there, or exclude the addresses with conditionsV4 and "
+            "conditionsV6 of portmap, and boot"
+        )
+        yield _Problem(
             Reason.HOST_PORTS_NOT_CLOSED, f"{fault}, and can answer in place of a Service; {remedy}"
         )
 
 
-def _used_as_node_address(given: StatusInput) -> Iterator[Refusal]:
-    """A former master can keep the wrong address, so every member counts."""
-    virtual = {text.partition("/")[0] for text in given.running.get("addresses", ())}
-    for node in filter(None, map(given.nodes.get, given.members)):
-        carp_node = given.carp_nodes.get(node.name)
+def _used_as_node_address(inputs: StatusInput) -> Iterator[_Problem]:
+    """Report virtual IPs that were mistaken for the address of a node.
+
+    A former master can keep the wrong address, so every member is checked.
+    """
+    virtual = {text.partition("/")[0] for text in inputs.running.get("addresses", ())}
+    for node in filter(None, map(inputs.nodes.get, inputs.members)):
+        carp_node = inputs.carp_nodes.get(node.name)
         for detected in node.detected:
             if detected.address in virtual:
                 is_own = carp_node is not None and carp_node.has_own(detected.address)
-                yield Refusal(
+                yield _Problem(
                     Reason.USED_AS_NODE_ADDRESS, detected.complaint(node.name, is_own=is_own)
                 )
 
 
-def _forbidden_checks(given: StatusInput) -> Iterator[Refusal]:
-    """The exec checks that sidecars leave out. Such a sidecar runs an entry that has the check, and reports nothing about it."""
-    entries = given.decision.entries
+def _forbidden_checks(inputs: StatusInput) -> Iterator[_Problem]:
+    """Report exec health checks that sidecars skip because the chart does not allow them.
+
+    Such a sidecar runs an entry that has the check, but reports no result for it.
+    """
+    entries = inputs.decision.entries
     reporting = {
         name: entry
         for name, entry in entries.items()
-        if name in given.reports and _alive(given, name)
+        if name in inputs.reports and _is_alive(inputs, name)
     }
-    # A node that runs an older entry may not know the check yet, so it proves nothing. But it does not end a complaint either:
-    # every change of the group, and each step of a key rotation, would call the group healthy for a moment.
+    # A node that runs an older entry may not know the check yet, so it cannot raise this problem.
+    # But it does not clear the problem either. Otherwise every change of the group, and each step
+    # of a key rotation, would make the group look healthy for a moment.
     was_forbidden = (
-        find_condition(given.group.status.raw, ConditionType.DEGRADED).get("reason")
+        find_condition(inputs.group.status.raw, ConditionType.DEGRADED).get("reason")
         == Reason.HEALTH_CHECK_NOT_ALLOWED
     )
-    witnesses = {
+    conclusive = {
         name: entry
         for name, entry in reporting.items()
-        if was_forbidden or _runs(given, name, entry)
+        if was_forbidden or _runs(inputs, name, entry)
     }
-    for check in given.group.config.health_checks:
+    for check in inputs.group.config.health_checks:
         if not isinstance(check.action, Exec):
             continue
-        ordered = [name for name, entry in witnesses.items() if _has_check(entry, check.name)]
-        nodes = [name for name in ordered if check.name not in given.reports[name].checks]
+        configured = [name for name, entry in conclusive.items() if _has_check(entry, check.name)]
+        nodes = [name for name in configured if check.name not in inputs.reports[name].checks]
         if nodes:
-            sentence = f"health check {check.name} does not run on {_nodes(sorted(nodes))}, because it runs a program"
-            yield Refusal(
+            message = (
+                f"health check {check.name} does not run on {_join_nodes(sorted(nodes))}, because "
+                "it runs a program"
+            )
+            yield _Problem(
                 Reason.HEALTH_CHECK_NOT_ALLOWED,
-                f"{sentence}; set sidecar.allowExecChecks=true in the values of the chart",
+                f"{message}; set sidecar.allowExecChecks=true in the values of the chart",
             )
 
 
@@ -584,37 +671,40 @@ _URGENCY = (Reason.ADDRESS_TAKEN, Reason.AUTHENTICATION_FAILED, Reason.HEALTH_CH
 
 
 def member_warnings(given: StatusInput) -> dict[WarningKey, str]:
-    """What members complain of, in sentences."""
-    found: dict[WarningKey, str] = {}
+    """Return the messages for the problems that live members report."""
+    warnings: dict[WarningKey, str] = {}
     for name, report in given.reports.items():
-        if name not in given.members or not _alive(given, name):
+        if name not in given.members or not _is_alive(given, name):
             continue
         if mac := report.conflicting_mac:
-            found[Reason.ADDRESS_TAKEN, name, mac] = (
-                f"{name} sees another host with an address of the group, the one with the MAC {mac}; remove the address there"
+            warnings[Reason.ADDRESS_TAKEN, name, mac] = (
+                f"{name} sees another host with an address of the group, the one with the MAC "
+                f"{mac}; remove the address there"
             )
         if report.authentication_failed:
-            found[Reason.AUTHENTICATION_FAILED, name, ""] = (
+            warnings[Reason.AUTHENTICATION_FAILED, name, ""] = (
                 f"{name} receives adverts with a wrong signature; "
                 f"another group or router uses VHID {given.running['vhid']}, or its key differs"
             )
         for check, message in report.failing_checks.items():
             if check == ENDPOINT_CHECK and given.group.made:
-                continue  # Most nodes have no pod of a Service. ``unserved`` reports it if the master has none.
+                # Most nodes have no pod of a Service. ``unserved`` reports it if the master has
+                # none.
+                continue
             detail = f": {message}" if message else ""
-            found[Reason.HEALTH_CHECK_FAILED, name, check] = (
+            warnings[Reason.HEALTH_CHECK_FAILED, name, check] = (
                 f"health check {check} fails on {name}{detail}"
             )
-    return found
+    return warnings
 
 
-def _split_brain(given: StatusInput) -> Condition:
+def _split_brain_condition(inputs: StatusInput) -> Condition:
     kind = ConditionType.SPLIT_BRAIN
-    masters = given.masters
+    masters = inputs.masters
     if masters.rivals:
         message = (
-            f"{_nodes(sorted([masters.node, *masters.rivals]))} are masters and receive no adverts from each other; "
-            "`kubectl carp doctor` tests the network between them"
+            f"{_join_nodes(sorted([masters.node, *masters.rivals]))} are masters and receive no "
+            "adverts from each other; `kubectl carp doctor` tests the network between them"
         )
         return Condition(kind, True, Reason.SEVERAL_MASTERS, message)
     only = masters.node or masters.external
@@ -623,12 +713,15 @@ def _split_brain(given: StatusInput) -> Condition:
     return Condition(kind, False, Reason.ONE_MASTER, f"{only} is the only master")
 
 
-def _nodes(names: list[str]) -> str:
-    """Names as people say them: a, b and c; at most five of them."""
-    if len(names) > _SHOWN_NODES:
-        return f"{', '.join(names[:_SHOWN_NODES])} and {_more(len(names) - _SHOWN_NODES)}"
+def _join_nodes(names: list[str]) -> str:
+    """Format names as "a, b and c", listing at most five of them."""
+    if len(names) > _MAX_NAMED_NODES:
+        return (
+            f"{', '.join(names[:_MAX_NAMED_NODES])} and "
+            f"{_more_nodes(len(names) - _MAX_NAMED_NODES)}"
+        )
     return " and ".join(filter(None, (", ".join(names[:-1]), *names[-1:]))) or "no node"
 
 
-def _more(number: int) -> str:
+def _more_nodes(number: int) -> str:
     return "1 more node" if number == 1 else f"{number} more nodes"

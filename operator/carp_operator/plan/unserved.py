@@ -1,8 +1,9 @@
-"""Why clients get no answer at the addresses of a group, although the group itself may be Ready. No IO.
+"""Finds outages: reasons why clients get no answer, even if the group itself is Ready.
 
-The reports of the members show it. In a rollout they show it for a moment too, because the report about the old pod can arrive before
-the one about the new pod. So an outage has to last before the status of the group has it. Services, ``kubectl carp`` and the alert all
-read that status, and therefore agree.
+Outages are derived from the reports of the members. During a rolling update, the reports can
+briefly suggest one, because the report about the old pod can arrive before that about the new pod.
+So an outage has to last before it is written to the status of the group. The conditions of
+Services, ``kubectl carp`` and the alert all read that status, so they always agree.
 """
 
 __all__ = ["OutageDebouncer", "find_outages", "fitness_of", "unserved_condition"]
@@ -19,40 +20,49 @@ from carp_operator.api.reasons import ConditionType, Reason
 from carp_protocol.fitness import Fitness
 from carp_protocol.timing import PARKED_S
 
-_PATIENCE_S = 4.0
-"""Checks, reports and writes add up to 2 s, and users should know within 10 s on a busy cluster too."""
+_DEBOUNCE_S = 4.0
+"""Health checks, reports and writes take up to 2 s together, and users should learn of an outage
+within 10 s even on a busy cluster."""
 
 
 class OutageDebouncer:
-    """Holds back the outages of one group until they have lasted. Each Service has its own time."""
+    """Delays the outages of one group until they have lasted. Each Service has its own timer."""
 
     def __init__(self) -> None:
         self._due: dict[tuple[str, float], float] = {}
-        """When each outage has lasted, by its Service and the time that it needs."""
+        """When each outage is due to be reported, by its Service and its delay."""
 
     def lasting(self, outages: Iterable[Outage], group: CarpGroup, now: float) -> list[Outage]:
-        """Those to show. One that the status has already stays there, also if another operator has written it."""
+        """Return those of the current ``outages`` that have lasted long enough to report.
+
+        An outage that is already in the status stays there, even if another operator wrote it.
+        """
         shown = {outage.service for outage in read_outages(group.status.raw)}
         before = self._due
         self._due = {}
         lasting = []
         for outage in outages:
-            # Parked addresses answer without a master until they expire.
-            patience_s = PARKED_S if outage.reason == Reason.NO_MASTER else _PATIENCE_S
-            key = outage.service, patience_s
-            due = now if outage.service in shown else before.get(key, now + patience_s)
+            # While the CARP daemon is replaced, its addresses are parked: the kernel serves them
+            # without a master until they expire.
+            delay_s = PARKED_S if outage.reason == Reason.NO_MASTER else _DEBOUNCE_S
+            key = outage.service, delay_s
+            due = now if outage.service in shown else before.get(key, now + delay_s)
             self._due[key] = due
             if due <= now:
                 lasting.append(outage)
         return lasting[:MAX_OUTAGES]
 
     def again_in_s(self, now: float) -> float | None:
-        """When to look again, even if no node reports anything."""
+        """Return the delay until the next outage is due, or None if none is pending."""
         return min((due - now for due in self._due.values() if due > now), default=None)
 
 
 def fitness_of(group: CarpGroup, report: GroupReport) -> Fitness:
-    """Compatible mode and versions before 0.3 report no fitness, but a node without a pod cannot serve there either."""
+    """Return whether a member can serve clients, according to its report.
+
+    Compatible mode and releases before 0.3 report no fitness. But a node without a pod of the
+    Service cannot serve in these cases either.
+    """
     lacks_pod = group.follows_pods and ENDPOINT_CHECK in report.failing_checks
     return Fitness.FAILING if lacks_pod and report.fitness is Fitness.ABLE else report.fitness
 
@@ -64,10 +74,15 @@ def find_outages(
     reports: Mapping[str, GroupReport],
     unready: Mapping[str, tuple[str, str]],
 ) -> list[Outage]:
-    """First the one of the whole group, then those of single Services. ``unready``: why members could not take over."""
+    """Return the current outages: first that of the whole group, then those of single Services.
+
+    ``ready`` is the group's Ready condition. ``unready`` has a reason code and a message for each
+    member that could not take over.
+    """
     outages = []
     if ready.status is False and ready.reason is not Reason.SEVERAL_MASTERS:
-        # The Services of the group have to learn of this. And Ready has to learn when parked addresses have expired.
+        # This outage is needed in two cases: to tell the group's Services, and to turn Ready false
+        # when parked addresses have expired.
         has_services = group.made and group.status.addresses
         if has_services or any(report.parked for report in reports.values()):
             outages.append(
@@ -76,18 +91,19 @@ def find_outages(
                 )
             )
     elif master and fitness_of(group, reports[master]).is_unable:
-        outages.append(_of_master(group, master, reports, unready))
+        outages.append(_master_outage(group, master, reports, unready))
     if master:
-        outages += map(_without_pods, reports[master].services_without_pods)
+        outages += map(_no_ready_pod_outage, reports[master].services_without_pods)
     return outages
 
 
-def _of_master(
+def _master_outage(
     group: CarpGroup,
     master: str,
     reports: Mapping[str, GroupReport],
     unready: Mapping[str, tuple[str, str]],
 ) -> Outage:
+    """Explain why the master has the addresses but cannot serve them."""
     report = reports[master]
     cannot_serve = (
         f"{master} has the addresses but cannot serve, and no other member has taken over"
@@ -98,16 +114,25 @@ def _of_master(
             Reason.MASTER_CANNOT_SERVE, f"{cannot_serve}: {cause}; repair the network of that node"
         )
     if group.follows_pods and ENDPOINT_CHECK in report.failing_checks:
-        # kube-proxy answers with 503 if the node has no ready pod. An earlier agent reports no status, and this is the usual cause.
+        # kube-proxy answers with 503 if the node has no ready pod. An earlier agent reports no
+        # status, and this is the usual cause.
         if report.http_statuses.get(ENDPOINT_CHECK) in (HTTPStatus.SERVICE_UNAVAILABLE, None):
-            return Outage(Reason.NO_LOCAL_POD, _no_local_pod(group, master, reports, unready))
-        cause = f"kube-proxy does not report whether it has a ready pod: {report.failing_checks[ENDPOINT_CHECK]}"
+            return Outage(
+                Reason.NO_LOCAL_POD, _no_local_pod_message(group, master, reports, unready)
+            )
+        cause = (
+            "kube-proxy does not report whether it has a ready pod: "
+            f"{report.failing_checks[ENDPOINT_CHECK]}"
+        )
         return Outage(
             Reason.MASTER_CANNOT_SERVE, f"{cannot_serve}: {cause}; check that kube-proxy runs there"
         )
     if group.made and KUBE_PROXY_CHECK in report.failing_checks:
         cause = f"kube-proxy fails its health check: {report.failing_checks[KUBE_PROXY_CHECK]}"
-        remedy = "start kube-proxy, or set the Helm value agent.kubeProxyPort to 0 if you have removed it"
+        remedy = (
+            "start kube-proxy, or set the Helm value agent.kubeProxyPort to 0 if you have removed "
+            "it"
+        )
         return Outage(Reason.MASTER_CANNOT_SERVE, f"{cannot_serve}: {cause}; {remedy}")
     failures = [
         f"health check {name} fails: {answer}" for name, answer in report.failing_checks.items()
@@ -118,7 +143,7 @@ def _of_master(
     )
 
 
-def _no_local_pod(
+def _no_local_pod_message(
     group: CarpGroup,
     master: str,
     reports: Mapping[str, GroupReport],
@@ -129,21 +154,30 @@ def _no_local_pod(
     with_pod = [name for name, report in sorted(reports.items()) if report.passes(ENDPOINT_CHECK)]
     if with_pod:
         other = with_pod[0]
-        obstacle = unready[other][1] if other in unready else "it has not taken over"
+        cause = unready[other][1] if other in unready else "it has not taken over"
         remedy = f"repair that node, or start a pod on {master}"
-        return f"the master {master} has no ready pod of the Service, {needs}. {other} has one, but {obstacle}; {remedy}"
-    remedy = f"start a pod on a member such as {master}, or let group.nodeSelector of CarpPool {group.made.pool} select the node of a pod"
+        return (
+            f"the master {master} has no ready pod of the Service, {needs}. {other} has one, but "
+            f"{cause}; {remedy}"
+        )
+    remedy = (
+        f"start a pod on a member such as {master}, or let group.nodeSelector of CarpPool "
+        f"{group.made.pool} select the node of a pod"
+    )
     return f"no member has a ready pod of the Service, {needs}; {remedy}"
 
 
-def _without_pods(service: str) -> Outage:
+def _no_ready_pod_outage(service: str) -> Outage:
     namespace, _, name = service.partition("/")
-    remedy = f"start one, or compare selector and ports in `kubectl -n {namespace} describe service {name}` with its pods"
+    remedy = (
+        f"start one, or compare selector and ports in `kubectl -n {namespace} describe service "
+        f"{name}` with its pods"
+    )
     return Outage(Reason.NO_READY_POD, f"Service {service} has no ready pod; {remedy}", service)
 
 
 def unserved_condition(outages: Sequence[Outage]) -> Condition:
-    """The condition of a group with at least one outage."""
+    """Build the Unserved condition of a group that has at least one outage."""
     first, *others = outages
     also = (
         f" (also {', '.join(outage.service for outage in others)})"

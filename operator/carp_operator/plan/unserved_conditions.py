@@ -1,4 +1,7 @@
-"""The condition kubecarp.io/Unserved, which a Service has while the status of its group names an outage that concerns it. No IO."""
+"""Computes the condition kubecarp.io/Unserved of Services.
+
+A Service has this condition while the status of its CarpGroup lists an outage that affects it.
+"""
 
 __all__ = ["UnservedWrite", "plan_unserved"]
 
@@ -19,14 +22,14 @@ from .world import World
 
 @dataclass(frozen=True, slots=True)
 class UnservedWrite:
-    """The condition that a Service should have; None removes it."""
+    """The desired condition of one Service. A condition of None is removed."""
 
     service: Service
     condition: dict[str, Any] | None
 
     @property
     def events(self) -> list[Event]:
-        """`kubectl describe service` shows Events, but no conditions."""
+        """The same information as an Event, because `kubectl describe service` hides conditions."""
         if self.condition is None:
             return []
         event = Event(
@@ -46,19 +49,20 @@ class UnservedWrite:
 def plan_unserved(
     world: World, written: Container[str], running: Mapping[Address, CarpGroup], time: str
 ) -> list[UnservedWrite]:
-    """The conditions that have to change, except of Services that are ``written`` already. ``running``: the group of each address."""
+    """Return the writes for the Services whose condition has to change.
+
+    Services in ``written`` are skipped. ``running`` maps each address to the group that runs it.
+    """
     outages = {group.name: read_outages(group.status.raw) for group in world.groups.values()}
     writes = []
     for service in world.services.values():
-        if (
-            service.key in written
-        ):  # A second write in this round would name an old resourceVersion.
+        # A second write in the same plan would carry an outdated resourceVersion.
+        if service.key in written:
             continue
         before = world.unserved.get(service.key, {})
-        ours = (
-            service.addresses if service.condition else ()
-        )  # Without our condition, another program has written them.
-        groups = [running[address].name for address in ours if address in running]
+        # If the Service lacks our AddressAssigned condition, another program wrote its addresses.
+        addresses = service.addresses if service.condition else ()
+        groups = [running[address].name for address in addresses if address in running]
         outage = outage_of(
             service.key, (outage for name in groups for outage in outages.get(name, ()))
         )
@@ -73,10 +77,6 @@ def plan_unserved(
             "message": outage.message,
         }
         if not condition.items() <= before.items():
-            writes.append(
-                UnservedWrite(
-                    service,
-                    condition | {"lastTransitionTime": before.get("lastTransitionTime", time)},
-                )
-            )
+            condition["lastTransitionTime"] = before.get("lastTransitionTime", time)
+            writes.append(UnservedWrite(service, condition))
     return writes

@@ -1,4 +1,7 @@
-"""What the decisions are made from, and the words they are made in."""
+"""The input of the planners: a snapshot of the cluster, and what has changed in it.
+
+The module also defines the small value types that the other modules of this package share.
+"""
 
 __all__ = ["Changes", "KeyRing", "Member", "Refusal", "World", "key_number"]
 
@@ -19,7 +22,10 @@ from .stored import AlteredWrite
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """A "no" with its reason: a word for programs and a sentence that says what to do."""
+    """Why a group cannot run as its spec says.
+
+    It has a reason code for programs, and a message that tells the user what to do.
+    """
 
     reason: Reason
     message: str
@@ -31,51 +37,57 @@ class Member:
 
     node: str
     advskew: int = 0
+    """The member's rank in the CARP election, from 0 to 255. The lowest wins."""
     demotion: int = 0
+    """A penalty that counts before the rank, for example for a cordoned node."""
     interface: Interface | None = None
-    """The interface it would run on, if the node has reported one."""
+    """The interface that the group uses on this node, if the node has reported one."""
 
     @property
     def priority(self) -> int:
+        """The rank as users write it, where the highest wins."""
         return 255 - self.advskew
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeyRing:
-    """The keys of a group, by their name in the Secret. One signs, and the others are accepted."""
+    """The keys with which a group authenticates its adverts, by their names in its Secret."""
 
     sign: str
+    """The name of the key that signs. The other keys are only accepted."""
     keys: Mapping[str, bytes] = field(repr=False)
     rotated_for: str = ""
-    """The request that made the newest key."""
+    """The value of the rotate-key annotation that caused the newest key."""
     owner: str = ""
-    """uid of the group it belongs to: a ring of an earlier group of the same name is none."""
+    """The UID of the group. A ring left by a deleted group of the same name is not used."""
     version: str = field(default="", compare=False)
-    """resourceVersion of its Secret. It changes if a person edits a key."""
+    """The resourceVersion of the Secret. It also changes if a person edits a key."""
 
     @property
     def accept(self) -> tuple[str, ...]:
+        """The names of the keys that are accepted but do not sign."""
         return tuple(sorted(name for name in self.keys if name != self.sign))
 
     @property
     def is_usable(self) -> bool:
-        """It has the key that should sign."""
+        """Whether the ring contains the key that should sign."""
         return self.sign in self.keys
 
     @property
     def newest(self) -> str:
+        """The name of the key that was added last."""
         return max(self.keys, key=key_number)
 
 
 def key_number(name: str) -> int:
-    """The number in ``key-3``; 0 for a name that the operator has not given."""
+    """Return the number in a name such as ``key-3``, or 0 for a name of another form."""
     number = name.removeprefix("key-")
     return int(number) if number.isascii() and number.isdigit() else 0
 
 
 @dataclass(slots=True)
 class World:
-    """Everything the operator has seen, by name."""
+    """A snapshot of all objects that the operator watches. The mappings are keyed by name."""
 
     groups: dict[str, CarpGroup] = field(default_factory=dict)
     terminating: set[str] = field(default_factory=set)
@@ -83,22 +95,24 @@ class World:
     nodes: dict[str, Node] = field(default_factory=dict)
     carp_nodes: dict[str, CarpNode] = field(default_factory=dict)
     rings: dict[str, KeyRing] = field(default_factory=dict)
-    """By group."""
+    """The key rings, by the name of their group."""
     secrets: dict[str, Mapping[str, bytes]] = field(default_factory=dict)
-    """Other Secrets of the operator's namespace, of which users' groups may name one."""
+    """The other Secrets in the operator's namespace. A group may take its key from one of them."""
     unreadable_nodes: set[str] = field(default_factory=set)
-    """Nodes whose CarpNode cannot be read. The operator does not write it, so that what runs there goes on."""
+    """The nodes whose CarpNode cannot be parsed. The operator does not write to those, so that
+    their groups keep running."""
     altered_entries: dict[str, dict[str, AlteredWrite]] = field(default_factory=dict)
     """By node and group: entries that the API server did not store as they were sent."""
     altered_statuses: dict[str, AlteredWrite] = field(default_factory=dict)
-    """The same of the statuses of groups."""
+    """By group: statuses that the API server did not store as they were sent."""
     services: dict[str, Service] = field(default_factory=dict)
-    """Those of type LoadBalancer, by namespace/name."""
+    """The Services that matter for address assignment, by namespace/name."""
     namespaces: dict[str, Mapping[str, str]] = field(default_factory=dict)
-    """Labels by name."""
+    """The labels of each namespace."""
     pools: dict[str, CarpPool] = field(default_factory=dict)
     api_servers: tuple[str, ...] = ()
-    """Their addresses. A Service that got one of them would stop the cluster, and this operator with it."""
+    """The addresses of the API servers. A Service that got one of them would stop the cluster, and
+    this operator with it."""
     first_vhid: int = 1
     last_vhid: int = 255
     unserved: dict[str, Mapping[str, Any]] = field(default_factory=dict)
@@ -108,26 +122,30 @@ class World:
     """Derived from ``services``, once for all groups."""
 
     def entry(self, group: CarpGroup, node: str) -> Mapping[str, Any] | None:
-        """What the node's CarpNode holds of the group; what is left of an earlier group of its name is not of it."""
+        """Return the group's entry, its configuration in the spec of the node's CarpNode.
+
+        An entry that is left over from a deleted group of the same name does not count.
+        """
         carp_node = self.carp_nodes.get(node)
         entry = carp_node.spec_groups.get(group.name) if carp_node else None
         return entry if entry is not None and self._has_run(group) else None
 
     def entries(self, group: CarpGroup) -> dict[str, Mapping[str, Any]]:
-        """The same of every node there is."""
+        """Return the group's entries on all existing nodes, by node."""
         if not self._has_run(group):
             return {}
-        found = (
-            (name, one.spec_groups.get(group.name))
-            for name, one in self.carp_nodes.items()
-            if name in self.nodes
-        )
-        return {name: entry for name, entry in found if entry is not None}
+        return {
+            name: carp_node.spec_groups[group.name]
+            for name, carp_node in self.carp_nodes.items()
+            if group.name in carp_node.spec_groups and name in self.nodes
+        }
 
     def _has_run(self, group: CarpGroup) -> bool:
-        """Its status says so, or its key ring: that is written before anything runs.
+        """Return whether existing entries with the group's name belong to this group.
 
-        A group that the operator has made again goes on with the VHID and the members of the one that a user deleted.
+        They do if the group has a VHID in its status, or a key ring, which is written before any
+        entry. A generated group that the operator has recreated continues with the VHID and the
+        members of the one that a user deleted.
         """
         ring = self.rings.get(group.name)
         return (
@@ -139,30 +157,31 @@ class World:
 
 @dataclass(slots=True)
 class Changes:
-    """What became different in the world since the last plan."""
+    """What has changed in the ``World`` since the last plan."""
 
     groups: set[str] = field(default_factory=set)
-    """Their spec or their user's Secret, or they are gone."""
+    """Groups whose spec or whose user's Secret has changed, or that were deleted."""
     reports: set[str] = field(default_factory=set)
-    """Groups of which a node reported something new, or whose key ring was written."""
+    """Groups about which a node has reported something new, or whose key ring was written."""
     statuses: set[str] = field(default_factory=set)
     """Groups whose status was written, by this operator or another."""
     nodes: set[str] = field(default_factory=set)
-    """Nodes that came, went, or became another kind of candidate."""
+    """Nodes that were added or removed, or changed in a way that can affect membership."""
     written: set[str] = field(default_factory=set)
     """CarpNodes whose spec was changed, by this operator or another writer."""
     services: bool = False
-    """A Service, a namespace or a pool changed."""
+    """True if a Service, a namespace or a pool has changed."""
 
     def __bool__(self) -> bool:
         return bool(self.groups or self.reports or self.statuses or self.nodes or self.written)
 
     @property
     def concern_services(self) -> bool:
-        """Whether the addresses of Services may depend on it."""
+        """Whether the changes can affect the addresses of Services."""
         return bool(self.services or self.groups or self.statuses or self.nodes)
 
     def add(self, others: "Changes") -> None:
+        """Merge other changes into these."""
         self.groups |= others.groups
         self.reports |= others.reports
         self.statuses |= others.statuses
