@@ -1,4 +1,4 @@
-"""Who gets which VHID and which addresses when several want the same: what runs goes on, and the older object gets the new."""
+"""Allocation of VHIDs and addresses: a running group keeps its own, and otherwise the oldest group wins."""
 
 import random
 from collections.abc import Mapping
@@ -41,7 +41,7 @@ def run(
     return allocate(claims, own or {}, VhidCandidates(range(first, last + 1)), refused or {})
 
 
-def test_clusters_begin_at_different_high_numbers_and_can_use_all():
+def test_clusters_start_at_different_high_vhids_and_can_use_the_whole_range():
     orders = [
         vhid_candidates(World(nodes={"a": Node(name="a", uid=f"cluster-{number}")})).order for number in range(100)
     ]
@@ -57,7 +57,7 @@ def receive_adverts(cluster, *vhids):
     cluster.settle()
 
 
-def test_a_number_that_a_node_receives_on_the_network_is_not_given_out_and_not_taken_away():
+def test_a_vhid_of_a_foreign_router_is_neither_allocated_nor_taken_from_a_running_group():
     cluster = Cluster(last_vhid=3)
     cluster.settle()
     receive_adverts(cluster, 1, 3)
@@ -92,7 +92,7 @@ def test_the_first_free_vhid() -> None:
     }
 
 
-def test_a_vhid_range_is_for_those_that_are_given_not_for_those_that_are_chosen() -> None:
+def test_the_vhid_range_limits_only_automatic_allocation() -> None:
     outcome = run(claim(group("a", "10.77.0.1")), claim(group("b", "10.77.0.2", vhid=7)), first=100, last=101)
     assert outcome == {"a": 100, "b": 7}
 
@@ -135,7 +135,7 @@ def test_a_new_group_takes_nothing_from_one_that_runs_however_old_it_is() -> Non
     )
 
 
-def test_an_address_belongs_to_whoever_runs_with_it_until_it_has_let_go() -> None:
+def test_an_address_belongs_to_the_running_group_until_it_is_released() -> None:
     leaving = claim(group("a", "10.77.0.2", created=OLD), vhid=1, addresses=("10.77.0.1",), where=(NET,))
     waiting = claim(group("b", "10.77.0.1", created=NEW))
     assert run(leaving, waiting)["b"] == Refusal(
@@ -145,7 +145,7 @@ def test_an_address_belongs_to_whoever_runs_with_it_until_it_has_let_go() -> Non
     assert run(gone, waiting) == {"a": 1, "b": 2}
 
 
-def test_an_address_without_notation() -> None:
+def test_addresses_are_compared_by_value() -> None:
     outcome = run(claim(group("a", "FD77::1", created=OLD)), claim(group("b", "fd77:0:0::1", created=NEW)))
     assert outcome["b"] == Refusal(
         Reason.ADDRESS_CONFLICT, "fd77::1 belongs to CarpGroup a; remove it from one of the two"
@@ -167,7 +167,7 @@ def test_a_vhid_never_changes() -> None:
     )
 
 
-def test_who_moves_to_a_network_where_its_vhid_is_taken_stays() -> None:
+def test_a_group_cannot_move_to_a_network_where_its_vhid_is_taken() -> None:
     there = claim(group("a", "10.78.0.1"), OTHER, vhid=1, addresses=("10.78.0.1",), where=(OTHER,))
     moving = claim(group("b", "10.78.0.2"), OTHER, vhid=1, addresses=("10.77.0.2",), where=(NET,))
     newcomer = claim(group("c", "10.77.0.3", created=NEW))
@@ -239,7 +239,8 @@ def test_the_256th_group_of_a_network_is_told_what_to_do() -> None:
     assert sorted(vhid for vhid in outcome.values() if isinstance(vhid, int)) == list(range(1, 256))
     assert outcome["g255"] == Refusal(
         Reason.VHIDS_EXHAUSTED,
-        f"every VHID from 1 to 255 is taken on {NET}; put further addresses into an existing group (it holds 32), or use another network",
+        f"every VHID from 1 to 255 is taken on {NET}; put further addresses into an existing group (it holds 32), or "
+        "use another network",
     )
 
 
@@ -272,7 +273,7 @@ def cluster(draw: st.DrawFn) -> list[Claim]:
 
 
 @given(cluster(), st.randoms(use_true_random=False))
-def test_whatever_groups_want(claims: list[Claim], dice: random.Random) -> None:
+def test_allocation_is_consistent_for_arbitrary_groups(claims: list[Claim], dice: random.Random) -> None:
     outcome = run(*claims)
     accepted = [one for one in claims if isinstance(outcome[one.group.name], int)]
     for one in accepted:
@@ -317,7 +318,7 @@ def test_what_was_allocated_is_allocated_again(claims: list[Claim]) -> None:
 
 
 @pytest.mark.parametrize("address", ["10.77.0.9", "fd77::9"])
-def test_a_name_decides_between_twins(address: str) -> None:
+def test_the_name_breaks_a_tie_of_creation_time_and_uid(address: str) -> None:
     """Creation time and uid alike happen in tests only; even then the outcome is one."""
     twins = [claim(group(name, address)) for name in ("a", "b")]
     assert isinstance(run(*twins)["a"], int)

@@ -1,4 +1,4 @@
-"""Every node is the best of its share of the groups, and nobody's rank changes because something else comes or goes."""
+"""Masters are balanced over the nodes, and no rank changes when other groups or nodes come or go."""
 
 from collections import Counter
 from collections.abc import Iterable

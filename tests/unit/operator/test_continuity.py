@@ -1,4 +1,4 @@
-"""What ran before runs on, and the operator changes only what it made."""
+"""A change never takes working addresses offline, and the operator changes only the groups that it generated."""
 
 import pytest
 
@@ -55,15 +55,15 @@ def test_a_typing_error_in_a_pool_takes_no_service_offline(typo, said):
 
 
 @pytest.mark.parametrize(
-    "trouble", [{"ready": False}, {"cordoned": True}, {"maintenance": True}, {"labels": {EXCLUDE_LABEL: ""}}], ids=str
+    "failure", [{"ready": False}, {"cordoned": True}, {"maintenance": True}, {"labels": {EXCLUDE_LABEL: ""}}], ids=str
 )
-def test_members_in_trouble_keep_no_healthy_node_out(trouble):
+def test_unhealthy_members_keep_no_healthy_node_out(failure):
     cluster = start(nodes="abcdefghij")
     first = set(cluster.entries("lan-1"))
     assert len(first) == 8
     for node in first:
-        cluster.add_node(node, **trouble)
-        cluster.agents[node].up = trouble.get("ready", True)
+        cluster.add_node(node, **failure)
+        cluster.agents[node].up = failure.get("ready", True)
     cluster.rest()
     assert cluster.status("lan-1")["master"]["node"] not in first
 
@@ -199,7 +199,7 @@ def test_a_group_that_is_deleted_after_its_pool_is_made_again(how):
 
 @pytest.mark.parametrize("name", ["mine", "lan-2"])
 @pytest.mark.parametrize("mark", [{GROUP_LABEL: "lan-1"}, {}], ids=["of today", "of 09c477a"])
-def test_a_copy_of_a_made_group_belongs_to_its_author(name, mark):
+def test_a_copy_of_a_generated_group_belongs_to_its_author(name, mark):
     cluster = start()
     labels = MANAGED_BY | {POOL_LABEL: "lan"} | mark
     cluster.put(Kind.GROUP, {"metadata": {"name": name, "labels": labels}, "spec": {"addresses": ["10.77.0.100"]}})

@@ -1,6 +1,7 @@
-"""In no history of wrong edits, deletions and dying nodes does a wanted address lose its last working member while another could serve it.
+"""Random histories of wrong edits, deletions and node failures never take an address offline needlessly.
 
-A seed always gives the same history. ``KUBECARP_HISTORIES=500`` tries more of them.
+No desired address may lose its last working member while another node could serve it. A seed always gives the same
+history. ``KUBECARP_HISTORIES=500`` tries more of them.
 """
 
 import os
@@ -109,7 +110,7 @@ class History:
         return [node for node in ZONES if cluster.agents[node].up and zone in (None, ZONES[node])]
 
     def step(self):
-        """The next thing happens after one round of the operator or a few, so it often meets an address that is moving."""
+        """Run only one or a few rounds of the operator, so that the next event often hits a moving address."""
         happen = self.dice.choice(
             [self.edit_pool, self.edit_service, self.change_node] * 2
             + [self.edit_group, self.delete, self.operator_dies]
@@ -130,7 +131,7 @@ class History:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_no_wanted_address_loses_its_last_working_member(seed, monkeypatch):
+def test_no_desired_address_loses_its_last_working_member(seed, monkeypatch):
     monkeypatch.setattr(continuity, "_SERVICE_GROUP_MEMBERS", 2)  # So four nodes are more than a group takes.
     history = History(seed)
     for _ in range(30):

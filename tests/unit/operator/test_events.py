@@ -1,4 +1,4 @@
-"""What is told as an Event: each thing once, under a name that follows from it, and nothing by an operator that only came later."""
+"""Events of groups: each is reported once, has a name derived from its content, and is not repeated by a restart."""
 
 from pathlib import Path
 from typing import Any
@@ -27,8 +27,8 @@ def cluster() -> Cluster:
     return cluster
 
 
-def told(cluster: Cluster) -> list[tuple[str, str, bool, str]]:
-    """Reason, note, whether it is a warning, and the node; and once more the same, to see that nothing is told twice."""
+def reported(cluster: Cluster) -> list[tuple[str, str, bool, str]]:
+    """Return the reason, note, warning flag and node of each Event, and check that none is repeated."""
     cluster.settle()
     once = [(str(event.reason), event.note, event.warning, event.node) for event in cluster.events]
     cluster.events.clear()
@@ -55,7 +55,7 @@ def test_a_new_group() -> None:
     cluster = Cluster()
     cluster.settle()
     cluster.apply_group("web", "10.77.0.100", "fd77::9", priorities=RANKED)
-    assert told(cluster) == [
+    assert reported(cluster) == [
         (
             "KeyCreated",
             "the key was made; it is key-1 of Secret kubecarp-key-web in the operator's namespace",
@@ -71,19 +71,22 @@ def test_a_new_group_with_the_key_of_its_user() -> None:
     cluster.settle()
     cluster.apply_secret("mine", key=KEY)
     cluster.apply_group("web", authentication={"secretRef": {"name": "mine"}})
-    note = "the key is a copy of the one in Secret mine; it is key-1 of Secret kubecarp-key-web in the operator's namespace"
-    assert told(cluster)[0] == ("KeyCreated", note, False, "")
+    note = (
+        "the key is a copy of the one in Secret mine; it is key-1 of Secret kubecarp-key-web in the operator's "
+        "namespace"
+    )
+    assert reported(cluster)[0] == ("KeyCreated", note, False, "")
 
 
-def test_a_group_that_is_refused_and_one_that_is_mended(cluster: Cluster) -> None:
+def test_a_group_is_refused_and_then_corrected(cluster: Cluster) -> None:
     cluster.apply_group("web", "10.77.0.1", priorities=RANKED)
     note = (
         "NodeAddress: 10.77.0.1 is the own address of node a; a virtual address must be one that no host has; "
         "the version before goes on running"
     )
-    assert told(cluster) == [("NotAccepted", note, True, "")]
+    assert reported(cluster) == [("NotAccepted", note, True, "")]
     cluster.apply_group("web", priorities=RANKED)
-    assert told(cluster) == [("Accepted", "runs with VHID 253 on a, b and c", False, "")]
+    assert reported(cluster) == [("Accepted", "runs with VHID 253 on a, b and c", False, "")]
 
 
 def test_another_reason_is_another_event(cluster: Cluster) -> None:
@@ -93,7 +96,7 @@ def test_another_reason_is_another_event(cluster: Cluster) -> None:
         ("10.77.0.2", "NodeAddress"),
     ):
         cluster.apply_group("web", address, priorities=RANKED)
-        assert [(one[0], one[1].partition(":")[0]) for one in told(cluster)] == [("NotAccepted", reason)]
+        assert [(one[0], one[1].partition(":")[0]) for one in reported(cluster)] == [("NotAccepted", reason)]
 
 
 def test_a_refusal_that_comes_back_is_another_event(cluster: Cluster) -> None:
@@ -109,7 +112,7 @@ def test_a_host_that_dies(cluster: Cluster) -> None:
     cluster.agents["b"].report()
     cluster.reconcile()
     cluster.add_node("a", ready=False)
-    assert told(cluster) == [
+    assert reported(cluster) == [
         ("MasterElected", "b has 10.77.0.100, after a: the host of the master does not answer", False, "b")
     ]
 
@@ -125,25 +128,25 @@ def test_a_host_that_dies(cluster: Cluster) -> None:
 def test_a_handover(cluster: Cluster, why: str, words: str) -> None:
     cluster.agents["a"].set_state("web", "Backup", "successor-heard")
     cluster.agents["b"].set_state("web", "Master", why)
-    assert told(cluster) == [("Handover", f"b has 10.77.0.100, after a: {words}", False, "b")]
+    assert reported(cluster) == [("Handover", f"b has 10.77.0.100, after a: {words}", False, "b")]
 
 
-def test_a_master_that_nobody_succeeds(cluster: Cluster) -> None:
+def test_a_master_without_a_successor(cluster: Cluster) -> None:
     for agent in cluster.agents.values():
         agent.up = False
     cluster.now += 5
-    assert told(cluster) == [("MasterLost", "a is not master any more, and no other member is", True, "a")]
+    assert reported(cluster) == [("MasterLost", "a is not master any more, and no other member is", True, "a")]
     for agent in cluster.agents.values():
         agent.up = True
     cluster.agents["a"].set_state("web", "Master", "nobody-there")
-    assert told(cluster) == [("MasterElected", "a has 10.77.0.100: nobody else answered", False, "a")]
+    assert reported(cluster) == [("MasterElected", "a has 10.77.0.100: nobody else answered", False, "a")]
 
 
 def test_a_member_outside_of_the_cluster_takes_over(cluster: Cluster) -> None:
     for agent in cluster.agents.values():
         agent.seen["web"] = {"state": "Backup", "master": {"source": "10.77.0.250", "local": False}}
     note = "10.77.0.250, a member that is no node of the cluster, has 10.77.0.100, after a"
-    assert told(cluster) == [("MasterElected", note, False, "a")]
+    assert reported(cluster) == [("MasterElected", note, False, "a")]
 
 
 def test_a_master_without_an_address_is_an_outsider_only_if_no_node_reports(cluster):
@@ -152,7 +155,7 @@ def test_a_master_without_an_address_is_an_outsider_only_if_no_node_reports(clus
     cluster.settle()
     assert cluster.events == [], "the report of the next master may be on its way"
     cluster.now += 10
-    assert "no node of the cluster" in str(told(cluster))
+    assert "no node of the cluster" in str(reported(cluster))
 
 
 def test_a_split_brain_and_its_end(cluster: Cluster) -> None:
@@ -167,7 +170,10 @@ def test_a_split_brain_and_its_end(cluster: Cluster) -> None:
     cluster.reconcile()
     cluster.restart()
     cluster.reconcile()
-    note = "a and b are masters and receive no adverts from each other; `kubectl carp doctor` tests the network between them"
+    note = (
+        "a and b are masters and receive no adverts from each other; `kubectl carp doctor` tests the network between "
+        "them"
+    )
     assert [(str(one.reason), one.note, one.warning) for one in cluster.events] == [
         ("MasterElected", "b has 10.77.0.100, after a: no advert of the master within the dead time", False),
         ("SplitBrain", note, True),
@@ -175,19 +181,22 @@ def test_a_split_brain_and_its_end(cluster: Cluster) -> None:
     cluster.events.clear()
     cluster.now += 10
     cluster.agents["a"].set_state("web", "Backup", "better-master")
-    assert told(cluster)[0] == ("SplitBrainHealed", "b is the only master", False, "")
+    assert reported(cluster)[0] == ("SplitBrainHealed", "b is the only master", False, "")
 
 
-def test_complaints(cluster: Cluster) -> None:
+def test_warnings_of_members(cluster: Cluster) -> None:
     cluster.reconcile()
     seen(
         cluster, "c", authenticationFailed=True, healthChecks=[{"name": "web", "passing": False, "message": "refused"}]
     )
     seen(cluster, "b", addressConflict={"mac": "02:00:00:00:00:01", "at": cluster.time})
-    assert sorted(told(cluster)) == [
+    assert sorted(reported(cluster)) == [
         (
             "AddressConflict",
-            "b sees another host with an address of the group, the one with the MAC 02:00:00:00:00:01; remove the address there",
+            (
+                "b sees another host with an address of the group, the one with the MAC 02:00:00:00:00:01; remove the "
+                "address there"
+            ),
             True,
             "b",
         ),
@@ -201,7 +210,7 @@ def test_complaints(cluster: Cluster) -> None:
     ]
 
 
-def test_a_complaint_that_comes_back_is_told_again(cluster: Cluster) -> None:
+def test_a_warning_that_comes_back_is_reported_again(cluster: Cluster) -> None:
     failing = [{"name": "web", "passing": False, "message": "refused"}]
     cluster.reconcile()
     names = set()
@@ -215,26 +224,29 @@ def test_a_complaint_that_comes_back_is_told_again(cluster: Cluster) -> None:
 
 def test_a_key_that_was_replaced(cluster: Cluster) -> None:
     cluster.apply_group("web", priorities=RANKED, annotations={"kubecarp.io/rotate-key": "now"})
-    note = "every member signs with key-2 of Secret kubecarp-key-web in the operator's namespace; key-1 is not accepted any more"
-    assert told(cluster) == [("KeyRotated", note, False, "")]
+    note = (
+        "every member signs with key-2 of Secret kubecarp-key-web in the operator's namespace; key-1 is not accepted "
+        "any more"
+    )
+    assert reported(cluster) == [("KeyRotated", note, False, "")]
 
 
 def test_a_handover_that_the_master_refuses(cluster: Cluster) -> None:
     ask_handover(cluster, "b")
     cluster.reconcile()
     seen(cluster, "a", handover={"id": cluster.time, "result": "Refused", "message": "nobody else is ready"})
-    assert told(cluster) == [("HandoverRefused", "a did not hand over: nobody else is ready", True, "a")]
+    assert reported(cluster) == [("HandoverRefused", "a did not hand over: nobody else is ready", True, "a")]
 
 
 @pytest.mark.parametrize("to, why", [("z", "z is not a member of the group"), ("a", "a has the addresses already")])
-def test_a_handover_that_cannot_be(cluster: Cluster, to: str, why: str) -> None:
+def test_a_handover_to_an_invalid_successor(cluster: Cluster, to: str, why: str) -> None:
     cluster.reconcile()
     ask_handover(cluster, to)
-    assert told(cluster) == [("HandoverRefused", f"a did not hand over: {why}", True, "a")]
+    assert reported(cluster) == [("HandoverRefused", f"a did not hand over: {why}", True, "a")]
     assert not any("handover" in entry for entry in cluster.entries("web").values())
 
 
-def test_an_operator_that_starts_tells_nothing_of_what_was(cluster: Cluster) -> None:
+def test_a_restarted_operator_repeats_no_event(cluster: Cluster) -> None:
     seen(
         cluster, "c", authenticationFailed=True, healthChecks=[{"name": "web", "passing": False, "message": "refused"}]
     )
@@ -247,7 +259,7 @@ def test_an_operator_that_starts_tells_nothing_of_what_was(cluster: Cluster) -> 
 
 
 @pytest.mark.parametrize("lost", [Kind.SECRET, Kind.CARP_NODE, Kind.GROUP])
-def test_what_is_told_again_because_writing_failed_has_the_same_name(lost: Kind) -> None:
+def test_an_event_that_is_retried_has_the_same_name(lost: Kind) -> None:
     cluster = Cluster()
     cluster.settle()
     cluster.apply_group("web", priorities=RANKED)
@@ -266,7 +278,7 @@ def test_what_is_told_again_because_writing_failed_has_the_same_name(lost: Kind)
     assert len({event.name for event in cluster.events}) == len(notes)
 
 
-def test_a_name_says_the_group_and_follows_from_what_is_told() -> None:
+def test_the_name_of_an_event_is_derived_from_its_group_and_content() -> None:
     event = Event(group="web", uid="1", reason=EventReason.ACCEPTED, action="Accept", note="fine", when="x")
     assert event.name.startswith("web.")
     assert len(event.name) == len("web.") + 16
@@ -279,7 +291,7 @@ def test_a_name_says_the_group_and_follows_from_what_is_told() -> None:
     assert len({event.name, *(other.name for other in others)}) == 5
 
 
-def test_every_way_to_become_master_has_its_words() -> None:
+def test_every_way_to_become_master_has_a_message() -> None:
     ways = [reason.value for table in TRANSITIONS.values() for reason, state in table.items() if state is State.MASTER]
     status = {"master": {"node": "a", "since": "now"}, "summary": {"addresses": "x"}, "conditions": []}
     for why in ways:
@@ -288,10 +300,10 @@ def test_every_way_to_become_master_has_its_words() -> None:
         ]
         before = group(status={"conditions": conditions, "master": {"node": "b"}})
         (event,) = transition_events(before, status | {"conditions": conditions}, {"a": report(reason=why)})
-        assert why not in event.note, "a word for programs is no sentence"
+        assert why not in event.note, "a reason code is not a message"
 
 
-def test_an_unknown_way_is_told_as_it_is() -> None:
+def test_an_unknown_reason_code_is_shown_as_it_is() -> None:
     conditions = [
         {"type": kind, "status": "False", "reason": "x", "message": "x", "lastTransitionTime": ""}
         for kind in ("Accepted", "SplitBrain")
@@ -316,7 +328,7 @@ def test_an_avoided_host_gets_one_event_however_many_nodes_avoid_it(cluster):
     assert events_after("b") == [("Node", "c", "HostUsedAgain")]
 
 
-def test_every_reason_of_an_event_is_told_somewhere_here() -> None:
+def test_every_event_reason_is_tested() -> None:
     here = Path(__file__).read_text()
     of_services = {
         EventReason.ADDRESS_NOT_ASSIGNED,

@@ -8,16 +8,16 @@ from lab.service_world import ServiceWorld
 from lab.world import Cluster
 
 
-def standing(cluster, name="web", kind=Kind.GROUP):
-    """The generation that is Ready, then each obstacle."""
+def rollout_state(cluster, name="web", kind=Kind.GROUP):
+    """The generation that is Ready, then each Stalled or Reconciling condition."""
     body = cluster.objects[kind][name]
     ready = condition(body, "Ready")
-    obstacles = [
+    rollout_conditions = [
         "{type} {reason}".format(**found)
         for found in body["status"]["conditions"]
         if found["type"] in ("Reconciling", "Stalled")
     ]
-    return [ready["observedGeneration"] if ready["status"] == "True" else None, *obstacles]
+    return [ready["observedGeneration"] if ready["status"] == "True" else None, *rollout_conditions]
 
 
 @pytest.fixture
@@ -31,13 +31,13 @@ def cluster():
 def test_ready_stays_at_the_generation_that_runs(cluster):
     cluster.apply_group("web", "10.77.0.100", "10.77.0.1")
     cluster.settle()
-    assert standing(cluster) == [1, "Stalled NodeAddress"]
+    assert rollout_state(cluster) == [1, "Stalled NodeAddress"]
     cluster.apply_group("web", "10.77.0.100", "10.77.0.101")
     cluster.restart()
     cluster.reconcile()
-    assert standing(cluster) == [1, "Reconciling Pending"]
+    assert rollout_state(cluster) == [1, "Reconciling Pending"]
     cluster.settle()
-    assert standing(cluster) == [3]
+    assert rollout_state(cluster) == [3]
 
 
 def test_a_change_waits_for_a_slow_backup_but_not_for_a_dead_one(cluster):
@@ -45,10 +45,10 @@ def test_a_change_waits_for_a_slow_backup_but_not_for_a_dead_one(cluster):
     cluster.agents[backup].reporting = False
     cluster.apply_group("web", "10.77.0.101")
     cluster.settle()
-    assert standing(cluster) == [1, "Reconciling Pending"]
+    assert rollout_state(cluster) == [1, "Reconciling Pending"]
     cluster.add_node(backup, ready=False)
     cluster.settle()
-    assert standing(cluster) == [2]
+    assert rollout_state(cluster) == [2]
 
 
 def test_a_change_waits_for_a_node_that_has_to_leave(cluster):
@@ -58,26 +58,26 @@ def test_a_change_waits_for_a_node_that_has_to_leave(cluster):
     cluster.agents[leaving].reporting = False
     cluster.apply_group("web", nodeSelector={"matchLabels": {"role": "edge"}})
     cluster.settle()
-    assert standing(cluster) == [1, "Reconciling Pending"]
+    assert rollout_state(cluster) == [1, "Reconciling Pending"]
     cluster.agents[leaving].reporting = True
     cluster.settle()
-    assert standing(cluster) == [2]
+    assert rollout_state(cluster) == [2]
 
 
 def test_a_cordon_begins_no_rollout(cluster):
     cluster.add_node("a", cordoned=True)
     cluster.reconcile()
     assert cluster.condition("web", "Programmed")[1] == "Pending"
-    assert standing(cluster) == [1]
+    assert rollout_state(cluster) == [1]
 
 
 def test_a_group_that_comes_before_the_agents_and_its_secret_is_not_stalled():
     cluster = Cluster()
     cluster.apply_group("web", authentication={"secretRef": {"name": "later"}})
     cluster.reconcile()
-    assert standing(cluster) == [None, "Reconciling NoEligibleNode"]
+    assert rollout_state(cluster) == [None, "Reconciling NoEligibleNode"]
     cluster.settle()
-    assert standing(cluster) == [None, "Reconciling SecretNotFound"]
+    assert rollout_state(cluster) == [None, "Reconciling SecretNotFound"]
 
 
 @pytest.mark.parametrize("typo", [{"interface": {"name": "eht0"}}, {"nodeSelector": {"matchLabels": {"role": "egde"}}}])
@@ -88,17 +88,17 @@ def test_a_pool_follows_its_groups(typo):
     world.rest()
     world.begin()
     world.work()
-    assert standing(world, "lan", Kind.POOL) == [1]
+    assert rollout_state(world, "lan", Kind.POOL) == [1]
     world.pool("lan", "10.77.0.200", group=typo)
     world.work()
-    assert standing(world, "lan", Kind.POOL)[0] != 2
+    assert rollout_state(world, "lan", Kind.POOL)[0] != 2
     world.rest()
-    assert standing(world, "lan", Kind.POOL)[1:] == ["Stalled GroupRefused"]
+    assert rollout_state(world, "lan", Kind.POOL)[1:] == ["Stalled GroupRefused"]
     world.pool("lan", "10.77.0.200", group={"advertisementInterval": "300ms"})
     world.work()
-    assert standing(world, "lan", Kind.POOL)[1:] == ["Reconciling Pending"]
+    assert rollout_state(world, "lan", Kind.POOL)[1:] == ["Reconciling Pending"]
     world.rest()
-    assert standing(world, "lan", Kind.POOL) == [3]
+    assert rollout_state(world, "lan", Kind.POOL) == [3]
 
 
 @pytest.mark.parametrize("typo", [{"interface": {"name": "eht0"}}, {"nodeSelector": {"matchLabels": {"role": "egde"}}}])
@@ -106,10 +106,10 @@ def test_a_pool_shows_a_typing_error_before_its_first_service(typo):
     world = ServiceWorld()
     world.pool("lan", "10.77.0.200", group=typo)
     world.rest()
-    assert standing(world, "lan", Kind.POOL) == [None, "Stalled GroupRefused"]
+    assert rollout_state(world, "lan", Kind.POOL) == [None, "Stalled GroupRefused"]
     world.pool("lan", "10.77.0.254-255", "10.77.0.200", group={"network": {"routes": ["default via 10.77.0.254"]}})
     world.rest()
-    assert standing(world, "lan", Kind.POOL) == [2]
+    assert rollout_state(world, "lan", Kind.POOL) == [2]
 
 
 @pytest.mark.parametrize("status", [{}, None], ids=["installation", "upgrade"])
@@ -123,7 +123,7 @@ def test_a_pool_is_not_stalled_while_its_sidecars_start(status):
     world.pool("lan", "10.77.0.200", group={"interface": {"name": "eth0"}})
     world.service("web")
     world.rest()
-    assert standing(world, "lan", Kind.POOL) == [None, "Reconciling GroupRefused"]
+    assert rollout_state(world, "lan", Kind.POOL) == [None, "Reconciling GroupRefused"]
     agent.up = agent.reporting = True
     world.rest()
-    assert standing(world, "lan", Kind.POOL) == [1]
+    assert rollout_state(world, "lan", Kind.POOL) == [1]

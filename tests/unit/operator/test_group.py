@@ -1,4 +1,4 @@
-"""Reading a CarpGroup: every field, every default, and what slipped through the schema."""
+"""Parsing a CarpGroup: every field, every default, and errors that the schema does not catch."""
 
 from ipaddress import ip_address
 from typing import Any
@@ -164,7 +164,7 @@ def test_health_checks(check: dict[str, Any], expected: HealthCheck) -> None:
     ],
     ids=repr,
 )
-def test_what_slipped_through_names_the_group(spec: Any) -> None:
+def test_a_parse_error_names_the_group(spec: Any) -> None:
     with pytest.raises(BadObject, match="CarpGroup web cannot be read"):
         read_group({"metadata": {"name": "web"}, "spec": spec})
 
@@ -195,7 +195,7 @@ def test_a_status_that_is_not_there_is_an_empty_one() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "now", "2026-11-25", "2026-11-25T12:00:00", "2026-13-25T12:00:00Z", None, 7])
-def test_what_is_no_time(text: Any) -> None:
+def test_invalid_times(text: Any) -> None:
     assert parse_time(text) is None
 
 

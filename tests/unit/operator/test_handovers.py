@@ -1,4 +1,4 @@
-"""A handover that somebody asked for: passed on to the master once, and not for ever."""
+"""A requested handover is forwarded to the master once, and expires."""
 
 from typing import Any
 
@@ -92,7 +92,7 @@ def test_a_handover_that_nobody_carried_out_is_taken_back(cluster: Cluster) -> N
     assert cluster.plan().again_in_s is None
 
 
-def test_nor_is_taking_it_back_forgotten_when_it_cannot_be_written(cluster: Cluster) -> None:
+def test_withdrawing_a_handover_is_retried_after_a_failed_write(cluster: Cluster) -> None:
     ask(cluster)
     cluster.reconcile()
     cluster.reconcile()
@@ -163,7 +163,7 @@ def test_a_handover_waits_for_a_master(cluster: Cluster) -> None:
     assert list(passed_on(cluster)) == ["b"]
 
 
-def test_the_successor_is_not_asked_when_the_receipt_of_the_old_master_is_late(cluster):
+def test_the_request_is_not_forwarded_to_the_successor_if_the_old_master_reports_late(cluster):
     ask(cluster)
     cluster.reconcile()
     (master,) = passed_on(cluster)

@@ -1,4 +1,4 @@
-"""Keys: made once, taken from a user's Secret, and replaced so that nobody ever signs with what another would refuse."""
+"""Keys are generated or taken from a user's Secret, and rotated so that all members always accept each other."""
 
 import base64
 from collections.abc import Iterator
@@ -67,7 +67,7 @@ def test_without_a_secret_of_the_user_there_is_no_source() -> None:
         pytest.param(STRICT, {"key": ONE.decode().encode("utf-16")}, ONE, id="saved by PowerShell"),
     ],
 )
-def test_what_a_user_may_write(authentication: dict[str, object], entries: dict[str, bytes], key: bytes) -> None:
+def test_accepted_key_formats(authentication: dict[str, object], entries: dict[str, bytes], key: bytes) -> None:
     assert source_key(group(authentication=authentication), {"mine": entries}) == key
 
 
@@ -78,7 +78,8 @@ def test_what_a_user_may_write(authentication: dict[str, object], entries: dict[
             STRICT,
             {"other": {"key": ONE}},
             Reason.SECRET_NOT_FOUND,
-            "Secret mine is not in the operator's namespace; create it there, or leave secretRef out to have a key made",
+            "Secret mine is not in the operator's namespace; create it there, or leave secretRef out to have a key "
+            "made",
             id="no Secret",
         ),
         pytest.param(STRICT, {"mine": {}}, Reason.KEY_MISSING, "Secret mine has no entry key; add it", id="no key"),
@@ -136,7 +137,7 @@ def test_what_a_user_may_write(authentication: dict[str, object], entries: dict[
         ),
     ],
 )
-def test_what_is_no_key(
+def test_invalid_keys(
     authentication: dict[str, object], secrets: dict[str, dict[str, bytes]], reason: Reason, message: str
 ) -> None:
     assert source_key(group(authentication=authentication), secrets) == Refusal(reason, message)
@@ -154,7 +155,7 @@ def test_the_first_ring_has_one_key() -> None:
 
 
 @pytest.mark.parametrize("settled", [True, False])
-def test_with_one_key_nothing_is_to_do(settled: bool) -> None:
+def test_a_ring_with_one_key_does_not_change(settled: bool) -> None:
     assert step(ring(key_1=ONE), settled=settled) is None
     assert step(ring(key_1=ONE), ONE, settled=settled) is None
 
@@ -211,11 +212,11 @@ def test_no_name_ever_stands_for_two_keys(known: tuple[str, ...]) -> None:
         pytest.param(ring(sign="", key_4=ONE), id="that does not say what signs"),
     ],
 )
-def test_a_ring_that_cannot_be_used_is_made_anew(broken: KeyRing) -> None:
+def test_an_unusable_ring_is_replaced(broken: KeyRing) -> None:
     assert step(broken) == ring("key-5", key_5=THREE)
 
 
-def test_an_empty_ring_is_made_anew() -> None:
+def test_an_empty_ring_is_replaced() -> None:
     assert step(ring(sign="")) == ring("key-1", key_1=THREE)
 
 
@@ -269,7 +270,7 @@ def test_a_ring_that_was_deleted_while_no_operator_ran_gets_another_name() -> No
     assert {entry["authentication"]["sign"] for entry in cluster.entries("web").values()} == {"key-2"}
 
 
-def test_a_group_that_was_made_anew_gets_a_key_of_its_own() -> None:
+def test_a_recreated_group_gets_a_new_key() -> None:
     cluster = running()
     ring_before = cluster.objects[Kind.SECRET]["kubecarp-key-web"]
     cluster.delete(Kind.GROUP, "web")
@@ -303,7 +304,9 @@ def test_a_node_that_left_and_still_runs_the_group_holds_a_rotation_up() -> None
 
 
 class Rotation(RuleBasedStateMachine):
-    """Members follow and report late and in any order, the operator is restarted and loses writes, users change their minds."""
+    """Members follow and report late and in any order, the operator is restarted and loses writes, users change their
+    minds.
+    """
 
     @initialize(named=st.booleans(), strict=st.booleans())
     def begin(self, named: bool, strict: bool) -> None:

@@ -45,10 +45,10 @@ class Cluster:
     def marked_after(self, seconds):
         self.judge()
         self.now_s += seconds
-        verdicts = self.judge()
-        for verdict in verdicts.values():
-            self.silences.close(verdict)
-        return "".join(sorted(verdicts))
+        decisions = self.judge()
+        for decision in decisions.values():
+            self.silences.close(decision)
+        return "".join(sorted(decisions))
 
 
 @pytest.mark.parametrize(
@@ -277,7 +277,10 @@ def test_a_pod_is_marked_if_its_name_stays_in_dns(publishes):
 
 
 class LaggingApi:
-    """The hosts c and d have one pod each of a Service. Its EndpointSlice never changes, as while no controller manager leads."""
+    """The hosts c and d have one pod each of a Service.
+
+    Its EndpointSlice never changes, as while no controller manager leads.
+    """
 
     def __init__(self):
         self.spec = {}

@@ -21,7 +21,9 @@ T = 1_790_000_000.0
 
 
 class Scene:
-    """Three nodes, 10.77.0.1 to .3, and what they report; ``look`` says who is master, and remembers it as the operator does."""
+    """Three nodes, 10.77.0.1 to .3, and what they report; ``look`` says who is master, and remembers it as the operator
+    does.
+    """
 
     def __init__(self) -> None:
         self.nodes: dict[str, Node] = {}
@@ -69,7 +71,7 @@ def test_without_reports_nobody_is_master() -> None:
     assert Scene().says("a", "Backup").says("b", "Init").says("c", "Handover").look() == MasterStatus()
 
 
-def test_the_one_that_says_so() -> None:
+def test_a_single_claimant_is_master() -> None:
     assert Scene().says("a").hears("b", "10.77.0.1").look() == MasterStatus(node="a")
 
 
@@ -77,26 +79,26 @@ def test_a_claim_of_a_node_that_is_not_ready_does_not_count() -> None:
     assert Scene().says("a").not_ready("a").look() == MasterStatus()
 
 
-def test_nor_does_one_of_a_node_that_is_gone() -> None:
+def test_a_claim_of_a_deleted_node_does_not_count() -> None:
     scene = Scene().says("a")
     del scene.nodes["a"]
     assert scene.look() == MasterStatus()
 
 
 @pytest.mark.parametrize("source", ["10.77.0.1", "192.0.2.1"], ids=["its InternalIP", "an address of its interface"])
-def test_unless_a_live_member_hears_it(source: str) -> None:
+def test_a_claim_counts_if_a_live_member_receives_its_adverts(source: str) -> None:
     assert Scene().says("a").not_ready("a").hears("b", source).look() == MasterStatus(node="a")
 
 
-def test_a_dead_member_hears_nothing() -> None:
+def test_the_report_of_a_dead_member_confirms_no_claim() -> None:
     assert Scene().says("a").not_ready("a").hears("b", "10.77.0.1").not_ready("b").look() == MasterStatus()
 
 
-def test_what_a_node_hears_of_itself_is_no_witness() -> None:
+def test_a_node_cannot_confirm_its_own_claim() -> None:
     assert Scene().says("a", master_source="10.77.0.1", master_is_local=True).not_ready("a").look() == MasterStatus()
 
 
-def test_a_member_that_hears_another_one_is_no_witness_either() -> None:
+def test_adverts_of_another_node_confirm_no_claim() -> None:
     assert Scene().says("a").not_ready("a").hears("b", "10.77.0.3").look() == MasterStatus()
 
 
@@ -131,7 +133,7 @@ CALL = int((T + SETTLE_S) * 1000)
 BOTH = {"a": CALL, "b": CALL}
 
 
-def test_after_a_second_everybody_who_claims_it_is_asked_once(scene: Scene) -> None:
+def test_after_a_second_each_claimant_gets_one_roll_call(scene: Scene) -> None:
     masters = scene.says("c", "Backup").look(T + SETTLE_S)
     assert masters == MasterStatus(node="b", roll_calls=BOTH, again_in_s=ROLL_CALL_TIMEOUT_S)
     assert scene.look(T + 1.5) == MasterStatus(node="b", roll_calls=BOTH, again_in_s=ROLL_CALL_TIMEOUT_S), (
@@ -140,7 +142,7 @@ def test_after_a_second_everybody_who_claims_it_is_asked_once(scene: Scene) -> N
     assert scene.called(masters).look(T + 2.5) == MasterStatus(node="b", again_in_s=ROLL_CALL_TIMEOUT_S - 1)
 
 
-def test_who_does_not_answer_is_history(scene: Scene) -> None:
+def test_a_claimant_that_does_not_answer_is_unresponsive(scene: Scene) -> None:
     """With a clock that was ahead, a dead master used to stay master until Kubernetes called its node not ready."""
     scene.called(scene.look(T + 1)).answers("b")
     assert scene.look(T + 1.5) == MasterStatus(node="b", again_in_s=ROLL_CALL_TIMEOUT_S - 0.5)
@@ -170,7 +172,7 @@ def test_if_nobody_answers_the_newest_is_still_the_best_guess(scene: Scene) -> N
     assert scene.look(T + 1 + ROLL_CALL_TIMEOUT_S) == MasterStatus(node="b", unresponsive=("a",))
 
 
-def test_a_newer_claim_makes_it_a_new_question(scene: Scene) -> None:
+def test_a_newer_claim_restarts_the_roll_call(scene: Scene) -> None:
     scene.called(scene.look(T + 1)).answers("a", "b").look(T + 2)
     assert scene.says("c", at=T + 30).look(T + 30) == MasterStatus(node="c", again_in_s=SETTLE_S)
     assert scene.look(T + 31) == MasterStatus(
@@ -178,7 +180,7 @@ def test_a_newer_claim_makes_it_a_new_question(scene: Scene) -> None:
     )
 
 
-def test_a_roll_call_is_always_a_larger_number(scene: Scene) -> None:
+def test_the_roll_call_counter_always_grows(scene: Scene) -> None:
     """An operator before this one, whose clock was ahead, has asked already."""
     scene.carp_nodes["a"] = replace(scene.carp_nodes["a"], roll_call=CALL + 3_600_000)
     assert scene.look(T + 1).roll_calls == {"a": CALL + 3_600_001, "b": CALL}

@@ -1,4 +1,4 @@
-"""Nodes that come, go, and are in trouble: who stays a member, and what the others know of it."""
+"""Which nodes stay members when nodes are added, removed or fail, and what the status says about them."""
 
 import pytest
 
@@ -75,15 +75,15 @@ def test_kubelets_that_lost_the_api_server_make_no_dead_masters(cluster: Cluster
     status, reason, message = cluster.condition("web", "Ready")
     assert (status, reason) == ("Unknown", "NoReadyNode")
     assert message.startswith(f"{master} was the last master, but Kubernetes calls no node of the group ready")
-    told = f"it is unknown whether {master} is still master: its node is not ready or gone, and no other member is"
-    assert [(str(event.reason), event.note) for event in cluster.events] == [("MasterLost", told)]
+    reported = f"it is unknown whether {master} is still master: its node is not ready or gone, and no other member is"
+    assert [(str(event.reason), event.note) for event in cluster.events] == [("MasterLost", reported)]
 
 
 @pytest.mark.parametrize("restart", [False, True], ids=["", "and the operator is another one"])
-@pytest.mark.parametrize("trouble", ["not ready", "no interface", "no report", "sidecar ended"])
-def test_trouble_of_a_node_removes_nobody(cluster: Cluster, trouble: str, restart: bool) -> None:
+@pytest.mark.parametrize("failure", ["not ready", "no interface", "no report", "sidecar ended"])
+def test_a_failing_node_stays_a_member(cluster: Cluster, failure: str, restart: bool) -> None:
     before = cluster.entries("web")
-    match trouble:
+    match failure:
         case "not ready":
             cluster.add_node("a", ready=False)
         case "no interface":
@@ -125,7 +125,7 @@ def test_a_dead_master_is_no_member_in_reserve_long_before_kubernetes_notices(cl
 
 
 @pytest.mark.parametrize("restart", [False, True], ids=["", "and the operator is another one"])
-def test_nobody_forgets_the_peer_of_a_node_in_trouble(restart: bool) -> None:
+def test_a_failing_node_stays_in_the_lists_of_peers(restart: bool) -> None:
     cluster = Cluster(())
     for number, name in enumerate(NODES, 1):
         cluster.add_node(name, f"192.0.2.{number}")
@@ -155,7 +155,7 @@ def test_nodes_come_and_go(cluster: Cluster) -> None:
     assert cluster.status("web")["summary"]["members"] == "3/3"
 
 
-def test_a_node_that_was_made_anew_owns_its_carp_node_again(cluster: Cluster) -> None:
+def test_a_recreated_node_owns_its_carp_node_again(cluster: Cluster) -> None:
     cluster.objects[Kind.NODE]["a"]["metadata"]["uid"] = "uid-new"
     cluster.restart()
     cluster.reconcile()

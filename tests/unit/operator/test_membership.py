@@ -48,7 +48,7 @@ def test_a_node_with_the_network_is_a_member() -> None:
         ),
     ],
 )
-def test_a_no_has_a_reason(
+def test_each_ineligible_node_has_a_reason(
     spec: dict[str, Any], labels: dict[str, str], seen_of_it: CarpNode | None, reason: str
 ) -> None:
     one = group("web", **spec)
@@ -128,7 +128,7 @@ def test_a_cluster_without_nodes_has_no_member() -> None:
     )
 
 
-def test_a_node_is_judged_again_by_itself() -> None:
+def test_a_single_node_can_be_evaluated_again() -> None:
     one = group("web", nodeSelector={"matchLabels": {"zone": "x"}})
     here = seen(one, (node("a", labels={"zone": "x"}), carp_node("a", ETH0)), (node("b"), carp_node("b", ETH0)))
     membership = select_members(one, here)

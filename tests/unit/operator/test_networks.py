@@ -73,14 +73,14 @@ def test_networks_are_those_of_the_interfaces() -> None:
         pytest.param(("10.77.0.9", "10.77.0.8"), None, {"interface of 10.77.0.9"}, id="its first address"),
     ],
 )
-def test_networks_while_no_member_has_told_any(
+def test_networks_before_any_member_has_reported(
     addresses: tuple[str, ...], interface_name: str | None, expected: set[str]
 ) -> None:
     spec: dict[str, Any] = {"interface": {"name": interface_name}} if interface_name else {}
     assert networks_of(placement_of(group("web", *addresses, **spec)), [None]) == expected
 
 
-def test_an_entry_of_a_carp_node_has_a_place_too() -> None:
+def test_an_entry_of_a_carp_node_has_a_placement() -> None:
     for spec in ({"name": "eth1"}, {"pattern": "^e"}, {}):
         of_group = placement_of(group("web", "10.77.0.9", interface=spec))
         entry = {"addresses": ["10.77.0.9"], "interface": of_group.interface, "interfacePattern": of_group.pattern}

@@ -110,10 +110,10 @@ def test_maintenance_is_what_reads_like_yes(text: str, on: bool) -> None:
     assert node(metadata={"name": "a", "annotations": {"kubecarp.io/maintenance": text}}).maintenance is on
 
 
-def test_what_is_no_address_is_left_out() -> None:
+def test_invalid_addresses_are_skipped() -> None:
     """Kubernetes takes any text for the address of a Node."""
-    told = [{"type": "InternalIP", "address": text} for text in ("node-a.example", "10.0.0.1")]
-    assert node(status={"addresses": told}).addresses == ("10.0.0.1",)
+    reported = [{"type": "InternalIP", "address": text} for text in ("node-a.example", "10.0.0.1")]
+    assert node(status={"addresses": reported}).addresses == ("10.0.0.1",)
 
 
 @pytest.mark.parametrize("body", [{}, {"metadata": {}}])

@@ -64,7 +64,7 @@ def test_a_ring_is_written_before_the_carp_nodes_that_name_its_keys() -> None:
     ]
 
 
-def test_the_best_is_told_first_so_that_it_becomes_master() -> None:
+def test_the_best_member_is_written_first_so_that_it_becomes_master() -> None:
     cluster = Cluster()
     cluster.settle()
     cluster.apply_group("web", priorities=[{"node": "b", "priority": 255}, {"node": "c", "priority": 100}])
@@ -126,7 +126,7 @@ def test_a_heartbeat_changes_nothing(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("kind, name", [(Kind.SECRET, "kubecarp-key-db"), (Kind.CARP_NODE, "b"), (Kind.GROUP, "db")])
-def test_a_write_that_was_lost_is_made_good(cluster: Cluster, kind: Kind, name: str) -> None:
+def test_a_lost_write_is_repeated(cluster: Cluster, kind: Kind, name: str) -> None:
     cluster.apply_group("db", "10.77.0.101")
     cluster.reconcile(lambda one, other: (one, other) == (kind, name))
     cluster.settle()
@@ -185,7 +185,7 @@ def test_a_deleted_group_leaves_nothing(cluster: Cluster) -> None:
     assert cluster.rings() == ["kubecarp-key-db"]
 
 
-def test_nor_does_one_that_was_deleted_while_no_operator_ran(cluster: Cluster) -> None:
+def test_a_group_that_was_deleted_while_no_operator_ran_leaves_nothing(cluster: Cluster) -> None:
     cluster.delete(Kind.GROUP, "web")
     cluster.restart()
     cluster.reconcile()
@@ -193,7 +193,7 @@ def test_nor_does_one_that_was_deleted_while_no_operator_ran(cluster: Cluster) -
 
 
 @pytest.mark.parametrize("restart", [False, True])
-def test_a_group_that_is_made_anew_is_a_new_group(cluster: Cluster, restart: bool) -> None:
+def test_a_recreated_group_is_a_new_group(cluster: Cluster, restart: bool) -> None:
     cluster.delete(Kind.GROUP, "web")
     cluster.apply_group("web", vhid=9)
     if restart:
@@ -240,7 +240,7 @@ def test_a_secret_that_goes_leaves_its_copy_working(cluster: Cluster) -> None:
 # ---- more than one that calls itself master ---------------------------------------------------------------------
 
 
-def test_a_split_brain_is_found_by_asking_and_shown_until_it_ends(cluster: Cluster) -> None:
+def test_a_split_brain_is_found_by_a_roll_call_and_shown_until_it_ends(cluster: Cluster) -> None:
     cluster.settle()
     master = cluster.status("web")["master"]["node"]
     rival = next(name for name in NODES if name != master)
@@ -275,40 +275,40 @@ def test_a_split_brain_is_found_by_asking_and_shown_until_it_ends(cluster: Clust
 
 def test_a_host_that_died_is_asked_once_and_then_forgotten(cluster: Cluster) -> None:
     master = cluster.status("web")["master"]["node"]
-    heir = cluster.status("web")["successor"]
+    successor = cluster.status("web")["successor"]
     cluster.agents[master].reporting = False
     cluster.now += 100
-    cluster.agents[heir].set_state("web", "Master", "master-host-dead")
-    cluster.agents[heir].report()
+    cluster.agents[successor].set_state("web", "Master", "master-host-dead")
+    cluster.agents[successor].report()
     cluster.reconcile()
     cluster.now += 1
     cluster.reconcile()
-    cluster.agents[heir].follow()
-    cluster.agents[heir].report()
+    cluster.agents[successor].follow()
+    cluster.agents[successor].report()
     for _ in range(3):
         cluster.now += 3
         cluster.reconcile()
-        assert cluster.status("web")["master"]["node"] == heir
+        assert cluster.status("web")["master"]["node"] == successor
         assert cluster.condition("web", "SplitBrain")[0] == "False"
     assert cluster.plan().again_in_s is None
     assert cluster.status("web")["transitions"] == 2
 
 
-def test_a_handover_is_not_told_as_a_lost_master(cluster: Cluster) -> None:
-    master, heir = cluster.status("web")["master"]["node"], cluster.status("web")["successor"]
+def test_a_handover_is_not_reported_as_a_lost_master(cluster: Cluster) -> None:
+    master, successor = cluster.status("web")["master"]["node"], cluster.status("web")["successor"]
     cluster.now += 100
     cluster.events.clear()
     cluster.agents[master].set_state("web", "Backup", "successor-heard")
     cluster.agents[master].report()
     plan = cluster.reconcile()
     assert (plan.statuses, plan.events, plan.again_in_s) == ((), (), 1.0)
-    cluster.agents[heir].set_state("web", "Master", "master-bowed-out")
-    cluster.agents[heir].report()
+    cluster.agents[successor].set_state("web", "Master", "master-bowed-out")
+    cluster.agents[successor].report()
     cluster.reconcile()
     assert [str(event.reason) for event in cluster.events] == ["Handover"]
 
 
-def test_a_master_that_nobody_succeeds_is_told_a_second_later(cluster: Cluster) -> None:
+def test_a_master_without_a_successor_is_reported_a_second_later(cluster: Cluster) -> None:
     master = cluster.status("web")["master"]["node"]
     cluster.now += 100
     cluster.events.clear()
@@ -321,7 +321,7 @@ def test_a_master_that_nobody_succeeds_is_told_a_second_later(cluster: Cluster) 
     assert cluster.plan().again_in_s is None
 
 
-def test_a_write_that_time_brought_about_is_made_good_too(cluster: Cluster) -> None:
+def test_a_lost_write_that_a_timer_caused_is_repeated_too(cluster: Cluster) -> None:
     """Nothing changed in the world, so there is nothing to give back when writing fails."""
     master = cluster.status("web")["master"]["node"]
     cluster.now += 100

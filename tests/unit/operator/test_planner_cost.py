@@ -1,4 +1,4 @@
-"""What a plan costs in a large cluster, in processor time: one report or one change must not cost what everything costs."""
+"""The processor time of a plan in a large cluster: a single change must cost much less than a full plan."""
 
 import gc
 import time
@@ -67,7 +67,7 @@ def timed(cluster: Cluster, happens: Callable[[], object]) -> tuple[float, Plan]
 
 
 @pytest.mark.parametrize("what", LIMITS_MS)
-def test_a_plan_costs(costs: dict[str, float], what: str, record_property: Callable[[str, object], None]) -> None:
+def test_the_cost_of_a_plan(costs: dict[str, float], what: str, record_property: Callable[[str, object], None]) -> None:
     print(f"{GROUPS} groups on {NODES} nodes: {what}: {costs[what]:.1f} ms")
     record_property(f"plan of {what}, ms", round(costs[what], 1))
     assert costs[what] < LIMITS_MS[what]

@@ -39,7 +39,7 @@ SPECS = st.fixed_dictionaries(
 
 
 class Operators(RuleBasedStateMachine):
-    """Users, nodes, agents and operators at cross purposes; ``teardown`` lets them come to rest and looks what is left."""
+    """Users, nodes, agents and operators act at random. ``teardown`` lets them settle and checks the result."""
 
     @initialize(last_vhid=st.integers(1, 4))
     def begin(self, last_vhid: int) -> None:
@@ -213,7 +213,7 @@ class Operators(RuleBasedStateMachine):
         )
 
     def nobody_shares(self) -> None:
-        """Now that every node is on both networks and tells it: each address and each VHID of a network has one owner."""
+        """Once every node reports both networks, each address and each VHID of a network belongs to one group."""
         owners: dict[object, str] = {}
         for name in self.cluster.objects[Kind.GROUP]:
             for entry in self.cluster.entries(name).values():

@@ -1,4 +1,4 @@
-"""Ranks: named as given, the others below, far apart, and in another order for every group."""
+"""Ranks follow explicit priorities. Other nodes get worse ranks, far apart, in a different order for each group."""
 
 import itertools
 from collections import Counter
@@ -37,7 +37,7 @@ def test_ranks_are_distinct_and_named_ones_as_given(nodes: set[str], wished: dic
 
 
 @given(NAMES, st.randoms())
-def test_the_order_in_which_nodes_are_told_is_nothing(nodes: set[str], random: object) -> None:
+def test_the_order_of_the_nodes_does_not_matter(nodes: set[str], random: object) -> None:
     shuffled = sorted(nodes)
     random.shuffle(shuffled)  # type: ignore[attr-defined]
     assert rank_members("web", shuffled, {}) == rank_members("web", nodes, {})
@@ -52,7 +52,9 @@ def test_up_to_sixteen_are_a_full_step_apart(count: int) -> None:
 
 @pytest.mark.parametrize("count, wide", [(17, 15), (50, 13), (100, 10), (128, 8), (255, 0)])
 def test_of_more_the_best_are_a_full_step_apart(count: int, wide: int) -> None:
-    """One of the best takes over: with half of a hundred nodes dead, one of the first ten in all but a thousandth of the groups."""
+    """One of the best takes over: with half of a hundred nodes dead, one of the first ten in all but a thousandth of
+    the groups.
+    """
     ranks = rank_members("web", [f"node-{number}" for number in range(count)], {})
     assert distances(ranks) == [WIDEST_STEP] * wide + [1] * (count - 1 - wide)
     assert min(ranks.values()) == 0
@@ -69,7 +71,7 @@ def test_of_more_the_best_are_a_full_step_apart(count: int, wide: int) -> None:
         pytest.param({"x": 2}, 3, [205, 221, 237, 253], id="above the named when there is no room below"),
     ],
 )
-def test_where_the_others_go(priorities: dict[str, int], count: int, expected: list[int]) -> None:
+def test_ranks_of_nodes_without_a_priority(priorities: dict[str, int], count: int, expected: list[int]) -> None:
     ranks = rank_members("web", [*priorities, *(f"node-{number}" for number in range(count))], priorities)
     assert list(ranks.values()) == expected
 
@@ -85,12 +87,12 @@ def test_masters_spread_over_the_nodes() -> None:
     assert all(20 <= count <= 60 for count in best.values()), best
 
 
-def test_who_inherits_spreads_too() -> None:
+def test_successors_spread_over_the_nodes_too() -> None:
     nodes = [f"worker-{number}" for number in range(5)]
     orders = [list(rank_members(f"group-{number}", nodes, {})) for number in range(500)]
-    heirs = Counter(order[1] for order in orders if order[0] == nodes[0])
-    assert len(heirs) == 4
-    assert all(count >= 10 for count in heirs.values()), heirs
+    successors = Counter(order[1] for order in orders if order[0] == nodes[0])
+    assert len(successors) == 4
+    assert all(count >= 10 for count in successors.values()), successors
 
 
 @given(st.integers(0, 40))

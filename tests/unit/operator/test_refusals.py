@@ -1,4 +1,4 @@
-"""A change that is refused leaves what runs running, whoever refuses it and whatever happens to the operator meanwhile."""
+"""A refused change leaves the running version in place, even if the operator restarts meanwhile."""
 
 from typing import Any
 

@@ -49,7 +49,7 @@ def test_every_field_is_explained() -> None:
     assert bare == []
 
 
-def test_every_sentence_ends() -> None:
+def test_every_description_ends_with_a_period() -> None:
     assert [path for path, field in FIELDS if "description" in field and not field["description"].endswith(".")] == []
 
 
@@ -114,7 +114,7 @@ def test_durations_as_people_write_them(text: str) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "1", "s", "1 s", "-1s", "1d", "1s ", ".5s", "1e3s"])
-def test_what_is_no_duration(text: str) -> None:
+def test_invalid_durations(text: str) -> None:
     assert not re.search(DURATION, text)
 
 

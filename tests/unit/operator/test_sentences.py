@@ -1,4 +1,4 @@
-"""Every reason that a condition can have, with the whole sentence that a user reads, in a cluster where it comes about."""
+"""Every reason of a group's conditions, with its complete message, in a cluster that causes it."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -16,7 +16,7 @@ KEEPS = "; the version before goes on running"
 
 
 @dataclass(frozen=True, slots=True)
-class Sentence:
+class ConditionCase:
     """A condition of the group web, and how it comes about."""
 
     condition: str
@@ -208,16 +208,16 @@ FAILING = {
     "healthChecks": [{"name": "web", "passing": False, "message": "GET http://127.0.0.1:80/: connection refused"}]
 }
 
-SENTENCES = {
-    "all is well": Sentence(A, "True", Reason.ACCEPTED, "runs with VHID 3 on a, b and c", nothing),
-    "another group has the VHID": Sentence(
+CASES = {
+    "all is well": ConditionCase(A, "True", Reason.ACCEPTED, "runs with VHID 3 on a, b and c", nothing),
+    "another group has the VHID": ConditionCase(
         A,
         "False",
         Reason.VHID_CONFLICT,
         "VHID 2 belongs to CarpGroup db on 10.77.0.0/24; create it again without vhid to get a free one",
         again(vhid=2),
     ),
-    "every VHID is taken": Sentence(
+    "every VHID is taken": ConditionCase(
         A,
         "False",
         Reason.VHIDS_EXHAUSTED,
@@ -225,42 +225,42 @@ SENTENCES = {
         "put further addresses into an existing group (it holds 32), or use another network",
         exhausted,
     ),
-    "another VHID": Sentence(
+    "another VHID": ConditionCase(
         A,
         "False",
         Reason.VHID_CHANGED,
         "the group runs with VHID 3, which cannot change to 9; delete the group and create it again" + KEEPS,
         spec(vhid=9),
     ),
-    "another group has the address": Sentence(
+    "another group has the address": ConditionCase(
         A,
         "False",
         Reason.ADDRESS_CONFLICT,
         "10.77.0.101 belongs to CarpGroup db; remove it from one of the two" + KEEPS,
         spec("10.77.0.100", "10.77.0.101"),
     ),
-    "a node has the address": Sentence(
+    "a node has the address": ConditionCase(
         A,
         "False",
         Reason.NODE_ADDRESS,
         "10.77.0.2 is the own address of node b; a virtual address must be one that no host has" + KEEPS,
         spec("10.77.0.100", "10.77.0.2"),
     ),
-    "nobody is selected": Sentence(
+    "nobody is selected": ConditionCase(
         A,
         "False",
         Reason.NO_ELIGIBLE_NODE,
         "no node can be a member: 3 nodes not selected by nodeSelector" + KEEPS,
         spec(nodeSelector={"matchLabels": {"zone": "moon"}}),
     ),
-    "nobody has the interface": Sentence(
+    "nobody has the interface": ConditionCase(
         A,
         "False",
         Reason.INTERFACE_NOT_FOUND,
         "no node can be a member: 3 nodes without an interface eth7" + KEEPS,
         spec(interface={"name": "eth7"}),
     ),
-    "no Secret": Sentence(
+    "no Secret": ConditionCase(
         A,
         "False",
         Reason.SECRET_NOT_FOUND,
@@ -268,15 +268,16 @@ SENTENCES = {
         + KEEPS,
         spec(authentication={"secretRef": {"name": "mine"}}),
     ),
-    "a Secret with the name of the ring": Sentence(
+    "a Secret with the name of the ring": ConditionCase(
         A,
         "False",
         Reason.SECRET_TAKEN,
-        "Secret kubecarp-key-web is not the operator's, and the group's keys go by this name; delete it, or name the group otherwise",
+        "Secret kubecarp-key-web is not the operator's, and the group's keys go by this name; delete it, or name the "
+        "group otherwise",
         foreign_ring,
     ),
-    "no key": Sentence(A, "False", Reason.KEY_MISSING, "Secret mine has no entry key; add it", secret(kay="x")),
-    "a key that is none": Sentence(
+    "no key": ConditionCase(A, "False", Reason.KEY_MISSING, "Secret mine has no entry key; add it", secret(kay="x")),
+    "a key that is none": ConditionCase(
         A,
         "False",
         Reason.KEY_INVALID,
@@ -286,90 +287,93 @@ SENTENCES = {
         ),
         secret(key="x"),
     ),
-    "a long password": Sentence(
+    "a long password": ConditionCase(
         A,
         "False",
         Reason.KEY_TOO_LONG,
         "Secret mine: the password has 20 bytes; carp(4) uses 1 to 19, the first line counts",
         secret(password="p" * 20),
     ),
-    "a pattern that is none": Sentence(
+    "a pattern that is none": ConditionCase(
         A,
         "False",
         Reason.INVALID,
-        "interface_pattern: '(eth' is not a regular expression: missing ), unterminated subpattern at position 0; write for example ^en"
+        (
+            "interface_pattern: '(eth' is not a regular expression: missing ), unterminated subpattern at position 0; "
+            "write for example ^en"
+        )
         + KEEPS,
         spec(interface={"pattern": "(eth"}),
     ),
-    "a rotation": Sentence(
+    "a rotation": ConditionCase(
         P,
         "True",
         Reason.KEY_ROTATION,
         "runs on a and b; its key is being replaced, which goes on when every member has followed",
         rotation,
     ),
-    "it runs everywhere": Sentence(P, "True", Reason.PROGRAMMED, "runs on a, b and c", nothing),
-    "nothing runs": Sentence(
+    "it runs everywhere": ConditionCase(P, "True", Reason.PROGRAMMED, "runs on a, b and c", nothing),
+    "nothing runs": ConditionCase(
         P, "False", Reason.NOT_ACCEPTED, "nothing runs, because the group is not accepted", secret(kay="x")
     ),
-    "the version before runs": Sentence(
+    "the version before runs": ConditionCase(
         P,
         "False",
         Reason.NOT_ACCEPTED,
         "the newest version is not accepted; the one before runs on every member",
         spec(vhid=9),
     ),
-    "on its way": Sentence(P, "False", Reason.PENDING, "waiting for b and c to run the newest version", half_way),
-    "an agent cannot": Sentence(
+    "on its way": ConditionCase(P, "False", Reason.PENDING, "waiting for b and c to run the newest version", half_way),
+    "an agent cannot": ConditionCase(
         P,
         "False",
         Reason.REFUSED,
         "b: Secret kubecarp-key-web has no key key-1 (and 1 more node); the version before runs on there",
         agent_cannot,
     ),
-    "a master": Sentence(R, "True", Reason.MASTER_ELECTED, "a has the addresses", nothing),
-    "a master outside": Sentence(
+    "a master": ConditionCase(R, "True", Reason.MASTER_ELECTED, "a has the addresses", nothing),
+    "a master outside": ConditionCase(
         R,
         "True",
         Reason.MASTER_OUTSIDE,
         "10.77.0.250 has the addresses: a member that is no node of the cluster",
         an_outsider,
     ),
-    "no master": Sentence(R, "False", Reason.NO_MASTER, "no member has the addresses", nobody),
-    "no master, for reasons": Sentence(
+    "no master": ConditionCase(R, "False", Reason.NO_MASTER, "no member has the addresses", nobody),
+    "no master, for reasons": ConditionCase(
         R,
         "False",
         Reason.NO_MASTER,
-        "no member has the addresses: a: the sidecar does not run; look at its pod; b: the sidecar does not run; look at its pod; "
-        "c: the sidecar does not run; look at its pod",
+        "no member has the addresses: a: the sidecar does not run; look at its pod; b: the sidecar does not run; look "
+        "at its pod; c: the sidecar does not run; look at its pod",
         sidecar_ends(*NODES),
     ),
-    "no member": Sentence(
+    "no member": ConditionCase(
         R,
         "False",
         Reason.NO_MEMBER,
         "no node runs the group; the condition Accepted says why",
         is_new_and_selects_nobody,
     ),
-    "the kernel does not hold it": Sentence(
+    "the kernel does not hold it": ConditionCase(
         R,
         "False",
         Reason.ADDRESS_NOT_HELD,
         "a is the master, but its kernel does not hold 10.77.0.100; look at the log of its sidecar",
         seen("a", missingAddresses=["10.77.0.100"]),
     ),
-    "two masters": Sentence(
+    "two masters": ConditionCase(
         R, "False", Reason.SEVERAL_MASTERS, "b and a have the addresses at the same time", two_masters
     ),
-    "healthy": Sentence(D, "False", Reason.HEALTHY, "3 members could have the addresses", nothing),
-    "nothing to be degraded": Sentence(D, "False", Reason.HEALTHY, "nothing runs", secret(kay="x")),
-    "a single node": Sentence(
+    "healthy": ConditionCase(D, "False", Reason.HEALTHY, "3 members could have the addresses", nothing),
+    "nothing to be degraded": ConditionCase(D, "False", Reason.HEALTHY, "nothing runs", secret(kay="x")),
+    "a single node": ConditionCase(
         D, "True", Reason.NO_BACKUP, "no other node could take over; status.members says why, or add a node", alone
     ),
-    "a dead node": Sentence(
+    "a dead node": ConditionCase(
         D, "True", Reason.MEMBER_NOT_READY, "c could not take over: the node is not ready", node_dies("c")
     ),
-    "two without a link": Sentence(
+    "two without a link": ConditionCase(
         D,
         "True",
         Reason.MEMBER_NOT_READY,
@@ -377,28 +381,29 @@ SENTENCES = {
         "no other node could take over; status.members says why, or add a node",
         without_carrier,
     ),
-    "a stranger": Sentence(
+    "a foreign host": ConditionCase(
         D,
         "True",
         Reason.ADDRESS_TAKEN,
-        "b sees another host with an address of the group, the one with the MAC 02:00:00:00:00:01; remove the address there",
+        "b sees another host with an address of the group, the one with the MAC 02:00:00:00:00:01; remove the address "
+        "there",
         seen("b", addressConflict={"mac": "02:00:00:00:00:01", "at": "2026-11-25T12:00:00Z"}),
     ),
-    "a wrong signature": Sentence(
+    "a wrong signature": ConditionCase(
         D,
         "True",
         Reason.AUTHENTICATION_FAILED,
         "c receives adverts with a wrong signature; another group or router uses VHID 3, or its key differs",
         seen("c", authenticationFailed=True),
     ),
-    "a health check": Sentence(
+    "a health check": ConditionCase(
         D,
         "True",
         Reason.HEALTH_CHECK_FAILED,
         "health check web fails on b: GET http://127.0.0.1:80/: connection refused",
         seen("b", **FAILING),
     ),
-    "a CNI plugin with the address": Sentence(
+    "a CNI plugin with the address": ConditionCase(
         D,
         "True",
         Reason.USED_AS_NODE_ADDRESS,
@@ -406,21 +411,23 @@ SENTENCES = {
         "restart flanneld there with the node's own address in --iface and --public-ip or --public-ipv6",
         flannel_takes_it,
     ),
-    "a program that may not run": Sentence(
+    "a program that may not run": ConditionCase(
         D,
         "True",
         Reason.HEALTH_CHECK_NOT_ALLOWED,
-        "health check disk does not run on b, because it runs a program; set sidecar.allowExecChecks=true in the values of the chart",
+        "health check disk does not run on b, because it runs a program; set sidecar.allowExecChecks=true in the "
+        "values of the chart",
         forbidden_program,
     ),
-    "one master": Sentence(S, "False", Reason.ONE_MASTER, "a is the only master", nothing),
-    "one master outside": Sentence(S, "False", Reason.ONE_MASTER, "10.77.0.250 is the only master", an_outsider),
-    "not one": Sentence(S, "False", Reason.NO_MASTER, "no member is master", nobody),
-    "a split brain": Sentence(
+    "one master": ConditionCase(S, "False", Reason.ONE_MASTER, "a is the only master", nothing),
+    "one master outside": ConditionCase(S, "False", Reason.ONE_MASTER, "10.77.0.250 is the only master", an_outsider),
+    "not one": ConditionCase(S, "False", Reason.NO_MASTER, "no member is master", nobody),
+    "a split brain": ConditionCase(
         S,
         "True",
         Reason.SEVERAL_MASTERS,
-        "a and b are masters and receive no adverts from each other; `kubectl carp doctor` tests the network between them",
+        "a and b are masters and receive no adverts from each other; `kubectl carp doctor` tests the network between "
+        "them",
         two_masters,
     ),
 }
@@ -437,14 +444,14 @@ def cluster() -> Cluster:
     return cluster
 
 
-@pytest.mark.parametrize("title", SENTENCES)
+@pytest.mark.parametrize("title", CASES)
 def test_what_a_user_reads(cluster: Cluster, title: str) -> None:
-    expected = SENTENCES[title]
+    expected = CASES[title]
     expected.happens(cluster)
     assert cluster.condition("web", expected.condition) == (expected.status, expected.reason, expected.message)
 
 
-def test_every_reason_has_its_sentence() -> None:
+def test_every_reason_has_a_message() -> None:
     elsewhere = {
         Reason.UNREADABLE,
         Reason.NOT_STORED,
@@ -452,7 +459,7 @@ def test_every_reason_has_its_sentence() -> None:
     }  # test_unreadable.py, test_stored.py and test_members.py
     elsewhere |= {Reason.NO_LOCAL_POD, Reason.NO_READY_POD, Reason.MASTER_CANNOT_SERVE}  # test_unserved.py
     elsewhere |= {Reason.PARKED, Reason.HOST_PORTS_NOT_CLOSED}  # test_unserved.py too
-    assert {sentence.reason for sentence in SENTENCES.values()} == set(Reason) - elsewhere
+    assert {case.reason for case in CASES.values()} == set(Reason) - elsewhere
 
 
 def test_a_forbidden_program_stays_named_while_the_nodes_follow_a_change(cluster):
@@ -488,7 +495,7 @@ def test_a_member_that_is_master_and_not_ready_is_not_said_to_wait(cluster: Clus
     assert next(one["state"] for one in cluster.status("web")["members"] if one["node"] == "a") == "Master"
 
 
-def test_the_most_urgent_complaint_comes_first(cluster: Cluster) -> None:
+def test_the_most_urgent_warning_comes_first(cluster: Cluster) -> None:
     cluster.agents["a"].seen["web"] = FAILING
     cluster.agents["c"].seen["web"] = {
         "authenticationFailed": True,
@@ -500,7 +507,7 @@ def test_the_most_urgent_complaint_comes_first(cluster: Cluster) -> None:
     assert [part.split()[0] for part in message.split("; ")] == ["c", "remove", "c", "another", "health"]
 
 
-def test_what_dead_nodes_complained_of_is_forgotten(cluster: Cluster) -> None:
+def test_warnings_of_dead_nodes_are_dropped(cluster: Cluster) -> None:
     seen("c", authenticationFailed=True)(cluster)
     node_dies("c")(cluster)
     assert cluster.condition("web", "Degraded")[1] == "MemberNotReady"
@@ -553,7 +560,7 @@ MEMBERS: dict[str, tuple[Callable[[Cluster], None], dict[str, Any]]] = {
 
 
 @pytest.mark.parametrize("title", MEMBERS)
-def test_what_is_said_of_a_member(cluster: Cluster, title: str) -> None:
+def test_the_status_of_a_member(cluster: Cluster, title: str) -> None:
     happens, expected = MEMBERS[title]
     happens(cluster)
     member = next(one for one in cluster.status("web")["members"] if one["node"] == "b")
@@ -587,7 +594,7 @@ def test_the_columns_answer_at_a_glance(cluster: Cluster) -> None:
     assert status["advertisementInterval"] == cluster.entries("web")["a"]["advertisementInterval"]
 
 
-def test_the_next_is_the_least_demoted_then_the_best(cluster: Cluster) -> None:
+def test_the_successor_is_the_least_demoted_then_the_best_ranked(cluster: Cluster) -> None:
     assert cluster.status("web")["successor"] == "b"
     seen("b", demotion={"total": 100, "excluded": False, "reasons": []})(cluster)
     assert cluster.status("web")["successor"] == "c"

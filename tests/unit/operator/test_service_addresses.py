@@ -1,4 +1,4 @@
-"""Which Service gets which address: whoever has one keeps it, and every "no" says what to do."""
+"""Address assignment: a Service keeps its address, and every error message says what to do."""
 
 import random
 from ipaddress import ip_address
@@ -167,8 +167,8 @@ def test_a_service_of_another_load_balancer_is_left_alone(ingress: list[dict[str
             {"adresses": "10.77.0.200"},
             "InvalidRequest",
             (
-                "there is no annotation kubecarp.io/adresses; write kubecarp.io/addresses, kubecarp.io/pool, kubecarp.io/share or "
-                "kubecarp.io/spread"
+                "there is no annotation kubecarp.io/adresses; write kubecarp.io/addresses, kubecarp.io/pool, "
+                "kubecarp.io/share or kubecarp.io/spread"
             ),
         ),
         ({"pool": "wan"}, "NoPool", "there is no CarpPool wan; correct the annotation kubecarp.io/pool"),
@@ -318,7 +318,7 @@ def test_a_service_that_names_addresses_of_nodes_is_left_alone() -> None:
     assert run(service("web", "10.77.0.1", "10.77.0.2"), pools=(pool("lan", "10.77.0.0/24"),)) == {}
 
 
-def test_what_is_missing_for_a_version_that_is_only_preferred_is_no_complaint() -> None:
+def test_a_missing_address_of_a_merely_preferred_family_is_no_error() -> None:
     prefers = service("web", addresses="10.77.0.200", ipFamilyPolicy="PreferDualStack", ipFamilies=["IPv4", "IPv6"])
     assert run(prefers)["default/web"].waiting is None
 
@@ -356,16 +356,16 @@ def test_addresses_of_others_are_never_given() -> None:
 
 def test_a_pool_in_no_subnet() -> None:
     far = (pool("far", "192.0.2.0/24"),)
-    sentence = "no node has an interface in the subnet of CarpPool far; correct its addresses"
-    sentence += ", or name the interface in spec.group.interface of the pool"
-    assert why(run(service(), pools=far)) == (ServiceReason.NO_NETWORK, sentence)
+    message = "no node has an interface in the subnet of CarpPool far; correct its addresses"
+    message += ", or name the interface in spec.group.interface of the pool"
+    assert why(run(service(), pools=far)) == (ServiceReason.NO_NETWORK, message)
     assert addresses(run(service(), pools=(pool("far", "192.0.2.0/24", group={"interface": {"name": "eth1"}}),)))["web"]
 
 
 def test_a_pool_whose_addresses_belong_to_an_older_one_has_none() -> None:
     older, newer = pool("old", autoAssign=False, created="2025-01-01T00:00:00Z"), pool("new")
-    sentence = "every address of CarpPool new belongs to an older pool; add others to it"
-    assert why(run(service(), pools=(older, newer))) == (ServiceReason.POOL_EXHAUSTED, sentence)
+    message = "every address of CarpPool new belongs to an older pool; add others to it"
+    assert why(run(service(), pools=(older, newer))) == (ServiceReason.POOL_EXHAUSTED, message)
 
 
 def test_an_address_of_two_pools_belongs_to_the_older() -> None:

@@ -1,4 +1,4 @@
-"""An address does not change by accident while users edit Services, and no request is ignored without a word."""
+"""Editing Services changes no address by accident, and no request is ignored silently."""
 
 import pytest
 
@@ -92,7 +92,7 @@ def test_only_the_service_that_a_user_separates_gets_another_address(cluster, le
     assert cluster.addresses(leaves) != [address]
 
 
-def test_a_newer_service_that_gets_the_text_of_an_older_one_joins_it(cluster):
+def test_a_newer_service_that_gets_the_sharing_key_of_an_older_one_joins_it(cluster):
     dns(cluster, "tcp", FIRST, annotations={})
     dns(cluster, "udp", SECOND, annotations={})
     dns(cluster, "tcp")
@@ -103,7 +103,7 @@ def test_a_newer_service_that_gets_the_text_of_an_older_one_joins_it(cluster):
 
 
 @pytest.mark.parametrize("moved, address", [("udp", FIRST), ("tcp", SECOND)])
-def test_an_older_service_that_gets_the_text_last_keeps_its_address(cluster, moved, address):
+def test_an_older_service_that_gets_the_sharing_key_last_keeps_its_address(cluster, moved, address):
     dns(cluster, "tcp", FIRST, annotations={})
     dns(cluster, "udp", SECOND)
     cluster.told.clear()
@@ -347,7 +347,7 @@ def test_the_annotation_of_metallb_chooses_the_pool_of_a_first_address(cluster, 
     assert sorted(cluster.addresses("new") + cluster.addresses("old")) == ["10.77.0.200", "10.77.0.201"]
 
 
-def test_a_service_that_names_a_pool_which_only_metallb_had_gets_an_address_and_a_remark(cluster):
+def test_a_service_that_names_a_pool_which_only_metallb_had_gets_an_address_and_a_warning(cluster):
     cluster.service("web", annotations={"metallb.io/address-pool": "gone"})
     cluster.rest()
     assert cluster.addresses("web")
@@ -356,7 +356,7 @@ def test_a_service_that_names_a_pool_which_only_metallb_had_gets_an_address_and_
 
 
 @pytest.mark.parametrize("request_", [{}, {"loadBalancerIP": "192.0.2.1"}], ids=["assigned", "waiting"])
-def test_an_address_outlasts_its_pool_and_its_group_whatever_the_words_of_the_condition_are(cluster, request_):
+def test_an_address_outlasts_its_pool_and_its_group_whatever_the_condition_says(cluster, request_):
     cluster.service("web", FIRST, **request_)
     cluster.rest()
     status = cluster.objects[Kind.SERVICE]["web"]["status"]

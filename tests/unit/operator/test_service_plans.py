@@ -196,7 +196,7 @@ def test_addresses_of_a_pool_that_is_split_go_to_groups_of_their_pools(cluster: 
         assert pools == {group["metadata"]["labels"][POOL_LABEL]}
 
 
-def test_a_service_waits_for_the_news_of_its_namespace(cluster: ServiceWorld) -> None:
+def test_a_service_waits_until_its_namespace_is_known(cluster: ServiceWorld) -> None:
     cluster.pool("production", "10.77.0.220", priority=1, namespaceSelector={"matchLabels": {"env": "production"}})
     cluster.service("web")
     del cluster.objects[Kind.NAMESPACE]["default"]

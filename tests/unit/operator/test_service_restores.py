@@ -18,7 +18,7 @@ def shown(cluster):
 
 @pytest.fixture(scope="module")
 def original():
-    """Full pools, addresses that follow from no name, a shared one, one outside the pools, and two Services that wait."""
+    """A cluster with full pools, a shared address, one outside the pools, and two Services that wait."""
     cluster = ServiceWorld()
     cluster.pool("lan", "10.77.0.101-10.77.0.104")
     cluster.pool("dmz", "10.77.0.110")

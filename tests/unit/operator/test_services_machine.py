@@ -1,4 +1,5 @@
-"""Services come and go, share and exchange addresses, and are restored. Pools change, and the operator dies at any write.
+"""Services come and go, share and exchange addresses, and are restored. Pools change, and the operator dies at any
+write.
 
 No address is doubled, lost or changed.
 

@@ -61,7 +61,7 @@ def carp(cluster, *argv):
 
 
 @pytest.mark.parametrize(
-    "report, reason, sentence",
+    "report, reason, message",
     [
         (
             detour(a=256, b=256, c="Filtered"),
@@ -91,24 +91,24 @@ def carp(cluster, *argv):
         ({"active": True}, "Pending", "waiting for the master to report"),
     ],
 )
-def test_the_condition_follows_the_report_of_the_master(cluster, report, reason, sentence):
+def test_the_condition_follows_the_report_of_the_master(cluster, report, reason, message):
     cluster.agents["a"].detour, cluster.agents["b"].detour = report, detour(**EVEN)
     wait(cluster)
     assert said(cluster)[0] == reason
-    assert said(cluster)[1].startswith(sentence)
+    assert said(cluster)[1].startswith(message)
     assert cluster.said("web") == ("Assigned", ADDRESS)
 
 
 @pytest.mark.parametrize(
-    "moved, sentence", [("a", "nodes pass packets on between"), ("bc", "no share for b and 1 more: the InternalIP")]
+    "moved, message", [("a", "nodes pass packets on between"), ("bc", "no share for b and 1 more: the InternalIP")]
 )
-def test_internal_ips_in_another_network_are_named(cluster, moved, sentence):
+def test_internal_ips_in_another_network_are_named(cluster, moved, message):
     for number, name in enumerate(moved, 1):
         cluster.add_node(name, f"10.88.0.{number}")
     cluster.agents["a"].detour = detour(a=512)
     wait(cluster)
     assert said(cluster)[0] == "OtherNetwork"
-    assert said(cluster)[1].startswith(sentence)
+    assert said(cluster)[1].startswith(message)
 
 
 def test_a_handover_writes_no_condition(cluster):
@@ -161,7 +161,7 @@ def test_nodes_without_a_pod_count_even_if_the_status_has_no_room_for_them(clust
     )
 
 
-def test_a_wrong_word_is_answered_at_once(cluster):
+def test_an_invalid_annotation_is_reported_at_once(cluster):
     cluster.service("web", annotations={SPREAD_ANNOTATION: "true"})
     cluster.rest()
     assert said(cluster) == ("InvalidRequest", "the annotation kubecarp.io/spread is 'true'; write Nodes or None")

@@ -1,4 +1,4 @@
-"""An API server whose definitions are older than the operator drops new fields: it is said once, and not written again and again."""
+"""If an outdated definition drops new fields, the operator reports that once and does not keep writing."""
 
 import pytest
 
@@ -21,7 +21,7 @@ def cluster() -> Cluster:
     return cluster
 
 
-def test_what_is_not_stored_is_said_and_not_written_again(cluster: Cluster, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_dropped_field_is_reported_and_not_written_again(cluster: Cluster, caplog: pytest.LogCaptureFixture) -> None:
     status, reason, message = cluster.condition("web", "Programmed")
     assert (status, reason) == ("False", "NotStored")
     assert message.startswith(

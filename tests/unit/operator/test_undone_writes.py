@@ -63,7 +63,7 @@ def warnings(cluster):
         (remove_spread_condition, SPREAD_CONDITION),
     ],
 )
-def test_a_fight_slows_down_and_is_reported_once(cluster, undo, part):
+def test_a_write_conflict_backs_off_and_is_reported_once(cluster, undo, part):
     (address,) = cluster.addresses("web")
     assert fight(cluster, undo, 40, 0.5) == 4
     assert 0 < cluster.plan_services().again_in_s <= 20
@@ -86,7 +86,7 @@ def test_a_new_address_does_not_wait_for_the_pause(cluster):
     assert cluster.addresses("web") == ["10.77.0.201"]
 
 
-def test_a_deployment_that_replaces_the_service_each_hour_is_no_fight(cluster):
+def test_a_deployment_that_replaces_the_service_each_hour_causes_no_backoff(cluster):
     assert fight(cluster, remove_annotation, 6, 3600) == 6
     assert not warnings(cluster)
 

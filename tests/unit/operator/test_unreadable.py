@@ -1,4 +1,4 @@
-"""What this version of the operator cannot read leaves alone what runs, whether it has just started or has known the object before."""
+"""An object that this release cannot parse leaves its running version alone, also after a restart."""
 
 import copy
 from typing import Any

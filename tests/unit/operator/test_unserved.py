@@ -1,4 +1,4 @@
-"""What users read when clients get no answer: the conditions of group and Service, ``kubectl carp``, and the metrics."""
+"""What users see when clients get no answer: conditions of groups and Services, ``kubectl carp``, and metrics."""
 
 import json
 
@@ -69,16 +69,16 @@ def test_a_local_service_without_a_pod_on_a_member_is_unserved_until_it_has_one(
     healthy, assigned = conditions(world), world.said("web")
     pods_on(world, "")
     wait(world)
-    reason, sentence = world.said("web", UNSERVED)
+    reason, message = world.said("web", UNSERVED)
     assert reason == "NoLocalPod"
-    assert "no member has a ready pod" in sentence
-    assert "group.nodeSelector of CarpPool lan" in sentence
-    assert world.condition("lan-1", "Unserved") == ("True", reason, sentence)
-    assert world.told.count(("web", sentence)) == 1
+    assert "no member has a ready pod" in message
+    assert "group.nodeSelector of CarpPool lan" in message
+    assert world.condition("lan-1", "Unserved") == ("True", reason, message)
+    assert world.told.count(("web", message)) == 1
     assert (conditions(world), world.said("web")) == (healthy | {"Unserved": "True"}, assigned)
     code, out = carp(world, "status", "--check")
     assert (code, out.splitlines()[0]) == (1, "1 group, it needs attention")
-    assert words(out).count(sentence) == 1
+    assert words(out).count(message) == 1
     assert json.loads(carp(world, "status", "-o", "json")[1])["groups"][0]["findings"][0]["level"] == "Down"
     assert b'carp_operator_unserved{group="lan-1",name="default/web",reason="NoLocalPod"} 1.0' in Metrics().text(
         world.cache.world
@@ -135,9 +135,9 @@ def test_a_host_port_that_can_take_a_port_of_a_service_is_reported_until_the_poo
     has_host_port(world, 9000)
     assert carp(world, "status", "--check")[0] == 0
     has_host_port(world, 80)
-    reason, sentence = world.said("web")
+    reason, message = world.said("web")
     assert (reason, carp(world, "status", "--check")[0]) == ("HostPortConflict", 1)
-    assert "a pod on node b has the hostPort 80/TCP" in sentence
+    assert "a pod on node b has the hostPort 80/TCP" in message
     world.pool("lan", *addresses)
     world.rest()
     assert carp(world, "status", "--check")[0] == 0
@@ -146,13 +146,13 @@ def test_a_host_port_that_can_take_a_port_of_a_service_is_reported_until_the_poo
 def test_a_host_port_that_cannot_be_closed_is_reported():
     world = serving()
     has_host_port(world, 9000, legacy=True)
-    status, reason, sentence = world.condition("lan-1", "Degraded")
+    status, reason, message = world.condition("lan-1", "Degraded")
     assert (status, reason, carp(world, "status", "--check")[0]) == ("True", "HostPortsNotClosed", 1)
-    assert "9000/TCP stay open on b" in sentence
-    assert "switch to iptables-nft" in sentence
+    assert "9000/TCP stay open on b" in message
+    assert "switch to iptables-nft" in message
 
 
-def test_the_operator_looks_again_without_a_further_report():
+def test_the_operator_plans_again_without_a_further_report():
     world = serving(**LOCAL)
     pods_on(world, "")
     world.rest()

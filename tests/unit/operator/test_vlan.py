@@ -1,4 +1,7 @@
-"""Groups on an interface without an address, and where members ask kube-proxy. ``netns/test_vlan.py`` has the packets."""
+"""Groups on an interface without an address, and where members ask kube-proxy.
+
+``netns/test_vlan.py`` has the packets.
+"""
 
 import pytest
 
@@ -27,7 +30,7 @@ def apply(world, address=ADDRESS, **spec):
 
 
 @pytest.mark.parametrize(
-    "spec, sentence",
+    "spec, message",
     [
         ({}, "2 nodes without an address on eth1, so clients would get no answer (write the subnet"),
         ({"interface": {"pattern": "1$"}}, "clients would get no answer"),
@@ -40,12 +43,12 @@ def apply(world, address=ADDRESS, **spec):
         ({"network": {"subnets": ["198.51.100.8"]}}, "is not a subnet"),
     ],
 )
-def test_a_group_that_no_client_would_reach_says_why_and_what_ran_runs_on(world, spec, sentence):
-    assert sentence in apply(world, **spec)[2]
+def test_a_group_that_no_client_would_reach_says_why_and_what_ran_runs_on(world, spec, message):
+    assert message in apply(world, **spec)[2]
     assert world.condition("web", "Ready")[0] == "False"
     apply(world, network=NETWORK)
     assert world.condition("web", "Ready")[0] == "True"
-    assert sentence in apply(world, **spec)[2]
+    assert message in apply(world, **spec)[2]
     assert [entry["network"] for entry in world.entries("web").values()] == [NETWORK] * 2
 
 

@@ -36,29 +36,29 @@ spec:
     - name: Ready
       type: string
       jsonPath: .status.conditions[?(@.type=="Ready")].status
-      description: Exactly one master, and it holds every address
+      description: Whether exactly one master has all addresses
     - name: Members
       type: string
       jsonPath: .status.summary.members
-      description: Ready and all members
+      description: The numbers of ready members and of all members
     - name: Transitions
       type: integer
       jsonPath: .status.transitions
-      description: How often the master changed
+      description: How often the master has changed
     - name: Since
       type: date
       jsonPath: .status.master.since
-      description: Since when the master has them
+      description: When the node became master
       priority: 1
     - name: Successor
       type: string
       jsonPath: .status.successor
-      description: Who takes over if the master dies now
+      description: The node that would take over if the master failed now
       priority: 1
     - name: Interval
       type: string
       jsonPath: .status.advertisementInterval
-      description: Between two adverts
+      description: The interval between two adverts
       priority: 1
     - name: Mode
       type: string
@@ -68,7 +68,7 @@ spec:
     - name: Reason
       type: string
       jsonPath: .status.conditions[?(@.type=="Ready")].reason
-      description: Why it is ready or not
+      description: The reason of the Ready condition
       priority: 1
     - name: Next
       type: string
@@ -81,8 +81,8 @@ spec:
     schema:
       openAPIV3Schema:
         type: object
-        description: Virtual IP addresses that one node has at a time; the nodes elect it among themselves, on the wire, with
-          CARP.
+        description: A set of virtual IP addresses that one node, the master, serves at a time. The nodes elect the master
+          among themselves with CARP.
         required:
         - spec
         properties:
@@ -118,8 +118,8 @@ spec:
                 format: int32
                 minimum: 1
                 maximum: 255
-                description: 'The virtual host ID, unique on the network, also among VRRP routers. Left out: the operator
-                  chooses a free one. It never changes.'
+                description: The virtual host ID, unique on the network, also among VRRP routers. By default, the operator
+                  chooses a free one. It cannot be changed later.
               addresses:
                 type: array
                 maxItems: 32
@@ -127,7 +127,8 @@ spec:
                 items:
                   type: string
                   maxLength: 49
-                  description: An IPv4 or IPv6 address. A prefix length after it is an old spelling without effect; see network.subnets.
+                  description: An IPv4 or IPv6 address. A prefix length is still accepted, but has no effect; use network.subnets
+                    instead.
                   x-kubernetes-validations:
                   - rule: isIP(self) || isCIDR(self)
                     message: not an IP address; write it as 192.0.2.10 or 2001:db8::10
@@ -174,9 +175,10 @@ spec:
                     - OpenBSD
                   secretRef:
                     type: object
-                    description: 'A Secret in the operator''s namespace with the key: entry `key` (Strict: 32 bytes as 64
-                      hexadecimal digits or base64) or `password` (Compatible: 1 to 19 bytes). Left out: a key is made. A
-                      changed Secret is rolled out to the members without a gap.'
+                    description: A Secret in the operator's namespace that contains the key. In Strict mode, its entry `key`
+                      has 32 bytes, as 64 hexadecimal digits or in base64. In Compatible mode, its entry `password` has 1
+                      to 19 bytes. By default, the operator generates a key. If you change the Secret, the members switch
+                      to the new key without downtime.
                     required:
                     - name
                     properties:
@@ -455,8 +457,9 @@ spec:
                     onFailure:
                       type: string
                       maxLength: 7
-                      description: 'Demote: any healthy member takes over, and if none is healthy the best keeps the addresses.
-                        Exclude: leave the election, even if no member has them then.'
+                      description: What happens when the check fails. With Demote, any healthy member takes over, and if none
+                        is healthy, the best one keeps the addresses. With Exclude, the member leaves the election, even if
+                        no node has the addresses then.
                       enum:
                       - Demote
                       - Exclude
@@ -562,8 +565,8 @@ spec:
                 pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$|^Never$
               interface:
                 type: object
-                description: 'The network interface that carries the group. Left out: on each node the interface whose subnet
-                  holds the first address.'
+                description: The network interface that the group uses. By default, each node uses the interface whose subnet
+                  contains the first address.
                 x-kubernetes-validations:
                 - rule: has(self.name) != has(self.pattern)
                   message: give exactly one of name and pattern
@@ -581,7 +584,8 @@ spec:
                     minLength: 1
               nodeSelector:
                 type: object
-                description: 'Which nodes are members, by their labels. Left out: every node that has the network.'
+                description: Selects the members by their node labels. By default, every node on the group's network is a
+                  member.
                 properties:
                   matchLabels:
                     type: object
@@ -629,9 +633,9 @@ spec:
               priorities:
                 type: array
                 maxItems: 64
-                description: 'Priorities of nodes by name: the highest wins, 0 never becomes master (advskew = 255 - priority).
-                  The operator ranks the other nodes below them. The best rank of a new group goes to the node that is the
-                  best of the fewest groups, and the ranks stay.'
+                description: The priorities of individual nodes. The highest one wins the election, and a node with 0 never
+                  becomes master (advskew = 255 - priority). The operator ranks all other nodes below these. Without priorities,
+                  a new group prefers the node that the fewest other groups prefer, and then keeps its ranks.
                 x-kubernetes-list-type: map
                 x-kubernetes-list-map-keys:
                 - node
@@ -655,12 +659,12 @@ spec:
                       format: int32
                       minimum: 0
                       maximum: 255
-                      description: 255 is the best; 0 never becomes master.
+                      description: The highest priority wins. A node with 0 never becomes master.
               onCordon:
                 type: string
                 maxLength: 8
-                description: A cordoned or draining node hands its addresses over to another member without loss (HandOver),
-                  or keeps them (Keep).
+                description: What a master does when its node is cordoned or drained. With HandOver, it passes its addresses
+                  to another member without loss. With Keep, it keeps them.
                 enum:
                 - HandOver
                 - Keep
@@ -680,11 +684,11 @@ spec:
                 format: int32
                 minimum: 1
                 maximum: 255
-                description: The VHID the group runs with; it stays the group's own while no node can run it.
+                description: The VHID that the group uses. It stays reserved while no node can run the group.
               advertisementInterval:
                 type: string
                 maxLength: 32
-                description: Time between two adverts, as it runs.
+                description: The interval between two adverts that is in effect.
               interval:
                 type: string
                 maxLength: 32
@@ -692,14 +696,14 @@ spec:
               addresses:
                 type: array
                 maxItems: 32
-                description: 'The addresses it runs with: those of the last accepted version.'
+                description: The addresses that are in effect, which are those of the last accepted version.
                 items:
                   type: string
                   maxLength: 49
                   description: An address.
               master:
                 type: object
-                description: Who has the addresses.
+                description: The node that has the addresses.
                 required:
                 - node
                 properties:
@@ -710,15 +714,15 @@ spec:
                   since:
                     type: string
                     format: date-time
-                    description: Since when.
+                    description: When the node became master.
                   interface:
                     type: string
                     maxLength: 15
-                    description: On which interface.
+                    description: The interface that has the addresses.
               successor:
                 type: string
                 maxLength: 253
-                description: The member that takes over if the master dies now.
+                description: The member that would take over if the master failed now.
               next:
                 type: string
                 maxLength: 253
@@ -728,19 +732,19 @@ spec:
                 format: int64
                 minimum: 0
                 maximum: 9007199254740992
-                description: How often the master changed.
+                description: How often the master has changed.
               memberCount:
                 type: integer
                 format: int32
                 minimum: 0
                 maximum: 65535
-                description: How many nodes are members.
+                description: The number of members.
               readyCount:
                 type: integer
                 format: int32
                 minimum: 0
                 maximum: 65535
-                description: How many of them could have the addresses now.
+                description: The number of members that could take the addresses now.
               summary:
                 type: object
                 description: Short texts for the columns of kubectl get.
@@ -748,19 +752,19 @@ spec:
                   addresses:
                     type: string
                     maxLength: 128
-                    description: The addresses, shortened.
+                    description: The first address, and the number of further ones.
                   members:
                     type: string
                     maxLength: 16
-                    description: Ready and all members, such as 2/3.
+                    description: The numbers of ready members and of all members, such as 2/3.
               members:
                 type: array
                 maxItems: 64
-                description: The members, best rank first; at most 64 are listed.
+                description: The members, highest priority first. At most 64 are listed.
                 x-kubernetes-list-type: atomic
                 items:
                   type: object
-                  description: One member, as it sees itself.
+                  description: The state of one member, as its node reports it.
                   required:
                   - node
                   - state
@@ -772,17 +776,17 @@ spec:
                     state:
                       type: string
                       maxLength: 8
-                      description: Master, Backup, Handover (has bowed out and still answers), Init, or Unknown when its agent
-                        does not report.
+                      description: Master, Backup, Handover (stepping down, but still answering), Init, or Unknown (the node
+                        does not report).
                     ready:
                       type: boolean
-                      description: It could have the addresses now.
+                      description: Whether the member could take the addresses now.
                     priority:
                       type: integer
                       format: int32
                       minimum: 0
                       maximum: 255
-                      description: 'Its priority: the highest wins.'
+                      description: The member's priority. The highest one wins.
                     advskew:
                       type: integer
                       format: int32
@@ -792,43 +796,44 @@ spec:
                     fitness:
                       type: string
                       maxLength: 16
-                      description: 'Recovering, or why it cannot serve: Failing (health checks) or Unreachable (its host).
-                        Left out: it can serve.'
+                      description: Failing if its health checks fail, Unreachable if clients cannot reach its host, or Recovering.
+                        Absent if the member is healthy.
                     demotion:
                       type: integer
                       format: int32
                       minimum: 0
                       maximum: 65535
-                      description: How far it is demoted; among equally fit members, the least demoted wins before the rank
-                        counts.
+                      description: The member's penalty in the election. Among equally healthy members, the lowest demotion
+                        wins, and the priority decides only a tie.
                     interface:
                       type: string
                       maxLength: 15
-                      description: Where it runs.
+                      description: The interface that the group uses on this node.
                     interfaceMac:
                       type: boolean
-                      description: 'It answers from the MAC of the interface. Left out: from a virtual MAC.'
+                      description: True if the member answers from the MAC address of the interface. Absent if it uses a virtual
+                        MAC.
                     since:
                       type: string
                       format: date-time
-                      description: When it entered the state.
+                      description: When the member entered its state.
                     reason:
                       type: string
                       maxLength: 64
-                      description: Why it is in the state, or why it is not ready.
+                      description: A reason code that says why the member is in this state, or why it is not ready.
                     message:
                       type: string
                       maxLength: 512
-                      description: The same as a sentence.
+                      description: The details, as a human-readable message.
               spread:
                 type: object
-                description: Present while several nodes should serve an address of a Service (spread of its CarpPool, or
-                  its annotation).
+                description: Present while several nodes should serve an address of a Service, as requested by its CarpPool
+                  or its annotation.
                 properties:
                   addresses:
                     type: array
                     maxItems: 32
-                    description: These addresses.
+                    description: The addresses that several nodes should serve.
                     items:
                       type: string
                       maxLength: 49
@@ -836,8 +841,8 @@ spec:
                   nodes:
                     type: array
                     maxItems: 255
-                    description: 'The members that may get a share: ready, least demoted, and with their InternalIP on the
-                      interface of the group.'
+                    description: The members that may get a share of the clients. They are ready, have the lowest demotion,
+                      and have their InternalIP on the group's interface.
                     items:
                       type: string
                       maxLength: 253
@@ -845,11 +850,11 @@ spec:
               unserved:
                 type: array
                 maxItems: 128
-                description: Why clients get no answer. Left out while no reason is known.
+                description: The reasons why clients get no answer. Absent if none is known.
                 x-kubernetes-list-type: atomic
                 items:
                   type: object
-                  description: One reason.
+                  description: One reason why clients get no answer.
                   required:
                   - reason
                   - message
@@ -857,7 +862,7 @@ spec:
                     service:
                       type: string
                       maxLength: 253
-                      description: 'The Service that it concerns, as namespace/name. Left out: all addresses of the group.'
+                      description: The affected Service, as namespace/name. Absent if all addresses of the group are affected.
                     reason:
                       type: string
                       maxLength: 64
@@ -869,13 +874,13 @@ spec:
               conditions:
                 type: array
                 maxItems: 16
-                description: Conditions.
+                description: The current conditions of the object.
                 x-kubernetes-list-type: map
                 x-kubernetes-list-map-keys:
                 - type
                 items:
                   type: object
-                  description: One condition, a metav1.Condition of Kubernetes.
+                  description: A standard Kubernetes condition (metav1.Condition).
                   required:
                   - type
                   - status
@@ -886,7 +891,7 @@ spec:
                     type:
                       type: string
                       maxLength: 316
-                      description: Its name.
+                      description: The type of the condition.
                       pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$
                     status:
                       type: string
@@ -901,21 +906,21 @@ spec:
                       format: int64
                       minimum: 0
                       maximum: 9007199254740992
-                      description: The generation of the group it speaks of.
+                      description: The generation of the object that the condition describes.
                     lastTransitionTime:
                       type: string
                       format: date-time
-                      description: When status last changed.
+                      description: When the status of the condition last changed.
                     reason:
                       type: string
                       maxLength: 1024
-                      description: One word for programs.
+                      description: A machine-readable reason code.
                       minLength: 1
                       pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
                     message:
                       type: string
                       maxLength: 32768
-                      description: A sentence for people.
+                      description: A human-readable message.
             default:
               observedGeneration: 0
         x-kubernetes-validations:

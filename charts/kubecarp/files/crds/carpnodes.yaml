@@ -22,15 +22,15 @@ spec:
     - name: Sidecar
       type: boolean
       jsonPath: .status.sidecar.running
-      description: The sidecar answers
+      description: Whether the sidecar responds
     - name: Generation
       type: integer
       jsonPath: .metadata.generation
-      description: What should run
+      description: The generation that the node should run
     - name: Running
       type: integer
       jsonPath: .status.observedGeneration
-      description: What runs
+      description: The generation that the node runs
     - name: Version
       type: string
       jsonPath: .status.sidecar.version
@@ -38,7 +38,7 @@ spec:
     - name: Problem
       type: string
       jsonPath: .status.problems[0]
-      description: Why the newest does not run
+      description: Why the newest generation does not run
       priority: 1
     - name: Age
       type: date
@@ -46,7 +46,8 @@ spec:
     schema:
       openAPIV3Schema:
         type: object
-        description: 'The groups of one node: what it should run and what it sees. Made by the operator for every Node.'
+        description: The groups that one node should run, and their state there. The operator creates a CarpNode for every
+          Node.
         properties:
           apiVersion:
             type: string
@@ -56,14 +57,14 @@ spec:
             type: object
           spec:
             type: object
-            description: What the node should run. Written by the operator; changes by hand are undone.
+            description: What the node should run. The operator writes it, and reverts manual changes.
             properties:
               rollCall:
                 type: integer
                 format: int64
                 minimum: 0
                 maximum: 9007199254740992
-                description: Raised by the operator to get a fresh report.
+                description: A counter that the operator raises to make the node send a fresh report.
               groups:
                 type: array
                 maxItems: 1024
@@ -71,7 +72,7 @@ spec:
                 x-kubernetes-list-type: atomic
                 items:
                   type: object
-                  description: One group, in the sidecar's terms (docs/reference/configuration.md).
+                  description: The configuration of one group, in the format of the sidecar's configuration file.
                   required:
                   - name
                   - vhid
@@ -140,24 +141,24 @@ spec:
                         secretName:
                           type: string
                           maxLength: 253
-                          description: The Secret with the key ring, in the operator's namespace.
+                          description: The Secret in the operator's namespace that contains the group's keys.
                         owner:
                           type: string
                           maxLength: 63
-                          description: UID of the CarpGroup that has the keys. A group that was deleted and created again
-                            has new keys with the old names.
+                          description: The UID of the CarpGroup that owns the keys. If a group is deleted and created again,
+                            it gets new keys under the old names.
                         sign:
                           type: string
                           maxLength: 63
-                          description: Entry of the Secret whose key signs.
+                          description: The name of the key that signs adverts.
                         accept:
                           type: array
                           maxItems: 8
-                          description: Further entries whose keys are accepted while a key is rotated.
+                          description: The names of further keys that are accepted during a key rotation.
                           items:
                             type: string
                             maxLength: 63
-                            description: An entry.
+                            description: The name of a key.
                       required:
                       - mode
                       - sign
@@ -476,18 +477,18 @@ spec:
                         id:
                           type: string
                           maxLength: 63
-                          description: 'Identifies the request: it is never carried out twice.'
+                          description: Identifies the request, so that it is never carried out twice.
                         to:
                           type: string
                           maxLength: 64
-                          description: 'Address of the member that should take over; left out: the best.'
+                          description: The address of the member that should take over. By default, the best backup does.
                         force:
                           type: boolean
-                          description: Also to a member that cannot serve.
+                          description: If true, the handover may go to a member that cannot serve.
                         requestedAt:
                           type: string
                           format: date-time
-                          description: When it was asked for; an old request is ignored.
+                          description: When the handover was requested. An old request is ignored.
               keys:
                 type: object
                 description: The keys of these groups, encrypted for this node alone (HPKE, RFC 9180).
@@ -498,14 +499,14 @@ spec:
                   version:
                     type: string
                     maxLength: 63
-                    description: Changes with the keys and with the key pair of the node.
+                    description: Changes whenever the keys or the node's key pair change.
                   sealed:
                     type: string
                     maxLength: 1048576
                     description: The encrypted keys, in base64.
           status:
             type: object
-            description: What the node runs and sees. Written by its agent alone, on changes.
+            description: The observed state of the node. Only its agent writes it, whenever something changes.
             properties:
               observedGeneration:
                 type: integer
@@ -516,14 +517,14 @@ spec:
               problems:
                 type: array
                 maxItems: 32
-                description: What of the newest generation does not run, and why.
+                description: The errors that keep parts of the newest generation from running.
                 items:
                   type: string
                   maxLength: 1024
-                  description: A sentence.
+                  description: A human-readable message.
               agent:
                 type: object
-                description: The agent.
+                description: The agent, which connects this node to the Kubernetes API.
                 properties:
                   version:
                     type: string
@@ -532,14 +533,14 @@ spec:
                   publicKey:
                     type: string
                     maxLength: 64
-                    description: The operator encrypts the keys of the groups with it (X25519, in base64).
+                    description: The public key with which the operator encrypts the keys of the groups (X25519, in base64).
               sidecar:
                 type: object
-                description: The sidecar.
+                description: The sidecar, which is the CARP daemon of this node.
                 properties:
                   running:
                     type: boolean
-                    description: It answers.
+                    description: Whether the sidecar responds.
                   version:
                     type: string
                     maxLength: 32
@@ -551,7 +552,7 @@ spec:
               interfaces:
                 type: array
                 maxItems: 64
-                description: Interfaces of the node that could carry a group.
+                description: The interfaces of the node that a group could use.
                 x-kubernetes-list-type: atomic
                 items:
                   type: object
@@ -570,7 +571,7 @@ spec:
                     addresses:
                       type: array
                       maxItems: 64
-                      description: The node's own addresses on it.
+                      description: The node's own addresses on the interface.
                       items:
                         type: string
                         maxLength: 49
@@ -578,7 +579,7 @@ spec:
                     vhidsInUse:
                       type: array
                       maxItems: 255
-                      description: What other VRRP routers and CARP groups advertise there.
+                      description: The VHIDs that foreign VRRP routers and CARP groups advertise on the interface.
                       items:
                         type: integer
                         format: int32
@@ -587,33 +588,33 @@ spec:
                         description: A VHID.
               detour:
                 type: object
-                description: How this node keeps the connections of Services alive (docs/explanation/detour.md).
+                description: The state of the detour, which steers the connections of Services around dead hosts.
                 properties:
                   active:
                     type: boolean
-                    description: The detour can work on this node.
+                    description: Whether the detour works on this node.
                   reason:
                     type: string
                     maxLength: 1024
-                    description: Why it cannot.
+                    description: Why the detour is not active.
                   probing:
                     type: boolean
-                    description: It looks for dead hosts. That works without kube-proxy too.
+                    description: Whether the node probes for dead hosts. That works without kube-proxy too.
                   problems:
                     type: array
                     maxItems: 8
-                    description: What fails now.
+                    description: The current errors of the detour.
                     items:
                       type: string
                       maxLength: 1024
-                      description: A sentence.
+                      description: A human-readable message.
                   isolated:
                     type: boolean
-                    description: Most hosts do not answer, so this node suspects its own network.
+                    description: True if most hosts do not answer, so that this node suspects its own network.
                   avoidedHosts:
                     type: array
                     maxItems: 64
-                    description: Hosts that have fallen silent. If the detour is active, their pods get no new connections
+                    description: The hosts that have stopped answering. If the detour is active, their pods get no new connections
                       from this node.
                     items:
                       type: object
@@ -625,7 +626,7 @@ spec:
                         name:
                           type: string
                           maxLength: 253
-                          description: Its Node.
+                          description: The name of the Node.
                         state:
                           type: string
                           maxLength: 16
@@ -633,7 +634,7 @@ spec:
                         since:
                           type: string
                           format: date-time
-                          description: When it fell silent.
+                          description: When the host stopped answering.
                   unknownHosts:
                     type: array
                     maxItems: 64
@@ -647,11 +648,11 @@ spec:
                     format: int64
                     minimum: 0
                     maximum: 9007199254740992
-                    description: Services that are led around these hosts.
+                    description: The number of Services whose connections are redirected away from the avoided hosts.
                   skippedServices:
                     type: array
                     maxItems: 16
-                    description: Services with pods on these hosts that are left to kube-proxy.
+                    description: The Services with pods on avoided hosts that the detour leaves to kube-proxy.
                     items:
                       type: object
                       description: One Service.
@@ -659,24 +660,25 @@ spec:
                         name:
                           type: string
                           maxLength: 253
-                          description: Its namespace and name.
+                          description: The Service, as namespace/name.
                         reason:
                           type: string
                           maxLength: 1024
-                          description: Why.
+                          description: Why the Service is skipped.
                   olderConnections:
                     type: integer
                     format: int64
                     minimum: 0
                     maximum: 9007199254740992
-                    description: Open connections at addresses that this node has handed over.
+                    description: The number of connections that are still draining at addresses that this node has handed
+                      over.
                   hasAddresses:
                     type: boolean
-                    description: It still had addresses of Services when it counted these.
+                    description: Whether the node still had addresses of Services when it counted those connections.
                   neighbors:
                     type: array
                     maxItems: 2
-                    description: The next node by address whose detour answers, in each IP version.
+                    description: For each address family, the next node in address order whose detour answers.
                     items:
                       type: string
                       maxLength: 253
@@ -688,14 +690,14 @@ spec:
                     items:
                       type: string
                       maxLength: 1024
-                      description: A sentence.
+                      description: A human-readable message.
                   spread:
                     type: array
                     maxItems: 256
-                    description: Which nodes serve the spread addresses that this node has.
+                    description: How the clients are divided for the spread addresses of which this node is master.
                     items:
                       type: object
-                      description: Addresses with the same shares.
+                      description: Addresses whose clients are divided among the nodes in the same way.
                       properties:
                         addresses:
                           type: array
@@ -708,7 +710,8 @@ spec:
                         nodes:
                           type: array
                           maxItems: 255
-                          description: The nodes that may serve them; with policy Local, those that have a ready pod.
+                          description: The nodes that may serve the addresses. With externalTrafficPolicy Local, these are
+                            the nodes with a ready pod.
                           items:
                             type: object
                             description: One node.
@@ -719,25 +722,25 @@ spec:
                               name:
                                 type: string
                                 maxLength: 253
-                                description: Its Node.
+                                description: The name of the Node.
                               slots:
                                 type: integer
                                 format: int32
                                 minimum: 0
                                 maximum: 512
-                                description: How many of the 512 slots it has. A slot is a share of the clients.
+                                description: How many of the 512 slots the node has. A slot is a fixed share of the clients.
                               reason:
                                 type: string
                                 maxLength: 64
-                                description: 'Why it has none: Avoided, NoDetour or Filtered.'
+                                description: 'Why the node has no slots: Avoided, NoDetour or Filtered.'
                         problem:
                           type: string
                           maxLength: 1024
-                          description: Why this node serves them alone.
+                          description: Why this node serves the addresses alone.
               outdatedView:
                 type: string
                 maxLength: 1024
-                description: 'Why the agent''s view of Services and their pods is old. Left out: it is up to date.'
+                description: Why the agent's view of Services and their pods is stale. Absent if it is up to date.
               hostPorts:
                 type: array
                 maxItems: 128
@@ -754,14 +757,14 @@ spec:
                       format: int32
                       minimum: 0
                       maximum: 65535
-                      description: Its number.
+                      description: The port number.
                     protocol:
                       type: string
                       maxLength: 4
                       description: TCP, UDP or SCTP.
                     legacy:
                       type: boolean
-                      description: It is in the rules of iptables-legacy, where the sidecar cannot close it.
+                      description: True if the port is in the rules of iptables-legacy, where the sidecar cannot close it.
               rollCall:
                 type: integer
                 format: int64
@@ -785,11 +788,11 @@ spec:
               groups:
                 type: array
                 maxItems: 1024
-                description: The groups, as the sidecar sees them.
+                description: The state of each group on this node.
                 x-kubernetes-list-type: atomic
                 items:
                   type: object
-                  description: One group, as this node's sidecar sees it.
+                  description: The state of one group on this node.
                   required:
                   - name
                   - state
@@ -798,7 +801,7 @@ spec:
                     version:
                       type: string
                       maxLength: 63
-                      description: Version of the entry of the spec that the sidecar runs.
+                      description: The version of the group's configuration that the sidecar runs.
                     vhid:
                       type: integer
                       format: int32
@@ -817,15 +820,15 @@ spec:
                     since:
                       type: string
                       format: date-time
-                      description: When it entered the state.
+                      description: When the member entered its state.
                     reason:
                       type: string
                       maxLength: 64
-                      description: Why (docs/reference/control-socket.md).
+                      description: The reason code for the last change of state.
                     interface:
                       type: string
                       maxLength: 15
-                      description: The interface.
+                      description: The interface that the group uses.
                     interfaceState:
                       type: string
                       maxLength: 7
@@ -837,61 +840,62 @@ spec:
                     source:
                       type: string
                       maxLength: 64
-                      description: The address that its adverts come from, or its id if it has no address.
+                      description: The source address of the member's adverts, or its ID if it has no address.
                     advskew:
                       type: integer
                       format: int32
                       minimum: 0
                       maximum: 255
-                      description: Its rank.
+                      description: The member's rank in the election. The lowest one wins.
                     demotion:
                       type: object
-                      description: How far the member is demoted and why.
+                      description: The member's penalty in the election, and its causes.
                       properties:
                         total:
                           type: integer
                           format: int32
                           minimum: 0
                           maximum: 65535
-                          description: The sum.
+                          description: The sum of all demotions.
                         excluded:
                           type: boolean
-                          description: Out of the election.
+                          description: Whether the member is excluded from the election.
                         reasons:
                           type: array
                           maxItems: 32
-                          description: Parts of the sum.
+                          description: The causes of the demotion.
                           items:
                             type: object
-                            description: One part.
+                            description: One cause.
                             required:
                             - name
                             properties:
                               name:
                                 type: string
                                 maxLength: 128
-                                description: Whose.
+                                description: The name of the cause, such as that of a health check.
                               amount:
                                 type: integer
                                 format: int32
                                 minimum: 0
                                 maximum: 65535
-                                description: 'How much; absent: it excludes.'
+                                description: How much it adds to the demotion. Absent if it excludes the member.
                     fitness:
                       type: string
                       maxLength: 16
-                      description: 'Recovering, or why it cannot serve: Failing (health checks) or Unreachable (its host).
-                        Left out: it can serve.'
+                      description: Failing if its health checks fail, Unreachable if clients cannot reach its host, or Recovering.
+                        Absent if the member is healthy.
                     parked:
                       type: boolean
-                      description: The addresses stay in the kernel of the node while its sidecar is replaced.
+                      description: True while the kernel keeps serving the addresses because the sidecar is being replaced.
                     interfaceMac:
                       type: boolean
-                      description: 'The addresses answer from the MAC of the interface. Left out: from a virtual MAC.'
+                      description: True if the member answers from the MAC address of the interface. Absent if it uses a virtual
+                        MAC.
                     missingAddresses:
                       type: array
                       maxItems: 32
-                      description: Addresses that the master's kernel does not hold.
+                      description: The addresses that are missing from the kernel although this node is master.
                       items:
                         type: string
                         maxLength: 64
@@ -913,55 +917,56 @@ spec:
                             description: The address.
                           held:
                             type: boolean
-                            description: The kernel holds it.
+                            description: Whether the address is configured in the kernel.
                     master:
                       type: object
-                      description: The master whose adverts it receives, or itself.
+                      description: The current master, as this member sees it.
                       properties:
                         source:
                           type: string
                           maxLength: 64
-                          description: Address its adverts come from.
+                          description: The source address of the master's adverts.
                         local:
                           type: boolean
-                          description: It is this node.
+                          description: Whether this node is the master.
                     mastersSeen:
                       type: integer
                       format: int32
                       minimum: 0
                       maximum: 255
-                      description: Masters seen now, itself included; more than one is a split brain.
+                      description: The number of masters that this member sees, including itself. More than one is a split
+                        brain.
                     transitions:
                       type: integer
                       format: int64
                       minimum: 0
                       maximum: 9007199254740992
-                      description: State changes since the sidecar started.
+                      description: The number of state changes since the sidecar started.
                     splitBrains:
                       type: integer
                       format: int64
                       minimum: 0
                       maximum: 9007199254740992
-                      description: Other masters met since the sidecar started.
+                      description: How often this member has met another master since the sidecar started.
                     authenticationFailed:
                       type: boolean
-                      description: Adverts with a wrong signature were heard during the last minute.
+                      description: Whether adverts with a wrong signature arrived during the last minute.
                     addressConflict:
                       type: object
-                      description: A host without CARP answered for an address during the last minute.
+                      description: Present if a host without CARP has answered for an address during the last minute.
                       properties:
                         mac:
                           type: string
                           maxLength: 32
-                          description: Its MAC.
+                          description: The MAC address of that host.
                         at:
                           type: string
                           format: date-time
-                          description: When it was seen.
+                          description: When the conflict was last seen.
                     healthChecks:
                       type: array
                       maxItems: 8
-                      description: Health checks.
+                      description: The results of the health checks.
                       items:
                         type: object
                         description: One check.
@@ -974,31 +979,31 @@ spec:
                             description: Its name.
                           passing:
                             type: boolean
-                            description: Absent while it is pending.
+                            description: Whether the check passes. Absent until it has a result.
                           message:
                             type: string
                             maxLength: 1024
-                            description: What it said when it failed.
+                            description: The error message, if the check fails.
                           httpStatus:
                             type: integer
                             format: int32
                             minimum: 0
                             maximum: 999
-                            description: The HTTP status that made it fail; 0 if it failed without one.
+                            description: The HTTP status with which the check failed, or 0 if it failed without one.
                     fence:
                       type: object
-                      description: What silences the member if it hangs while it is master.
+                      description: The mechanism that stops this node from answering if its sidecar hangs while it is master.
                       required:
                       - active
                       properties:
                         active:
                           type: string
                           maxLength: 8
-                          description: Nftables (a lease that ends) or Lifetime (that of its addresses).
+                          description: Nftables (a firewall lease expires) or Lifetime (the addresses expire).
                         reason:
                           type: string
                           maxLength: 1024
-                          description: Why nftables does not silence it.
+                          description: Why nftables is not used.
                     servicesWithoutPods:
                       type: array
                       maxItems: 128
@@ -1006,23 +1011,23 @@ spec:
                       items:
                         type: string
                         maxLength: 253
-                        description: Its namespace and name.
+                        description: The Service, as namespace/name.
                     warnings:
                       type: array
                       maxItems: 16
-                      description: What else a person should know.
+                      description: Warnings about this member.
                       items:
                         type: string
                         maxLength: 1024
-                        description: A sentence.
+                        description: A human-readable message.
                     handover:
                       type: object
-                      description: The last handover that was asked for.
+                      description: The result of the last handover request.
                       properties:
                         id:
                           type: string
                           maxLength: 63
-                          description: The request.
+                          description: The ID of the request.
                         result:
                           type: string
                           maxLength: 8

@@ -22,26 +22,26 @@ spec:
     - name: Assigned
       type: string
       jsonPath: .status.summary
-      description: Addresses that Services have, and all
+      description: The assigned and the total addresses
     - name: Outside
       type: integer
       jsonPath: .status.outsideCount
-      description: Services with an address that it has no more
+      description: The number of Services whose address was removed from the pool
     - name: Auto
       type: boolean
       jsonPath: .spec.autoAssign
-      description: Services get its addresses without asking for them
+      description: Whether Services get its addresses without requesting them
     - name: Reason
       type: string
       jsonPath: .status.conditions[?(@.type=="Ready")].reason
-      description: Serving, or what is wrong with it; `kubectl describe` says more
+      description: Serving, or what is wrong; `kubectl describe` has the details
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
     schema:
       openAPIV3Schema:
         type: object
-        description: Addresses that Services of type LoadBalancer get.
+        description: A pool of addresses for Services of type LoadBalancer.
         required:
         - spec
         properties:
@@ -53,20 +53,20 @@ spec:
             type: object
           spec:
             type: object
-            description: Which addresses there are, and who may have them. Only addresses is required.
+            description: The addresses of the pool, and the Services that may use them. Only addresses is required.
             required:
             - addresses
             properties:
               addresses:
                 type: array
                 maxItems: 64
-                description: The addresses. Leave out what DHCP gives to others.
+                description: The addresses that Services can get. Do not include addresses that a DHCP server hands out.
                 minItems: 1
                 items:
                   type: string
                   maxLength: 84
-                  description: A range such as 192.0.2.200-192.0.2.239 or 192.0.2.200-239, a subnet such as 192.0.2.192/28,
-                    or one address. IPv4 or IPv6. 192.0.2.200/28 means the whole subnet 192.0.2.192/28.
+                  description: An IPv4 or IPv6 range such as 192.0.2.200-192.0.2.239 or 192.0.2.200-239, a subnet such as
+                    192.0.2.192/28, or a single address. 192.0.2.200/28 means the whole subnet 192.0.2.192/28.
                   x-kubernetes-validations:
                   - rule: isIP(self) || isCIDR(self) || (self.split('-').size() == 2 && isIP(self.split('-')[0].trim()) &&
                       isIP(self.split('-')[1].trim())) || (self.split('-').size() == 2 && isIP(self.split('-')[0].trim())
@@ -81,19 +81,19 @@ spec:
                     message: the range ends before it begins; write 192.0.2.200-239 for a range, or 192.0.2.0/24 for a subnet
               autoAssign:
                 type: boolean
-                description: 'false: a Service gets an address only if it names the pool (annotation kubecarp.io/pool) or
-                  the address (kubecarp.io/addresses).'
+                description: If false, a Service gets an address from this pool only if it names the pool (annotation kubecarp.io/pool)
+                  or the address (kubecarp.io/addresses).
                 default: true
               priority:
                 type: integer
                 format: int32
                 minimum: -1000
                 maximum: 1000
-                description: Of several pools that a Service may use, the highest priority is tried first.
+                description: If a Service may use several pools, the one with the highest priority is tried first.
                 default: 0
               namespaceSelector:
                 type: object
-                description: 'Namespaces whose Services may use the pool, by their labels. Left out: all.'
+                description: Selects, by label, the namespaces whose Services may use the pool. By default, all may.
                 properties: &id001
                   matchLabels:
                     type: object
@@ -140,20 +140,20 @@ spec:
                             description: A value.
               serviceSelector:
                 type: object
-                description: 'Services that may use the pool, by their labels. Left out: all.'
+                description: Selects, by label, the Services that may use the pool. By default, all may.
                 properties: *id001
               spread:
                 type: string
                 maxLength: 5
-                description: 'Nodes: the master passes a share of the clients of each address to other nodes, which answer
-                  them directly. None, or left out: the master serves alone. The annotation kubecarp.io/spread of a Service
-                  overrides it.'
+                description: Whether several nodes serve each address. With Nodes, the master forwards a share of the clients
+                  to other nodes, which answer them directly. With None, the default, the master serves alone. The annotation
+                  kubecarp.io/spread of a Service overrides this field.
                 enum:
                 - None
                 - Nodes
               group:
                 type: object
-                description: Fields of the CarpGroups that are made for the addresses.
+                description: Settings for the CarpGroups that the operator creates for the addresses of this pool.
                 x-kubernetes-validations:
                 - rule: self.fence != 'Required' || !has(self.advertisementInterval) || duration(self.advertisementInterval)
                     >= duration('50ms')
@@ -164,8 +164,8 @@ spec:
                 properties:
                   interface:
                     type: object
-                    description: 'The network interface that carries the group. Left out: on each node the interface whose
-                      subnet holds the first address.'
+                    description: The network interface that the group uses. By default, each node uses the interface whose
+                      subnet contains the first address.
                     x-kubernetes-validations:
                     - rule: has(self.name) != has(self.pattern)
                       message: give exactly one of name and pattern
@@ -183,7 +183,8 @@ spec:
                         minLength: 1
                   nodeSelector:
                     type: object
-                    description: 'Which nodes are members, by their labels. Left out: every node that has the network.'
+                    description: Selects the members by their node labels. By default, every node on the group's network is
+                      a member.
                     properties: *id001
                   advertisementInterval:
                     type: string
@@ -455,8 +456,9 @@ spec:
                         onFailure:
                           type: string
                           maxLength: 7
-                          description: 'Demote: any healthy member takes over, and if none is healthy the best keeps the addresses.
-                            Exclude: leave the election, even if no member has them then.'
+                          description: What happens when the check fails. With Demote, any healthy member takes over, and
+                            if none is healthy, the best one keeps the addresses. With Exclude, the member leaves the election,
+                            even if no node has the addresses then.
                           enum:
                           - Demote
                           - Exclude
@@ -551,15 +553,15 @@ spec:
                   onCordon:
                     type: string
                     maxLength: 8
-                    description: A cordoned or draining node hands its addresses over to another member without loss (HandOver),
-                      or keeps them (Keep).
+                    description: What a master does when its node is cordoned or drained. With HandOver, it passes its addresses
+                      to another member without loss. With Keep, it keeps them.
                     enum:
                     - HandOver
                     - Keep
                     default: HandOver
           status:
             type: object
-            description: How full it is.
+            description: The observed state of the pool.
             properties:
               observedGeneration:
                 type: integer
@@ -572,43 +574,42 @@ spec:
                 format: int64
                 minimum: 0
                 maximum: 9007199254740992
-                description: How many addresses it has.
+                description: The number of addresses in the pool.
               assigned:
                 type: integer
                 format: int64
                 minimum: 0
                 maximum: 9007199254740992
-                description: How many of them Services have.
+                description: The number of addresses that are assigned to Services.
               summary:
                 type: string
                 maxLength: 40
-                description: Both, for the columns of kubectl get.
+                description: The assigned and the total addresses, as kubectl get shows them.
               outside:
                 type: array
                 maxItems: 32
-                description: Services that keep an address which the pool does not have any more, as namespace/name; at most
-                  32.
+                description: The Services that keep an address which was removed from the pool. At most 32 are listed.
                 x-kubernetes-list-type: atomic
                 items:
                   type: string
                   maxLength: 317
-                  description: A Service.
+                  description: A Service, as namespace/name.
               outsideCount:
                 type: integer
                 format: int32
                 minimum: 0
                 maximum: 2147483647
-                description: How many there are.
+                description: The number of Services that keep an address which was removed from the pool.
               conditions:
                 type: array
                 maxItems: 16
-                description: Conditions.
+                description: The current conditions of the object.
                 x-kubernetes-list-type: map
                 x-kubernetes-list-map-keys:
                 - type
                 items:
                   type: object
-                  description: One condition, a metav1.Condition of Kubernetes.
+                  description: A standard Kubernetes condition (metav1.Condition).
                   required:
                   - type
                   - status
@@ -619,7 +620,7 @@ spec:
                     type:
                       type: string
                       maxLength: 316
-                      description: Its name.
+                      description: The type of the condition.
                       pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$
                     status:
                       type: string
@@ -634,21 +635,21 @@ spec:
                       format: int64
                       minimum: 0
                       maximum: 9007199254740992
-                      description: The generation of the group it speaks of.
+                      description: The generation of the object that the condition describes.
                     lastTransitionTime:
                       type: string
                       format: date-time
-                      description: When status last changed.
+                      description: When the status of the condition last changed.
                     reason:
                       type: string
                       maxLength: 1024
-                      description: One word for programs.
+                      description: A machine-readable reason code.
                       minLength: 1
                       pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
                     message:
                       type: string
                       maxLength: 32768
-                      description: A sentence for people.
+                      description: A human-readable message.
             default:
               observedGeneration: 0
         x-kubernetes-validations:
