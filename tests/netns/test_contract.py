@@ -236,7 +236,7 @@ def test_a_probe_finds_out_whether_a_sidecar_runs(rig):
 def test_the_fence_lets_a_host_answer_only_during_its_lease(rig, address):
     async def guard(guarded, fenced):
         guarded.guard("web", fenced)
-        await until(lambda: not guarded.problem and fenced.lease_ms in guarded._lengths)
+        await until(lambda: not guarded.problem and fenced.lease_ms in guarded._lease_lengths)
 
     async def work(hands):
         plan = await hands.plan(group(1, address, virtual_mac=False))

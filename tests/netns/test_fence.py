@@ -301,12 +301,12 @@ def test_rules_that_somebody_flushes_are_made_anew_and_nothing_is_lost(lab: Lab)
 FLUSHED_AT_ONCE = """
 import runpy, subprocess, sys
 from carp_sidecar.host.fence import Fence
-sound = Fence._in_place
+sound = Fence._is_installed
 def in_place(self):
-    Fence._in_place = sound
+    Fence._is_installed = sound
     subprocess.run(["nft", "flush", "ruleset"], check=True)
     return sound(self)
-Fence._in_place = in_place
+Fence._is_installed = in_place
 sys.argv = sys.argv[3:]
 runpy.run_module("carp_sidecar", run_name="__main__")
 """

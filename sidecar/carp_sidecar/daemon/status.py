@@ -1,4 +1,8 @@
-"""The status document: the state of each group, and the interfaces of the host."""
+"""Builds the parts of the status document: an entry for each CARP group and for each interface.
+
+The status document is the JSON that ``carp-sidecar status`` and the Kubernetes agent read from the
+control socket. Its field names are a released interface. These functions only read state.
+"""
 
 __all__ = [
     "fence_status",
@@ -29,70 +33,79 @@ from carp_sidecar.kernel.macvlan import DEVICE_PREFIX
 from carp_sidecar.runtime.logs import iso_time
 
 _RIVAL_INTERVALS = 4
-"""A second master is shown for this many intervals after its last advert, which is one more than its dead time."""
+"""A second master is shown for this many advertisement intervals after its last advert.
+
+That is one more than it takes to time out.
+"""
 
 
 def interfaces(snapshot: Links) -> list[dict[str, Any]]:
-    """The interfaces on which a group could run."""
+    """Return the entries of the interfaces on which a group could run."""
     return sorted_interfaces(
         entry for link in snapshot if (entry := interface_status(snapshot, link))
     )
 
 
 def sorted_interfaces(entries: Iterable[dict[str, Any]]) -> list[dict[str, Any]]:
-    """By name. Those without an address come last, because the agent cuts a long list."""
+    """Sort by name, but put interfaces without an address last, as the agent truncates the list."""
     return sorted(entries, key=lambda entry: (not entry["addresses"], entry["name"]))
 
 
 def interface_status(snapshot: Links, link: Link) -> dict[str, Any] | None:
-    """None if no group could run on it."""
-    reachable = sorted(
+    """Return the entry of one interface, or None if no group could run on it."""
+    addresses = sorted(
         str(subnet)
         for subnet in own_subnets(snapshot, link)
         if not (subnet.is_loopback or subnet.is_link_local)
     )
-    if not (reachable or _leads_to_a_network(link)):
+    if not (addresses or _is_physical_or_vlan(link)):
         return None
-    return {"name": link.name, "state": "up" if link.running else "down", "addresses": reachable}
+    return {"name": link.name, "state": "up" if link.running else "down", "addresses": addresses}
 
 
-def _leads_to_a_network(link: Link) -> bool:
-    """Whether it is a card or a VLAN of the host. The devices of pods are not, and they come and go too often to report them."""
-    if link.kind == "veth":  # A host in a container has these in place of cards.
+def _is_physical_or_vlan(link: Link) -> bool:
+    """Return whether this is a NIC, VLAN, bond or bridge of the host.
+
+    The interfaces of pods are not. They come and go too often to report them.
+    """
+    if link.kind == "veth":  # A host that is itself a container has these instead of NICs.
         return link.name.startswith(("eth", "net")) and link.port_of is None
-    is_device = link.kind == "macvlan" and link.name.startswith(
-        DEVICE_PREFIX
-    )  # A new one has no mark yet.
-    is_card = link.kind in ("", "vlan", "bond", "team") or (
-        link.up and link.kind in ("bridge", "openvswitch", "macvlan")
-    )
-    return is_card and link.name != "lo" and link.port_of is None and not is_device
+    # We go by the name, because a new macvlan does not have our alias yet.
+    is_our_macvlan = link.kind == "macvlan" and link.name.startswith(DEVICE_PREFIX)
+    is_active_bridge = link.up and link.kind in ("bridge", "openvswitch", "macvlan")
+    is_host_interface = link.kind in ("", "vlan", "bond", "team") or is_active_bridge
+    return is_host_interface and link.name != "lo" and link.port_of is None and not is_our_macvlan
 
 
 def vhids_in_use(
     opened: Iterable[Interface], snapshot: Links, now: float
 ) -> dict[str, list[dict[str, Any]]]:
-    """By interface, the numbers that others advertise."""
-    found = (
-        (snapshot.get(interface.index), interface.vhid_users.in_use(now)) for interface in opened
-    )
-    return {
-        link.name: [user.to_json() for user in users] for link, users in found if link and users
-    }
+    """Return, by interface name, the VHIDs that foreign VRRP or CARP routers advertise."""
+    by_interface = {}
+    for interface in opened:
+        link = snapshot.get(interface.index)
+        users = interface.vhid_users.in_use(now)
+        if link and users:
+            by_interface[link.name] = [user.to_json() for user in users]
+    return by_interface
 
 
 def group_status(
     runner: GroupRunner, snapshot: Links, now: float, problems: Sequence[str] = ()
 ) -> dict[str, Any]:
-    """One entry of ``groups``. The kernel says which addresses are held. ``problems`` of the configuration are warnings of their groups."""
+    """Return the entry of one group in ``groups``.
+
+    Whether an address is held comes from ``snapshot``, the kernel's actual state. Those
+    ``problems`` of the configuration that concern this group are added to its warnings.
+    """
     config = runner.config
     engine = runner.engine
-    seen = runner.statistics
+    statistics = runner.statistics
     link = runner.placement.reported_link
     in_state_s = max(0.0, now - engine.since)
-    really_held = held_addresses(snapshot, runner.plan) if runner.plan else frozenset()
+    held = held_addresses(snapshot, runner.plan) if runner.plan else frozenset()
     suspended = _preemption_suspended(runner, now)
-    # A problem begins with its place. In a configuration from the agent, the place has the name of the group.
+    # A problem begins with its location. In the agent's configuration, that has the group's name.
     own_problems = [problem for problem in problems if problem.startswith(f"group[{config.name}]")]
     return {
         "name": config.name,
@@ -100,7 +113,7 @@ def group_status(
         "vhid": config.vhid,
         "interface": link.name if link else config.interface,
         "interface_state": _interface_state(link),
-        "source": runner.wire.source or None,
+        "source": runner.sender.source or None,
         "id": f"{engine.strict.sender_id:016x}" if engine.strict else None,
         "state": engine.state.value,
         "since": iso_time(time.time() - in_state_s),  # The engine has only the monotonic clock.
@@ -124,24 +137,27 @@ def group_status(
             ],
         },
         "addresses": [
-            {"address": address, "held": address in really_held}
-            for address in map(str, config.addresses)
+            {"address": address, "held": address in held} for address in map(str, config.addresses)
         ],
         "master": _master(runner, now),
         "peers": _peers(runner, now),
-        "transitions": seen.transitions.total(),
-        "transitions_by_reason": dict(seen.transitions),
-        "split_brains": seen.split_brains,
-        "address_conflicts": seen.address_conflicts,
+        "transitions": statistics.transitions.total(),
+        "transitions_by_reason": dict(statistics.transitions),
+        "split_brains": statistics.split_brains,
+        "address_conflicts": statistics.address_conflicts,
         "masters_seen": _masters_seen(runner, now),
-        "wrong_key": _recent(seen.wrong_key, now),
-        "other_owner": _recent(seen.other_owner, now),
-        "adverts": {"sent": seen.sent, "received": seen.received, "rejected": dict(seen.rejected)},
+        "wrong_key": _sighting_entry(statistics.wrong_key, now),
+        "other_owner": _sighting_entry(statistics.other_owner, now),
+        "adverts": {
+            "sent": statistics.sent,
+            "received": statistics.received,
+            "rejected": dict(statistics.rejected),
+        },
         "takeover_s": runner.ownership.took_s,
         "health_checks": runner.health.snapshot(),
         "fence": fence_status(config, runner.fence_problem),
         "side_effects": _side_effects(runner),
-        "warnings": [*_warnings(runner, really_held, now), *own_problems],
+        "warnings": [*_warnings(runner, held, now), *own_problems],
     }
 
 
@@ -152,35 +168,56 @@ def _interface_state(link: Link | None) -> str:
 
 
 def _side_effects(runner: GroupRunner) -> list[str]:
-    if not (wanted := runner.wanted):
+    desired = runner.wanted
+    if desired is None:
         return []
-    neighbors = [link.name for link in wanted.silent if link.index != wanted.link.index]
-    return [*side_effects(runner.config, wanted.link.name, neighbors)]
+    neighbors = [link.name for link in desired.silent if link.index != desired.link.index]
+    return [*side_effects(runner.config, desired.link.name, neighbors)]
 
 
 def _preemption_suspended(runner: GroupRunner, now: float) -> str:
-    """Why this backup does not preempt although it is configured to, and what ends that; empty if it preempts."""
-    preemption, restraint = runner.config.preemption, runner.engine.restraint
+    """Return the field ``preemption_suspended``, which is "" unless preemption is held off.
+
+    The message completes the sentence "preemption is suspended because ...".
+    """
+    preemption = runner.config.preemption
+    hold_off = runner.engine.restraint
     if not preemption.enabled or runner.engine.state is not State.BACKUP:
         return ""
-    match restraint.suspension(preemption.delay_s, now):
+    match hold_off.suspension(preemption.delay_s, now):
         case Suspension.HANDOVER:
-            return f"this host handed the group over on request; `carp-sidecar undemote {runner.config.name}` resumes it"
+            return (
+                "this host handed the group over on request; "
+                f"`carp-sidecar undemote {runner.config.name}` resumes it"
+            )
         case Suspension.ADDRESS_FAILED:
-            return f"this host could not hold the addresses or send adverts; it resumes in {restraint.refused_until - now:.0f} s"
+            return (
+                "this host could not hold the addresses or send adverts; "
+                f"it resumes in {hold_off.refused_until - now:.0f} s"
+            )
         case Suspension.DELAY:
-            return f"of `preemption.delay`; it resumes in {restraint.steady_since + preemption.delay_s - now:.0f} s"
+            return (
+                "of `preemption.delay`; "
+                f"it resumes in {hold_off.steady_since + preemption.delay_s - now:.0f} s"
+            )
         case None:
             return ""
 
 
 def fence_status(config: GroupConfig, fence_problem: str) -> dict[str, str]:
-    """What silences this member if it hangs while it is master, and why nftables does not."""
+    """Return the field ``fence``: which mechanism silences this member if it hangs as master.
+
+    That is either nftables rules or the lifetime of the addresses. In the second case, ``reason``
+    says why.
+    """
     reason = fence_problem
     if config.fence is Fence.LIFETIME:
         reason = "as configured"
     elif not config.may_be_fenced:
-        reason = f"an advertisement interval below {SHORTEST_FENCED_S * 1000:g} ms is too short for the kernel's clock"
+        reason = (
+            f"an advertisement interval below {SHORTEST_FENCED_S * 1000:g} ms is too short for "
+            "the kernel's clock"
+        )
     return {
         "wanted": config.fence.value,
         "active": "Lifetime" if reason else "Nftables",
@@ -191,14 +228,16 @@ def fence_status(config: GroupConfig, fence_problem: str) -> dict[str, str]:
 def _master(runner: GroupRunner, now: float) -> dict[str, Any] | None:
     engine = runner.engine
     if engine.state.holds_addresses:
-        own = runner.wire.source
+        own = runner.sender.source
         sender_id = engine.strict.sender_id if engine.strict else None
-        return _seen(own, sender_id, runner.config.advskew, engine.demotions.total, 0.0, local=True)
+        return _master_entry(
+            own, sender_id, runner.config.advskew, engine.demotions.total, 0.0, local=True
+        )
     if engine.master is None:
         return None
     rank = engine.master.rank
     age_s = round(now - engine.master.seen_at, 3)
-    return _seen(
+    return _master_entry(
         engine.master.source,
         rank.sender_id or None,
         rank.advskew,
@@ -208,13 +247,13 @@ def _master(runner: GroupRunner, now: float) -> dict[str, Any] | None:
     )
 
 
-def _seen(
+def _master_entry(
     source: str, sender_id: int | None, advskew: int, demotion: int, age_s: float, *, local: bool
 ) -> dict[str, Any]:
-    shown = None if sender_id is None else f"{sender_id:016x}"
+    hex_id = None if sender_id is None else f"{sender_id:016x}"
     return {
         "source": source,
-        "id": shown,
+        "id": hex_id,
         "advskew": advskew,
         "demotion": demotion,
         "advert_age_s": age_s,
@@ -239,52 +278,48 @@ def _peers(runner: GroupRunner, now: float) -> list[dict[str, Any]]:
 
 
 def _masters_seen(runner: GroupRunner, now: float) -> int:
+    """Count the masters that this member knows of, itself included. Two mean a split brain."""
     engine = runner.engine
     fresh_s = _RIVAL_INTERVALS * runner.config.advertisement_interval_s
     others: list[MasterSeen | None] = [
         engine.master,
         engine.rival if engine.state is State.MASTER else None,
     ]
-    return engine.state.holds_addresses + sum(
-        1 for seen in others if seen and now - seen.seen_at < fresh_s
-    )
+    recent = [master for master in others if master and now - master.seen_at < fresh_s]
+    return engine.state.holds_addresses + len(recent)
 
 
-def _recent(seen: Sighting | None, now: float) -> dict[str, str] | None:
-    return (
-        {"host": seen.host, "since": iso_time(seen.since)} if seen and seen.is_recent(now) else None
-    )
+def _sighting_entry(sighting: Sighting | None, now: float) -> dict[str, str] | None:
+    if sighting and sighting.is_recent(now):
+        return {"host": sighting.host, "since": iso_time(sighting.since)}
+    return None
 
 
-def _warnings(runner: GroupRunner, really_held: frozenset[str], now: float) -> list[str]:
+def _warnings(runner: GroupRunner, held: frozenset[str], now: float) -> list[str]:
     placement = runner.placement
     engine = runner.engine
-    troubles = placement.waiting_for, runner.ownership.warning(now), runner.addresses.routes.problem
-    warnings = [trouble for trouble in troubles if trouble]
-    warnings += _missing_carriers(runner)
-    if engine.state is State.MASTER and len(really_held) < len(runner.config.addresses):
-        missing = sorted({str(address) for address in runner.config.addresses} - really_held)
+    problems = placement.waiting_for, runner.ownership.warning(now), runner.addresses.routes.problem
+    warnings = [problem for problem in problems if problem]
+    warnings += _carrier_warnings(runner)
+    if engine.state is State.MASTER and len(held) < len(runner.config.addresses):
+        missing = sorted({str(address) for address in runner.config.addresses} - held)
         warnings.append(f"master, but the kernel does not hold {', '.join(missing)}")
-    auto_has_fallen_back = (
-        placement.given.mac_address is MacAddress.AUTO and placement.mac_choice.obstacle
-    )
-    if (
-        auto_has_fallen_back and runner.link and not runner.link.is_tunnel
-    ):  # A tunnel never has a virtual MAC, so that is no news.
-        warnings.append(
-            f"answers from the MAC of the interface, because {placement.mac_choice.obstacle}"
-        )
+    fallback_reason = placement.mac_choice.current.fallback_reason
+    has_fallen_back = placement.given.mac_address is MacAddress.AUTO and fallback_reason
+    # A tunnel never has a virtual MAC, so it needs no warning.
+    if has_fallen_back and runner.link and not runner.link.is_tunnel:
+        warnings.append(f"answers from the MAC of the interface, because {fallback_reason}")
     if runner.config.advskew == 255:
         warnings.append("priority 0: this member never becomes master")
     if runner.config.fence is Fence.REQUIRED and runner.fence_problem:
         warnings.append(
             f"this member never becomes master: its fence is Required, and {runner.fence_problem}"
         )
-    if (
-        runner.config.network and runner.fence_problem
-    ):  # The tables of the fence also mark those replies for the routes of ``network``.
+    # The fence's nftables rules also mark those replies for the routes of ``network``.
+    if runner.config.network and runner.fence_problem:
         warnings.append(
-            f"replies of Services take the default route of this host, because {runner.fence_problem}"
+            "replies of Services take the default route of this host, "
+            f"because {runner.fence_problem}"
         )
     if runner.wanted:
         warnings += runner.wanted.warnings
@@ -294,15 +329,17 @@ def _warnings(runner: GroupRunner, really_held: frozenset[str], now: float) -> l
         )
     if mismatch := runner.mismatches.warning(now):
         warnings.append(mismatch)
-    if (
-        engine.master and not engine.strict
-    ):  # In Compatible mode, only a backup can compare its settings with those of another member.
+    # In Compatible mode only the master sends, so only a backup can compare the settings.
+    if engine.master and not engine.strict:
         warnings += rank_warnings(runner.config, engine.master)
-    return warnings + _copies(runner) + _unable_master(runner)
+    return warnings + _duplicate_address_warnings(runner) + _unable_master_warnings(runner)
 
 
-def _copies(runner: GroupRunner) -> list[str]:
-    """The sidecar removes no address of another program, which may be a keepalived that still serves."""
+def _duplicate_address_warnings(runner: GroupRunner) -> list[str]:
+    """Warn of virtual IPs that another program has added to a backup.
+
+    We do not remove them, because that program may be a keepalived that is still serving.
+    """
     if not runner.wanted or runner.engine.state is not State.BACKUP:
         return []
     name = runner.wanted.link.name
@@ -312,25 +349,27 @@ def _copies(runner: GroupRunner) -> list[str]:
     ]
 
 
-def _unable_master(runner: GroupRunner) -> list[str]:
-    """Every member reports a master that cannot serve, because a backup that could would have taken over."""
+def _unable_master_warnings(runner: GroupRunner) -> list[str]:
+    """Warn, on every member, of a master that cannot serve.
+
+    It means that no member can, because a backup that could would have taken over.
+    """
     engine = runner.engine
     if engine.state is State.MASTER:
-        name, fitness = "this host", engine.demotions.fitness
+        name = "this host"
+        fitness = engine.demotions.fitness
     elif engine.master and engine.master.rank.fitness:
         name = "its host" if engine.master.source in ("0.0.0.0", "::") else engine.master.source
         fitness = engine.master.rank.fitness
     else:
         return []
-    return (
-        [f"the master cannot serve, and no backup has taken over: {fitness.describe(name)}"]
-        if fitness.is_unable
-        else []
-    )
+    if not fitness.is_unable:
+        return []
+    return [f"the master cannot serve, and no backup has taken over: {fitness.describe(name)}"]
 
 
-def _missing_carriers(runner: GroupRunner) -> list[str]:
-    """What the state of the group's one interface does not say already."""
+def _carrier_warnings(runner: GroupRunner) -> list[str]:
+    """Warn of missing carriers, unless the field ``interface_state`` already explains the state."""
     if runner.link is runner.advert_link and not runner.config.ignore_carrier:
         return []
     consequence = (

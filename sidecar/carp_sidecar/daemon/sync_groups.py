@@ -1,4 +1,10 @@
-"""The sync groups of this host. Each group is demoted for the troubles of the others. ``carp_protocol.sync_group`` decides."""
+"""Keeps the CARP groups of each sync group together on one host.
+
+A sync group is a set of groups that must fail over together, such as the inner and the outer
+address of a router. If one of them cannot serve on this host, the others are demoted here too.
+``carp_protocol.sync_group`` computes those demotions. This module applies them, and coordinates the
+handovers and shutdowns of the groups.
+"""
 
 __all__ = ["SyncGroups"]
 
@@ -15,7 +21,7 @@ from carp_sidecar.runtime.timers import IdleQueue
 
 
 class SyncGroups:
-    """Looks at a sync group when something happened to one of its groups, and now and then."""
+    """Evaluates a sync group whenever one of its groups changes, and also periodically."""
 
     def __init__(
         self,
@@ -23,31 +29,32 @@ class SyncGroups:
         idle_queue: IdleQueue,
         runners: Callable[[], Iterable[GroupRunner]],
     ) -> None:
-        self._loop, self._idle_queue = loop, idle_queue
+        self._loop = loop
+        self._idle_queue = idle_queue
         self._runners = runners
-        self._known: defaultdict[str, SyncGroup] = defaultdict(SyncGroup)
-        self._due: set[str] = set()
+        self._sync_groups: defaultdict[str, SyncGroup] = defaultdict(SyncGroup)
+        self._queued: set[str] = set()
 
     def changed(self, name: str) -> None:
-        """A group of this sync group may have another state. All changes of one moment are handled together."""
-        if name and name not in self._due:
-            self._due.add(name)
+        """Queue an evaluation of this sync group. All changes until it runs share it."""
+        if name and name not in self._queued:
+            self._queued.add(name)
             self._idle_queue.call(partial(self._update, name))
 
     def update(self) -> None:
-        """Look at all of them, because a group may have left, or may be apart from the others for too long."""
-        for name in {*self._known, *(runner.config.sync_group for runner in self._runners())}:
+        """Evaluate all sync groups, since a group may have left or been split off for too long."""
+        for name in {*self._sync_groups, *(runner.config.sync_group for runner in self._runners())}:
             self.changed(name)
 
     async def find_member(self, runner: GroupRunner, name: str) -> None:
-        """Put the member with this address or id on record, in this group and in those that would follow it."""
+        """Solicit the member with this address or ID, in this group and in its sync group."""
         await runner.succession.call_backups(partial(runner.succession.peer_id, name))
         followers = [other.succession for other in self.tied_to([runner])]
         if followers and (member_id := runner.succession.peer_id(name)):
-            rank = runner.succession.advskew_of(member_id)
+            advskew = runner.succession.advskew_of(member_id)
             await asyncio.gather(
                 *(
-                    follower.call_backups(partial(follower.peer_with, rank))
+                    follower.call_backups(partial(follower.peer_with, advskew))
                     for follower in followers
                 )
             )
@@ -55,121 +62,127 @@ class SyncGroups:
     async def hand_over(
         self, runner: GroupRunner, successor_id: int, *, force: bool = False
     ) -> str:
-        """Hand a group over, and with it the others of its sync group. ``successor_id``: to this member of it; 0: to the best one.
+        """Hand over a group, together with the other groups of its sync group.
 
-        Returns why not, a sentence; empty: it has begun. ``force``: also to a member that cannot serve.
+        ``successor_id`` is a member of that group, or 0 for the best backup. ``force`` allows a
+        member that cannot serve. Return an error message, or "" if the handover has begun.
         """
-        if not force and (obstacle := await runner.succession.obstacle(successor_id)):
-            advice = "the status of that member has the details, and --force moves the group all the same"
-            return f"group {runner.config.name} stays here, because {obstacle}; {advice}"
+        if not force and (error := await runner.succession.obstacle(successor_id)):
+            advice = (
+                "the status of that member has the details, "
+                "and --force moves the group all the same"
+            )
+            return f"group {runner.config.name} stays here, because {error}; {advice}"
         others = [
-            one
-            for one in self._of(runner.config.sync_group)
-            if one is not runner and one.engine.state is State.MASTER
+            other
+            for other in self._groups_in(runner.config.sync_group)
+            if other is not runner and other.engine.state is State.MASTER
         ]
-        # The successor has another id in each group, but the same priority. So the other groups find it by that.
-        rank = runner.succession.advskew_of(successor_id) if others else None
+        # The successor has a different ID in each group, but the same advskew. So the other groups
+        # find it by that.
+        advskew = runner.succession.advskew_of(successor_id) if others else None
         moves = [(runner, successor_id)]
-        moves += [(one, one.succession.peer_with(rank)) for one in others]
+        moves += [(other, other.succession.peer_with(advskew)) for other in others]
 
-        # No group leaves before the successors of all have prepared, or the sync group could end up on two hosts.
+        # No group leaves before the successors of all groups have prepared. Otherwise the sync
+        # group could end up on two hosts.
         successors = await asyncio.gather(
-            *(one.succession.prepare(chosen) for one, chosen in moves)
+            *(group.succession.prepare(member_id) for group, member_id in moves)
         )
-        for (one, _), successor in zip(moves, successors, strict=True):
+        for (group, _), successor in zip(moves, successors, strict=True):
             if successor.problem:
-                return f"group {one.config.name} stays here: {successor.problem}"
-        for (one, _), successor in zip(moves, successors, strict=True):
-            # The checks of a successor that has just prepared may not pass yet. As with ``force``, it gets time for that.
-            has_prepared = bool(runner.config.prepare or one.config.prepare)
-            one.hand_over(successor.successor_id, force=force or has_prepared)
+                return f"group {group.config.name} stays here: {successor.problem}"
+        for (group, _), successor in zip(moves, successors, strict=True):
+            # The health checks of a successor that has just prepared may not pass yet. As with
+            # ``force``, it gets time to recover.
+            has_prepared = bool(runner.config.prepare or group.config.prepare)
+            group.hand_over(successor.successor_id, force=force or has_prepared)
         return ""
 
     async def close(self, runners: Collection[GroupRunner], *, for_good: bool = False) -> None:
-        """Close these groups. Those of one sync group leave when the successors of all its groups have prepared.
+        """Close these groups. Those of a sync group wait until all its successors have prepared.
 
-        ``for_good``: they were removed from the configuration, so the rest of their sync group stays here.
+        ``for_good`` means that the groups were removed from the configuration. The rest of their
+        sync group then stays on this host.
         """
         by_name: defaultdict[str, list[GroupRunner]] = defaultdict(list)
         for runner in runners:
             by_name[runner.config.sync_group].append(runner)
         alone = by_name.pop("", [])
-        together = (self._close_together(one, for_good=for_good) for one in by_name.values())
+        together = (self._close_together(tied, for_good=for_good) for tied in by_name.values())
         await asyncio.gather(*(runner.close() for runner in alone), *together)
 
     async def _close_together(self, runners: Sequence[GroupRunner], *, for_good: bool) -> None:
-        others = (
-            ()
-            if for_good
-            else (
-                other.succession.prepare(demotion=UNABLE_DEMOTION)
-                for other in self.tied_to(runners)
-            )
-        )
+        # The groups that stay open will follow to the other host, so their successors prepare too.
+        followers = [] if for_good else self.tied_to(runners)
         successors = await asyncio.gather(
-            *(runner.succession.prepare() for runner in runners), *others
+            *(runner.succession.prepare() for runner in runners),
+            *(follower.succession.prepare(demotion=UNABLE_DEMOTION) for follower in followers),
         )
-        for runner in runners if for_good else ():
-            runner.leave_sync_group()
-        await asyncio.gather(
-            *(
-                runner.close(successor)
-                for runner, successor in zip(runners, successors, strict=False)
-            )
-        )
+        if for_good:
+            for runner in runners:
+                runner.leave_sync_group()
+        pairs = zip(runners, successors, strict=False)
+        await asyncio.gather(*(runner.close(successor) for runner, successor in pairs))
 
     def tied_to(self, runners: Collection[GroupRunner]) -> list[GroupRunner]:
-        """The other groups in their sync groups, which follow them to another host."""
+        """Return the other groups that share a sync group with any of ``runners``."""
         names = {runner.config.sync_group for runner in runners} - {""}
         return [
-            one for one in self._runners() if one.config.sync_group in names and one not in runners
+            other
+            for other in self._runners()
+            if other.config.sync_group in names and other not in runners
         ]
 
-    def _of(self, name: str) -> list[GroupRunner]:
-        """In an order that is the same on all hosts, which may have different names for a group."""
-        return sorted(
-            (one for one in self._runners() if name and one.config.sync_group == name),
-            key=lambda runner: runner.lowest_address,
-        )
+    def _groups_in(self, name: str) -> list[GroupRunner]:
+        """Return the groups of a sync group, sorted by address.
+
+        That order is the same on all hosts, even if they have different names for a group.
+        """
+        runners = [
+            runner for runner in self._runners() if name and runner.config.sync_group == name
+        ]
+        return sorted(runners, key=lambda runner: runner.lowest_address)
 
     def _update(self, name: str) -> None:
-        self._due.discard(name)
-        runners = self._of(name)
+        self._queued.discard(name)
+        runners = self._groups_in(name)
         if not runners:
-            self._known.pop(name, None)
+            self._sync_groups.pop(name, None)
             return
         try:
-            self._balance(self._known[name], runners)
+            self._balance(self._sync_groups[name], runners)
         except Exception as error:  # noqa: BLE001 - the breakers log it
             for runner in runners:
                 runner.breaker.trip(error)
 
     def _balance(self, sync_group: SyncGroup, runners: Sequence[GroupRunner]) -> None:
+        """Compute the demotions that the groups share, and apply them."""
         now = self._loop.time()
         interval_s = max(runner.config.advertisement_interval_s for runner in runners)
-        situations = [_situation(runner, now) for runner in runners]
+        states = [_state_of(runner, now) for runner in runners]
         are_all_strict = all(runner.engine.strict is not None for runner in runners)
         for runner in runners:
             runner.engine.count_fitness(are_all_strict)
             runner.engine.restraint.waits_for_first = (
-                runner is not runners[0] and not situations[0].is_master
+                runner is not runners[0] and not states[0].is_master
             )
-        amounts = sync_group.shared_demotions(situations, interval_s, now)
-        _share(runners, amounts, shared_fitness(situations))
+        amounts = sync_group.shared_demotions(states, interval_s, now)
+        _apply_demotions(runners, amounts, shared_fitness(states))
 
 
-def _share(runners: Sequence[GroupRunner], amounts: Sequence[int], fitness: Fitness) -> None:
-    """Demote each group by its amount. A group that already is so is left alone, because each demotion leads here again."""
+def _apply_demotions(
+    runners: Sequence[GroupRunner], amounts: Sequence[int], fitness: Fitness
+) -> None:
+    """Demote each group by its amount, unless it already is: each demotion queues an evaluation."""
     for runner, amount in zip(runners, amounts, strict=True):
         demotions = runner.engine.demotions
-        if (
-            dict(demotions.items()).get(SYNC_GROUP, 0) != amount
-            or demotions.fitness_of(SYNC_GROUP) is not fitness
-        ):
+        current = dict(demotions.items()).get(SYNC_GROUP, 0)
+        if current != amount or demotions.fitness_of(SYNC_GROUP) is not fitness:
             runner.demote(SYNC_GROUP, amount, fitness)
 
 
-def _situation(runner: GroupRunner, now: float) -> SyncedGroupState:
+def _state_of(runner: GroupRunner, now: float) -> SyncedGroupState:
     engine = runner.engine
     refused = now < engine.restraint.refused_until and not engine.state.holds_addresses
     return SyncedGroupState(

@@ -1,4 +1,9 @@
-"""The health checks of one group. They have the fields and thresholds of a Kubernetes probe, and report when their result changes."""
+"""Runs the health checks of one CARP group, and reports when their results change.
+
+A check has the same fields and thresholds as a Kubernetes probe. It runs a program, opens a TCP
+connection, sends an HTTP request or a ping, or reads the state of a link. ``carp_protocol.health``
+turns the results into demotions of this member.
+"""
 
 __all__ = ["CheckState", "HealthChecker", "OnChange"]
 
@@ -21,51 +26,55 @@ from carp_sidecar.packets.resolver import look_up
 from carp_sidecar.runtime.subprocesses import run_program
 
 _START_SPREAD_S = 0.1
-"""The first checks are spread over this many seconds, so that those of many groups are not one burst."""
+"""The first attempts are spread over this time, so that the checks of many groups do not run in one
+burst.
+"""
 _HEAD_START_S = 0.25
-"""How long we wait for one address of a name before we also try the next one."""
+"""How long we wait for one address of a host name before we also try the next one."""
 _READ_BYTES = 8192
 _OP_LEGACY_SERVER_CONNECT = 0x4
-"""The module ``ssl`` has a name for this option only since Python 3.12."""
+"""The ``ssl`` module has a name for this OpenSSL option only since Python 3.12."""
 _MESSAGE_LENGTH = 200
 
 OnChange = Callable[[str, bool, str], None]
-"""Called with the check's name, whether it passes now, and why."""
+"""Called with the check's name, whether it passes now, and a message that says why."""
 _Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 _log = logging.getLogger("carp_sidecar.health")
 
 
 class CheckFailed(Exception):
-    """One attempt did not pass; the text is a phrase that says why."""
+    """One attempt of a check has failed. The message says why."""
 
-    def __init__(self, phrase: str, http_status: int = 0) -> None:
-        super().__init__(phrase)
+    def __init__(self, message: str, http_status: int = 0) -> None:
+        super().__init__(message)
         self.http_status = http_status
 
 
 class _Attempt(NamedTuple):
+    """The result of running a check once."""
+
     passed: bool
-    phrase: str
+    message: str
     http_status: int = 0
-    """The status that made it fail; 0 if there was none."""
+    """The HTTP status that made the attempt fail, or 0 if it did not fail because of one."""
     was_refused: bool = False
     """Whether the port of the check refused the connection."""
 
 
 class CheckState:
-    """One check: its thresholds and the message of its last attempt."""
+    """The state of one check: its progress towards the thresholds, and its last message."""
 
     def __init__(self, check: HealthCheck, before: HealthStatus) -> None:
-        """``before``: what counts until the check has a result."""
+        """``before`` is the status that the check has until its first result."""
         self.check = check
         self.thresholds = Thresholds(check.success_threshold, check.failure_threshold)
         self.message = "not checked yet"
         self.http_status = 0
-        """The status of which ``message`` complains; 0 if it names none."""
+        """The failing HTTP status that ``message`` names, or 0 if it names none."""
         self.wake = asyncio.Event()
-        """Set it to run the check now."""
-        self._before = before
+        """Set this event to run the check now."""
+        self._initial_status = before
         self._refused_since: float | None = None
 
     def tolerates(self, *, was_refused: bool, now: float) -> bool:
@@ -79,26 +88,29 @@ class CheckState:
 
     @property
     def standing(self) -> HealthStatus:
-        """What the check says about the member."""
+        """The health status of this check."""
         if self.thresholds.passing is None:
-            return self._before
+            return self._initial_status
         if self.thresholds.is_recovering:
             return HealthStatus.RECOVERING
         return HealthStatus.PASSING if self.thresholds.passing else HealthStatus.FAILING
 
     def observe(self, passed: bool, message: str, now: float, http_status: int = 0) -> bool:
-        """Count one attempt; true if the check passes now and did not before, or the other way round."""
+        """Record one attempt. Return whether the check changed between passing and failing."""
         changed = self.thresholds.observe(passed, now)
         if self.thresholds.is_recovering:
-            return changed  # the message still says why it failed
+            return changed  # Keep the message that says why the check failed.
         self.message = message
         self.http_status = http_status
         if self.thresholds.passing is False and self.thresholds.probation_s:
-            self.message += f"; has to pass for {self.thresholds.probation_s:g} s, because it failed again soon after it had recovered"
+            self.message += (
+                f"; has to pass for {self.thresholds.probation_s:g} s, "
+                "because it failed again soon after it had recovered"
+            )
         return changed
 
     def snapshot(self) -> dict[str, Any]:
-        """The entry of the status document."""
+        """Return the check's entry in the status document."""
         return {
             "name": self.check.name,
             "passing": self.thresholds.passing,
@@ -119,9 +131,13 @@ class HealthChecker:
         *,
         spread: Callable[[], float] = random.random,
     ) -> None:
-        """``on_standing``: called after one of ``standings`` has changed."""
+        """``on_standing`` is called after a status in ``standings()`` has changed.
+
+        ``spread`` returns a random number between 0 and 1, which delays a check's first attempt.
+        """
         self._links = links
-        self._on_change, self._on_standing = on_change, on_standing
+        self._on_change = on_change
+        self._on_status_change = on_standing
         self._spread = spread
         self._states: dict[str, CheckState] = {}
         self._tasks: dict[str, asyncio.Task[None]] = {}
@@ -129,17 +145,18 @@ class HealthChecker:
     def update(
         self, checks: Sequence[HealthCheck], new: HealthStatus = HealthStatus.UNKNOWN
     ) -> None:
-        """Run exactly these checks. Unchanged ones keep their result and schedule, and changed ones start again.
+        """Run exactly these checks. Unchanged ones keep running, and changed ones restart.
 
-        Until they have a result, the last one of a changed check counts, and a new check counts as ``new``.
+        Until its first result, a changed check keeps its previous status, and a new check has the
+        status ``new``.
         """
-        wanted = {check.name: check for check in checks}
+        configured = {check.name: check for check in checks}
         before = {name: state.standing for name, state in self._states.items()}
         for name in list(self._states):
-            if self._states[name].check != wanted.get(name):
+            if self._states[name].check != configured.get(name):
                 del self._states[name]
                 self._tasks.pop(name).cancel()
-        for name, check in wanted.items():
+        for name, check in configured.items():
             if name not in self._states:
                 state = CheckState(check, before.get(name, new))
                 self._states[name] = state
@@ -147,24 +164,24 @@ class HealthChecker:
                     self._run(state), name=f"health check {name}"
                 )
                 self._tasks[name].add_done_callback(_report_crash)
-        self._states = {name: self._states[name] for name in wanted}
+        self._states = {name: self._states[name] for name in configured}
 
     def snapshot(self) -> list[dict[str, Any]]:
-        """``health_checks`` of the status document, in the order of the configuration."""
+        """Return ``health_checks`` of the status document, in the order of the configuration."""
         return [state.snapshot() for state in self._states.values()]
 
     def standings(self) -> list[tuple[HealthCheck, HealthStatus]]:
-        """What each check says about the member."""
+        """Return each check with its health status."""
         return [(state.check, state.standing) for state in self._states.values()]
 
     def links_changed(self) -> None:
-        """Look at the links now. The kernel has reported a change."""
+        """Run the checks of links now, because the kernel has reported a change."""
         for state in self._states.values():
             if isinstance(state.check.action, LinkUp):
                 state.wake.set()
 
     async def close(self) -> None:
-        """Stop every check; a running program is killed first."""
+        """Stop all checks, and kill their running programs."""
         tasks = list(self._tasks.values())
         self._states.clear()
         self._tasks.clear()
@@ -188,7 +205,7 @@ class HealthChecker:
             if counts and state.observe(passed, message, loop.time(), http_status):
                 self._on_change(check.name, passed, message)
             if state.standing is not before:
-                self._on_standing()
+                self._on_status_change()
             due = max(min(due, loop.time()) + check.period_s, loop.time())
             if state.thresholds.is_recovering:
                 due = min(due, state.thresholds.recovered_at)
@@ -203,7 +220,7 @@ def _report_crash(task: asyncio.Task[None]) -> None:
 
 
 async def _attempt(check: HealthCheck, links: Links) -> _Attempt:
-    """One attempt, never longer than the timeout."""
+    """Run a check once, within its timeout. Every error becomes a failed attempt."""
     try:
         match check.action:
             case Exec(command=command):
@@ -227,24 +244,22 @@ async def _attempt(check: HealthCheck, links: Links) -> _Attempt:
     except BadPacket as error:
         return _Attempt(False, error.detail)
     except ConnectionRefusedError as error:
-        return _Attempt(False, _phrase(error), was_refused=True)
-    except (OSError, UnicodeError) as error:  # UnicodeError: a host name that is none
-        return _Attempt(False, _phrase(error))
-    except Exception as error:  # noqa: BLE001 - the end of the task would leave the last result in force for good.
+        return _Attempt(False, _error_message(error), was_refused=True)
+    except (OSError, UnicodeError) as error:  # An invalid host name raises UnicodeError.
+        return _Attempt(False, _error_message(error))
+    except Exception as error:  # noqa: BLE001
+        # If the exception ended the task, the last result would stay in force forever.
         _log.debug("health check %s", check.name, exc_info=True)
         return _Attempt(False, f"an internal error ({type(error).__name__}); please report it")
 
 
-def _phrase(error: OSError | UnicodeError) -> str:
-    """``Connection refused`` instead of asyncio's ``Connect call failed ('127.0.0.1', 80)``."""
-    if (
-        isinstance(error, OSError)
-        and error.errno
-        and error.errno > 0
-        and not isinstance(error, ssl.SSLError)
-    ):
-        return os.strerror(error.errno)
-    if isinstance(error, ConnectionResetError):  # asyncio raises it without a number or a text.
+def _error_message(error: OSError | UnicodeError) -> str:
+    """Return a short message, such as "Connection refused" for asyncio's "Connect call failed"."""
+    # The errno of an SSLError is OpenSSL's, and that of a resolver error is negative.
+    code = error.errno if isinstance(error, OSError) else None
+    if code and code > 0 and not isinstance(error, ssl.SSLError):
+        return os.strerror(code)
+    if isinstance(error, ConnectionResetError):  # asyncio raises it without an errno or a message.
         return "the connection was closed during the TLS handshake"
     return str(getattr(error, "strerror", None) or error)[:_MESSAGE_LENGTH]
 
@@ -253,10 +268,9 @@ def _link_up(links: Links, name: str) -> tuple[bool, str]:
     link = links.named(name)
     if link is None:
         return False, f"there is no interface {name}"
-    return (
-        link.running,
-        "has a carrier" if link.running else "has no carrier" if link.up else "is set down",
-    )
+    if link.running:
+        return True, "has a carrier"
+    return False, "has no carrier" if link.up else "is set down"
 
 
 async def _exec(command: Sequence[str], timeout_s: float) -> str:
@@ -271,8 +285,9 @@ async def _exec(command: Sequence[str], timeout_s: float) -> str:
 async def _connect(action: TcpSocket | HttpGet, timeout_s: float, **options: Any) -> _Connection:
     """Connect to the first address of the host that accepts it.
 
-    An address that is silent must not use up the time of the others. So the next attempt starts when one has failed or after a short
-    wait, and the earlier ones go on (RFC 8305).
+    An address that does not respond must not use up the time of the others. So the next attempt
+    starts when one has failed or after a short wait, while the earlier ones continue ("Happy
+    Eyeballs", RFC 8305).
     """
     addresses = await look_up(action.host)
     head_start_s = min(_HEAD_START_S, timeout_s / len(addresses))
@@ -281,17 +296,14 @@ async def _connect(action: TcpSocket | HttpGet, timeout_s: float, **options: Any
     try:
         while True:
             if untried:
-                attempts.add(
-                    asyncio.create_task(
-                        asyncio.open_connection(untried.pop(0), action.port, **options)
-                    )
-                )
-            ended, _ = await asyncio.wait(
+                connecting = asyncio.open_connection(untried.pop(0), action.port, **options)
+                attempts.add(asyncio.create_task(connecting))
+            finished, _ = await asyncio.wait(
                 attempts,
                 timeout=head_start_s if untried else None,
                 return_when=asyncio.FIRST_COMPLETED,
             )
-            for attempt in ended:
+            for attempt in finished:
                 attempts.remove(attempt)
                 is_last = not attempts and not untried
                 if is_last or attempt.exception() is None:
@@ -309,7 +321,8 @@ def _close_unused(attempt: asyncio.Task[_Connection]) -> None:
 
 
 async def _tcp_socket(action: TcpSocket, timeout_s: float) -> str:
-    # Linux reports a reset only for a connection that was open. The server was just quicker than we to close it.
+    # Linux reports a reset only for a connection that was established. So the check passes: the
+    # server has merely closed the connection before we did.
     with contextlib.suppress(ConnectionResetError):
         _, writer = await _connect(action, timeout_s)
         writer.transport.abort()
@@ -320,7 +333,8 @@ async def _http_get(action: HttpGet, timeout_s: float) -> str:
     tls = _unverified_tls() if action.scheme.upper() == "HTTPS" else None
     name = server_name(action) if tls else None
     passing = action.statuses or range(200, 400)
-    answer, status = StatusParser(passing), None
+    answer = StatusParser(passing)
+    status = None
     reader, writer = await _connect(
         action, timeout_s, ssl=tls, server_hostname=name, limit=_READ_BYTES
     )
@@ -336,9 +350,10 @@ async def _http_get(action: HttpGet, timeout_s: float) -> str:
 
 
 def _unverified_tls() -> ssl.SSLContext:
-    """TLS that accepts every certificate, as the kubelet does, because the check asks only whether the service is alive.
+    """Return a TLS context that accepts every certificate, as the kubelet's probes do.
 
-    The kubelet also accepts two kinds of older servers that Python rejects: those without secure renegotiation, and those whose only
+    The check only asks whether the service is alive. The kubelet also accepts two kinds of older
+    servers that Python rejects by default: those without secure renegotiation, and those whose only
     ciphers are AES-CBC with SHA-1.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

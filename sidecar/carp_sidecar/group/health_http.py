@@ -1,6 +1,7 @@
-"""What an HTTP health check sends, and how it finds the status in the answer. There is no IO here.
+"""Builds the request of an HTTP health check, and parses the status of the response, without IO.
 
-People copy their checks from the probes of pods, so a server that passes the kubelet's probe should pass ours.
+People copy their health checks from the probes of their pods. So this module follows the kubelet: a
+server that passes its probe should pass ours.
 """
 
 __all__ = ["StatusParser", "request", "server_name"]
@@ -12,25 +13,27 @@ from carp_protocol.config import HttpGet
 from carp_protocol.errors import BadPacket
 
 _STATUS_LINE_BYTES = 8192
-"""The status has to be within this many bytes. The rest of a longer line is ignored."""
-_MOST_INTERIM_ANSWERS = 1000
-"""Without a limit, a server that sends them without end would keep the event loop busy, and adverts would be late."""
+"""The status code has to be within this many bytes. The rest of a longer line is ignored."""
+_MAX_INTERIM_RESPONSES = 1000
+"""Without a limit, a server that sends endless 1xx responses would keep the event loop busy, and
+the CARP adverts would be late.
+"""
 _SWITCHING_PROTOCOLS = 101
-"""The only status below 200 that no other one follows."""
+"""The only 1xx status that is final."""
 _ILLEGAL_IN_PATH = r"[^A-Za-z0-9._~!$&'()*+,;=:@/\[\]%-]|%(?![0-9A-Fa-f]{2})"
-"""As in RFC 3986, but the kubelet and browsers leave square brackets alone."""
+"""This follows RFC 3986, except that the kubelet and browsers do not escape square brackets."""
 _ILLEGAL_IN_QUERY = r"[^!-~]"
-"""The kubelet sends every printable character of a query as it is."""
+"""The kubelet sends every printable character of a query unescaped."""
 
 
 def request(action: HttpGet) -> bytes:
-    """The whole request. Given headers replace the default ones."""
+    """Return the complete HTTP request. Configured headers replace the default ones."""
     headers = [("Host", _host_header(action))]
-    given = [(name, value.strip(" \t")) for name, value in action.headers]
-    given_names = {name.lower() for name, _ in given}
+    configured = [(name, value.strip(" \t")) for name, value in action.headers]
+    configured_names = {name.lower() for name, _ in configured}
     defaults = [("User-Agent", "kubecarp-probe"), ("Accept", "*/*"), ("Connection", "close")]
-    headers += [(name, value) for name, value in defaults if name.lower() not in given_names]
-    for name, value in given:
+    headers += [(name, value) for name, value in defaults if name.lower() not in configured_names]
+    for name, value in configured:
         if _is_sent(name.lower(), value, {earlier.lower() for earlier, _ in headers}):
             headers.append((name, value))
     lines = [
@@ -48,11 +51,11 @@ def _is_sent(name: str, value: str, already_sent: Container[str]) -> bool:
     if name in ("accept", "user-agent", "connection"):
         return bool(value)  # An empty value only removes the default.
     announces_body = name == "transfer-encoding" or (name == "content-length" and value != "0")
-    return not announces_body  # The server would wait for it.
+    return not announces_body  # The server would wait for a body that we do not send.
 
 
 def _target(configured: str) -> str:
-    """Path and query, with escapes for what a server may reject. A fragment is never sent."""
+    """Return the path and query, percent-encoded where necessary and without a fragment."""
     without_fragment = configured.partition("#")[0]
     path, question_mark, query = without_fragment.partition("?")
     return (
@@ -67,10 +70,15 @@ def _escape(illegal: re.Match[str]) -> str:
 
 
 def _host_header(action: HttpGet) -> str:
-    """The first one that is given, or else host and port. It is ASCII, and lacks the zone of an IPv6 address."""
-    given = next((value.strip() for name, value in action.headers if name.lower() == "host"), "")
+    """Return the first configured Host header, or else the host and port.
+
+    The result is ASCII, and has no zone in an IPv6 address.
+    """
+    configured = next(
+        (value.strip() for name, value in action.headers if name.lower() == "host"), ""
+    )
     host = f"[{action.host}]" if ":" in action.host else action.host
-    header = given or f"{host}:{action.port}"
+    header = configured or f"{host}:{action.port}"
     if header.startswith("["):
         return re.sub(r"%[^\]]*", "", header)
     name, colon, port = header.partition(":")
@@ -78,81 +86,87 @@ def _host_header(action: HttpGet) -> str:
 
 
 def server_name(action: HttpGet) -> str:
-    """The name for SNI: the configured one, or that of the Host header without its port. Python sends none for an IP address.
+    """Return the name for TLS SNI: the configured one, or else the Host header without its port.
 
-    Raises UnicodeError if it is no name.
+    Python sends no SNI if the result is an IP address. Raises UnicodeError for an invalid name.
     """
     if action.server_name:
         return action.server_name
     header = _host_header(action)
     name = header[1:].partition("]")[0] if header.startswith("[") else header.partition(":")[0]
-    name.encode("idna")  # asyncio would find out with a connection open, and leave it open
-    return (
-        name.removesuffix(".") or action.host
-    )  # RFC 6066 forbids the dot, and servers in Go end the handshake.
+    name.encode("idna")  # Fail now. asyncio would fail after connecting, and leak the connection.
+    # RFC 6066 forbids a trailing dot, and Go servers abort the handshake if there is one.
+    return name.removesuffix(".") or action.host
 
 
 class StatusParser:
-    """Finds the status in the bytes from a server. It skips interim answers such as 103 Early Hints (RFC 9110, 15.2)."""
+    """An incremental parser that finds the status code in an HTTP response.
+
+    It skips interim responses such as 103 Early Hints (RFC 9110, section 15.2).
+    """
 
     def __init__(self, passing: Container[int]) -> None:
-        """``passing``: the statuses that the check waits for. They count even if they are interim ones."""
+        """``passing`` are the statuses that pass the check. They are never skipped as interim."""
         self._passing = passing
-        self._unread = bytearray()
+        self._buffer = bytearray()
         self._is_skipping = False
-        self._interim_answers = 0
+        self._interim_responses = 0
 
     def feed_untrusted(self, data: bytes) -> int | None:
-        """The status, or None if more bytes are needed. Empty ``data`` is the end of the connection. Raises BadPacket."""
-        if not data and self._interim_answers:
+        """Parse more bytes. Return the status code, or None if the parser needs more data.
+
+        Empty ``data`` means that the connection was closed. Raises BadPacket.
+        """
+        if not data and self._interim_responses:
             raise BadPacket("not-http", "the connection was closed before the final HTTP status")
         if not data:
             raise BadPacket("not-http", "the answer is not HTTP")
-        self._unread += data
-        while (
-            True
-        ):  # Each round reads one status line, because the data may contain several answers.
-            if self._is_skipping and not self._skip_interim_answer():
+        self._buffer += data
+        # Each iteration reads one status line, because the data may hold several responses.
+        while True:
+            if self._is_skipping and not self._skip_interim_response():
                 return None
-            line, newline, _ = self._unread[:_STATUS_LINE_BYTES].partition(b"\n")
+            line, newline, _ = self._buffer[:_STATUS_LINE_BYTES].partition(b"\n")
             has_enough = bool(newline) or len(line) >= _STATUS_LINE_BYTES
             if not has_enough:
                 return None
             status = _parse_status_line_untrusted(bytes(line))
             is_interim = 100 <= status < 200 and status != _SWITCHING_PROTOCOLS
-            if (
-                not is_interim or status in self._passing
-            ):  # A check may list an interim status among those that pass.
+            if not is_interim or status in self._passing:
                 return status
+            # The headers of the interim response come before the next status line.
             self._is_skipping = (
                 True  # The headers of the interim answer come before the next status line.
             )
-            self._interim_answers += 1
-            if self._interim_answers > _MOST_INTERIM_ANSWERS:
+            self._interim_responses += 1
+            if self._interim_responses > _MAX_INTERIM_RESPONSES:
                 raise BadPacket(
                     "not-http",
-                    f"more than {_MOST_INTERIM_ANSWERS} interim answers (1xx), and no final one",
+                    f"more than {_MAX_INTERIM_RESPONSES} interim answers (1xx), and no final one",
                 )
 
-    def _skip_interim_answer(self) -> bool:
-        """Drop everything up to the next empty line; true if that has arrived."""
-        end = re.search(rb"\n\r?\n", self._unread)
+    def _skip_interim_response(self) -> bool:
+        """Discard everything up to the next empty line. Return whether that line has arrived."""
+        end = re.search(rb"\n\r?\n", self._buffer)
         if end is None:
-            del self._unread[:-2]  # The last two bytes may be the beginning of that end.
+            del self._buffer[:-2]  # The last two bytes may be the beginning of the empty line.
             return False
-        del self._unread[: end.end()]
+        del self._buffer[: end.end()]
         self._is_skipping = False
         return True
 
 
 def _parse_status_line_untrusted(line: bytes) -> int:
-    """The status of ``HTTP/1.1 200 OK``. Like the kubelet, this accepts other versions too, such as ``HTTP/2.0``."""
-    words = line.split(None, 2)
+    """Return the status code of a line like ``HTTP/1.1 200 OK``.
+
+    Like the kubelet, we accept other versions too, such as ``HTTP/2.0``.
+    """
+    parts = line.split(None, 2)
     if (
-        len(words) < 2
-        or not re.match(rb"HTTP/[0-9]\.", words[0])
-        or len(words[1]) != 3
-        or not words[1].isdigit()
+        len(parts) < 2
+        or not re.match(rb"HTTP/[0-9]\.", parts[0])
+        or len(parts[1]) != 3
+        or not parts[1].isdigit()
     ):
         raise BadPacket("not-http", "the answer is not HTTP")
-    return int(words[1])
+    return int(parts[1])

@@ -1,19 +1,23 @@
-"""Lets a master serve on while its sidecar is replaced, if no backup can serve in its place.
+"""Keeps a master's virtual IPs in service while its pod is replaced, if no backup can take over.
 
 Theory of operation
 ===================
 
-The kernel and kube-proxy serve the clients, and need no sidecar for that. So a master that would have to bow out to a member that
-cannot serve *parks* its addresses instead: it leaves them in the kernel for a minute, and the next sidecar on this host takes them over.
+The kernel and kube-proxy serve the clients, and do not need the sidecar for that. So a master that
+could only hand over to a member that cannot serve *parks* its addresses instead: it leaves them in
+the kernel for a minute when it exits, and the next sidecar on this host takes them over.
 
-The last adverts of the master report that it is recovering, and announce an interval that is as long as the parking. So a backup that
-cannot serve keeps waiting, and one that can serve takes over at once, also later. A backup that starts during the pause has not received
-those adverts, but it finds that the addresses answer, and waits for the same time.
+The master's last adverts say that it is recovering, and announce an advertisement interval that is
+as long as the parking. So a backup that cannot serve keeps waiting, and one that can serve takes
+over at once, or as soon as it recovers. A backup that starts during the pause has not received
+those adverts. But it finds that the addresses answer its probes, and waits for the same time.
 
-A backup may miss both, because its switch port does not forward yet. If it becomes master but cannot
-serve, it keeps probing for the addresses, and steps down when another host answers.
+A backup may miss both, because its switch port does not forward yet. If it becomes master but
+cannot serve, it keeps probing for the addresses, and steps down when another host answers.
 
-No process is left to step down after a takeover. So the fence gets a rule that does this when the new master announces the addresses.
+While the addresses are parked, no process is there to step down if a backup takes over. So the
+fence, our set of nftables rules, gets a rule that silences the addresses when the new master
+announces them.
 """
 
 __all__ = ["Parking"]
@@ -31,12 +35,12 @@ from carp_sidecar.group.state import GroupState
 from carp_sidecar.kernel.requests import encode_address_add
 
 _DEMOTION = "parked"
-_PICK_UP_S = 10.0
-"""The next sidecar removes parked addresses if it has not become master after this time."""
+_PICK_UP_TIMEOUT_S = 10.0
+"""The next sidecar removes the parked addresses if it has not become master within this time."""
 
 
 class Parking:
-    """Both halves for one group: ``park`` in the sidecar that ends, and ``pick_up`` in the next one."""
+    """The parking of one group. The old sidecar calls ``park``, and the new one ``pick_up``."""
 
     def __init__(self, group: GroupState) -> None:
         self._group = group
@@ -45,28 +49,33 @@ class Parking:
 
     @property
     def is_parked(self) -> bool:
-        """Whether the addresses are about to stay without a sidecar, or have stayed for this one."""
+        """Whether this sidecar is about to park the addresses, or has found them parked."""
         engine = self._group.engine
         has_announced = engine.state is State.MASTER and _DEMOTION in dict(engine.demotions.items())
         return has_announced or self.is_waiting
 
-    # ---- the sidecar that ends --------------------------------------------------------------------------------
+    # ---- in the sidecar that exits ---------------------------------------------------------------
 
     @property
     def is_possible(self) -> bool:
-        """Whether this member serves as master. The groups of a sync group could part, and carp(4) waits only for its own interval."""
+        """Whether this member is a serving master that may park.
+
+        The groups of a sync group may not, because they could end up on different hosts. Nor may a
+        group in Compatible mode, because BSD's carp(4) ignores the interval that we announce.
+        """
         engine = self._group.engine
         is_serving = (
             engine.state is State.MASTER and self._group.ownership.state is AddressState.HELD
         )
-        return (
-            is_serving
-            and engine.strict is not None
-            and not (engine.demotions.fitness.is_unable or self._group.config.sync_group)
-        )
+        if not is_serving or engine.strict is None:
+            return False
+        return not (engine.demotions.fitness.is_unable or self._group.config.sync_group)
 
     async def announce(self) -> bool:
-        """Send the last adverts. Returns False if a backup has taken over because of them, or if this member cannot serve any more."""
+        """Send the last adverts, and return whether parking is still possible.
+
+        It is not if a backup has taken over because of them, or this member can no longer serve.
+        """
         group = self._group
         engine = group.engine
         group.breaker.call(
@@ -75,17 +84,14 @@ class Parking:
         group.breaker.call(group.process)
         await asyncio.sleep(HANDOVER_LIMIT_S)
         if self.is_possible:
-            group.breaker.call(
-                engine.reconfigure,
-                replace(group.config, advertisement_interval_s=PARKED_S),
-                group.now(),
-            )
+            config = replace(group.config, advertisement_interval_s=PARKED_S)
+            group.breaker.call(engine.reconfigure, config, group.now())
             group.breaker.call(group.process)
-            await asyncio.sleep(HANDOVER_LIMIT_S / 4)  # for the repetition of that advert
+            await asyncio.sleep(HANDOVER_LIMIT_S / 4)  # Let the engine repeat that advert.
         return self.is_possible
 
     def park(self) -> None:
-        """Nothing renews the addresses after this, and nothing removes them before their lifetime ends."""
+        """Give the addresses their final lifetime, and tell the guardian not to remove them."""
         group = self._group
         services = group.services
         if group.plan and group.plan.device is not None:
@@ -100,20 +106,20 @@ class Parking:
             services.fence.park(group.config.name, group.wanted.link.name)
         services.guardian.clear(group.config.name)
 
-    # ---- the next sidecar -------------------------------------------------------------------------------------
+    # ---- in the next sidecar ---------------------------------------------------------------------
 
     @property
     def is_waiting(self) -> bool:
-        """Whether the kernel has parked addresses about which the election has not decided yet."""
+        """Whether the kernel has parked addresses, and the election has not yet chosen a master."""
         return bool(self._removals)
 
     def pick_up(self, removals: Sequence[bytes]) -> None:
-        """``removals``: the requests that would remove what the former sidecar has parked."""
+        """Adopt parked addresses. ``removals`` are the netlink requests that would remove them."""
         self._removals = removals
-        self._pick_up_until = self._group.now() + _PICK_UP_S
+        self._pick_up_until = self._group.now() + _PICK_UP_TIMEOUT_S
 
     def review(self) -> None:
-        """When the election has decided, remove what this member does not use as master."""
+        """Once the election has decided, remove the parked addresses that we do not use."""
         group = self._group
         engine = group.engine
         is_decided = (

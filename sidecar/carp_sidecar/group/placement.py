@@ -462,16 +462,13 @@ class Placement:
     def _waits_for_rules(self) -> bool:
         """Return whether the start has to wait for nftables rules. If so, schedule another check.
 
-        A group with closed host ports starts only when the rules that close them are in place. But
-        if nftables is blocked for long, serving matters more.
+        A group that closes host ports or NodePorts starts only when the rules for that are in
+        place. But if nftables is blocked for long, serving matters more.
         """
         group = self._group
-        if (
-            self._has_started
-            or (group.config.host_ports, group.config.node_ports)
-            == (HostPorts.OPEN, NodePorts.OPEN)
-            or not group.services.fence.is_writing(group.config.name)
-        ):
+        config = group.config
+        all_open = config.host_ports is HostPorts.OPEN and config.node_ports is NodePorts.OPEN
+        if self._has_started or all_open or not group.services.fence.is_writing(config.name):
             return False
         self._rules_deadline = self._rules_deadline or group.now() + _RULES_TIMEOUT_S
         if group.now() >= self._rules_deadline:

@@ -1,9 +1,16 @@
-"""The fence of this host: it silences a master that hangs before its successor answers. ``kernel/nft`` explains how.
+"""The fence: nftables rules that silence a master whose daemon hangs, before a backup takes over.
 
-The tables are written when groups are configured. While groups run, takeovers and handovers included, this module only sends packets.
+The kernel of such a host would keep answering for the virtual IPs. So the rules drop a group's
+packets unless the group has a *lease*, which expires in the kernel and which each advert renews.
+``kernel/nft.py`` encodes the rules and explains them. This module installs them, renews the leases,
+and restores the rules if another program removes them.
 
-The fence fails open. Without nftables, only the lifetime of the addresses ends what a master that hangs left behind, and groups that
-require a fence do not become master.
+The nftables tables are written only when the groups' configuration changes, because a write can be
+delayed for seconds by other programs. A takeover, a handover or a renewal only sends a packet to
+the loopback interface, where a rule sees it and updates the lease.
+
+The fence fails open. Without nftables, the addresses of a master that hangs stay until their
+lifetime ends, and groups that require a fence do not become master.
 """
 
 __all__ = ["Fence"]
@@ -29,36 +36,57 @@ from carp_sidecar.runtime.timers import in_slices
 _log = logging.getLogger("carp_sidecar.fence")
 
 _CHECK_S = 2.0
-"""How often we look whether another program has removed the tables. It takes 0.1 ms, and 3 ms with 255 groups."""
+"""How often we check whether another program has removed the tables.
+
+A check takes 0.1 ms, or 3 ms with 255 groups.
+"""
 _RETRY_S = 10.0
-"""Pause after the kernel refused the tables, unless the groups change."""
-_PAUSE_PER_GROUP_S, _LONGEST_PAUSE_S = 0.002, 1.0
-"""Between two writes. Each replaces all rules, and hundreds of groups that start one after the other would keep the kernel busy."""
+"""The delay after the kernel has rejected the tables, unless the groups change earlier."""
+# The pause between two writes. Each write replaces all rules, so hundreds of groups that start one
+# after the other would otherwise keep the kernel busy.
+_PAUSE_PER_GROUP_S = 0.002
+_LONGEST_PAUSE_S = 1.0
 _FEW_GROUPS = 16
-"""Their tables are built without pauses, because a new group may become master after 50 ms."""
+"""Up to this many groups, the tables are encoded without yielding to the event loop, because a new
+group may become master after 50 ms.
+"""
 _ATTEMPTS = 20
-"""How often we write the tables before we conclude that packets do not reach them. Another program may have removed them just then."""
+"""How often we write the tables before we conclude that our packets do not reach them.
+
+A single failure may mean that another program has just removed them.
+"""
 _ARRIVAL_S = 0.1
-"""A busy kernel may process a packet on the loopback interface some milliseconds after it was sent."""
-_CLOSE_LIMIT_S = 3.0
-_NO_GROUP = 1 << 31
-"""From here on, numbers belong to no group."""
+"""A busy kernel may process a packet on the loopback interface some milliseconds after it was sent.
+"""
+_CLOSE_TIMEOUT_S = 3.0
+_FIRST_CANARY = 1 << 31
+"""Each lease has a number. The numbers from this one up belong to no group."""
 _SEND_BUFFER = 1 << 22  # bytes: 255 groups of 32 addresses
 _READ_SIZE = 1 << 16
 
-_NETLINK_NETFILTER, _SOL_NETLINK, _NETLINK_CAP_ACK = 12, 270, 10  # linux/netlink.h
+_NETLINK_NETFILTER = 12  # linux/netlink.h
+_SOL_NETLINK = 270
+_NETLINK_CAP_ACK = 10
 _SO_MARK = 36  # asm-generic/socket.h
 _ETH_P_IP = 0x0800
 
 
 class Fence:
-    """``guard`` registers the addresses of a group before they are needed. The other methods follow what the group does with them."""
+    """Maintains the fence for all groups of one daemon.
+
+    A group registers its addresses with ``guard`` before it needs them. Then it calls ``renew``
+    while it is master, ``hand_over`` when it steps down, and ``release`` when the addresses are
+    gone.
+
+    ``owner`` identifies this daemon among others on the host. ``on_change`` is called whenever
+    ``problem`` changes.
+    """
 
     def __init__(
         self, loop: asyncio.AbstractEventLoop, owner: str, on_change: Callable[[], None]
     ) -> None:
         self.problem = "nftables has not answered yet"
-        """Why there is no fence, a phrase. Empty if there is one."""
+        """A message that says why there is no fence. It is empty while there is one."""
         self.rebuilt = 0
         """How often the tables were written again because another program had removed them."""
         self._loop = loop
@@ -69,20 +97,20 @@ class Fence:
         self._groups: dict[str, FencedGroup] = {}
         self._masters: set[str] = set()
         self._parked: list[bytes] = []
-        """The transactions for groups that stay when this process has ended."""
-        self._lengths: set[int] = set()
-        """Those of the leases that the tables in place know, in milliseconds."""
-        self._written: frozenset[int] = frozenset()
-        """The numbers of the groups in the tables."""
-        self._tried: frozenset[str] = frozenset()
-        """The groups of the last write, also if the kernel refused it."""
-        self._edition = _NO_GROUP
-        """The number of a lease that exists only in the tables that we wrote last."""
+        """The transactions for the groups whose addresses stay after this process has exited."""
+        self._lease_lengths: set[int] = set()
+        """The lease lengths, in milliseconds, for which the installed tables have a rule."""
+        self._written_numbers: frozenset[int] = frozenset()
+        """The lease numbers of the groups in the installed tables."""
+        self._last_attempted: frozenset[str] = frozenset()
+        """The names of the groups in the last write, even if the kernel rejected it."""
+        self._canary = _FIRST_CANARY
+        """The number of a dummy lease that exists only in the tables that we wrote last."""
         self._changed = asyncio.Event()
         self._loopback: socket.socket | None = None
-        self._keeper: asyncio.Task[None] | None = None
+        self._task: asyncio.Task[None] | None = None
         self._thread = ThreadPoolExecutor(1, "nftables")
-        """Of its own, because names that do not resolve can keep all threads of the event loop busy."""
+        """A dedicated thread, because DNS lookups that hang can occupy the loop's default pool."""
 
     @property
     def table(self) -> str:
@@ -91,36 +119,45 @@ class Fence:
 
     @property
     def removal(self) -> bytes:
-        """The nftables transaction that removes the tables, for the program that outlives this process."""
+        """The nftables transaction that removes the tables.
+
+        The guardian sends it if we are killed.
+        """
         return self._tables.remove
 
     def knows(self, address: str) -> bool:
-        """Before ``start``: whether an earlier process with the same state directory left tables that fence this address."""
+        """Return whether an earlier daemon with our state directory has left this address fenced.
+
+        Call this before ``start``, which replaces those tables.
+        """
         return not _exchange([self._tables.find_address(ip_address(address).packed)])
 
     def start(self) -> None:
-        """Write the tables in place of those that an earlier process left, and keep them."""
+        """Install the tables in place of those of an earlier daemon, and keep them installed."""
         try:
             self._loopback = socket.socket(
                 socket.AF_PACKET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, 0
             )
         except OSError as error:
-            self._report(f"no packet socket can be opened ({error.strerror})")
+            self._set_problem(f"no packet socket can be opened ({error.strerror})")
         else:
-            self._keeper = self._loop.create_task(self._keep_tables())
-            self._keeper.add_done_callback(
-                lambda task: task.cancelled() or task.result()
-            )  # an exception would stay unnoticed
+            self._task = self._loop.create_task(self._keep_tables())
+            # Retrieve the result, or an exception in the task would go unnoticed.
+            self._task.add_done_callback(lambda task: task.cancelled() or task.result())
 
     async def close(self, *, keep_tables: bool = False) -> None:
-        """Remove the tables, unless another program keeps the kernel from that for too long. Parked addresses still need theirs."""
-        if self._keeper and self._loopback:
+        """Remove the tables, unless another program blocks nftables for too long.
+
+        Pass ``keep_tables`` if addresses were parked (see ``park``), because they still need
+        theirs.
+        """
+        if self._task and self._loopback:
             self._loopback.close()
             self._loopback = None
             self._changed.set()
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_CLOSE_LIMIT_S):
-                    await self._keeper
+                async with asyncio.timeout(_CLOSE_TIMEOUT_S):
+                    await self._task
                     await self._remove_old_tables()
                     if keep_tables:
                         await self._write_parked()
@@ -129,10 +166,10 @@ class Fence:
                         await self._exempt_from_host_ports(())
         self._thread.shutdown(wait=False)
 
-    # ---- what groups do ---------------------------------------------------------------------------------------
+    # ---- called by the groups --------------------------------------------------------------------
 
     def guard(self, name: str, group: FencedGroup | None) -> None:
-        """These are the addresses of a group from now on. None: no device can hold them."""
+        """Set the addresses to fence for a group. None removes the group from the fence."""
         if group != self._groups.get(name):
             self._groups.pop(name, None)
             if group:
@@ -140,40 +177,49 @@ class Fence:
             self._changed.set()
 
     def is_writing(self, name: str) -> bool:
-        """Whether the first rules of a group are still on their way to the kernel."""
-        return self._is_open() and name in self._groups and name not in self._tried
+        """Return whether the first rules of a group have not reached the kernel yet."""
+        return self._is_open() and name in self._groups and name not in self._last_attempted
 
     def renew(self, name: str) -> None:
-        """The group is about to take its addresses, or has sent an advert as master."""
+        """Renew the lease of a group that is about to take over, or has sent an advert."""
         if group := self._groups.get(name):
             self._masters.add(name)
-            # Another program may delay the tables that know a new length. A master must not fall silent meanwhile.
-            self._send(group.number, group.lease_ms if group.lease_ms in self._lengths else OPEN)
+            # Another program may delay the tables that have a rule for a new lease length. Until
+            # then the lease is unlimited, so that the master is not silenced.
+            self._send(
+                group.number, group.lease_ms if group.lease_ms in self._lease_lengths else OPEN
+            )
 
     def hand_over(self, name: str) -> None:
-        """The group answers packets until its successor does. Only the successor answers ARP and neighbor discovery."""
+        """Keep serving the group's packets briefly, but leave ARP and NDP to the successor."""
         if group := self._groups.get(name):
             self._send(group.number, HANDOVER)
 
     def handover_packet(self, name: str) -> tuple[int, bytes] | None:
-        """The mark and the packet of ``hand_over``, for the guardian. None without a fence."""
+        """Return the mark and the packet with which the guardian can do ``hand_over`` for us.
+
+        Return None if there is no fence.
+        """
         group = None if self.problem else self._groups.get(name)
         return (group.number, self._tables.renewal(HANDOVER)) if group else None
 
     def release(self, name: str) -> None:
-        """The kernel has removed the addresses of the group."""
+        """Let packets for a group's addresses pass again, after the kernel has removed them."""
         self._masters.discard(name)
         if group := self._groups.get(name):
             self._send(group.number, OPEN)
 
     def park(self, name: str, interface: str) -> None:
-        """The addresses stay without a lease. After ``close``, the kernel hands them over when a host on ``interface`` announces one."""
+        """Let a group's addresses answer without a lease after this process has exited.
+
+        ``close`` adds a rule that silences them when another host on ``interface`` announces one.
+        """
         self.release(name)
         if group := self._groups.get(name):
             self._parked.append(self._tables.park(group, interface))
 
     def _send(self, number: int, length_ms: int) -> bool:
-        """Whether the loopback interface took the packet."""
+        """Send the packet that sets lease ``number`` to this length. Return whether it was sent."""
         if self._loopback:
             mark = (socket.SOL_SOCKET, _SO_MARK, struct.pack("=I", number))
             try:
@@ -182,11 +228,11 @@ class Fence:
                 )
                 return True
             except OSError:
-                if not self.problem:  # else it is known
+                if not self.problem:  # Otherwise the failure is already known.
                     self._changed.set()
         return False
 
-    # ---- the tables -------------------------------------------------------------------------------------------
+    # ---- the tables ------------------------------------------------------------------------------
 
     async def _keep_tables(self) -> None:
         """Write the tables when groups have changed, or when another program has removed them."""
@@ -194,37 +240,41 @@ class Fence:
             self._changed.clear()
             await self._remove_old_tables()
             names = frozenset(self._groups)
-            refusal = await self._write()
-            await self._exempt_from_host_ports(
-                self._groups.values(), only_add=True
-            )  # After a start, more groups may follow.
-            self._tried = names
-            in_place = await self._in_place()
-            if self._is_open():  # else packets did not reach the tables any more
-                self._report("" if in_place else refusal)
+            problem = await self._write()
+            # Only add, because more groups may follow after a start.
+            await self._exempt_from_host_ports(self._groups.values(), only_add=True)
+            self._last_attempted = names
+            is_installed = await self._is_installed()
+            if self._is_open():  # After ``close``, the check fails for lack of the socket.
+                self._set_problem(problem if problem and not is_installed else "")
             await asyncio.sleep(min(len(self._groups) * _PAUSE_PER_GROUP_S, _LONGEST_PAUSE_S))
-            while await self._is_unchanged(_RETRY_S if refusal else _CHECK_S):
-                if refusal:
+            while await self._is_unchanged(_RETRY_S if problem else _CHECK_S):
+                if problem:
                     break
-                if not (await self._in_place() or await self._in_place(_ARRIVAL_S)):
-                    self._note_removal()
+                if not (await self._is_installed() or await self._is_installed(_ARRIVAL_S)):
+                    self._count_removal()
                     break
-                await self._exempt_from_host_ports(
-                    self._groups.values()
-                )  # portmap makes its chains for the first pod with a hostPort.
+                # Repeat this, because the portmap plugin creates its chains only for the first pod
+                # with a hostPort.
+                await self._exempt_from_host_ports(self._groups.values())
 
-    def _note_removal(self) -> None:
+    def _count_removal(self) -> None:
         self.rebuilt += 1
         log_event(
             _log,
             logging.WARNING,
-            f"another program removed or replaced the nftables tables {self.table}; writing them again",
+            f"another program removed or replaced the nftables tables {self.table}; "
+            "writing them again",
         )
 
     async def _exempt_from_host_ports(
         self, groups: Iterable[FencedGroup], *, only_add: bool = False
     ) -> None:
-        """One failure may be a race with a program that removes the chain. Without nftables, ``problem`` has the cause."""
+        """Keep the hostPorts of pods from answering at the addresses of groups with closed ports.
+
+        We warn only at the second failure, because one may be a race with a program that removes
+        the chain. If nftables is missing altogether, ``problem`` already says so.
+        """
         closed = [address for group in groups if group.closed for address in group.addresses]
         try:
             await self._loop.run_in_executor(
@@ -238,27 +288,34 @@ class Fence:
                 log_event(
                     _log,
                     logging.WARNING,
-                    f"hostPorts of pods cannot be closed at the virtual addresses ({error}); {remedy}",
+                    f"hostPorts of pods cannot be closed at the virtual addresses ({error}); "
+                    f"{remedy}",
                 )
 
     async def _write_parked(self) -> None:
-        if self._parked and not self.problem and (refusal := await self._exchange(*self._parked)):
-            log_event(
-                _log,
-                logging.WARNING,
-                f"this host may answer beside the next master, because of nftables ({os.strerror(refusal)})",
+        if not self._parked or self.problem:
+            return
+        if error := await self._exchange(*self._parked):
+            message = (
+                "this host may answer beside the next master, "
+                f"because of nftables ({os.strerror(error)})"
             )
+            log_event(_log, logging.WARNING, message)
 
     async def _remove_old_tables(self) -> None:
-        """The tables of a killed master of 211f64c drop the ARP replies for its addresses. Saved rules can bring them back."""
+        """Remove the tables of the first release, if there are any.
+
+        If its master was killed, they drop the ARP replies for its addresses. They can also come
+        back when an administrator restores a saved rule set.
+        """
         if await self._exchange(self._tables.find_old):
             return
-        if refusal := await self._exchange(self._tables.remove_old):
+        if error := await self._exchange(self._tables.remove_old):
             remedy = f"it may drop ARP replies, so run `nft delete table arp {self.table}`"
             log_event(
                 _log,
                 logging.ERROR,
-                f"a table of an earlier release cannot be removed ({os.strerror(refusal)}); {remedy}",
+                f"a table of an earlier release cannot be removed ({os.strerror(error)}); {remedy}",
             )
 
     def _is_open(self) -> bool:
@@ -272,9 +329,12 @@ class Fence:
             return True
         return False
 
-    async def _write(self, attempts: int = _ATTEMPTS) -> str:
-        """Write both tables, and say what went wrong. Other programs may delay this for seconds. Until then the old tables work."""
-        # These are copies, because groups come, go and take over while this waits.
+    async def _write(self, attempts: int = _ATTEMPTS) -> str | None:
+        """Write the tables and test them. Return the new ``problem``, or None if they work.
+
+        Other programs may delay this for seconds. The old tables stay in effect until then.
+        """
+        # Make copies, because groups are added, removed and take over while we wait.
         groups = dict(self._groups)
         masters = set(self._masters)
         numbers = {group.number for name, group in groups.items() if name in masters}
@@ -282,48 +342,48 @@ class Fence:
         if len(groups) > _FEW_GROUPS:
             build = partial(in_slices, self._loop, build)
         transaction = await self._loop.run_in_executor(self._thread, build)
-        if refusal := await self._exchange(transaction):
-            return f"the kernel refuses nftables rules ({os.strerror(refusal)})"
-        self._lengths = {group.lease_ms for group in groups.values()}
-        self._written = frozenset(group.number for group in groups.values())
-        self._edition = _NO_GROUP | int.from_bytes(os.urandom(3))
-        for name in (
-            masters - self._masters
-        ):  # the new tables do not know that these addresses were removed meanwhile
+        if error := await self._exchange(transaction):
+            return f"the kernel refuses nftables rules ({os.strerror(error)})"
+        self._lease_lengths = {group.lease_ms for group in groups.values()}
+        self._written_numbers = frozenset(group.number for group in groups.values())
+        self._canary = _FIRST_CANARY | int.from_bytes(os.urandom(3))
+        # These groups stepped down during the write, but the new tables treat them as masters.
+        for name in masters - self._masters:
             self.release(name)
-        for name in (
-            self._masters - masters
-        ):  # these took over meanwhile, and have a backup's endless lease
+        # These groups took over during the write, and have the unlimited lease of a backup.
+        for name in self._masters - masters:
             self.renew(name)
 
-        # A packet takes a lease with the new number. If that appears, these tables are in the kernel, and our packets reach them.
-        sent = self._send(self._edition, OPEN)
-        if await self._in_place() or await self._in_place(_ARRIVAL_S):
-            return ""
-        await self._exchange(self._tables.remove)  # or they would silence every master
+        # Send a packet that creates the canary lease. If that lease appears, these tables are in
+        # the kernel, and our packets reach them.
+        sent = self._send(self._canary, OPEN)
+        if await self._is_installed() or await self._is_installed(_ARRIVAL_S):
+            return None
+        await self._exchange(self._tables.remove)  # Without renewals, they silence every master.
         if sent and attempts > 1:  # Another program may have removed the tables just then.
             problem = await self._write(attempts - 1)
             if not problem:  # Packets do reach the tables, so that was the cause.
-                self._note_removal()
+                self._count_removal()
             return problem
         return "packets on the loopback interface do not reach nftables rules"
 
-    async def _in_place(self, after_s: float = 0.0) -> bool:
-        """Whether the tables are there as they were written.
+    async def _is_installed(self, after_s: float = 0.0) -> bool:
+        """Return whether the kernel still has the tables that we wrote, after waiting ``after_s``.
 
-        An administrator may save all rules of the host and load them again. Such tables are older, or lack the leases of backups that
-        were masters then. Those of masters are renewed with each advert.
+        An administrator may save all rules of the host and restore them later. Such tables either
+        lack the current canary, or lack the leases of backups that were masters when the rules were
+        saved. We do not check the leases of masters, because each advert renews them.
         """
         await asyncio.sleep(after_s)
         masters = {group.number for name, group in self._groups.items() if name in self._masters}
         return not await self._exchange(
-            *self._tables.find([self._edition, *self._written - masters])
+            *self._tables.find([self._canary, *self._written_numbers - masters])
         )
 
     async def _exchange(self, *requests: bytes) -> int:
         return await self._loop.run_in_executor(self._thread, _exchange, requests)
 
-    def _report(self, problem: str) -> None:
+    def _set_problem(self, problem: str) -> None:
         if problem != self.problem:
             self.problem = problem
             if problem:
@@ -342,10 +402,13 @@ class Fence:
 
 
 def _exchange(requests: Sequence[bytes]) -> int:
-    """Send transactions or requests to nftables and return the first errno, or 0. All answers are there when ``sendto`` returns.
+    """Send transactions or queries to nftables, and return the first errno, or 0.
 
-    The socket does not outlive this call. The kernel closes it only between transactions of other programs, and a process that is
-    killed would wait for that with its other files still open.
+    The kernel has queued all replies by the time ``sendto`` returns.
+
+    We open a new socket each time. The kernel can close such a socket only between the transactions
+    of other programs. If it were open when this process is killed, the process would wait for that
+    with its other files still open.
     """
     answers: list[int] = []
     try:
@@ -361,4 +424,4 @@ def _exchange(requests: Sequence[bytes]) -> int:
                     answers += errnos(kernel.recv(_READ_SIZE, socket.MSG_DONTWAIT))
     except OSError as error:
         return error.errno or errno.EIO
-    return next((one for one in answers if one), 0 if answers else errno.EPROTO)
+    return next((code for code in answers if code), 0 if answers else errno.EPROTO)
