@@ -1,9 +1,13 @@
-"""The configuration of a sidecar. A person, the agent or the operator writes it.
+"""The dataclasses that hold the configuration of ``carp-sidecar``, the CARP daemon of one host.
 
-Only shapes and defaults live here; ``config_reader`` turns a parsed TOML or JSON document into these classes and
-reports every problem. Times are seconds (``_s``). Key bytes never appear in ``repr``.
+A person writes the configuration as a TOML file. In Kubernetes, the operator computes it and the
+node agent passes it to the daemon. This module has only the types and their defaults.
+``config_reader.py`` builds them from a parsed document and validates it.
 
-A field of a group has a row in ``config_table``. Before you add one, read ``config_agent``: older and newer releases meet there.
+Durations are in seconds, and their names end in ``_s``. Keys never appear in ``repr``.
+
+Each field of a group has a row in ``config_table.py``. Before you add one, read
+``config_agent.py``, which explains how to stay compatible with older and newer releases.
 """
 
 __all__ = [
@@ -58,55 +62,68 @@ DEFAULT_CONTROL_SOCKET = "/run/kubecarp/control.sock"
 
 
 class Mode(Enum):
-    """How adverts are authenticated, and with that the dialect of the whole group."""
+    """The variant of the protocol, which decides how adverts are authenticated."""
 
     STRICT = "Strict"
+    """kubecarp's own variant, with protection against replays and intervals below a second."""
     COMPATIBLE = "Compatible"
+    """The CARP of the BSDs, as described in carp(4)."""
 
 
 DEFAULT_INTERVAL_S = {Mode.STRICT: 0.2, Mode.COMPATIBLE: 1.0}
-"""Strict: a dead host costs a quarter of a second, at five packets a second. Compatible: carp(4) knows nothing below a second."""
+"""In Strict mode, five packets a second limit an outage to a quarter of a second. carp(4) has no
+intervals below a second.
+"""
 
 
 class Dialect(Enum):
-    """What demotion looks like in Compatible mode (CARP.md 3.6)."""
+    """How a member expresses a demotion in Compatible mode (CARP.md 3.6)."""
 
     COMMON = "Common"
-    """Demotion raises the advskew that is sent, at most to 240: FreeBSD, NetBSD and ucarp sort by it."""
+    """A demotion raises the advskew that is sent, up to 240, as on FreeBSD, NetBSD and ucarp."""
     OPENBSD = "OpenBSD"
-    """Demotion is carried in byte 4 and compared before the advskew, as OpenBSD does."""
+    """The demotion is sent in its own byte and compared before the advskew, as on OpenBSD."""
 
 
 class MacAddress(Enum):
-    """Which MAC the addresses answer from."""
+    """The MAC with which the master answers for the virtual addresses."""
 
     AUTO = "Auto"
-    """The virtual one if the network carries it, else that of the interface. The sidecar tests this before the group starts."""
+    """The virtual MAC if a test at the start shows that the network carries it, else the
+    interface's.
+    """
     VIRTUAL = "Virtual"
     """00:00:5e:00:01:VHID, so that clients' ARP caches stay right when the master changes."""
     INTERFACE = "Interface"
-    """That of the interface. A new master announces itself by gratuitous ARP and neighbor advertisements."""
+    """The MAC of the interface.
+
+    A new master announces it by gratuitous ARP and neighbor advertisements.
+    """
 
 
 class Detection(Enum):
     """How a backup finds out that a master whose advert is late is dead."""
 
     PROBE = "Probe"
-    """It asks the master's host and its sidecar."""
+    """It probes the master's host and daemon (``failure_detector.py``)."""
     DEAD_TIME = "DeadTime"
-    """It waits for the whole dead time, as carp(4) does."""
+    """It waits until about three adverts are missing, as carp(4) does."""
 
 
 DEFAULT_DETECTION = {Mode.STRICT: Detection.PROBE, Mode.COMPATIBLE: Detection.DEAD_TIME}
-"""Members of a Compatible group that are not kubecarp have no sidecar that could answer."""
+"""A Compatible group may have members that do not run kubecarp, and so cannot answer all probes."""
 
 
 class HostPorts(Enum):
-    """Whether programs of the host that listen on all addresses, such as sshd, can be reached at the virtual ones."""
+    """Whether programs that listen on all addresses, such as sshd, are reachable at the virtual
+    IPs.
+    """
 
     OPEN = "Open"
     CLOSED = "Closed"
-    """Only ping is answered, and what another program redirects before, as kube-proxy does for Services."""
+    """Only ping works, and ports that another program redirects, as kube-proxy does for
+    Services.
+    """
 
 
 class NodePorts(Enum):
@@ -117,23 +134,30 @@ class NodePorts(Enum):
 
 
 class Fence(Enum):
-    """What silences a master that hangs: a lease in nftables that ends after milliseconds, or only the lifetime of its addresses."""
+    """How a master whose daemon hangs is kept from answering for its addresses.
+
+    An nftables rule with a short lease does this before the next master takes over. Without it, the
+    addresses only disappear when their lifetime in the kernel ends.
+    """
 
     AUTO = "Auto"
-    """nftables where the kernel has it, else the lifetime."""
+    """Use nftables if the kernel has it, and otherwise the lifetime."""
     LIFETIME = "Lifetime"
     REQUIRED = "Required"
-    """nftables. A member that cannot have it does not become master."""
+    """Use nftables. A member that cannot do so does not become master."""
 
 
 SHORTEST_FENCED_S = 0.05
-"""The shortest advertisement interval with a fence. Below it, two ticks of a slow kernel clock (HZ=100, 20 ms) use up half of the delay
-that a master is allowed."""
+"""The shortest advertisement interval with which the nftables fence works.
+
+Below it, two ticks of a slow kernel clock (20 ms at HZ=100) would use up half of the delay that a
+master is allowed.
+"""
 
 
 _DEFAULT_RESET_AFTER_S = 3.0
 SHORTEST_RESET_AFTER_S = 0.6
-"""A new master asks the former one three times in this time whether it still serves."""
+"""Within this time, a new master checks three times whether the former master still serves."""
 
 
 class PeerMode(Enum):
@@ -145,18 +169,22 @@ class PeerMode(Enum):
 
 @dataclass(frozen=True, kw_only=True)
 class Authentication:
-    """Keys of a group. ``key`` signs; ``accept`` are further keys that are accepted while a key is rotated."""
+    """The mode and the keys of a group."""
 
     mode: Mode = Mode.STRICT
     key: bytes = field(default=b"", repr=False)
-    """Strict: 32 bytes. Compatible: the password, at most 19 bytes."""
+    """The key that signs.
+
+    It has 32 bytes in Strict mode, and is a password of at most 19 bytes in Compatible mode.
+    """
     accept: tuple[bytes, ...] = field(default=(), repr=False)
+    """Further keys that are accepted while the key is rotated."""
     dialect: Dialect = Dialect.COMMON
 
 
 @dataclass(frozen=True, kw_only=True)
 class Preemption:
-    """Whether a better backup takes the address from a worse master, and how long after it came up."""
+    """Whether a better backup replaces a working master, and how long it waits after its start."""
 
     enabled: bool = False
     delay_s: float = 0.0
@@ -164,7 +192,7 @@ class Preemption:
 
 @dataclass(frozen=True, kw_only=True)
 class Peers:
-    """Multicast, or the addresses of every other member."""
+    """Where adverts are sent: to the multicast group, or to the address of every other member."""
 
     mode: PeerMode = PeerMode.MULTICAST
     addresses: tuple[str, ...] = ()
@@ -172,7 +200,7 @@ class Peers:
 
 @dataclass(frozen=True, kw_only=True)
 class HttpGet:
-    """An HTTP GET that passes on the right status."""
+    """A health check that sends an HTTP GET request, and passes on an expected status."""
 
     port: int
     host: str = "127.0.0.1"
@@ -180,14 +208,14 @@ class HttpGet:
     scheme: str = "HTTP"
     headers: tuple[tuple[str, str], ...] = ()
     statuses: tuple[int, ...] = ()
-    """Those that pass; empty: 200 to 399."""
+    """The statuses that pass. Empty means 200 to 399."""
     server_name: str = ""
-    """The name for the TLS handshake (SNI); empty: that of the Host header."""
+    """The name for the TLS handshake (SNI). Empty means the name in the Host header."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class TcpSocket:
-    """A TCP connection that passes when it opens."""
+    """A health check that passes if a TCP connection can be opened."""
 
     port: int
     host: str = "127.0.0.1"
@@ -195,23 +223,26 @@ class TcpSocket:
 
 @dataclass(frozen=True, kw_only=True)
 class Ping:
-    """An ICMP echo request that passes when it is answered."""
+    """A health check that passes if an ICMP echo request is answered."""
 
     host: str
     interface: str = ""
-    """Where the request leaves; empty: as the routes say."""
+    """The interface that sends the request. Empty means that the routing table decides."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class LinkUp:
-    """Passes while an interface exists and has a carrier. The sidecar also looks whenever the kernel reports a change."""
+    """A health check that passes while an interface exists and has a carrier.
+
+    It also runs whenever the kernel reports a change of the interface.
+    """
 
     interface: str
 
 
 @dataclass(frozen=True, kw_only=True)
 class Exec:
-    """A program, run without a shell, that passes on exit code 0."""
+    """A health check that runs a program without a shell, and passes on exit code 0."""
 
     command: tuple[str, ...]
 
@@ -230,21 +261,31 @@ class HealthCheck:
     initial_delay_s: float = 0.0
     success_threshold: int = 1
     failure_threshold: int = 3
-    """A document that leaves it out means ``default_failure_threshold``."""
+    """If a document leaves this out, ``default_failure_threshold`` applies."""
     demotion: int | None = 128
-    """Added to the group's demotion until the check passes; None takes the group out of the election instead."""
+    """The penalty in the election while the check does not pass.
+
+    None takes the member out of the election instead.
+    """
     restart_grace_s: float = 0.0
     """How long a passing check ignores refused connections, so that its server can restart."""
 
 
 def default_failure_threshold(action: Action) -> int:
-    """A packet may be lost, but the kernel knows whether a link is up."""
+    """Return how many runs in a row have to fail by default.
+
+    A packet may be lost, so most checks need several. The kernel's report of a link is reliable at
+    once.
+    """
     return 1 if isinstance(action, LinkUp) else HealthCheck.failure_threshold
 
 
 @dataclass(frozen=True, kw_only=True)
 class Network:
-    """How the replies from the addresses of a group reach clients. No other packet of the host takes these ways."""
+    """The routing of replies from the virtual addresses.
+
+    Other packets of the host are not affected.
+    """
 
     subnets: tuple[IPv4Network | IPv6Network, ...] = ()
     routes: tuple[Route, ...] = ()
@@ -253,52 +294,70 @@ class Network:
         return bool(self.subnets or self.routes)
 
     def serves(self, address: IPv4Address | IPv6Address) -> bool:
-        """Whether the replies from this address have a way to some clients."""
-        return any(address in subnet for subnet in self.subnets) or any(
-            route.to.version == address.version for route in self.routes
-        )
+        """Return whether replies from this address have a route to any clients."""
+        is_in_subnet = any(address in subnet for subnet in self.subnets)
+        return is_in_subnet or any(route.to.version == address.version for route in self.routes)
 
 
 @dataclass(frozen=True, kw_only=True)
 class GroupConfig:
-    """One virtual host: a VHID on an interface, and the addresses that follow its master."""
+    """The settings of one CARP group on this host.
+
+    A group has a virtual host ID (VHID) on one network, and addresses that its master has.
+    ``config_table.py`` describes each setting for users.
+    """
 
     name: str
     vhid: int
     addresses: tuple[IPv4Address | IPv6Address, ...]
     interface: str | None = None
-    """None: the interface that ``interface_pattern`` finds, or the one with a subnet for the first address."""
+    """If None, ``interface_pattern`` selects the interface, or else the subnet of the first address
+    does.
+    """
     interface_pattern: str | None = None
-    """A regular expression that is searched in the names of interfaces; ``interface`` is None then."""
+    """A regular expression that is searched for in the names of the interfaces."""
     advskew: int = 0
-    """0 is the best, 254 the last resort, 255 (priority 0) never becomes MASTER."""
+    """255 minus the priority. 0 is the best, 254 is the last resort, and 255 never becomes
+    master.
+    """
     advertisement_interval_s: float = 1.0
-    """Strict: 0.01 to 60. Compatible: whole seconds 1 to 255, sent as advbase. A document that leaves it out means DEFAULT_INTERVAL_S."""
+    """0.01 to 60 in Strict mode, and whole seconds in Compatible mode.
+
+    If a document leaves this out, ``DEFAULT_INTERVAL_S`` applies.
+    """
     authentication: Authentication = Authentication()
     mac_address: MacAddress = MacAddress.AUTO
     preemption: Preemption = Preemption()
     peers: Peers = Peers()
     health_checks: tuple[HealthCheck, ...] = ()
     required_checks: int = 0
-    """As long as this many of them pass, the others do not demote the member; 0: all have to pass."""
+    """While this many health checks pass, the others do not demote the member. 0 means all."""
     sync_group: str = ""
-    """Groups with the same one fail together: a host that cannot serve one of them gives way in all. Empty: none."""
+    """Groups with the same name here stay on one host (``sync_group.py``). Empty means none."""
     subnets: tuple[IPv4Interface | IPv6Interface, ...] = ()
-    """Those of ``addresses`` that bring the route to their subnet, if the interface has no address of its own there."""
+    """Those ``addresses`` that were written with a prefix length.
+
+    They add the route to their subnet if the interface has no address of its own there.
+    """
     routes: tuple[Route, ...] = ()
     rules: tuple[Rule, ...] = ()
     network: Network = Network()
     advert_interface: str | None = None
-    """Where adverts are sent, if not where the addresses are."""
+    """The interface for adverts, if it is not the one that has the addresses."""
     ignore_carrier: bool = False
-    """Whether the member serves although its interface has no carrier, as after the death of a neighbor at a direct cable."""
+    """Whether the member serves without a carrier, as when the host at the other end of a direct
+    cable has died.
+    """
     detection: Detection = Detection.PROBE
     demotion: int = 0
-    """A standing demotion, such as one for maintenance."""
+    """A permanent penalty in the election, for example during maintenance."""
     hook: tuple[str, ...] = ()
-    """A program and its arguments, run on every transition and never waited for."""
+    """A program and its arguments, started at every change of state and never waited for."""
     prepare: tuple[str, ...] = ()
-    """A program that the successor runs before a planned handover. The master serves until it has ended."""
+    """A program that the successor runs before a planned handover.
+
+    The master serves until it has ended.
+    """
     fence: Fence = Fence.AUTO
     host_ports: HostPorts = HostPorts.OPEN
     node_ports: NodePorts = NodePorts.OPEN
@@ -306,24 +365,28 @@ class GroupConfig:
     service_ports: tuple[ServicePorts, ...] = ()
     """The ports within ``node_port_ranges`` that stay open, because a Service has them."""
     reset_after_s: float | None = None
-    """As the document has it: None if it is left out, and infinite for ``Never``. ``silence_limit_s`` is the value that counts."""
+    """The value in the document: None if it is left out, and infinite for ``Never``.
+
+    Use ``silence_limit_s``, which applies the default.
+    """
     version: str = ""
-    """Names this version of the group to the program that wrote it; the status repeats it."""
+    """A label that the writer of the configuration chooses. The status repeats it."""
     written: frozenset[str] = field(default=frozenset(), compare=False, repr=False)
-    """The keys that the document has, in today's spelling. The others were left out."""
+    """The keys that the document sets explicitly, in their current spelling."""
 
     @property
     def may_be_fenced(self) -> bool:
-        """Whether a fence is wanted and can keep up with the interval."""
+        """Whether the nftables fence is enabled, and the interval is long enough for it."""
         return (
             self.fence is not Fence.LIFETIME and self.advertisement_interval_s >= SHORTEST_FENCED_S
         )
 
     @property
     def silence_limit_s(self) -> float:
-        """How long after a takeover the clients of a silent master are woken. Infinite: never.
+        """How long a former master may be silent before its TCP clients are reset.
 
-        That is the default of a gateway, because the other ends of its connections are not its clients.
+        Infinite means never. That is the default for a gateway, because the connections that it
+        routes do not end at its virtual addresses.
         """
         if self.reset_after_s is not None:
             return self.reset_after_s
@@ -332,12 +395,15 @@ class GroupConfig:
 
     @property
     def priority(self) -> int:
-        """255 - advskew: 255 is the best, 0 never becomes MASTER."""
+        """255 minus the advskew. 255 is the best, and 0 never becomes master."""
         return 255 - self.advskew
 
     @property
     def has_virtual_mac(self) -> bool:
-        """Whether the addresses answer from it. With ``Auto``, that is so until the sidecar has found out that it does not work."""
+        """Whether the virtual MAC is used.
+
+        ``Auto`` counts as yes until the daemon finds that it fails.
+        """
         return self.mac_address is not MacAddress.INTERFACE
 
     @property
@@ -348,23 +414,28 @@ class GroupConfig:
 
 @dataclass(frozen=True, kw_only=True)
 class SidecarConfig:
-    """Everything one sidecar process runs."""
+    """The whole configuration of one ``carp-sidecar`` process."""
 
     groups: tuple[GroupConfig, ...] = ()
     node: str = ""
-    """The name of this host in status, logs and hooks; empty: its host name."""
+    """The name of this host in the status, logs and hooks. Empty means its host name."""
     generation: int = 0
-    """Counts changes of the configuration; carried in Strict adverts so that peers can report a skew."""
+    """The version number of the configuration.
+
+    Strict adverts carry it, so that peers can report a difference.
+    """
     state_dir: str = DEFAULT_STATE_DIR
     control_socket: str = DEFAULT_CONTROL_SOCKET
     metrics_address: str = "127.0.0.1:10112"
-    """HOST:PORT of /metrics, /healthz and /readyz; empty: none."""
+    """The HOST:PORT of /metrics, /healthz and /readyz. Empty switches them off."""
     probe_port: int = 9112
-    """UDP port on which a suspecting backup asks whether this sidecar lives, and TCP port for the list of clients; 0: none."""
+    """The UDP port on which backups probe this daemon, and the TCP port on which it shares its list
+    of clients. 0 switches both off.
+    """
     log_format: str = "auto"
-    """text, json, or auto: text on a terminal."""
+    """"text", "json", or "auto" for text on a terminal and JSON otherwise."""
     log_level: str = "info"
     written: frozenset[str] = field(default=frozenset(), compare=False, repr=False)
-    """The keys that the document has, in today's spelling. The others were left out."""
+    """The keys that the document sets explicitly, in their current spelling."""
     notices: tuple[Problem, ...] = field(default=(), compare=False, repr=False)
-    """Old spellings in the document, each with the new one. They work, but the user should learn of them."""
+    """A notice for each old spelling in the document. They still work, but the user should know."""

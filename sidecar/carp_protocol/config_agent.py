@@ -1,10 +1,18 @@
-"""Reads the configuration that an agent of another release may have written. What this release does not understand stops no group.
+"""Reads the configuration that the node agent passes to the CARP daemon in Kubernetes.
 
-Operator, agent and sidecar may be one minor version apart, in both directions. If you add a field, or a value to a field:
+Unlike a file that a person wrote, this document may come from another release, and is never refused
+as a whole. Unknown fields are ignored. If the entry of a group is invalid, the group keeps running
+with its previous settings.
 
-- give it a default that means what the release before does, because that release ignores the field;
-- write it only where a user asked for it, because that release leaves a group as it runs when it finds a value that it does not know;
-- never give an old name a new meaning, and keep it in ``config_table`` if you rename the field.
+The operator, the agent and the daemon may be one minor version apart, in either direction. If you
+add a field, or a new value of a field, follow these rules:
+
+- Give the field a default that means what the previous release does, because that release ignores
+  the field.
+- Write a new value only where a user has asked for it, because the previous release stops updating
+  a group whose entry has a value that it does not know.
+- Never give an old name a new meaning. If you rename a field, keep the old name in
+  ``config_table.py``.
 """
 
 __all__ = ["AgentConfigResult", "read_agent_document"]
@@ -20,20 +28,23 @@ from .config_table import GROUP
 from .document import Fields, Problems, is_name
 from .errors import Problem
 
-_DISPENSABLE = frozenset(setting.key for setting in GROUP.settings if setting.dispensable)
+_DISPENSABLE_KEYS = frozenset(setting.key for setting in GROUP.settings if setting.dispensable)
 _NO_EXEC = (
-    "runs a program, which this node does not allow, so the group runs without it; "
-    "to allow it, set sidecar.allowExecChecks in the values of the chart (carp-sidecar run --allow-exec)"
+    "runs a program, which this node does not allow, so the group runs without it; to allow it, "
+    "set sidecar.allowExecChecks in the values of the chart (carp-sidecar run --allow-exec)"
 )
 
 
 @dataclass(frozen=True, kw_only=True)
 class AgentConfigResult:
-    """What to run; what of the document does not run, and why; and the groups whose entry in it was refused."""
+    """The result of reading the agent's document."""
 
     config: SidecarConfig
+    """The configuration to run."""
     problems: tuple[Problem, ...] = ()
+    """The parts of the document that are not applied, and why."""
     refused: tuple[str, ...] = ()
+    """The names of the groups whose entry was refused."""
 
 
 def read_agent_document(
@@ -43,39 +54,50 @@ def read_agent_document(
     running: Iterable[GroupConfig] = (),
     allow_exec: bool = False,
 ) -> AgentConfigResult:
-    """Never fails: a group whose entry is refused stays as it is in ``running``, the groups of this process."""
-    known = {group.name: group for group in running}
+    """Read the document. This never fails.
+
+    ``running`` are the groups that run now. A group whose entry is refused keeps its settings from
+    there. Without ``allow_exec``, all settings that run programs are left out.
+    """
+    running_by_name = {group.name: group for group in running}
     problems = Problems(ignore_unknown=True)
     top = Fields(document, "", problems)
-    newest: dict[str, GroupConfig] = {}  # the groups that run as the document says
-    refused: dict[str, GroupConfig | None] = {}  # the others, each with the version that runs on
+    # The groups that will run as the document says.
+    accepted: dict[str, GroupConfig] = {}
+    # The other groups, each with the previous settings that keep running, if there are any.
+    refused: dict[str, GroupConfig | None] = {}
     order: dict[str, None] = {}
     for index, table in enumerate(top.tables("group")):
-        own = Problems(ignore_unknown=True)
-        group = _read_entry(table, index, own, load_key, allow_exec=allow_exec)
-        before = known.get(group.name)
+        entry_problems = Problems(ignore_unknown=True)
+        group = _read_entry(table, index, entry_problems, load_key, allow_exec=allow_exec)
+        previous = running_by_name.get(group.name)
         order[group.name] = None
-        # To start without a dispensable setting is better than not to run. But a group that runs is not changed by half an entry.
-        changes_no_running_group = before in (None, group)
-        if not own.found or (_is_dispensable(own) and changes_no_running_group):
-            newest[group.name] = group
+        # A new group had better start without a dispensable setting than not at all. But a running
+        # group is never changed by an entry that can be read only in part.
+        changes_no_running_group = previous in (None, group)
+        if not entry_problems.found or (
+            _is_dispensable(entry_problems) and changes_no_running_group
+        ):
+            accepted[group.name] = group
         else:
-            refused[group.name] = before
-        for problem in own.found:
-            consequence = (
-                _without_setting(problem) if group.name in newest else _without_newest(before)
-            )
+            refused[group.name] = previous
+        for problem in entry_problems.found:
+            if group.name in accepted:
+                consequence = _effect_of_missing_setting(problem)
+            else:
+                consequence = _effect_of_refusal(previous)
             problems.add(problem.place, f"{problem.message}; the group {consequence}")
-        problems.ignored += own.ignored
+        problems.ignored += entry_problems.ignored
     if not _names_all_groups(document):
         problems.add(
             "group",
-            "this release cannot read which groups should run, so the groups that run now keep running",
+            "this release cannot read which groups should run, so the groups that run now keep "
+            "running",
         )
-        order |= dict.fromkeys(known)
-        refused |= {name: group for name, group in known.items() if name not in newest}
-    _resolve_clashes(newest, refused, known, problems)
-    chosen = newest | {name: group for name, group in refused.items() if group}
+        order |= dict.fromkeys(running_by_name)
+        refused |= {name: group for name, group in running_by_name.items() if name not in accepted}
+    _resolve_clashes(accepted, refused, running_by_name, problems)
+    chosen = accepted | {name: group for name, group in refused.items() if group}
     config = read_settings(top, tuple(chosen[name] for name in order if name in chosen))
     return AgentConfigResult(
         config=config, problems=(*problems.found, *problems.ignored), refused=tuple(refused)
@@ -83,7 +105,7 @@ def read_agent_document(
 
 
 def _names_all_groups(document: Mapping[str, Any]) -> bool:
-    """Whether a group that is not in the document is one that should not run."""
+    """Return whether the list of groups is readable, so that a group that it lacks should stop."""
     entries = document.get("group")
     return isinstance(entries, list) and all(
         isinstance(entry, Mapping) and is_name(entry.get("name")) for entry in entries
@@ -93,12 +115,13 @@ def _names_all_groups(document: Mapping[str, Any]) -> bool:
 def _read_entry(
     table: object, index: int, problems: Problems, load_key: LoadKey, *, allow_exec: bool
 ) -> GroupConfig:
-    """One group, without what is dispensable and cannot be read, and without programs that may not run."""
+    """Read one group, leaving out unreadable health checks and programs that may not run."""
     name = table.get("name") if isinstance(table, Mapping) else None
     place = f"group[{name if is_name(name) else index}]"
     group = read_group(Fields(table, place, problems), load_key)
-    # ``read_group`` fills in stand-ins for what it cannot read, such as a test of TCP port 1, and these must not run.
-    # The checks are one dispensable setting, so the group does without all of them.
+    # ``read_group`` fills in placeholders for what it cannot read, such as a check of TCP port 1,
+    # and those must not run. The checks count as one dispensable setting, so the group runs without
+    # any of them.
     has_unreadable_check = any(
         _setting_of(problem) == "health_checks" for problem in problems.found
     )
@@ -107,7 +130,8 @@ def _read_entry(
         forbidden_checks = [check.name for check in checks if isinstance(check.action, Exec)]
         forbidden_fields = [f"health_checks[{check}]" for check in forbidden_checks]
         forbidden_fields += [field for field in ("hook", "prepare") if getattr(group, field)]
-        # A problem in ``found`` could refuse the whole entry, but the group should run without its programs.
+        # These are not errors, which could get the whole entry refused. The group should run
+        # without its programs.
         problems.ignored += [Problem(f"{place}.{field}", _NO_EXEC) for field in forbidden_fields]
         checks = tuple(check for check in checks if check.name not in forbidden_checks)
         group = replace(group, hook=(), prepare=())
@@ -115,50 +139,48 @@ def _read_entry(
 
 
 def _is_dispensable(problems: Problems) -> bool:
-    """Whether the group can run without everything that could not be read."""
-    return all(_setting_of(problem) in _DISPENSABLE for problem in problems.found)
+    """Return whether the group can run without everything that could not be read."""
+    return all(_setting_of(problem) in _DISPENSABLE_KEYS for problem in problems.found)
 
 
 def _setting_of(problem: Problem) -> str:
-    """The setting of a group in which the problem is."""
+    """Return the key of the group's setting that has the problem."""
     field = problem.place.partition("].")[2]
     return re.split(r"[.[]", field)[0]
 
 
-def _without_setting(problem: Problem) -> str:
-    return (
-        "runs without any health check"
-        if _setting_of(problem) == "health_checks"
-        else "runs without it"
-    )
+def _effect_of_missing_setting(problem: Problem) -> str:
+    if _setting_of(problem) == "health_checks":
+        return "runs without any health check"
+    return "runs without it"
 
 
-def _without_newest(before: GroupConfig | None) -> str:
-    return "runs on as it was" if before else "does not run"
+def _effect_of_refusal(previous: GroupConfig | None) -> str:
+    return "runs on as it was" if previous else "does not run"
 
 
 def _resolve_clashes(
-    newest: dict[str, GroupConfig],
+    accepted: dict[str, GroupConfig],
     refused: dict[str, GroupConfig | None],
-    known: Mapping[str, GroupConfig],
+    running_by_name: Mapping[str, GroupConfig],
     problems: Problems,
 ) -> None:
-    """Two groups want the same address or VHID: what runs has it. What runs never clashes, so every round refuses a newer entry.
+    """Refuse new entries until no two groups have the same address or VHID.
 
-    Groups of a sync group may have different priorities while the operator carries on with an old version of one of them.
+    Groups that keep their previous settings come first, and never clash with each other. Each
+    iteration therefore refuses one accepted entry, and the loop ends.
     """
-    while clash := next(
-        (
-            one
-            for one in find_clashes([*filter(None, refused.values()), *newest.values()])
-            if one[1] != "priority"
-        ),
-        None,
-    ):
-        index, field, message = clash
-        name = [*filter(None, refused.values()), *newest.values()][index].name
-        del newest[name]
-        refused[name] = known.get(name)
-        problems.add(
-            f"group[{name}].{field}", f"{message}; the group {_without_newest(refused[name])}"
-        )
+    while True:
+        groups = [*filter(None, refused.values()), *accepted.values()]
+        # The groups of a sync group may differ in priority while the operator keeps an old version
+        # of one of them.
+        clashes = (clash for clash in find_clashes(groups) if clash[1] != "priority")
+        first_clash = next(clashes, None)
+        if first_clash is None:
+            return
+        index, field, message = first_clash
+        name = groups[index].name
+        del accepted[name]
+        refused[name] = running_by_name.get(name)
+        effect = _effect_of_refusal(refused[name])
+        problems.add(f"group[{name}].{field}", f"{message}; the group {effect}")

@@ -1,4 +1,8 @@
-"""What a row of ``config_table`` consists of."""
+"""The classes with which ``config_table.py`` describes each setting: its type, limits and scope.
+
+The reader and writer of configuration files, the schemas of the Kubernetes resources and the manual
+are all derived from these descriptions.
+"""
 
 __all__ = [
     "Choice",
@@ -24,7 +28,10 @@ from .key_case import camel_key
 
 
 class Scope(IntEnum):
-    """Where a setting can be written. Each place includes those before it."""
+    """Where a setting can be written. Each scope includes those before it.
+
+    A setting with the scope CARP_GROUP, for example, also exists in a CarpNode and in a file.
+    """
 
     FILE = 1
     CARP_NODE = 2
@@ -33,20 +40,20 @@ class Scope(IntEnum):
 
 
 class Flag:
-    """True or false."""
+    """The type of a setting that is true or false."""
 
 
 @dataclass
 class Duration:
-    """Text such as 500ms. The attribute holds seconds, and its name ends in ``_s``."""
+    """The type of a duration such as "500ms". Its attribute holds seconds and ends in ``_s``."""
 
     endless: str = ""
-    """The word for an infinite duration, if the setting allows one."""
+    """The word for an infinite duration. It is empty if the setting allows none."""
 
 
 @dataclass
 class Number:
-    """A whole number."""
+    """The type of an integer within a range."""
 
     lowest: int
     highest: int
@@ -54,16 +61,21 @@ class Number:
 
 @dataclass
 class Text:
-    """Kubernetes enforces the lengths and the pattern. A file has to keep them only if there is a ``complaint`` to show."""
+    """The type of a string.
+
+    Kubernetes always enforces the lengths and the pattern. In a file they are enforced only if
+    ``complaint`` is set.
+    """
 
     longest: int = 253
     pattern: str = ""
     complaint: str = ""
+    """The error message for an invalid value in a file. It is appended to the value."""
     shortest: int = 0
 
 
 class Choice:
-    """One member of an enumeration, or one of some words."""
+    """The type of a setting that is one member of an enumeration, or one of a few strings."""
 
     def __init__(self, values: Iterable[Enum | str]) -> None:
         self.by_word: dict[str, Enum | str] = {
@@ -73,7 +85,7 @@ class Choice:
 
 @dataclass
 class ListOf:
-    """Only Kubernetes enforces ``most`` and ``least``."""
+    """The type of a list. Only Kubernetes enforces the maximum and minimum length."""
 
     item: "Text | Number | Table"
     most: int = 32
@@ -81,20 +93,25 @@ class ListOf:
 
 
 class Table:
-    """The settings of one class of ``config``, which has their defaults."""
+    """The type of a nested table.
+
+    ``shape`` is the dataclass in ``config.py`` that has its defaults.
+    """
 
     def __init__(self, shape: type, *settings: "Setting") -> None:
         self.shape = shape
         self.settings = settings
 
     def default(self, setting: "Setting") -> Any:
-        """MISSING if the class has none."""
+        """Return the default of a setting, or ``dataclasses.MISSING`` if it has none."""
         return getattr(self.shape, setting.attribute, MISSING)
 
     def requires(self, setting: "Setting") -> bool:
+        """Return whether a document has to contain the setting."""
         return self.default(setting) is MISSING and not setting.part_of
 
     def within(self, reach: Scope) -> "list[Setting]":
+        """Return the settings that can be written in this scope."""
         return [setting for setting in self.settings if setting.reach >= reach]
 
 
@@ -106,12 +123,12 @@ class OldSpelling:
     """How an earlier release spelled a setting."""
 
     field: str
-    """In a CarpGroup."""
+    """The old name in a CarpGroup."""
     kind: Flag | Number
     translate: Callable[[Any], str]
-    """From an old value to the new one."""
+    """Converts an old value to the new one."""
     key: str = ""
-    """In a file. Empty if files and CarpNodes never had this spelling."""
+    """The old name in a file. It is empty if files and CarpNodes never had this spelling."""
 
 
 @dataclass
@@ -121,27 +138,38 @@ class Setting:
     key: str
     kind: Kind
     meaning: str
-    """For users. The manual of hosts shows the first sentence, and ``kubectl explain`` all of them."""
+    """The description for users.
+
+    The manual for hosts shows its first sentence, and ``kubectl explain`` all of it.
+    """
     reach: Scope = Scope.CARP_GROUP
     _: KW_ONLY
     left_out: str = ""
-    """The default in words, if its value does not explain it."""
+    """A description of the default, if the default value does not explain itself."""
     filled_in: bool = False
-    """The API server stores the default. Never with ``old``, because the default would overrule the old field."""
+    """Whether the API server stores the default in the object.
+
+    Never combine this with ``old``, because the stored default would override the old field.
+    """
     dispensable: bool = False
-    """If an agent sends a value that the sidecar cannot read, a new group starts without it. The members still agree on the master."""
+    """Whether a new group starts without this setting if the agent sends an unreadable value.
+
+    Set this only if the members still agree on the master without the setting.
+    """
     part_of: str = ""
-    """The attribute that the reader makes from this key and others."""
+    """The attribute that the reader builds from this key and others, if the key has none of its
+    own.
+    """
     old: OldSpelling | None = None
 
     @cached_property
     def field(self) -> str:
-        """Its name in Kubernetes."""
+        """The name of the setting in Kubernetes."""
         return camel_key(self.key)
 
     @cached_property
     def attribute(self) -> str:
-        """Its name in the class."""
+        """The name of the attribute in the dataclass."""
         if isinstance(self.kind, Duration):
             return f"{self.key}_s"
         return self.part_of or self.key

@@ -1,6 +1,8 @@
-"""From a parsed TOML or JSON document to a SidecarConfig, or to every problem in it, each with its place.
+"""Validates a parsed TOML or JSON document, and builds a ``SidecarConfig`` from it.
 
-``config_table`` describes the settings. This module adds the rules between them. It reads no file: keys come through ``load_key``.
+All errors are collected, each with its place in the document. ``config_table.py`` describes the
+single settings, and this module adds the rules that involve several of them. It reads no files: the
+caller supplies the content of key files through ``load_key``.
 """
 
 __all__ = [
@@ -76,19 +78,24 @@ from .ports import DEFAULT_NODE_PORTS, parse_port_range, parse_service_ports
 from .routes import parse_reply_route, parse_route, parse_rule, parse_subnet
 
 LoadKey = Callable[[str], bytes]
-"""Gives the bytes of a key file; raises ValueError with a sentence that says what to do."""
+"""Returns the content of a key file, or raises ValueError with a message for the user."""
 
 _STRICT_INTERVAL_S = (0.01, 60.0)
 _MAX_CHOICES = 8
-"""Repetitions and alternatives. Measured with a name of 15 characters: the worst such pattern takes 25 ms, nested repetitions minutes."""
+"""The most repetitions and alternatives that an interface pattern may have.
+
+Measured with a name of 15 characters, the worst such pattern takes 25 ms. Nested repetitions take
+minutes.
+"""
 _NOT_SYNTAX = re.compile(r"\\.|\[\^?\]?(?:\\.|[^]\\])*\]")
+"""Matches escapes and character classes, in which special characters are only literals."""
 _EXCLUDE = "Exclude"
 
 
 def read_document(document: Mapping[str, Any], *, load_key: LoadKey) -> SidecarConfig:
-    """The configuration that a person wrote; raises ConfigError with every problem, not only the first.
+    """Read a configuration that a person wrote. Raises ConfigError with all errors.
 
-    ``config_agent`` reads what an agent wrote.
+    ``config_agent.py`` is the tolerant counterpart for Kubernetes.
     """
     problems = Problems()
     top = Fields(document, "", problems)
@@ -108,7 +115,10 @@ def read_document(document: Mapping[str, Any], *, load_key: LoadKey) -> SidecarC
 
 
 def read_settings(top: Fields, groups: tuple[GroupConfig, ...]) -> SidecarConfig:
-    """What a document says beside its groups; a value that cannot be read is a problem, and its default is used."""
+    """Read the settings at the top of the document, outside the groups.
+
+    An invalid value is recorded as an error in ``top``, and replaced by its default.
+    """
     config = SidecarConfig(
         groups=groups,
         node=top.text("node", ""),
@@ -127,17 +137,20 @@ def read_settings(top: Fields, groups: tuple[GroupConfig, ...]) -> SidecarConfig
         if config.metrics_address:
             parse_host_port(config.metrics_address)
     except ValueError:
-        sentence = f'{config.metrics_address!r} is not HOST:PORT; write 127.0.0.1:10112, 0.0.0.0:10112 for every address, or "" for none'
-        top.problem("metrics_address", sentence)
+        message = (
+            f"{config.metrics_address!r} is not HOST:PORT; write 127.0.0.1:10112, 0.0.0.0:10112 "
+            'for every address, or "" for none'
+        )
+        top.problem("metrics_address", message)
     return config
 
 
 def read_group(fields: Fields, load_key: LoadKey) -> GroupConfig:
-    """One group; a value that cannot be read is a problem, and its default stands in the result."""
+    """Read one group. An invalid value is recorded as an error, and replaced by its default."""
     _respell(fields, GROUP)
     addresses = _read_addresses(fields)
     authentication = _read_authentication(fields.table("authentication"), load_key)
-    node_port_ranges = _read_all(fields, "node_port_ranges", parse_port_range)
+    node_port_ranges = _parse_each(fields, "node_port_ranges", parse_port_range)
     group: GroupConfig = _read_table(
         fields,
         GROUP,
@@ -155,10 +168,10 @@ def read_group(fields: Fields, load_key: LoadKey) -> GroupConfig:
         peers=_read_peers(fields.table("peers")),
         reset_after_s=_read_reset_after_s(fields),
         health_checks=read_health_checks(fields),
-        routes=_read_all(fields, "routes", parse_route),
-        rules=_read_all(fields, "rules", parse_rule),
+        routes=_parse_each(fields, "routes", parse_route),
+        rules=_parse_each(fields, "rules", parse_rule),
         node_port_ranges=node_port_ranges or (DEFAULT_NODE_PORTS,),
-        service_ports=_read_all(fields, "service_ports", parse_service_ports),
+        service_ports=_parse_each(fields, "service_ports", parse_service_ports),
         network=_read_network(fields.table("network"), list(addresses)),
         written=fields.written,
     )
@@ -171,32 +184,45 @@ def _check_combinations(fields: Fields, group: GroupConfig) -> None:
     authentication = group.authentication
     count = len(group.health_checks)
     if group.required_checks > count:
-        sentence = f"is {group.required_checks}, but the group has only {count} health_checks; leave it out if all have to pass"
-        fields.problem("required_checks", sentence)
+        message = (
+            f"is {group.required_checks}, but the group has only {count} health_checks; leave it "
+            "out if all have to pass"
+        )
+        fields.problem("required_checks", message)
     if group.fence is Fence.REQUIRED and not group.may_be_fenced:
         shortest = f"{SHORTEST_FENCED_S * 1000:g}ms"
         fields.problem(
             "fence",
-            f"Required needs an advertisement_interval of at least {shortest}; lengthen it, or write Auto",
+            f"Required needs an advertisement_interval of at least {shortest}; lengthen it, or "
+            "write Auto",
         )
     if group.prepare and authentication.mode is Mode.COMPATIBLE:
         fields.problem(
             "prepare",
-            "a planned handover can wait for the successor in Strict mode only; remove it, and use the hook instead",
+            "a planned handover can wait for the successor in Strict mode only; remove it, and "
+            "use the hook instead",
         )
-    # A sync group moves by demotion. This dialect can only send a demotion as a worse advskew, which a backup ignores unless it preempts.
+    # The groups of a sync group move together by demotion. This dialect can express a demotion only
+    # as a higher advskew, which a backup ignores unless it preempts.
     demotes_by_advskew = (
         authentication.mode is Mode.COMPATIBLE and authentication.dialect is Dialect.COMMON
     )
     if group.sync_group and demotes_by_advskew and not group.preemption.enabled:
-        sentence = "in Compatible mode, a host takes over from a demoted one only with preemption = { enabled = true }; write it into each group"
-        fields.problem("sync_group", sentence)
+        message = (
+            "in Compatible mode, a host takes over from a demoted one only with preemption = { "
+            "enabled = true }; write it into each group"
+        )
+        fields.problem("sync_group", message)
 
 
 def _read_table(
     fields: Fields, table: Table, defaults: Mapping[str, Any] | None = None, **values: Any
 ) -> Any:
-    """An object of the table's class. The caller has read the attributes in ``values``, and knows ``defaults`` that depend on them."""
+    """Read the settings of ``table``, and return an instance of its dataclass.
+
+    ``values`` are attributes that the caller has already read. ``defaults`` overrides the defaults
+    of the dataclass.
+    """
     _respell(fields, table)
     for setting in table.settings:
         fields.ignore(setting.key)
@@ -213,22 +239,22 @@ def _read_table(
 
 
 def _respell(fields: Fields, table: Table) -> None:
+    """Replace the old spellings in the document with the current ones."""
     for setting in table.settings:
-        if (old := setting.old) and old.key and fields.has(old.key):
-            fields.respell(
-                old.key, setting.key, old.translate(_read_value(fields, old.key, old.kind, None))
-            )
+        old = setting.old
+        if old and old.key and fields.has(old.key):
+            old_value = _read_value(fields, old.key, old.kind, None)
+            fields.respell(old.key, setting.key, old.translate(old_value))
 
 
 def _read_required(fields: Fields, setting: Setting) -> Any:
-    before = len(fields.problems.found)
-    value = _read_value(
-        fields, setting.key, setting.kind, "" if isinstance(setting.kind, Text) else None
-    )
-    if value in ("", ()) and len(fields.problems.found) == before:
-        fields.problem(
-            setting.key, f"is missing; give {setting.meaning[0].lower()}{setting.meaning[1:-1]}"
-        )
+    errors_before = len(fields.problems.found)
+    default = "" if isinstance(setting.kind, Text) else None
+    value = _read_value(fields, setting.key, setting.kind, default)
+    if value in ("", ()) and len(fields.problems.found) == errors_before:
+        # The description becomes part of a message, without its capital letter and its period.
+        description = setting.meaning[0].lower() + setting.meaning[1:-1]
+        fields.problem(setting.key, f"is missing; give {description}")
     return value
 
 
@@ -266,7 +292,7 @@ def _read_text(fields: Fields, key: str, kind: Text, default: str | None) -> str
 def _read_addresses(
     fields: Fields,
 ) -> dict[IPv4Address | IPv6Address, IPv4Interface | IPv6Interface | None]:
-    """Each address, with its subnet if it has a prefix length."""
+    """Return the addresses, each with its subnet if it was written with a prefix length."""
     texts = fields.texts("addresses")
     if not 1 <= len(texts) <= MAX_ADDRESSES:
         fields.problem(
@@ -277,20 +303,23 @@ def _read_addresses(
     for index, text in enumerate(texts):
         place = f"addresses[{index}]"
         try:
-            # ``ip_interface`` is slow and there may be thousands of addresses, so plain ones do without it.
+            # ``ip_interface`` is slow and there may be thousands of addresses, so plain ones do
+            # without it.
             has_prefix_or_scope = "/" in text or "%" in text
             interface = ip_interface(text) if has_prefix_or_scope else None
             address = interface.ip if interface else ip_address(text)
         except ValueError:
             fields.problem(
                 place,
-                f"{text!r} is not an IP address; write it as 192.0.2.10, 192.0.2.10/24 or 2001:db8::10",
+                f"{text!r} is not an IP address; write it as 192.0.2.10, 192.0.2.10/24 or "
+                "2001:db8::10",
             )
             continue
         if address.is_multicast or address.is_unspecified or address.is_loopback:
             fields.problem(
                 place,
-                f"{text} cannot be a virtual address: it is a multicast, loopback or unspecified one",
+                f"{text} cannot be a virtual address: it is a multicast, loopback or unspecified "
+                "one",
             )
         elif address in found:
             fields.problem(place, f"{address} is listed twice; remove one")
@@ -302,8 +331,8 @@ def _read_addresses(
 _Parsed = TypeVar("_Parsed")
 
 
-def _read_all(fields: Fields, key: str, parse: Callable[[str], _Parsed]) -> tuple[_Parsed, ...]:
-    """A list of texts in the words of another program."""
+def _parse_each(fields: Fields, key: str, parse: Callable[[str], _Parsed]) -> tuple[_Parsed, ...]:
+    """Parse each string of a list, and record an error for each one that ``parse`` refuses."""
     found = []
     for index, text in enumerate(fields.texts(key)):
         try:
@@ -314,15 +343,14 @@ def _read_all(fields: Fields, key: str, parse: Callable[[str], _Parsed]) -> tupl
 
 
 def _read_network(fields: Fields, addresses: list[IPv4Address | IPv6Address]) -> Network:
-    subnets, routes = (
-        _read_all(fields, "subnets", parse_subnet),
-        _read_all(fields, "routes", parse_reply_route),
-    )
+    subnets = _parse_each(fields, "subnets", parse_subnet)
+    routes = _parse_each(fields, "routes", parse_reply_route)
     for route in routes:
         if route.via in addresses:
             fields.problem(
                 "routes",
-                f"{route.via} is an address of the group; write the address of the router after via",
+                f"{route.via} is an address of the group; write the address of the router after "
+                "via",
             )
     network: Network = _read_table(fields, NETWORK, subnets=subnets, routes=routes)
     return network
@@ -332,15 +360,18 @@ def _read_interface_pattern(fields: Fields) -> str | None:
     if not fields.has("interface_pattern"):
         return None
     pattern = fields.text("interface_pattern", "")
-    if (sentence := pattern_problem(pattern)) is not None:
-        fields.problem("interface_pattern", sentence)
+    if (message := pattern_problem(pattern)) is not None:
+        fields.problem("interface_pattern", message)
     if fields.has("interface"):
         fields.problem("interface_pattern", "interface is given too; keep one of them")
     return pattern
 
 
 def pattern_problem(pattern: str) -> str | None:
-    """A sentence why ``pattern`` cannot be used; None if it can."""
+    """Return why an interface pattern cannot be used, or None if it can.
+
+    Patterns that could take long to match are refused, because they would stall the daemon.
+    """
     if not 1 <= len(pattern) <= MAX_PATTERN:
         return f"is {len(pattern)} characters long; a pattern has 1 to {MAX_PATTERN}, such as ^en"
     try:
@@ -349,12 +380,21 @@ def pattern_problem(pattern: str) -> str | None:
         return f"{pattern!r} is not a regular expression: {error}; write for example ^en"
     syntax = _NOT_SYNTAX.sub("x", pattern)
     if "(?" in syntax.replace("(?:", ""):
-        return f"{pattern!r} uses (? for more than a group; names of interfaces are short: write it without, for example ^(eth|en)"
+        return (
+            f"{pattern!r} uses (? for more than a group; names of interfaces are short: write it "
+            "without, for example ^(eth|en)"
+        )
     if re.search(r"\)[*+{]", syntax):
-        return f"{pattern!r} repeats a group, which can take minutes to search; repeat single characters only, for example ^en[ops0-9]+$"
+        return (
+            f"{pattern!r} repeats a group, which can take minutes to search; repeat single "
+            "characters only, for example ^en[ops0-9]+$"
+        )
     choices = len(re.findall(r"[*+?{|]", syntax.replace("(?:", "(")))
     if choices > _MAX_CHOICES:
-        return f"{pattern!r} has {choices} repetitions and alternatives; {_MAX_CHOICES} are enough for the names of interfaces"
+        return (
+            f"{pattern!r} has {choices} repetitions and alternatives; {_MAX_CHOICES} are enough "
+            "for the names of interfaces"
+        )
     return None
 
 
@@ -379,32 +419,36 @@ def _read_interval_s(fields: Fields, mode: Mode) -> float:
     if mode is Mode.COMPATIBLE and (interval_s != int(interval_s) or not 1 <= interval_s <= 254):
         fields.problem(
             "advertisement_interval",
-            f"{interval_s:g}s: Compatible mode knows whole seconds from 1s to 254s only; use Strict mode for others",
+            f"{interval_s:g}s: Compatible mode knows whole seconds from 1s to 254s only; use "
+            "Strict mode for others",
         )
     return interval_s
 
 
 def _read_reset_after_s(fields: Fields) -> float | None:
-    """A value that cannot be used counts as left out."""
+    """Return the duration, or None if it is missing or invalid."""
     if not fields.has("reset_after"):
         return None
     text = fields.text("reset_after", "") if fields.is_text("reset_after") else ""
     if text == NEVER:
         return math.inf
     with contextlib.suppress(ValueError):
-        if SHORTEST_RESET_AFTER_S <= (seconds := parse_duration_s(text)) < math.inf:
+        seconds = parse_duration_s(text)
+        if SHORTEST_RESET_AFTER_S <= seconds < math.inf:
             return seconds
     shortest = f"{SHORTEST_RESET_AFTER_S * 1000:g}ms"
     fields.problem(
         "reset_after",
-        f'is not a duration of at least {shortest}; write one in quotes, such as "3s", or "{NEVER}" to switch it off',
+        f'is not a duration of at least {shortest}; write one in quotes, such as "3s", or '
+        f'"{NEVER}" to switch it off',
     )
     return None
 
 
 def _read_peers(fields: Fields) -> Peers:
     peers: Peers = _read_table(fields, PEERS)
-    mode, addresses = peers.mode, peers.addresses
+    mode = peers.mode
+    addresses = peers.addresses
     for index, text in enumerate(addresses):
         try:
             if ip_address(text.partition("%")[0]).is_multicast:
@@ -472,33 +516,43 @@ def _checked_key(fields: Fields, place: str, data: bytes, mode: Mode) -> bytes:
 
 
 def how_to_get_a_key(file: str = "FILE") -> str:
-    """Advice for a key that is missing or wrong. Copying comes first, because members with different keys all become master."""
-    return f'copy the key of the other members; only if none has one, make one with "(umask 077; carp-sidecar key > {file})"'
+    """Return advice for a key that is missing or invalid.
+
+    Copying the existing key comes first, because members with different keys all become master.
+    """
+    return (
+        'copy the key of the other members; only if none has one, make one with "(umask 077; '
+        f'carp-sidecar key > {file})"'
+    )
 
 
 def read_key(data: bytes, mode: Mode) -> bytes:
-    """The key in a file or field: Strict 64 hex digits or base64 of 32 bytes, Compatible the first line. ValueError says what is wrong."""
+    """Decode the first line of a key file or field. Raises ValueError with a message for the user.
+
+    A Strict key is 32 bytes, written as 64 hex digits or in base64. A Compatible key is a plain
+    password.
+    """
     line = data.split(b"\n", 1)[0].strip(b"\r")
     if mode is Mode.COMPATIBLE:
         if not 1 <= len(line) <= PASSWORD_LENGTH:
             raise ValueError(
-                f"the password has {len(line)} bytes; carp(4) uses 1 to {PASSWORD_LENGTH}, the first line counts"
+                f"the password has {len(line)} bytes; carp(4) uses 1 to {PASSWORD_LENGTH}, the "
+                "first line counts"
             )
         return line
+    encoded = line.strip()
+    is_hex = len(encoded) == 2 * STRICT_KEY_LENGTH
     try:
-        key = (
-            binascii.unhexlify(line.strip())
-            if len(line.strip()) == 2 * STRICT_KEY_LENGTH
-            else base64.b64decode(line.strip(), validate=True)
-        )
+        key = binascii.unhexlify(encoded) if is_hex else base64.b64decode(encoded, validate=True)
     except (binascii.Error, ValueError):
         key = b""
     if len(key) != STRICT_KEY_LENGTH:
-        if len(line) > STRICT_KEY_LENGTH and (oddity := secret_warning(line.strip())):
+        if len(line) > STRICT_KEY_LENGTH and (warning := secret_warning(encoded)):
             raise ValueError(
-                f"the key has {oddity}; a Strict key is 32 bytes, as 64 hex digits or base64, and nothing else"
+                f"the key has {warning}; a Strict key is 32 bytes, as 64 hex digits or base64, "
+                "and nothing else"
             )
-        if data.strip() and not line.strip():
+        if data.strip() and not encoded:
             raise ValueError("the first line is empty; a Strict key has to be in the first line")
         raise ValueError(
             f"a Strict key is 32 bytes, as 64 hex digits or base64; {how_to_get_a_key()}"
@@ -507,6 +561,7 @@ def read_key(data: bytes, mode: Mode) -> bytes:
 
 
 def read_health_checks(group: Fields) -> tuple[HealthCheck, ...]:
+    """Read the health checks of a group."""
     checks = []
     for index, table in enumerate(group.tables("health_checks")):
         fields = Fields(table, f"{group.place}.health_checks[{index}]", group.problems)
@@ -514,7 +569,8 @@ def read_health_checks(group: Fields) -> tuple[HealthCheck, ...]:
         if checks[-1].name in [check.name for check in checks[:-1]]:
             fields.problem(
                 "name",
-                f"{checks[-1].name!r} is the name of another check of this group; names must differ",
+                f"{checks[-1].name!r} is the name of another check of this group; names must "
+                "differ",
             )
     return tuple(checks)
 
@@ -532,24 +588,23 @@ def _read_check(fields: Fields) -> HealthCheck:
 
 
 def _read_action(fields: Fields) -> Action:
-    given = [key for key in ACTIONS if fields.has(key)]
-    if len(given) != 1:
+    actions = [key for key in ACTIONS if fields.has(key)]
+    if len(actions) != 1:
         fields.problem(
-            "", f"{len(given)} actions are given; give exactly one of {', '.join(ACTIONS)}"
+            "", f"{len(actions)} actions are given; give exactly one of {', '.join(ACTIONS)}"
         )
-    if not given:
+    if not actions:
         return TcpSocket(port=1)
-    if given[0] == "http_get":
+    if actions[0] == "http_get":
         return _read_http_get(fields.table("http_get"))
-    action: Action = _read_table(fields.table(given[0]), ACTIONS[given[0]])
+    action: Action = _read_table(fields.table(actions[0]), ACTIONS[actions[0]])
     return action
 
 
 def _read_http_get(fields: Fields) -> HttpGet:
     request: HttpGet = _read_table(fields, HTTP_GET, headers=tuple(_read_headers(fields)))
-    if not request.path.startswith("/") or any(
-        ord(char) <= 32 or ord(char) == 127 for char in request.path
-    ):
+    has_space_or_control = any(ord(char) <= 32 or ord(char) == 127 for char in request.path)
+    if has_space_or_control or not request.path.startswith("/"):
         fields.problem("path", f"{request.path!r} must begin with / and hold no spaces")
     return request
 
@@ -558,7 +613,8 @@ def _read_headers(fields: Fields) -> list[tuple[str, str]]:
     headers = []
     for index, table in enumerate(fields.tables("headers")):
         header = Fields(table, f"{fields.place}.headers[{index}]", fields.problems)
-        name, value = header.text("name", ""), header.text("value", "")
+        name = header.text("name", "")
+        value = header.text("value", "")
         if not name or any(char in name + value for char in "\r\n"):
             header.problem("name", "a header needs a name and no line breaks")
         headers.append((name, value))
@@ -567,7 +623,9 @@ def _read_headers(fields: Fields) -> list[tuple[str, str]]:
 
 
 def _read_demotion(fields: Fields) -> int | None:
-    """``Exclude`` takes the group out of the election; a number is added to its demotion."""
+    """Return the demotion of a failing check, or None for ``Exclude``, which leaves the
+    election.
+    """
     if fields.is_text("demotion"):
         fields.choice("demotion", _EXCLUDE, [_EXCLUDE])
         return None
@@ -575,10 +633,12 @@ def _read_demotion(fields: Fields) -> int | None:
 
 
 def find_clashes(groups: Iterable[GroupConfig]) -> Iterator[tuple[int, str, str]]:
-    """Every group that cannot run beside one before it: its index, the field, and why."""
+    """Yield the index, the field and an error message for each group that conflicts with an earlier
+    one.
+    """
     names: set[str] = set()
-    vhids: dict[tuple[str, str, int], str] = {}
-    owners: dict[str, str] = {}
+    group_by_vhid: dict[tuple[str, str, int], str] = {}
+    group_by_address: dict[str, str] = {}
     first_of_sync_group: dict[str, GroupConfig] = {}
     for index, group in enumerate(groups):
         if group.name in names:
@@ -588,27 +648,35 @@ def find_clashes(groups: Iterable[GroupConfig]) -> Iterator[tuple[int, str, str]
                 f"{group.name!r} is the name of another group too; names must differ",
             )
         names.add(group.name)
-        # An interface that is found at run time is looked at then: groups of different subnets may have the same VHID.
+        # An interface that is chosen at run time is checked only then, because groups in different
+        # subnets may have the same VHID.
         uses = {"adverts": group.advert_interface or group.interface, "addresses": group.interface}
-        interface_of_owner = {}
+        interface_by_group = {}
         for use, interface in uses.items():
             if interface:
-                owner = vhids.setdefault((use, interface, group.vhid), group.name)
-                interface_of_owner[owner] = interface
-        for owner in interface_of_owner.keys() - {group.name}:
-            where = f"VHID {group.vhid} on interface {interface_of_owner[owner]}"
-            yield index, "vhid", f"{where} is taken by group {owner!r}; give each group its own"
-        first = (
-            first_of_sync_group.setdefault(group.sync_group, group) if group.sync_group else group
-        )
+                first_user = group_by_vhid.setdefault((use, interface, group.vhid), group.name)
+                interface_by_group[first_user] = interface
+        for first_user in interface_by_group.keys() - {group.name}:
+            where = f"VHID {group.vhid} on interface {interface_by_group[first_user]}"
+            yield (
+                index,
+                "vhid",
+                f"{where} is taken by group {first_user!r}; give each group its own",
+            )
+        first = group
+        if group.sync_group:
+            first = first_of_sync_group.setdefault(group.sync_group, group)
         if first.advskew != group.advskew:
-            sentence = f"{group.priority}, but group {first.name!r} of the same sync_group has {first.priority}; give both the same"
-            yield index, "priority", f"is {sentence}, or they would prefer different hosts"
+            message = (
+                f"{group.priority}, but group {first.name!r} of the same sync_group has "
+                f"{first.priority}; give both the same"
+            )
+            yield index, "priority", f"is {message}, or they would prefer different hosts"
         for position, address in enumerate(group.addresses):
-            owner = owners.setdefault(str(address), group.name)
-            if owner != group.name:
+            first_user = group_by_address.setdefault(str(address), group.name)
+            if first_user != group.name:
                 yield (
                     index,
                     f"addresses[{position}]",
-                    f"{address} belongs to group {owner!r} already; remove one",
+                    f"{address} belongs to group {first_user!r} already; remove one",
                 )

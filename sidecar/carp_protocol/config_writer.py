@@ -1,6 +1,8 @@
-"""From a SidecarConfig back to the document that ``config_reader`` reads; ``camel`` gives that the spelling of Kubernetes.
+"""Converts a ``SidecarConfig`` back to a document that ``config_reader.py`` can read.
 
-What is default is left out, except what a reader wants to see of a group. No key gets into a document unless the caller puts it there.
+Default values are left out, except for a few that a person would want to see in every group. Secret
+keys appear in the document only if the caller supplies them. ``camel`` converts the result to the
+spelling of Kubernetes.
 """
 
 __all__ = [
@@ -38,11 +40,17 @@ from .ports import PortRange, ServicePorts
 from .routes import Route, Rule
 
 WriteKeys = Callable[[GroupConfig], Mapping[str, Any]]
-"""Gives the keys of a group as entries of its ``authentication``: ``key`` and ``accept_keys``, or ``key_file`` and ``accept_key_files``."""
+"""Returns the entries for the secret keys in a group's ``authentication`` table.
+
+Those are ``key`` and ``accept_keys``, or ``key_file`` and ``accept_key_files``.
+"""
 
 
 def to_document(config: SidecarConfig, keys: WriteKeys) -> dict[str, Any]:
-    """What ``read_document`` reads as ``config``; ``keys`` may be ``key_texts``."""
+    """Return the document that ``read_document`` reads as ``config``.
+
+    Pass ``key_texts`` as ``keys`` to embed the secret keys in the document.
+    """
     settings = [field for field in fields(config) if field.compare and field.name != "groups"]
     document = {
         field.name: value
@@ -55,61 +63,64 @@ def to_document(config: SidecarConfig, keys: WriteKeys) -> dict[str, Any]:
 
 
 def key_texts(group: GroupConfig) -> dict[str, Any]:
-    """The keys of a group in the document itself; ValueError if a password is no text."""
-    authentication = group.authentication
-    accepted = [_key_text(key, group) for key in authentication.accept]
-    return {"key": _key_text(authentication.key, group)} | (
-        {"accept_keys": accepted} if accepted else {}
-    )
+    """Return the secret keys of a group as text. Raises ValueError if a password is not UTF-8."""
+    entries: dict[str, Any] = {"key": _key_text(group.authentication.key, group)}
+    if group.authentication.accept:
+        entries["accept_keys"] = [_key_text(key, group) for key in group.authentication.accept]
+    return entries
 
 
 def group_to_document(group: GroupConfig) -> dict[str, Any]:
-    """One group without its keys."""
+    """Return the table of one group, without its secret keys."""
     always = dict.fromkeys(("advskew", "advertisement_interval", "authentication"), MISSING)
     defaults = always | {"detection": DEFAULT_DETECTION[group.authentication.mode]}
-    return _write_table(group, GROUP, defaults) | {"addresses": _addresses(group)}
+    return _write_table(group, GROUP, defaults) | {"addresses": _write_addresses(group)}
 
 
-def _write_table(thing: object, table: Table, defaults: Mapping[str, Any]) -> dict[str, Any]:
-    """Defaults are left out, so that an earlier sidecar is not asked for what it does not know. ``defaults`` replace those of the class."""
+def _write_table(instance: object, table: Table, defaults: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the settings that differ from their defaults.
+
+    Leaving defaults out keeps new settings away from an older daemon. ``defaults`` overrides the
+    defaults of the dataclass, and ``MISSING`` there makes a setting always appear.
+    """
     document = {}
     for setting in table.settings:
-        value = getattr(thing, setting.attribute)
+        value = getattr(instance, setting.attribute)
         if not setting.part_of and value != defaults.get(setting.key, table.default(setting)):
             document[setting.key] = write_value(value, setting.kind)
     return document
 
 
 def write_value(value: Any, kind: Kind) -> Any:
-    """The value of a setting as a document has it."""
+    """Return the value of a setting in the form that it has in a document."""
     match kind:
         case Duration():
             return kind.endless if math.isinf(value) else format_duration_s(value)
         case ListOf():
             return [write_value(item, kind.item) for item in value]
         case Table():
-            return _write_part(value, kind)
+            return _write_nested(value, kind)
     if isinstance(value, Route | Rule | PortRange | ServicePorts | IPv4Network | IPv6Network):
         return str(value)
     return value.value if isinstance(value, Enum) else value
 
 
-def _write_part(part: object, table: Table) -> dict[str, Any]:
-    match part:
+def _write_nested(nested: object, table: Table) -> dict[str, Any]:
+    match nested:
         case HealthCheck():
-            return _health_check(part)
+            return _write_health_check(nested)
         case Authentication():
-            return _write_table(part, table, {"mode": MISSING})
+            return _write_table(nested, table, {"mode": MISSING})
         case Preemption():
-            return _write_table(part, table, {"enabled": MISSING, "delay": MISSING})
+            return _write_table(nested, table, {"enabled": MISSING, "delay": MISSING})
         case (name, value):
             return {"name": name, "value": value}
-    return _write_table(part, table, {})
+    return _write_table(nested, table, {})
 
 
-def _addresses(group: GroupConfig) -> list[str]:
-    """Those that bring their subnet with its prefix length."""
-    subnets = {one.ip: one for one in group.subnets}
+def _write_addresses(group: GroupConfig) -> list[str]:
+    """Return the addresses, with the prefix length for those that have one."""
+    subnets = {subnet.ip: subnet for subnet in group.subnets}
     return [str(subnets.get(address, address)) for address in group.addresses]
 
 
@@ -129,7 +140,7 @@ def _key_text(key: bytes, group: GroupConfig) -> str:
         ) from error
 
 
-def _health_check(check: HealthCheck) -> dict[str, Any]:
+def _write_health_check(check: HealthCheck) -> dict[str, Any]:
     document = _write_table(
         check, HEALTH_CHECK, {"failure_threshold": default_failure_threshold(check.action)}
     )

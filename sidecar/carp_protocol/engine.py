@@ -159,15 +159,11 @@ class Engine:
         self._fitness_counts = True
         self.demotions.set(_CONFIGURED_DEMOTION_NAME, config.demotion)
         self._random_bits = random_bits
-        strict = config.authentication.mode is Mode.STRICT
+        self.strict: StrictCodec | None = None
         """The codec of a Strict group, which also knows the peers. None in Compatible mode."""
-        self.strict = (
-            StrictCodec(config, identity, random_bits, self._identity_changed) if strict else None
-        )
-        """The codec of a Strict group, for its identity and the peers on record."""
-        self._codec: StrictCodec | CompatibleCodec = self.strict or CompatibleCodec(
-            config, random_bits
-        )
+        if config.authentication.mode is Mode.STRICT:
+            self.strict = StrictCodec(config, identity, random_bits, self._identity_changed)
+        self._codec = self.strict or CompatibleCodec(config, random_bits)
         self._effects: deque[Effect] = deque(maxlen=_MAX_PENDING_EFFECTS)
         self._packets: list[bytes] = []
         self._reassert_limit = TokenBucket(rate_per_s=20, burst=20)
@@ -330,13 +326,14 @@ class Engine:
     def would_yield(self) -> bool:
         """Whether this master would leave the addresses to a host that answers without adverts.
 
-        Such a host may have parked them, and then it serves better than a master that cannot serve.
-        Parking is limited in time, so a host that has outlasted that limit once is a conflict.
+        That host may have *parked* them: it keeps serving while its CARP process is replaced. It
+        then serves better than a master that cannot serve. Parking has a time limit, so a host that
+        has already outlasted that limit counts as an address conflict instead.
         """
         is_strict_master = self.state is State.MASTER and self.strict is not None
         is_unable = self.demotions.fitness.is_unable
-        may_part = not self.config.sync_group
-        return is_strict_master and is_unable and may_part and not self._has_overruled_owner
+        may_move_alone = not self.config.sync_group
+        return is_strict_master and is_unable and may_move_alone and not self._has_overruled_owner
 
     def yield_to(self, owner: str, now: float) -> None:
         """Step down for the host with the MAC ``owner``, for as long as a parking can last.

@@ -1,16 +1,19 @@
-"""Who can serve. This order comes before demotions, priorities and earlier handovers.
+"""The *fitness* of a member: whether it is able to serve clients. The election compares it first.
 
 Theory of operation
 ===================
 
-A member that can serve beats one that is recovering, and that beats one that cannot serve. Demotions only order the members of one
-level. They cannot express this order by themselves, because a person who demotes a sound host chooses from the same numbers.
+A member that can serve beats one that is recovering, and that beats one that cannot serve.
+Demotions (numeric penalties), priorities and earlier handovers only order the members of one level.
+Demotions alone could not express this order, because an administrator who demotes a healthy host
+chooses from the same numbers as a failing health check.
 
-A host that only some clients reach is as good as one that is recovering. So it never loses the
-addresses to a host whose service is down, where no client would be served.
+A host that only some clients can reach is on the same level as one that is recovering. It therefore
+never loses the addresses to a host whose service is down, where no client would be served.
 
-Each source of trouble, such as the health checks or the state of the host, reports a ``Fitness``, and the worst one is that of the
-member. Strict packets carry it. carp(4) and earlier versions send none, and only demotions count against such a member.
+Each source of problems, such as the health checks or the host's network, reports a ``Fitness``, and
+the member has the worst of them. The packets of Strict mode carry it. carp(4) and earlier versions
+of kubecarp do not send it, so only demotions are compared with such a member.
 """
 
 __all__ = [
@@ -26,7 +29,11 @@ from collections.abc import Iterable
 from enum import Enum
 
 FAILING_DEMOTION = 128
-"""The default demotion of a health check. Checks that add up to less only express which host the user prefers."""
+"""Failing health checks whose demotions add up to this make the member FAILING.
+
+It is also the default demotion of a check. A smaller sum only expresses which host the user
+prefers.
+"""
 
 
 class Fitness(Enum):
@@ -34,7 +41,9 @@ class Fitness(Enum):
 
     ABLE = 1
     RECOVERING = 2
-    """Its checks pass again, but they have failed so often that they have to pass for longer."""
+    """Its health checks pass again, but they have failed so often that they have to pass for
+    longer.
+    """
     FAILING = 3
     """It cannot serve, because its checks fail or have not passed yet."""
     UNREACHABLE = 4
@@ -44,12 +53,19 @@ class Fitness(Enum):
 
     @classmethod
     def named(cls, name: object) -> "Fitness":
-        """From a status, in which a member that can serve, or one of an earlier version, has none."""
+        """Return the fitness with this name from a status.
+
+        The status of a member that can serve, or of an earlier version, has no name. That gives
+        ABLE.
+        """
         return cls.__members__.get(str(name).upper(), cls.ABLE)
 
     @property
     def level(self) -> int:
-        """The place in the order, and 0 is the best. FAILING and UNREACHABLE are equally bad."""
+        """The level in the election, where 0 is the best.
+
+        FAILING and UNREACHABLE are equally bad.
+        """
         return _LEVELS[self]
 
     @property
@@ -59,12 +75,12 @@ class Fitness(Enum):
 
     @property
     def is_about_host(self) -> bool:
-        """Whether the cause is the network of the host, which no ``prepare`` repairs."""
+        """Whether the cause is the host's network, which a ``prepare`` program cannot repair."""
         return self in (Fitness.UNREACHABLE, Fitness.LIMITED)
 
     def describe(self, member: str) -> str:
-        """A phrase about the member with this name."""
-        return _PHRASES[self].format(member)
+        """Return a description for messages, with ``member`` as the name of the member."""
+        return _DESCRIPTIONS[self].format(member)
 
 
 _LEVELS = {
@@ -74,7 +90,7 @@ _LEVELS = {
     Fitness.FAILING: 2,
     Fitness.UNREACHABLE: 2,
 }
-_PHRASES = {
+_DESCRIPTIONS = {
     Fitness.ABLE: "{} can serve",
     Fitness.RECOVERING: "a health check on {} is still recovering",
     Fitness.FAILING: "a health check does not pass on {}",
@@ -84,17 +100,21 @@ _PHRASES = {
 
 
 def worst(causes: Iterable[Fitness]) -> Fitness:
-    """The fitness of a member with all these causes."""
+    """Return the worst of the values, or ABLE if there are none."""
     return max(causes, key=lambda fitness: (fitness.level, fitness.value), default=Fitness.ABLE)
 
 
 def is_fitter(one: Fitness | None, other: Fitness | None) -> bool:
-    """Whether ``one`` comes first in the order. None is a member that does not report its fitness, so neither comes first."""
+    """Return whether ``one`` is on a better level than ``other``.
+
+    None stands for a member that does not report its fitness, and is neither better nor worse than
+    any other.
+    """
     return one is not None and other is not None and one.level < other.level
 
 
 def fitness_of_checks(failing: int, recovering: int) -> Fitness:
-    """The fitness of a member whose failing and recovering checks demote it by these sums."""
+    """Return the fitness, given the summed demotions of the failing and the recovering checks."""
     if failing >= FAILING_DEMOTION:
         return Fitness.FAILING
     return Fitness.RECOVERING if failing + recovering >= FAILING_DEMOTION else Fitness.ABLE
@@ -103,16 +123,17 @@ def fitness_of_checks(failing: int, recovering: int) -> Fitness:
 def handover_error(
     master: Fitness, successor: Fitness | None, demotion: int, name: str, *, prepares: bool
 ) -> str:
-    """Why a planned move must not go to the successor with this ``demotion`` and ``name``, a phrase. Empty if it may.
+    """Return why a planned handover must not go to this successor, or an empty string if it may.
 
-    ``prepares``: the successor starts its service only for the handover, so its checks cannot pass before.
+    ``demotion`` and ``name`` are those of the successor. Pass ``prepares`` if the successor starts
+    its service only for the handover, so that its health checks cannot pass before.
     """
     if prepares and not (successor and successor.is_about_host):
         return ""
     if successor is None:
+        if demotion < FAILING_DEMOTION:
+            return ""
         return (
             f"{name} is demoted by {demotion}, and its version does not report whether it can serve"
-            if demotion >= FAILING_DEMOTION
-            else ""
         )
     return successor.describe(name) if successor.is_unable or is_fitter(master, successor) else ""

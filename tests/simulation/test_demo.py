@@ -17,7 +17,9 @@ AS_ON_MACOS = f"""
 import os, platform, select, signal, socket, sys
 sys.path[:0] = ["{ROOT}/sidecar"]
 sys.modules["ctypes"] = None  # Python may come without it
-for module, name in ((os, "setns"), (os, "sched_setscheduler"), (select, "epoll"), (socket, "AF_PACKET"), (socket, "AF_NETLINK")):
+for module, name in (
+    (os, "setns"), (os, "sched_setscheduler"), (select, "epoll"), (socket, "AF_PACKET"), (socket, "AF_NETLINK")
+):
     vars(module).pop(name, None)
 platform.system = lambda: "Darwin"
 import time
