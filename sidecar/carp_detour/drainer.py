@@ -170,9 +170,7 @@ class Drainer:
     def _reconcile_tables(
         self, addresses: list[tuple[int, bytes]], held: frozenset[bytes], now: float
     ) -> list[str]:
-        """Update the table of each address family, and return a message for each one that
-        failed.
-        """
+        """Update the table of each address family, and return the error messages."""
         problems = []
         for size, table in self._tables.items():
             in_use = (address for address in self._counter.in_use | held if len(address) == size)
@@ -190,9 +188,7 @@ class Drainer:
         return problems
 
     def _write_final_rules(self) -> None:
-        """Write rules that also cover the claims that will begin while no detour runs on this
-        node.
-        """
+        """Write rules that also cover claims that begin while no detour runs here."""
         view, snapshot = self._inputs
         self._rings = _rings_of(view, snapshot, is_last=True)
         addresses = local_addresses()
@@ -209,9 +205,7 @@ def _rings_of(view: View, snapshot: HostSnapshot, *, is_last: bool = False) -> d
 
 
 def _may_get_slots(view: View) -> set[bytes]:
-    """Return the addresses that this node may serve without being their master
-    (``plan/slots.py``).
-    """
+    """Return the spread addresses (``plan/slots.py``) that this node may serve as a backup."""
     if view.problem:  # Without the pods, this node cannot know whether the master gives it slots.
         return {packed(address) for spread in view.spread for address in spread.addresses}
     return {
@@ -307,8 +301,7 @@ class _RingTable:
             )
 
     def _test_firewall(self, ring: Ring, neighbor: bytes, now: float) -> None:
-        """Test whether this node's firewall would drop forwarded packets
-        (``kernel/probe_rules.py``).
+        """Test whether the local firewall drops forwarded packets (``probe_rules.py``).
 
         Any port of a Service will do for the test.
         """

@@ -181,9 +181,8 @@ class DetourLoop:
         try:
             file_status = path.stat()
         except FileNotFoundError:
-            self._drop_frontends(
-                _NO_VIEW
-            )  # The agent removes a file that it cannot bring up to date.
+            # The agent removes a file that it cannot bring up to date.
+            self._drop_frontends(_NO_VIEW)
             return
         version = file_status.st_ino, file_status.st_mtime_ns
         if version != self._file_version:
@@ -255,9 +254,7 @@ class DetourLoop:
             self._attempt(part, "changing the rules", step)
 
     def _write_status(self) -> None:
-        """Write the status file, even without a change, so that the agent sees that we are
-        alive.
-        """
+        """Write the status file, even if it is unchanged, as a sign of life for the agent."""
         reason = self._unsupported_reason or (
             self._applied[0].problem if self._applied else _NO_VIEW
         )

@@ -69,9 +69,7 @@ class Translator:
         self.renew()
 
     def renew(self) -> None:
-        """Plan again, update or renew the rules, and delete the conntrack entries that the plan
-        names.
-        """
+        """Plan again, update or renew the rules, and delete outdated conntrack entries."""
         now = time.monotonic()
         if pods := self._proxy.poll(self._applied.dropped, now):
             self._planner.proxy_still_uses(pods, now)
@@ -146,9 +144,7 @@ class Translator:
             self._lacks_fib = False
 
     def _delete_connections(self, targets: frozenset[Target], *, unless: int = 0) -> None:
-        """Delete the conntrack entries of the targets, except those with the status bit
-        ``unless``.
-        """
+        """Delete the targets' conntrack entries, except those with the status ``unless``."""
         if not targets:
             return
         conntrack.delete_connections(

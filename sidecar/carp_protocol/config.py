@@ -89,9 +89,7 @@ class MacAddress(Enum):
     """The MAC with which the master answers for the virtual addresses."""
 
     AUTO = "Auto"
-    """The virtual MAC if a test at the start shows that the network carries it, else the
-    interface's.
-    """
+    """The virtual MAC if a test shows that the network carries it, else the interface's."""
     VIRTUAL = "Virtual"
     """00:00:5e:00:01:VHID, so that clients' ARP caches stay right when the master changes."""
     INTERFACE = "Interface"
@@ -115,15 +113,11 @@ DEFAULT_DETECTION = {Mode.STRICT: Detection.PROBE, Mode.COMPATIBLE: Detection.DE
 
 
 class HostPorts(Enum):
-    """Whether programs that listen on all addresses, such as sshd, are reachable at the virtual
-    IPs.
-    """
+    """Whether programs that listen on all addresses, such as sshd, answer at the virtual IPs."""
 
     OPEN = "Open"
     CLOSED = "Closed"
-    """Only ping works, and ports that another program redirects, as kube-proxy does for
-    Services.
-    """
+    """Only ping works, and ports that a program such as kube-proxy redirects."""
 
 
 class NodePorts(Enum):
@@ -311,15 +305,11 @@ class GroupConfig:
     vhid: int
     addresses: tuple[IPv4Address | IPv6Address, ...]
     interface: str | None = None
-    """If None, ``interface_pattern`` selects the interface, or else the subnet of the first address
-    does.
-    """
+    """If None, ``interface_pattern`` or the subnet of the first address selects it."""
     interface_pattern: str | None = None
     """A regular expression that is searched for in the names of the interfaces."""
     advskew: int = 0
-    """255 minus the priority. 0 is the best, 254 is the last resort, and 255 never becomes
-    master.
-    """
+    """255 minus the priority. 0 is the best, and 255 never becomes master."""
     advertisement_interval_s: float = 1.0
     """0.01 to 60 in Strict mode, and whole seconds in Compatible mode.
 

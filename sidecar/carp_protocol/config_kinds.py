@@ -157,9 +157,7 @@ class Setting:
     Set this only if the members still agree on the master without the setting.
     """
     part_of: str = ""
-    """The attribute that the reader builds from this key and others, if the key has none of its
-    own.
-    """
+    """The attribute that is built from this key and others, if the key has none of its own."""
     old: OldSpelling | None = None
 
     @cached_property

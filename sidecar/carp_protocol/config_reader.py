@@ -623,9 +623,7 @@ def _read_headers(fields: Fields) -> list[tuple[str, str]]:
 
 
 def _read_demotion(fields: Fields) -> int | None:
-    """Return the demotion of a failing check, or None for ``Exclude``, which leaves the
-    election.
-    """
+    """Return the demotion of a failing check, or None if it excludes the member."""
     if fields.is_text("demotion"):
         fields.choice("demotion", _EXCLUDE, [_EXCLUDE])
         return None
@@ -633,9 +631,7 @@ def _read_demotion(fields: Fields) -> int | None:
 
 
 def find_clashes(groups: Iterable[GroupConfig]) -> Iterator[tuple[int, str, str]]:
-    """Yield the index, the field and an error message for each group that conflicts with an earlier
-    one.
-    """
+    """Yield index, field and message for each group that conflicts with an earlier one."""
     names: set[str] = set()
     group_by_vhid: dict[tuple[str, str, int], str] = {}
     group_by_address: dict[str, str] = {}

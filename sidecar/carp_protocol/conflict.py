@@ -15,9 +15,7 @@ from .effects import State
 from .engine import Engine
 
 DEFEND_INTERVAL_S = 10.0
-"""A host defends its address at most this often (RFC 5227), so that two hosts cannot get into a
-loop.
-"""
+"""A host defends its address at most this often, to avoid a loop (RFC 5227)."""
 _MIN_WAIT_S = 0.5
 _WAIT_INTERVALS = 2
 """Another master advertises within two intervals, even if one advert is lost."""

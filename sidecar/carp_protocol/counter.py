@@ -18,9 +18,7 @@ _LAST_EPOCH = 2**32 - 1
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """A random 64-bit sender id, which a member keeps across restarts, and the epoch of this
-    run.
-    """
+    """A member's random 64-bit sender ID, which survives restarts, and its current epoch."""
 
     sender_id: int
     epoch: int

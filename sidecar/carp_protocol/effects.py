@@ -100,9 +100,7 @@ class AddressesHeld:
 
 @dataclass(frozen=True, slots=True)
 class LeaveToSuccessor:
-    """Keep serving clients, but leave ARP, neighbor discovery and announcements to the
-    successor.
-    """
+    """Keep serving clients, but leave ARP and neighbor discovery to the successor."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,9 +145,7 @@ class ProbeAddress:
 
 @dataclass(frozen=True, slots=True)
 class ProbeMaster:
-    """Probe the host at ``source`` (by ARP or neighbor solicitation) and its CARP process (by
-    UDP).
-    """
+    """Probe the host at ``source`` by ARP or neighbor discovery, and its CARP process by UDP."""
 
     source: str
 

@@ -130,9 +130,7 @@ class Engine:
         self.since = 0.0
         """When this member entered its current state."""
         self.noticed_at = 0.0
-        """When this member noticed the cause of its last takeover, before it waited for its
-        turn.
-        """
+        """When this member noticed the cause of its last takeover, before its turn came."""
         self.master: MasterSeen | None = None
         """The master that this backup follows.
 
@@ -145,9 +143,7 @@ class Engine:
         self.rival: MasterSeen | None = None
         """The last other master whose advert arrived while this member was master."""
         self.overlap_ends_at = 0.0
-        """When ``rival`` counts as gone, because it has reported stepping down or has been
-        silent.
-        """
+        """When ``rival`` counts as gone, because it has stepped down or has been silent."""
         self._is_split_brain_reported = False
         self.sources: Sequence[str] = ()
         """The IP addresses from which this member sends. They break ties in Compatible mode."""
@@ -780,8 +776,7 @@ class Engine:
         return was_overtaken
 
     def _note_missed_timer(self, now: float) -> None:
-        """Record a possible vacancy if this process was paused, since it may have missed an
-        election.
+        """Record a vacancy if this process was paused, as it may have missed an election.
 
         Lost adverts do not count, because one of them may have been a bow-out that named the
         successor.
@@ -1058,9 +1053,7 @@ class Engine:
             self._bidding.sent(self._timing.interval_s, now)
 
     def _receive_bid(self, bidder: Rank, now: float) -> None:
-        """Let a better backup go first, even if this one has not noticed yet that the master is
-        gone.
-        """
+        """Let a better backup go first, even if this one still thinks the master is alive."""
         if self.state is State.BACKUP and self._is_outranked_by(bidder):
             self._bidding.outbid(self._timing.interval_s, now)
 

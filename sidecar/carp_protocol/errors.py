@@ -24,9 +24,7 @@ class BadPacket(CarpError):
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """One error in a configuration: its place, such as ``group[0].vhid``, and a message for the
-    user.
-    """
+    """One error in a configuration: its place, such as ``group[0].vhid``, and a message."""
 
     place: str
     message: str

@@ -77,9 +77,7 @@ class _ProbeRound:
 
 
 class FailureDetector:
-    """Watches the adverts of the master with the IP address ``source``, and decides when to probe
-    it.
-    """
+    """Watches the adverts of the master at the address ``source``, and decides when to probe."""
 
     def __init__(self, source: str) -> None:
         self.source = source

@@ -1,5 +1,4 @@
-"""Converts the keys of a document between snake_case (configuration files) and camelCase
-(Kubernetes).
+"""Converts the keys of a document between snake_case (files) and camelCase (Kubernetes).
 
 The node agent (``carp_agent``) imports this module and has to stay small, so the module avoids
 importing ``typing`` at run time.
@@ -20,9 +19,7 @@ _WORD_START = re.compile(r"(?<=[a-z0-9])[A-Z]+")
 
 
 def camel(document: Any) -> Any:
-    """Return a copy of the document with camelCase keys, such as ``macAddress`` for
-    ``mac_address``.
-    """
+    """Return a copy of the document with camelCase keys, such as ``macAddress``."""
     return _renamed(document, camel_key)
 
 

@@ -64,9 +64,7 @@ class Header(NamedTuple):
 
 
 def with_digest(unsigned: bytes, digest: bytes) -> bytes:
-    """Fill the digest and then the checksum into a packet that begins with
-    ``Header.unsigned()``.
-    """
+    """Fill digest and checksum into a packet that begins with ``Header.unsigned()``."""
     data = unsigned[:_DIGEST_AT] + digest + unsigned[HEADER_LENGTH:]
     return data[:_CHECKSUM_AT] + checksum(data).to_bytes(2, "big") + data[_CHECKSUM_AT + 2 :]
 

@@ -124,9 +124,7 @@ class Extension(NamedTuple):
     peer_counter: int = 0
     """The last counter that the sender has seen from that member."""
     provisional_s: int | None = None
-    """For how many more seconds the sender is a provisional master, or None if it is not
-    reported.
-    """
+    """For how many more seconds the sender is a provisional master, if it reports that."""
     fitness: Fitness | None = None
     """Whether the sender can serve, or None if it is not reported."""
 
@@ -152,8 +150,7 @@ class Extension(NamedTuple):
 
     @classmethod
     def decode_untrusted(cls, data: bytes) -> "Extension":
-        """Decode an extension. Unknown bytes after it are ignored, to leave room for later
-        versions.
+        """Decode an extension, and ignore unknown bytes after it, which later versions may add.
 
         Raises BadPacket with the reason short, version, kind or interval.
         """
@@ -235,9 +232,7 @@ class StrictCodec:
         it.
         """
         self.objections: dict[int, tuple[IPv4Address | IPv6Address, float]] = {}
-        """For each peer that reports such an ``own_address``, the address and the time of the
-        report.
-        """
+        """For each peer that reports such an ``own_address``, the address and the time."""
         self._reply_limit = KeyedTokenBucket(rate_per_s=5, burst=8)
         self._challenge_limit = KeyedTokenBucket(rate_per_s=5, burst=5, gap_s=_CHALLENGE_GAP_S)
         self._challenged: set[int] = set()

@@ -103,9 +103,7 @@ class SyncGroup:
     def _demotion_for_being_apart(
         self, situations: Sequence[SyncedGroupState], interval_s: float, now: float
     ) -> int:
-        """Return the demotion for being master of some groups while another host has the first
-        one.
-        """
+        """Return the demotion for being master of some groups, but not of the first one."""
         is_apart = situations[0].follows and any(group.is_master for group in situations)
         if not is_apart:
             self._apart_since = None

@@ -170,15 +170,11 @@ class Timing:
 
     @property
     def stall_limit_s(self) -> float:
-        """The time without an advert of its own after which a master assumes that it was
-        replaced.
-        """
+        """How long a master may fail to advertise before it assumes that it was replaced."""
         return _STALL_FACTOR * self.interval_s
 
     def lease_s(self, state: State = State.MASTER) -> float:
-        """Return the time without an advert after which the fence blocks this member's
-        addresses.
-        """
+        """Return how long after its last advert the fence blocks this member's addresses."""
         lease_s = _LEASE_FACTOR * self.interval_s
         return max(lease_s, _HANDOVER_LEASE_S) if state is State.HANDOVER else lease_s
 

@@ -72,9 +72,7 @@ class Lease(NamedTuple):
         return ip.LOAD_ETHER_TYPE + nft.lookup(self.name, inverted=inverted)
 
     def grant(self, sizes: Iterable[int]) -> list[bytes]:
-        """Return the messages that start the lease for these families, and end it for the
-        others.
-        """
+        """Return the messages that start the lease for these families and end it for others."""
         lasts_ms = round(1000 * self.lasts_s)
         elements = [nft.element(_ETHER_TYPES[size], lasts_ms=lasts_ms) for size in sizes]
         return [self.table.flush_set(self.name), *self.table.elements(self.name, elements)]
@@ -89,9 +87,7 @@ class Lease(NamedTuple):
             netfilter.commit(self.grant(sizes))
 
     def _send(self, size: int) -> bool:
-        """Send the datagram, and return whether a rule dropped it, which the kernel reports as
-        EPERM.
-        """
+        """Send the datagram, and return whether a rule dropped it, which shows as EPERM."""
         family = socket.AF_INET if size == 4 else socket.AF_INET6
         try:
             with socket.socket(family, socket.SOCK_DGRAM) as sender:
@@ -104,8 +100,7 @@ class Lease(NamedTuple):
 
 
 def fingerprint(netfilter: Netfilter, table: nft.Table) -> list[bytes]:
-    """Return a value that changes when another program flushes, deletes or reloads a table with
-    leases.
+    """Return a value that changes when a table with leases is flushed, deleted or reloaded.
 
     The value is empty if the table does not exist. Each table and rule has a handle that the kernel
     never reuses, so even the same rules from a saved ruleset give a different value. Raises

@@ -244,9 +244,7 @@ class NeighborProbes:
         return bool(devices)
 
     def _send_solicitation(self, address: str) -> bool:
-        """Send a neighbor solicitation if the host is in a local subnet, and return whether it
-        is.
-        """
+        """Send a neighbor solicitation, and return whether the host is in a local subnet."""
         target = socket.inet_pton(socket.AF_INET6, address)
         subnets = ((int(row[0], 16), int(row[2], 16)) for row in _read_table("/proc/net/if_inet6"))
         if all((own ^ int.from_bytes(target)) >> (128 - length) for own, length in subnets):

@@ -49,9 +49,7 @@ TABLES = {
     size: nft.Table(version.family, "kubecarp-older") for size, version in ip.VERSIONS.items()
 }
 LEASE_S = 600
-"""The rules keep working for this long without the process, because the next pod may have to pull
-its image.
-"""
+"""How long the rules work without the process. The next pod may have to pull its image."""
 LEASES = {size: Lease(table, "lease", LEASE_S, b"carp-rng") for size, table in TABLES.items()}
 _MIN_HEARD_S = 2.0
 _HEARD_S_PER_NODE = 0.1

@@ -52,8 +52,7 @@ def is_ours() -> bytes:
 
 
 def untrack() -> bytes:
-    """Return a rule that hides our segments from conntrack. It needs the priority
-    ``BEFORE_CONNTRACK``.
+    """Return a rule, for the priority ``BEFORE_CONNTRACK``, that leaves our segments untracked.
 
     Conntrack would take a segment for a new connection, and change its port.
     """

@@ -308,9 +308,7 @@ def _masquerade(
 def _masquerade_internal(
     family: _Family, frontends: Sequence[Frontend], node: str
 ) -> Iterator[bytes]:
-    """Masquerade at a ClusterIP as kube-proxy does: if the client is this host, or the chosen
-    pod.
-    """
+    """Masquerade at a ClusterIP if the client is this host or the chosen pod, like kube-proxy."""
     name = f"hairpins{family.version}"
     own_pods = {
         pod.address for frontend in frontends for pod in frontend.endpoints if pod.host == node

@@ -43,9 +43,7 @@ class Uplink(NamedTuple):
     is_strict: bool = False
     """Whether ``rp_filter`` drops a packet whose reply would leave through another device."""
     picks_up: bool = False
-    """Whether conntrack treats a packet from the middle of an unknown connection as a new
-    connection.
-    """
+    """Whether conntrack treats a packet from the middle of an unknown connection as new."""
 
 
 def local_addresses() -> list[tuple[int, bytes]]:

@@ -53,9 +53,7 @@ class Plan(NamedTuple):
     translated: tuple[Frontend, ...] = ()
     """The frontends to translate, each with only the endpoints that get new connections."""
     skipped: tuple[tuple[str, SkipReason], ...] = ()
-    """The Services that cannot be translated, and why. kube-proxy may still choose an avoided
-    pod.
-    """
+    """The Services that are left to kube-proxy although they have avoided pods, and why."""
     retried: frozenset[Target] = frozenset()
     """TCP targets whose unanswered connection attempts are deleted from conntrack, so that the
     client's next SYN reaches another pod.
@@ -146,9 +144,7 @@ class Planner:
         )
 
     def proxy_still_uses(self, pods: frozenset[bytes], now: float) -> None:
-        """Keep translating the frontends of these pods, because kube-proxy's rules still have
-        them.
-        """
+        """Keep translating the frontends of these pods, which kube-proxy still uses."""
         for target in self._target_hosts:
             if target.address in pods and target.frontend in self._affected_until:
                 self._affected_until[target.frontend] = now + PROXY_LAG_S
@@ -156,9 +152,7 @@ class Planner:
     def _classify_frontends(
         self, view: View, avoided: frozenset[str], now: float
     ) -> tuple[list[Frontend], set[tuple[str, SkipReason]], set[FrontendKey]]:
-        """Return the frontends to translate, the skipped Services, and the frontends with a living
-        pod.
-        """
+        """Return the translated frontends, skipped Services and frontends with a living pod."""
         uses = Counter(frontend.key for frontend in view.frontends)
         with_targets = {target.frontend for target in self._target_hosts}
         translated = []
@@ -216,8 +210,7 @@ def _on_hosts(targets: Mapping[Target, str], hosts: frozenset[str]) -> frozenset
 def _replaced_masters(
     view: View, snapshot: HostSnapshot, held: frozenset[bytes]
 ) -> set[tuple[str, bytes]]:
-    """Return pairs of an overdue host and a spread address that another node has taken over from
-    it.
+    """Return each overdue host with each spread address that was taken over from it.
 
     A spread address is served by several nodes. If it were not, the takeover would have reset all
     its connections. The connections that reach a pod on the former master through another node
