@@ -91,7 +91,7 @@ def test_a_check_that_fails_at_random_everywhere_moves_the_address_a_few_times_a
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     assert max(moves(seed, 3600) for seed in range(20)) <= 15
-    monkeypatch.setattr(health, "_SHORTEST_PROBATION_S", 0.0)
+    monkeypatch.setattr(health, "_MIN_PROBATION_S", 0.0)
     assert min(moves(seed, 3600) for seed in range(20)) > 200, "without the rule"
 
 
