@@ -55,7 +55,7 @@ after an outage of the API server."""
 _MAX_ID_LENGTH = 63
 _MAX_NAME_LENGTH = 253
 _OUR_MANAGERS = {FIELD_MANAGER, "OpenAPI-Generator"}
-"""Release 09c477a created groups under the name of its client library."""
+"""An early release (09c477a) created groups with its client library's name as the field manager."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -106,8 +106,8 @@ class ServiceGroupInfo:
     spread: frozenset[IPv4Address | IPv6Address] = frozenset()
     """The addresses that several nodes should serve at once."""
     is_certain: bool = True
-    """False if the group has the labels of release 09c477a, but somebody else wrote them. It is
-    then either a user's copy or restored from a backup."""
+    """False if the group has only the labels of an early release, and somebody other than the
+    operator wrote them. It is then either a user's copy or restored from a backup."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -236,11 +236,9 @@ def _read_service_group_info(
         map(_wrote_pool_label, metadata.get("managedFields") or ())
     )
     annotations = metadata.get("annotations") or {}
-    spread = (
-        annotations.get(SPREAD_ADDRESSES_ANNOTATION, "").split(",")
-        if labels.get(SPREAD_LABEL) == SPREAD_ON
-        else []
-    )
+    spread = []
+    if labels.get(SPREAD_LABEL) == SPREAD_ON:
+        spread = annotations.get(SPREAD_ADDRESSES_ANNOTATION, "").split(",")
     return ServiceGroupInfo(
         pool=labels[POOL_LABEL],
         version=str(metadata.get("resourceVersion", "")),

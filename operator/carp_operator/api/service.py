@@ -140,13 +140,13 @@ class Service:
 
     def was_given(self, address: IPv4Address | IPv6Address) -> bool:
         """Return whether the operator, and not another program, put this address in the status."""
-        # 0.2.0 wrote no annotation, but with this reason its message is the list of the addresses.
-        listed = (
-            self.condition.get("message", "").split()
-            if self.condition.get("reason") == ServiceReason.ASSIGNED
-            else ()
-        )
-        return bool(self.condition) and (address in self.last_addresses or str(address) in listed)
+        if not self.condition:
+            return False
+        if address in self.last_addresses:
+            return True
+        # 0.2.0 wrote no annotation, but the message of an Assigned condition lists the addresses.
+        is_assigned = self.condition.get("reason") == ServiceReason.ASSIGNED
+        return is_assigned and str(address) in self.condition.get("message", "").split()
 
     @property
     def key(self) -> str:

@@ -157,11 +157,11 @@ def _read_records(group: CarpGroup) -> Iterator[AddressRecord]:
         is_restored = stored["uid"] not in ("", group.uid)
         for entry in stored["services"]:
             (address,) = read_addresses([entry["address"]])
-            kept_until = (
-                (parse_time(group.created) or 0.0) + _RESERVATION_S
-                if is_restored
-                else parse_time(entry.get("keptUntil", ""))
-            )
+            kept_until: float | None
+            if is_restored:
+                kept_until = (parse_time(group.created) or 0.0) + _RESERVATION_S
+            else:
+                kept_until = parse_time(entry.get("keptUntil", ""))
             if address in group.addresses:
                 yield AddressRecord(
                     address, str(entry["service"]), str(entry.get("share", "")), kept_until or 0.0

@@ -47,7 +47,7 @@ Json = dict[str, Any]
 _MAX_REMEMBERED_SERVICES = 4096
 """The number of deleted Services whose addresses the operator remembers."""
 _REMINDER_INTERVAL_S = 1800.0
-"""The API server deletes an Event after an hour, so one about a lasting state is written again."""
+"""How often an Event about a lasting state is repeated. The API server deletes it after an hour."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -170,18 +170,15 @@ class ServicePlanner:
         releases = self._backoff.allowed(releases, now)
         written = {write.service.key for write in (*writes, *releases)}
         unwritten = [service for service in world.services.values() if service.key not in written]
-        spread = self._backoff.allowed(
-            self._spread.plan(world, unwritten, spread_requests, running, now), now
-        )
+        spread = self._spread.plan(world, unwritten, spread_requests, running, now)
+        spread = self._backoff.allowed(spread, now)
         written |= {write.service.key for write in spread}
         unserved = self._backoff.allowed(plan_unserved(world, written, running, time), now)
 
         # Without a pool, no user can expect an address from us, so no Service gets a reminder.
-        unmanaged = (
-            [service for service in services if service.key not in assignments]
-            if world.pools
-            else []
-        )
+        unmanaged = []
+        if world.pools:
+            unmanaged = [service for service in services if service.key not in assignments]
         events = (
             *_warning_events(writes, pools),
             *self._remind(world, unmanaged, now),

@@ -19,13 +19,14 @@ from carp_operator.api.group import parse_time
 from carp_operator.api.node import CarpNode
 
 _MARK_DELAY_S = 1.0
-"""Rollouts, disruption budgets and database operators react to readiness, so a short stall must not
-reach them."""
+"""How long a majority has to last. Rollouts, disruption budgets and database operators react to
+readiness, so a short stall must not change it."""
 _MAX_VOTE_AGE_S = 60.0
-"""By then, Kubernetes has noticed the failure itself. This is the only limit that compares the
-clocks of two hosts, so it is generous."""
+"""Older votes are ignored, because Kubernetes has noticed the failure itself by then. This is the
+only limit that compares the clocks of two hosts, so it is generous."""
 _RECOVERY_S = 15.0
-"""A live kubelet sets its marked pods to ready again within ten seconds."""
+"""How long after an outage a host's pods may still be marked. A live kubelet sets them to ready
+again within ten seconds."""
 
 
 class Vote(NamedTuple):

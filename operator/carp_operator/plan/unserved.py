@@ -179,9 +179,7 @@ def _no_ready_pod_outage(service: str) -> Outage:
 def unserved_condition(outages: Sequence[Outage]) -> Condition:
     """Build the Unserved condition of a group that has at least one outage."""
     first, *others = outages
-    also = (
-        f" (also {', '.join(outage.service for outage in others)})"
-        if others and first.service
-        else ""
-    )
-    return Condition(ConditionType.UNSERVED, True, Reason(first.reason), first.message + also)
+    message = first.message
+    if others and first.service:
+        message += f" (also {', '.join(outage.service for outage in others)})"
+    return Condition(ConditionType.UNSERVED, True, Reason(first.reason), message)
