@@ -1,4 +1,4 @@
-"""Shared by every layer: hypothesis profiles, goals in milliseconds, and what happens to a test that cannot run on this machine."""
+"""Shared by every layer: hypothesis profiles, goals in milliseconds, and skipping tests that cannot run here."""
 
 import ctypes.util
 import functools
@@ -30,8 +30,8 @@ os.environ["PATH"] = os.pathsep.join((os.environ.get("PATH", os.defpath), "/usr/
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
 SETTINGS_OF_THE_USER = (
-    "COLUMNS", "LINES", "NO_COLOR", "FORCE_COLOR", "TTY_COMPATIBLE", "TTY_INTERACTIVE", "KUBECONFIG", "KUBERNETES_SERVICE_HOST",
-    "KUBERNETES_SERVICE_PORT", "NODE_NAME", "NODE_IP", "NOTIFY_SOCKET", "JOURNAL_STREAM",
+    "COLUMNS", "LINES", "NO_COLOR", "FORCE_COLOR", "TTY_COMPATIBLE", "TTY_INTERACTIVE", "KUBECONFIG",
+    "KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT", "NODE_NAME", "NODE_IP", "NOTIFY_SOCKET", "JOURNAL_STREAM",
 )  # fmt: skip
 """Variables that change what our programs do. A test that needs one sets it."""
 
@@ -43,7 +43,8 @@ NEW_NETWORK = ["unshare", "--net", "--uts", "sh", "-c", "echo 64 >/proc/sys/net/
 def goal(record_property):
     """Records how long something took, and how long it should take at most.
 
-    A busy machine can miss any limit in milliseconds, so a miss fails no test. `make bench-goals` runs the same tests alone and judges.
+    A busy machine can miss any limit in milliseconds, so a miss fails no test. `make bench-goals` runs the same tests
+    alone and judges.
     """
 
     def record(what, took_ms, *, limit_ms):

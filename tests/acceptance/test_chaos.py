@@ -1,4 +1,4 @@
-"""A short run of ``make chaos``: the checker finds nothing in the product, and finds each bug that is put in."""
+"""A short run of ``make chaos``: the checker finds no violation in the product, and finds each injected bug."""
 
 from pathlib import Path
 
@@ -25,8 +25,8 @@ def test_what_is_sold_breaks_no_promise(tmp_path: Path) -> None:
     result, ends = play(
         tmp_path, "none", STOP, Strike("partition", (1,), 4.0, 2.0, 0.5), Strike("kill", (2,), 5.0, 1.0, 0.5)
     )
-    assert [one.sentence for one in result.violations] == []
-    assert result.troubles == ()
+    assert [one.message for one in result.violations] == []
+    assert result.errors == ()
     assert ends == ()
 
 

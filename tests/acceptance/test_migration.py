@@ -24,7 +24,7 @@ pytestmark = [
 
 PAGE = "docs/how-to/migrate-services.md"
 MOVES = {"MetalLB": code_blocks(PAGE, "Replace MetalLB"), "kube-vip": code_blocks(PAGE, "Replace kube-vip")}
-QUESTION_MS = 10.0
+PROBE_EVERY_MS = 10.0
 SILENT_MS = 200.0
 """A shorter gap is put down to the machine, as in the measurements beside other load balancers."""
 REST_S = 5.0
@@ -43,15 +43,15 @@ def test_services_keep_their_address_and_two_programs_never_answer_for_it(
         contender.prepare(cluster)
         cluster.apply(contender.service())
         cluster.install()
-        with Prober(cluster.client, VIP, every_ms=QUESTION_MS, how=["--question"]) as questions:
-            questions.wait_answering()
+        with Prober(cluster.client, VIP, every_ms=PROBE_EVERY_MS, how=["--question"]) as arp_probes:
+            arp_probes.wait_answering()
             assert not cluster.api.list(GROUP), "without a pool it leaves Services alone"
             for line in commands.splitlines():
                 program, *words = shlex.split(line.replace("pool.yaml", str(pool)))
                 cluster.plane.run(program, *words, timeout_s=READY_S)
-            questions.wait_answering()
+            arp_probes.wait_answering()
             time.sleep(REST_S)
-            seen = questions.stop()
+            seen = arp_probes.stop()
         body = cluster.api.get(SERVICE, "web", "default")
         assert addresses_of(body) == [VIP]
         assert assignment(body)["status"] == "True"

@@ -1,4 +1,4 @@
-"""A hundred failovers leave nothing behind: ``make soak`` in short, and what it holds against a run is told."""
+"""A short run of ``make soak``: a hundred failovers leak nothing, and a failed run says why it failed."""
 
 from collections.abc import Callable
 from typing import Any

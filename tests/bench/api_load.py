@@ -1,4 +1,4 @@
-"""What the agents and the operator ask of the API server in a large cluster, counted by a stand-in.
+"""Counts the requests that the agents and the operator send to a fake API server in a large cluster.
 
 It also gives Services ten and a hundred times the usual number of each of their parts, and shows
 how the processor time grows. Run it with ``make bench-scale ARGS=--requests``.

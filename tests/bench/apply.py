@@ -1,7 +1,10 @@
 #!/usr/bin/env python3
-"""How long it takes from `kubectl apply` to an address that answers, at the defaults. `make bench-apply` writes build/bench/apply.md.
+"""Measures the time from `kubectl apply` until the address answers, at the default settings.
 
-Three nodes in network namespaces, a real API server, the operator, real agents and sidecars. The clock starts with kubectl's process.
+`make bench-apply` writes build/bench/apply.md.
+
+Three nodes in network namespaces, a real API server, the operator, real agents and sidecars. The clock starts with
+kubectl's process.
 """
 
 __all__ = ["main"]

@@ -1,4 +1,4 @@
-"""How far a long measurement is, and how long it will still take: a bar on a terminal, plain lines elsewhere."""
+"""Shows the progress of a long measurement: a bar on a terminal, and plain lines elsewhere."""
 
 __all__ = ["Bar"]
 

@@ -1,7 +1,8 @@
-"""kubecarp beside a CNI plugin, both at their defaults: what fails around a handover, and what passes against a policy.
+"""Measures kubecarp beside a CNI plugin: failed connections during a handover, and packets that bypass a policy.
 
-Three nodes serve two Services, with the traffic policies Cluster and Local, and two CarpGroups, with IPv4 and IPv6. At the CarpGroups the
-kubelet answers, as a program of the node. A handover moves all addresses. The result goes to build/bench/cni-NAME-MAC.json.
+Three nodes serve two Services, with the traffic policies Cluster and Local, and two CarpGroups, with IPv4 and IPv6. At
+the CarpGroups the kubelet answers, as a program of the node. A handover moves all addresses. The result goes to
+build/bench/cni-NAME-MAC.json.
 """
 
 import argparse
@@ -36,7 +37,10 @@ SLOW_S = 1.0
 
 @dataclass
 class Caller:
-    """``targets`` has the row of the result for each ADDRESS:PORT. ``launcher`` leads from the namespace to where it runs."""
+    """``targets`` has the row of the result for each ADDRESS:PORT.
+
+    ``launcher`` leads from the namespace to where it runs.
+    """
 
     namespace: Namespace
     targets: dict[str, str]
@@ -142,7 +146,10 @@ def all_callers(cluster, addresses):
 
 
 def under_policy(cluster, objects, target, node_port):
-    """The policy forbids the client ``node_port`` at the nodes' own addresses. Every connection to ``target`` should fail as well."""
+    """The policy forbids the client ``node_port`` at the nodes' own addresses.
+
+    Every connection to ``target`` should fail as well.
+    """
 
     def is_open(node):
         with contextlib.suppress(OSError):

@@ -1,4 +1,4 @@
-"""Who is compared, with which settings, and which cells that makes.
+"""The programs and settings that the outage benchmark compares, and the table cells that result.
 
 Every contender is two members on two hosts, made alike, so that one pair serves many runs.
 """

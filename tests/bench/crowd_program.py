@@ -1,4 +1,7 @@
-"""Holds many idle connections: ``crowd_program.py ADDRESS PORT COUNT``. It prints a line when all are open, and when all are reset."""
+"""Holds many idle connections: ``crowd_program.py ADDRESS PORT COUNT``.
+
+It prints a line when all are open, and when all are reset.
+"""
 
 import resource
 import select

@@ -1,4 +1,4 @@
-"""One node of a large cluster, with a real API server, agent, sidecar and detour. ``make bench-detour``.
+"""Measures the detour on one node of a large cluster, with a real API server: ``make bench-detour``.
 
 The other nodes are addresses of one host, and die when it drops their packets.
 """
@@ -41,14 +41,17 @@ from carp_common.inbox import Inbox
 from carp_detour.__main__ import main
 
 def put(*news, put=Inbox.put):
-    os.write(1, b"verdict %f\\n" % time.monotonic())
+    os.write(1, b"decision %f\\n" % time.monotonic())
     put(*news)
 
 Inbox.put = put
 main()
 """
-"""The program, which also prints when its prober hands a verdict to its loop."""
-GRAVE = "table ip grave { set dead { type ipv4_addr; }; chain drops { type filter hook input priority 0; ip daddr @dead drop; }; }"
+"""The program, which also prints when its prober hands a decision to its loop."""
+GRAVE = (
+    "table ip grave { set dead { type ipv4_addr; }; "
+    "chain drops { type filter hook input priority 0; ip daddr @dead drop; }; }"
+)
 
 
 def node_address(number):
@@ -167,21 +170,24 @@ class Bench:
         show("a pod starts: changes of the CarpNode", len(versions) - 1, limit=0)
 
     def death_ms(self, number):
-        """From the verdict until the kernel shows the table."""
+        """From the decision until the kernel shows the table."""
         element = "element ip grave dead { " + node_address(number) + " }"
         earlier = len(self.log.read_text())
         self.lab.client.namespace.run("nft", f"add {element}")
         loaded = self.lab["a"].namespace.call(wait_for_table, True)
-        verdict = float(self.log.read_text()[earlier:].partition("verdict ")[2].split()[0])
+        decision = float(self.log.read_text()[earlier:].partition("decision ")[2].split()[0])
         self.lab.client.namespace.run("nft", f"delete {element}")
         self.lab["a"].namespace.call(wait_for_table, False)
-        return (loaded - verdict) * 1000
+        return (loaded - decision) * 1000
 
     def deaths(self):
         with recorded(self.lab.client) as frames:
             for what, number in (("a node dies", 1), ("a node with a pod of every Service dies", 0)):
                 show(
-                    f"{what}: verdict to rules, median", median(self.death_ms(number) for _ in range(DEATHS)), "ms", 100
+                    f"{what}: decision to rules, median",
+                    median(self.death_ms(number) for _ in range(DEATHS)),
+                    "ms",
+                    100,
                 )
         adverts = [when for when, frame in frames if frame[12:14] == b"\x08\x00" and frame[23] == 112]
         longest_s = max(later - earlier for earlier, later in pairwise(adverts))
@@ -201,7 +207,7 @@ def wait_for_table(wanted):
             return False
 
     with contextlib.closing(Netfilter()) as netfilter:
-        wait_until(lambda: exists() == wanted, 70, "the rules follow the verdict", every_s=0.002)
+        wait_until(lambda: exists() == wanted, 70, "the rules follow the decision", every_s=0.002)
     return time.monotonic()
 
 
@@ -213,9 +219,8 @@ def main():
     parser.add_argument("--cluster-ips", action="store_true")
     options = parser.parse_args()
     become_root()
-    compileall.compile_dir(
-        SOURCES, quiet=1
-    )  # As in the image. A process that has compiled its modules keeps some of that memory.
+    # As in the image. A process that has compiled its modules keeps some of that memory.
+    compileall.compile_dir(SOURCES, quiet=1)
     os.environ |= MALLOC  # for the agent, as in the image
     with contextlib.closing(ControlPlane(CRDS)) as plane, Lab.simple(1) as lab, plane.plugged_into(lab):
         bench = Bench(plane, lab, options)

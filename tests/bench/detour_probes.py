@@ -1,6 +1,9 @@
-"""What probing costs a node, and how soon it reports a dead host. One namespace answers for all other nodes.
+"""Measures what probing costs a node, and how soon the node reports a dead host.
 
-The kernel answers a ping while it sends it, so the processor time includes the answers that a real node gives to the others.
+One namespace answers for all other nodes.
+
+The kernel answers a ping while it sends it, so the processor time includes the answers that a real node gives to the
+others.
 """
 
 import argparse
@@ -21,12 +24,12 @@ def processor_s(pid):
     return sum(int(path.read_text().split()[0]) for path in Path(f"/proc/{pid}/task").glob("*/schedstat")) / 1e9
 
 
-def verdict_ms(lab, detour, address):
+def detection_ms(lab, detour, address):
     """The time includes the start of the program that removes the address."""
     time.sleep(random.random())
     died = time.time()
     lab["b"].namespace.ip(f"address del {address}/32 dev eth0")
-    detour.wait(lambda _: address in detour.avoided(), "the verdict")
+    detour.wait(lambda _: address in detour.avoided(), "the detection")
     return next(
         1000 * (read_time(host["since"]) - died) for host in detour.status()["avoidedHosts"] if host["name"] == address
     )
@@ -50,8 +53,8 @@ def main():
         print(f"processor: {(processor_s(detour.process.pid) - before_s) / arguments.seconds:.2%} of a core")
         memory = re.findall(r"(VmRSS|RssAnon):\s+(\d+)", Path(f"/proc/{detour.process.pid}/status").read_text())
         print("memory:", ", ".join(f"{name} {int(size) / 1024:.1f} MB" for name, size in memory))
-        times = [verdict_ms(lab, detour, address) for address in addresses[: min(10, len(addresses) // 2)]]
-        print(f"{len(times)} verdicts: median {statistics.median(times):.0f} ms, longest {max(times):.0f} ms")
+        times = [detection_ms(lab, detour, address) for address in addresses[: min(10, len(addresses) // 2)]]
+        print(f"{len(times)} detections: median {statistics.median(times):.0f} ms, longest {max(times):.0f} ms")
 
 
 if __name__ == "__main__":

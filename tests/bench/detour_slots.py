@@ -1,4 +1,4 @@
-"""How long a member takes to bring its tables of slots up to date, in a real kernel, among 100 nodes.
+"""Measures how long one of 100 nodes takes to update its tables of slots (hash buckets) in a real kernel.
 
 A network has room for 255 Services with the policy Local, and each has its own table. Services with the policy Cluster
 share one.
@@ -35,9 +35,9 @@ def view_of(services, *, policy_local):
 
 
 def measure(title, view):
-    def update_ms(verdicts):
+    def update_ms(statuses):
         began = time.monotonic()
-        spreader.update(view, verdicts)
+        spreader.update(view, statuses)
         return 1000 * (time.monotonic() - began)
 
     spreader = Spreader()

@@ -1,4 +1,4 @@
-"""What happens to a master: how it begins, how it is undone, and what is to be seen of it."""
+"""The faults that the outage benchmark causes on a master, each with a way to undo it and a description."""
 
 __all__ = ["FAULTS", "LOSS", "Fault", "Member"]
 
@@ -22,7 +22,10 @@ FLAPS, WITHOUT_CARRIER_S, WITH_CARRIER_S = 3, 0.1, 0.2
 STARVED_S = 3.0
 DEMOTION = 100
 WATCH_S, LONG_WATCH_S, LOSS_S = 0.3, 3.0, 60.0
-_BUSY = "import os, sys, time; os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(1)); end = time.monotonic() + float(sys.argv[1])\n"
+_BUSY = (
+    "import os, sys, time; os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(1)); "
+    "end = time.monotonic() + float(sys.argv[1])\n"
+)
 _BUSY += "while time.monotonic() < end: pass"
 
 
@@ -165,51 +168,79 @@ def _nothing(*_: object) -> None:
 
 
 FAULTS: dict[str, Fault] = {
-    "host dies": Fault(_host_dies, _reboot, "The switch port of the master stops forwarding, and every process on the host is killed."),
-    "SIGTERM": Fault(lambda _, member: member.stop(), lambda _, member: member.start(), "The master receives SIGTERM and stops."),
-    "handover": Fault(_handover, _nothing, "A command moves the address to the backup. ucarp receives SIGUSR2 instead."),
+    "host dies": Fault(
+        _host_dies, _reboot, "The switch port of the master stops forwarding, and every process on the host is killed."
+    ),
+    "SIGTERM": Fault(
+        lambda _, member: member.stop(), lambda _, member: member.start(), "The master receives SIGTERM and stops."
+    ),
+    "handover": Fault(
+        _handover, _nothing, "A command moves the address to the backup. ucarp receives SIGUSR2 instead."
+    ),
     "demotion": Fault(
-        _demote, _undemote,
+        _demote,
+        _undemote,
         "A failed health check gives the master a lower priority than the backup. keepalived uses a tracked file.",
         preempts=True,
     ),
     "preemption": Fault(
-        lambda _, member: member.start(), _nothing, "The member with the higher priority returns and takes over.",
-        before=lambda _, member: member.stop(), preempts=True,
+        lambda _, member: member.start(),
+        _nothing,
+        "The member with the higher priority returns and takes over.",
+        before=lambda _, member: member.stop(),
+        preempts=True,
     ),
     "SIGKILL": Fault(
-        lambda _, member: os.kill(_electing(member), signal.SIGKILL), _reboot,
+        lambda _, member: os.kill(_electing(member), signal.SIGKILL),
+        _reboot,
         "The process that sends the adverts is killed. Its host keeps running.",
-        moves=False, watch_s=LONG_WATCH_S,
+        moves=False,
+        watch_s=LONG_WATCH_S,
     ),
     "SIGKILL to all": Fault(
-        lambda _, member: _signal_all(member, signal.SIGKILL), _reboot,
+        lambda _, member: _signal_all(member, signal.SIGKILL),
+        _reboot,
         "Every process of the program is killed, as when the host runs out of memory.",
         watch_s=LONG_WATCH_S,
     ),
     "SIGSTOP": Fault(
-        lambda _, member: os.kill(_electing(member), signal.SIGSTOP), lambda _, member: os.kill(_electing(member), signal.SIGCONT),
-        "The process that sends the adverts is stopped, as if it hung.", watch_s=LONG_WATCH_S,
+        lambda _, member: os.kill(_electing(member), signal.SIGSTOP),
+        lambda _, member: os.kill(_electing(member), signal.SIGCONT),
+        "The process that sends the adverts is stopped, as if it hung.",
+        watch_s=LONG_WATCH_S,
     ),
     "SIGSTOP to all": Fault(
-        lambda _, member: _signal_all(member, signal.SIGSTOP), lambda _, member: _signal_all(member, signal.SIGCONT),
-        "Every process of the program is stopped, as with `docker pause`.", watch_s=LONG_WATCH_S,
+        lambda _, member: _signal_all(member, signal.SIGSTOP),
+        lambda _, member: _signal_all(member, signal.SIGCONT),
+        "Every process of the program is stopped, as with `docker pause`.",
+        watch_s=LONG_WATCH_S,
     ),
     "link down": Fault(
-        lambda lab, member: lab.unplug(member.host), lambda lab, member: lab.heal(member.host),
+        lambda lab, member: lab.unplug(member.host),
+        lambda lab, member: lab.heal(member.host),
         "The network interface of the master loses its link.",
     ),
     "link flap": Fault(
-        _flap, _nothing, f"The link is down for {WITHOUT_CARRIER_S * 1000:g} ms and up for {WITH_CARRIER_S * 1000:g} ms, {FLAPS} times.",
+        _flap,
+        _nothing,
+        f"The link is down for {WITHOUT_CARRIER_S * 1000:g} ms and up for {WITH_CARRIER_S * 1000:g} ms, {FLAPS} times.",
         moves=False,
         watch_s=2.0,
     ),
     "CPU starved": Fault(
-        _starve, _feed, f"A real-time process keeps the processor core of the master busy for {STARVED_S:g} s.", moves=False, watch_s=1.0,
+        _starve,
+        _feed,
+        f"A real-time process keeps the processor core of the master busy for {STARVED_S:g} s.",
+        moves=False,
+        watch_s=1.0,
         alone=True,
     ),
     "loss": Fault(
-        lambda lab, member: lab.lose(member.host, LOSS), lambda lab, member: lab.heal(member.host),
-        f"{LOSS:.0%} of the frames from and to the master are lost for {LOSS_S:g} s.", moves=False, watch_s=LOSS_S, probed=False,
+        lambda lab, member: lab.lose(member.host, LOSS),
+        lambda lab, member: lab.heal(member.host),
+        f"{LOSS:.0%} of the frames from and to the master are lost for {LOSS_S:g} s.",
+        moves=False,
+        watch_s=LOSS_S,
+        probed=False,
     ),
-}  # fmt: skip
+}

@@ -1,4 +1,4 @@
-"""What the raw runs of ``outages`` say: medians, worst cases, and whether the goals are reached."""
+"""Computes medians and worst cases from the raw runs of ``outages``, and checks them against the goals."""
 
 __all__ = ["table"]
 
@@ -33,7 +33,9 @@ class Figures:
         return [run["takeovers"] for run in self.runs if "takeovers" in run]
 
     def steps(self, name: str) -> list[float]:
-        """A step of a takeover as the successor told it, by run: decided_ms, to_kernel_ms, to_answer_ms; of many groups the slowest."""
+        """A step of a takeover as the successor told it, by run: decided_ms, to_kernel_ms, to_answer_ms; of many groups
+        the slowest.
+        """
         return [run[name] for run in self.runs if name in run]
 
     def summary(self) -> str:
@@ -84,7 +86,10 @@ def ratio(ours: list[float], theirs: list[float]) -> float | None:
 
 
 def promises(rows: dict[tuple[int, str, float], dict[str, Figures]]) -> Iterable[tuple[str, str, str]]:
-    """(what was promised, what was measured, kept or not), of what was measured. ``rows``: by groups, fault and interval."""
+    """(what was promised, what was measured, kept or not), of what was measured.
+
+    ``rows``: by groups, fault and interval.
+    """
     for fault in PLANNED:
         ours = [row[column] for (_, name, _), row in rows.items() if name == fault for column in OURS if column in row]
         if runs := sum(len(one.runs) for one in ours):

@@ -1,6 +1,9 @@
-"""Runs the tests that have goals in milliseconds, one after the other, and judges what they measured. Use a quiet machine.
+"""Runs the tests that have goals in milliseconds one by one, and compares their measurements with the goals.
 
-Arguments go to pytest. Without any, it runs those of tests/netns and tests/interop. tests/api and tests/cluster have goals too.
+Use a quiet machine.
+
+Arguments go to pytest. Without any, it runs those of tests/netns and tests/interop. tests/api and tests/cluster have
+goals too.
 """
 
 import json
@@ -42,9 +45,8 @@ def main():
     failed = pytest.main(["-q", *(sys.argv[1:] or ["tests/netns", "tests/interop"])], plugins=[goals])
     print(f"\n{'ms':>8}{'limit':>8}")
     for row in goals.rows:
-        print(
-            f"{row['ms']:8.1f}{row['limit_ms']:8.0f}  {'met   ' if row['met'] else 'MISSED'}  {row['what']}: {row['test']}"
-        )
+        outcome = "met   " if row["met"] else "MISSED"
+        print(f"{row['ms']:8.1f}{row['limit_ms']:8.0f}  {outcome}  {row['what']}: {row['test']}")
     REPORT.parent.mkdir(parents=True, exist_ok=True)
     REPORT.write_text(json.dumps(goals.rows, indent=1))
     met = sum(row["met"] for row in goals.rows)

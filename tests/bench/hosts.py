@@ -1,4 +1,7 @@
-"""Large hosts: a reload, a death, starting pods and many interfaces. And a small host beside an earlier release. ``make bench-hosts``."""
+"""Measures a reload, a failover and starting pods on hosts with many groups and many interfaces.
+
+And a small host beside an earlier release. ``make bench-hosts``.
+"""
 
 import argparse
 import contextlib
@@ -33,18 +36,21 @@ missed: list[str] = []
 
 def show(what, value, unit="", limit=None):
     """Print a figure, and note it if it is above its limit."""
-    verdict = ""
+    outcome = ""
     if limit is not None:
-        verdict = f"(at most {limit:g})"
+        outcome = f"(at most {limit:g})"
         if value > limit:
-            verdict += " MISSED"
+            outcome += " MISSED"
             missed.append(what)
-    print(f"{what:<66}{round(value, 2):>8g} {unit:<3}{verdict}", flush=True)
+    print(f"{what:<66}{round(value, 2):>8g} {unit:<3}{outcome}", flush=True)
 
 
 @contextlib.contextmanager
 def recorded(host, interface=WIDE):
-    """Adverts and ARP with the kernel's time. They are read afterwards, so that recording takes no processor from the sidecars."""
+    """Adverts and ARP with the kernel's time.
+
+    They are read afterwards, so that recording takes no processor from the sidecars.
+    """
     frames = []
     with host.namespace.socket(socket.AF_PACKET, socket.SOCK_RAW) as wire:
         attach(wire, doctor_filter(0))
@@ -167,7 +173,9 @@ class LargePair:
         self.show_latest_advert("reload", frames, "10.88.0.1")
 
     def death(self):
-        """From the last advert of the host to the first announcement of each address, which follows the answer of the kernel."""
+        """From the last advert of the host to the first announcement of each address, which follows the answer of the
+        kernel.
+        """
         before = transitions(self.backup)
         with recorded(self.lab.client) as frames:
             time.sleep(2 * self.options.interval / 1000)
@@ -207,9 +215,8 @@ def interfaces(options):
             "link set {0} up",
             "addr add {1}.2/24 dev {0}",
         )
-        lab["a"].namespace.sysctl(
-            "net.ipv6.conf.default.addr_gen_mode", 1
-        )  # All namespaces share one table of 1024 neighbors.
+        # All namespaces share one table of 1024 neighbors.
+        lab["a"].namespace.sysctl("net.ipv6.conf.default.addr_gen_mode", 1)
         lab["a"].namespace.ip(*(step.format(name, subnet) for name, subnet in subnets.items() for step in steps))
         common = {"advertisement_interval": "1s", "virtual_mac": not options.interface_mac}
         groups = [group(name, interface=name, addresses=[f"{subnet}.1"], **common) for name, subnet in subnets.items()]
@@ -242,7 +249,10 @@ def _memory_mb():
 
 
 def beside(options):
-    """One group at 100 ms. The host dies at a random moment between two adverts, so medians of few runs differ by half an interval."""
+    """One group at 100 ms.
+
+    The host dies at a random moment between two adverts, so medians of few runs differ by half an interval.
+    """
     outage_ms = median(seen["longest_ms"] for seen in _probed("keepalived", "host dies", options.runs))
     show("keepalived: median outage when the host dies", outage_ms, "ms")
     with tempfile.TemporaryDirectory() as folder:
@@ -272,7 +282,10 @@ def successors(options):
 
 
 def takeover(options):
-    """Three members with equal priorities, at 200 ms. The time runs from the master's last advert to the first announcement."""
+    """Three members with equal priorities, at 200 ms.
+
+    The time runs from the master's last advert to the first announcement.
+    """
 
     def median_ms(make, priority):
         return median(_takeover_ms(make, priority) for _ in range(options.runs))

@@ -1,4 +1,6 @@
-"""What a sidecar costs while nothing happens: processor, memory, packets, by groups, interval and members. ``make bench-costs``.
+"""Measures the CPU, memory and packets of an idle sidecar, by number of groups, interval and members.
+
+``make bench-costs``.
 
 Writes build/bench/costs.md and .json. Knows no faults; what a host's death costs is for ``outages``.
 """
@@ -56,7 +58,7 @@ class Reference:
 
 
 def cpu_s(pid: int) -> float:
-    """Processor time of all threads, to the nanosecond: the clock ticks of /proc/PID/stat are too coarse for one group."""
+    """CPU time of all threads, to the nanosecond: the ticks of /proc/PID/stat are too coarse for one group."""
     return sum(int(path.read_text().split()[0]) for path in Path(f"/proc/{pid}/task").glob("*/schedstat")) / 1e9
 
 
@@ -151,9 +153,9 @@ def _reached(met: bool) -> str:
 
 
 COLUMNS = (
-    "groups", "adverts every", "members", "master, % of a core", "master, µs per advert", "backup, % of a core", "backup, µs per advert",
-    "master, packets sent per second", "backup, packets sent per second", "master, memory in MB", "backup, memory in MB",
-    "slowdown by other work", "load average",
+    "groups", "adverts every", "members", "master, % of a core", "master, µs per advert", "backup, % of a core",
+    "backup, µs per advert", "master, packets sent per second", "backup, packets sent per second",
+    "master, memory in MB", "backup, memory in MB", "slowdown by other work", "load average",
 )  # fmt: skip
 
 

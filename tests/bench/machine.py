@@ -1,4 +1,4 @@
-"""The machine on which a measurement was made."""
+"""Describes the machine on which a measurement was made."""
 
 __all__ = ["machine"]
 

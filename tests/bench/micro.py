@@ -1,6 +1,9 @@
-"""Micro-benchmarks of the packet path and the engine, with pytest-benchmark; ``make bench-micro`` runs them and writes build/bench.
+"""Micro-benchmarks of the packet path and the election engine, with pytest-benchmark.
 
-No socket and no kernel: what the program itself costs. Run as a program it writes the results, as a test file it only measures.
+``make bench-micro`` runs them and writes build/bench.
+
+No socket and no kernel: what the program itself costs. Run as a program it writes the results, as a test file it only
+measures.
 """
 
 import json

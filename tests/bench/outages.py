@@ -1,6 +1,9 @@
-"""Measures outages with a 1 ms probe, kubecarp beside keepalived and ucarp: ``PYTHONPATH=sidecar:tests python -m bench.outages``.
+"""Measures the outages of kubecarp, keepalived and ucarp with one probe each millisecond.
 
-What is compared runs at the same time or in turn. The results are written after every block, so ``--resume`` goes on after an interruption.
+Run it with ``PYTHONPATH=sidecar:tests python -m bench.outages``.
+
+What is compared runs at the same time or in turn. The results are written after every block, so ``--resume`` goes on
+after an interruption.
 """
 
 import argparse

@@ -1,4 +1,7 @@
-"""Each benchmark leaves its raw figures as JSON, and one table. The figures worth keeping are copied to docs/explanation/measurements.md."""
+"""Writes the results of a benchmark: its raw figures as JSON, and one table.
+
+The figures worth keeping are copied to docs/explanation/measurements.md.
+"""
 
 import json
 from pathlib import Path

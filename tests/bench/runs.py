@@ -1,4 +1,7 @@
-"""One run: a fault happens to a member of a pair while a client and a witness watch. Knows no contender and writes nothing."""
+"""One run of the outage benchmark: causes a fault on one of two members, and records what a client sees.
+
+Knows no contender and writes nothing.
+"""
 
 __all__ = ["TAKEOVER_TIMEOUT_S", "Pair", "run"]
 
@@ -35,9 +38,8 @@ class Pair:
             self.backup.start()
             if isinstance(self.master, Sidecar) and not self.fault.preempts:
                 self.find_roles()
-                self.master.request(
-                    "handover"
-                )  # The successor is an established master, so a better backup leaves it alone.
+                # The successor is an established master, so a better backup leaves it alone.
+                self.master.request("handover")
             self._undone_s = time.monotonic()
         except BaseException:
             self.lab.close()
@@ -92,7 +94,9 @@ def _state(member: Member) -> str:
 
 
 def run(pair: Pair, watch_limit_s: float) -> dict[str, Any]:
-    """Let the fault happen at a random moment between two adverts, and watch until its effect is over; what was seen, by family."""
+    """Let the fault happen at a random moment between two adverts, and watch until its effect is over; what was seen,
+    by family.
+    """
     lab, cell, fault = pair.lab, pair.cell, pair.fault
     pair.settle()
     if fault.before:

@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-"""The operator at scale: 1000 groups on 100 nodes, a real API server, stub agents. `make bench-scale` writes build/bench/scale.md.
+"""Measures the operator with 1000 groups on 100 nodes, a real API server and stub agents.
+
+`make bench-scale` writes build/bench/scale.md.
 
 Ten racks of ten nodes, each a network of its own with a hundred groups. Everything runs on one machine: the API server,
 etcd, the operator and the stub agents share its cores, so times are upper bounds.

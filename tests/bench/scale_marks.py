@@ -1,4 +1,6 @@
-"""detour.markPods with 100 nodes and 10 000 pods, in a real API server. `make bench-scale ARGS=--marks` writes build/bench/scale-marks.md.
+"""Measures detour.markPods with 100 nodes and 10 000 pods, in a real API server.
+
+`make bench-scale ARGS=--marks` writes build/bench/scale-marks.md.
 
 The operator has the rights and the admission policy of the chart. The benchmark writes the reports of the nodes itself.
 """
@@ -22,7 +24,7 @@ from lab.pki import kubeconfig
 NODES = [f"node-{number}" for number in range(100)]
 DYING = NODES[:3]
 PODS, PODS_OF_A_DYING_NODE, SERVICES = 10_000, 110, 1000
-WAIT_FOR_VERDICT_S = 1.0
+WAIT_FOR_DECISION_S = 1.0
 LONG_S = 300.0
 
 
@@ -95,7 +97,7 @@ def one_death(plane, operator, host):
     with ThreadPoolExecutor(1) as thread:
         thread.submit(report, plane.api, voters[too_few:], host)
         wait_until(lambda: written() - before == PODS_OF_A_DYING_NODE, LONG_S, "the pods are marked", 0.05)
-        seconds = time.monotonic() - began_s - WAIT_FOR_VERDICT_S
+        seconds = time.monotonic() - began_s - WAIT_FOR_DECISION_S
     death = {"seconds": seconds, "cpu_s": operator.cpu_s() - cpu_s, "load": os.getloadavg()[0]}
     assert len(marked_pods(plane.api, fieldSelector=f"spec.nodeName={host}")) == PODS_OF_A_DYING_NODE
     report(plane.api, voters)
@@ -115,14 +117,15 @@ def page(figures):
     return f"""\
 # Marking the pods of a dead node
 
-The cluster has {len(NODES)} nodes, and {PODS} pods in {SERVICES} Services. The verdict falls a second after the deciding report.
+The cluster has {len(NODES)} nodes, and {PODS} pods in {SERVICES} Services.
+The operator decides a second after the last report that it needs.
 
 | what we measured | result |
 |---|---|
-| from the verdict until the {PODS_OF_A_DYING_NODE} pods of a node are marked, for {len(DYING)} nodes | {each("seconds")} s |
+| from the decision until {PODS_OF_A_DYING_NODE} pods are marked, for {len(DYING)} nodes | {each("seconds")} s |
 | processor time of the operator for each of them | {each("cpu_s")} s |
 | load of the machine, on {figures["cores"]} cores | {each("load")} |
 | memory of the operator without markPods (RSS) | {figures["without_mb"]:.0f} MB |
-| with it, before the first verdict | {figures["idle_mb"]:.0f} MB |
+| with it, before the first decision | {figures["idle_mb"]:.0f} MB |
 | with it, at most | {figures["peak_mb"]:.0f} MB |
 """

@@ -1,7 +1,10 @@
-"""A segment in virtual time: many hosts with many groups each, the real engine in every member. Decided by one seed.
+"""Simulates a network segment in virtual time, with many hosts, many groups and the real election engine.
 
-Unlike the simulation of the tests it models what couples the groups of a host: one processor that takes packets and timers
-one after the other, one prober that merges questions, and one verdict on a dead host for all groups. It checks no promises.
+One seed determines the whole run.
+
+Unlike the simulation of the tests it models what couples the groups of a host: one processor that takes packets and
+timers one after the other, one prober that merges probes, and one decision about a dead host for all groups. It checks
+no promises.
 """
 
 __all__ = ["LAN", "Group", "Host", "Member", "Segment", "Weather"]
@@ -25,7 +28,7 @@ from carp_protocol.strict import Peer
 BIN_S = 0.01
 """Traffic is counted in windows of so long."""
 MERGE_S = 0.0015
-"""Questions of one host to another that are closer than this are one: ``carp_sidecar.packets.probe``."""
+"""Probes of one host to another that are closer than this are one: ``carp_sidecar.packets.probe``."""
 _KIND_AT = 37
 _EPOCH = 1
 _ARRIVE, _SERVE, _TIMER, _EVIDENCE, _OWNED, _DO = range(6)
@@ -113,7 +116,7 @@ class Segment:
         self._heap: list[tuple[float, int, int, Any, Any, Any]] = []
         self._serial = count()
         for host in self.hosts if weather.burst_every_s or weather.pause_every_s else ():
-            self._plan_trouble(host)
+            self._plan_faults(host)
 
     def _make_group(self, configs: Sequence[GroupConfig]) -> Group:
         group = Group(configs[0])
@@ -131,7 +134,7 @@ class Segment:
         self._push(at, _DO, member, lambda engine, now: engine.start(now))
 
     def join(self, member: Member, at: float) -> None:
-        """The member listens, without a question: for states that are set up and not measured."""
+        """The member listens, without a probe: for states that are set up and not measured."""
         self._push(at, _DO, member, lambda engine, now: engine.link_changed(True, now))
 
     def acquaint(self, member: Member, others: Sequence[Member]) -> None:
@@ -212,7 +215,9 @@ class Segment:
         self._after(what)
 
     def _timer(self, member: Member) -> None:
-        """Timers in the heap may be out of date: replaced by an earlier one, or the engine has put its deadline off since."""
+        """Timers in the heap may be out of date: replaced by an earlier one, or the engine has put its deadline off
+        since.
+        """
         if member.armed != self.now:
             return
         member.armed, due = None, member.engine.next_timer()
@@ -285,7 +290,7 @@ class Segment:
         return at
 
     def _round_trip(self, host: Host, other: Host) -> float | None:
-        """When an answer is back; None: question or answer is lost, or the other is dead."""
+        """When an answer is back; None: probe or answer is lost, or the other is dead."""
         self.unicasts[int(self.now / BIN_S)] += 1
         if not other.alive or host.deaf_until > self.now or other.deaf_until > self.now:
             return None
@@ -321,9 +326,9 @@ class Segment:
             ):
                 self._push(at, _OWNED, member, other.host.address)
 
-    # ---- trouble ----------------------------------------------------------------------------------------------
+    # ---- faults -----------------------------------------------------------------------------------------------
 
-    def _plan_trouble(self, host: Host) -> None:
+    def _plan_faults(self, host: Host) -> None:
         weather = self.weather
         if weather.burst_every_s:
             self._push(

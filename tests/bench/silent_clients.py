@@ -1,7 +1,10 @@
-"""Measures how long clients that only wait or listen keep a connection to a former master, beside keepalived: ``make bench-clients``.
+"""Measures how long idle clients keep a connection to a former master, with kubecarp and with keepalived.
 
-All programs run at their defaults. A time begins with the fault, and ends when the client's kernel has closed the connection.
-Each pair of hosts has a network of its own. Clients that hang cost no processor time, so they are watched while the next run goes on.
+Run it with ``make bench-clients``.
+
+All programs run at their defaults. A time begins with the fault, and ends when the client's kernel has closed the
+connection. Each pair of hosts has a network of its own. Clients that hang cost no processor time, so they are watched
+while the next run goes on.
 """
 
 import argparse
@@ -99,7 +102,10 @@ class Pair:
 
 
 class RealPrograms(contextlib.ExitStack):
-    """PostgreSQL, Mosquitto and a web server on the master. If Kubernetes is there, the master passes port 6443 on to an API server."""
+    """PostgreSQL, Mosquitto and a web server on the master.
+
+    If Kubernetes is there, the master passes port 6443 on to an API server.
+    """
 
     def __init__(self):
         super().__init__()
@@ -181,7 +187,9 @@ class RealPrograms(contextlib.ExitStack):
         return commands
 
     def connect(self, lab, stack):
-        """Start the clients, and return their rows, the number of connections, and a function that returns the rows that have ended."""
+        """Start the clients, and return their rows, the number of connections, and a function that returns the rows
+        that have ended.
+        """
         self.start_servers(lab, stack)
         ports = {}
         for row, argv in self.clients(lab).items():
@@ -319,9 +327,8 @@ def main():
         scenes = [(CASES, stack.enter_context(RealPrograms()).connect)] if "programs" in options.only else []
         scenes += [(CASES[:2], connect_crowd)] if "crowd" in options.only else []
         earlier_release = unpack("e3a27670", Path(stack.enter_context(tempfile.TemporaryDirectory())))
-        threads = stack.enter_context(
-            ThreadPoolExecutor(7 * options.runs)
-        )  # Hosts live as long as the thread that made them.
+        # Hosts live as long as the thread that made them.
+        threads = stack.enter_context(ThreadPoolExecutor(7 * options.runs))
         futures = [
             one for scene in scenes for _ in range(options.runs) for one in start_run(threads, *scene, options.limit)
         ]

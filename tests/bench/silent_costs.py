@@ -90,7 +90,10 @@ def memory(earlier_release, count):
 
 
 def _processor_s(members):
-    """Of the sidecars, and of this thread. The kernel charges the packets of a namespace to the thread that sends them."""
+    """Of the sidecars, and of this thread.
+
+    The kernel charges the packets of a namespace to the thread that sends them.
+    """
     threads = [path for member in members for path in Path(f"/proc/{member.pid}/task").glob("*/schedstat")]
     return time.thread_time() + sum(int(path.read_text().split()[0]) for path in threads) / 1e9
 
@@ -126,7 +129,7 @@ def _request_us(listener, members, *, reconnects):
 
 
 def processor_time():
-    """The time of client, server and both sidecars for a request of one byte, with the feature and without it in turn."""
+    """The time of client, server and both sidecars for a one-byte request, with and without the feature in turn."""
     with contextlib.ExitStack() as stack:
         setups = []
         for setting in ("3s", "Never"):

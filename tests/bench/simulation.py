@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""A thousand segments of 100 nodes and 255 groups, in virtual time: `make bench-simulation` writes build/bench/simulation.json.
+"""A thousand segments of 100 nodes and 255 groups, in virtual time: `make bench-simulation` writes
+build/bench/simulation.json.
 
 Everything is decided by seeds.
 """
@@ -15,7 +16,7 @@ from statistics import mean, median
 from typing import Any
 
 from bench import results
-from bench.loss import burst_share, false_per_advert, patience_s
+from bench.loss import burst_share, dead_time_s, false_per_advert
 from bench.segment import BIN_S, LAN, Group, Segment, Weather, windows
 from carp_operator.plan.ranks import rank_members
 from carp_protocol.config import Authentication, Detection, GroupConfig
@@ -118,8 +119,9 @@ def start(nodes: int, within_s: float) -> dict[str, Any]:
     began = segment.now
     segment.run(began + within_s + 1.0)
     return {
-        "nodes": nodes, "within_s": within_s, "packets": sum(segment.kinds.values()), "peak": max(segment.multicasts.values()),
-        "takeovers": len(group.takeovers), "two_ms": 1000 * group.time_with(range(2, nodes), began, segment.now),
+        "nodes": nodes, "within_s": within_s, "packets": sum(segment.kinds.values()),
+        "peak": max(segment.multicasts.values()), "takeovers": len(group.takeovers),
+        "two_ms": 1000 * group.time_with(range(2, nodes), began, segment.now),
         "first_ms": 1000 * (group.changes[0][0] - began),
     }  # fmt: skip
 
@@ -131,7 +133,8 @@ def load(nodes: int, groups: int) -> dict[str, Any]:
     received = sum(host.received for host in segment.hosts)
     segment.run(segment.now + 1.0)
     return {
-        "nodes": nodes, "groups": groups, "received_per_s": (sum(host.received for host in segment.hosts) - received) / nodes,
+        "nodes": nodes, "groups": groups,
+        "received_per_s": (sum(host.received for host in segment.hosts) - received) / nodes,
         "busy_share": (sum(host.busy_s for host in segment.hosts) - busy) / nodes,
     }  # fmt: skip
 
@@ -175,7 +178,7 @@ def false_failovers() -> dict[str, Any]:
             weather = replace(LAN, burst_s=burst_s, burst_every_s=every_s)
             seconds = 20_000 if interval_s >= 0.1 else 1500
             one = living_master(interval_s, weather, int(seconds / interval_s), suspicion=suspicion)
-            share = burst_share(interval_s, burst_s, patience_s(interval_s, suspicion=suspicion))
+            share = burst_share(interval_s, burst_s, dead_time_s(interval_s, suspicion=suspicion))
             bursts = 3 * one["adverts"] * interval_s / every_s
             by_burst.append(one | {"burst_s": burst_s, "per_burst": one["takeovers"] / bursts, "formula": share})
             for name, what in (("LAN", LAN), ("Wi-Fi", WIFI), ("busy VM", BUSY_VM)):
@@ -204,7 +207,9 @@ def host_dies(interval_s: float, runs: int) -> list[float]:
 
 
 def against_the_bench() -> list[dict[str, Any]]:
-    """Medians and how far the distributions are apart (Kolmogorov-Smirnov), after adding one constant for kernel and loop."""
+    """Medians and how far the distributions are apart (Kolmogorov-Smirnov), after adding one constant for kernel and
+    loop.
+    """
     cells = results.load("outages").get("cells", [])
     rows: list[dict[str, Any]] = []
     for interval_s in INTERVALS_S:
@@ -236,8 +241,8 @@ def against_the_bench() -> list[dict[str, Any]]:
 def table(figures: dict[str, Any]) -> str:
     """The power cuts. The figures of starts, load and unnecessary failovers are only in the JSON."""
     head = [
-        "adverts every, ms", "groups", "seed", "lost their master", "takeovers", "no master, median ms", "no master, 99 %, ms",
-        "no master, longest ms", "two masters, longest ms", "packets per second before",
+        "adverts every, ms", "groups", "seed", "lost their master", "takeovers", "no master, median ms",
+        "no master, 99 %, ms", "no master, longest ms", "two masters, longest ms", "packets per second before",
     ]  # fmt: skip
     rows = []
     for cut in figures["cut"]:

@@ -1,4 +1,6 @@
-"""Hours of failovers: what long-lived sidecars hold must not grow. ``make soak ARGS="--hours 1"`` writes build/bench/soak.*.
+"""The soak test: hours of failovers, during which the resources of long-lived sidecars must not grow.
+
+``make soak ARGS="--hours 1"`` writes build/bench/soak.*.
 
 A sample is taken at the end of a cycle of faults, when every group is back where it was.
 """

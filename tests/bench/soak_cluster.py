@@ -1,4 +1,4 @@
-"""A cluster that fails all the time: real sidecars, some of which never restart, and the faults that they live through in turn.
+"""The cluster of the soak test: real sidecars, some of which never restart, and a cycle of faults.
 
 Measures nothing; ``soak_samples`` looks at what it has become.
 """
@@ -145,7 +145,10 @@ class Cluster:
         self.wait_settled()
 
     def cycle(self, number: int, every_s: float) -> Iterator[str]:
-        """Every fault once, one each ``every_s`` seconds; one of the survivors is the one who suffers. Yields what is being done."""
+        """Every fault once, one each ``every_s`` seconds; one of the survivors is the one who suffers.
+
+        Yields what is being done.
+        """
         for step in self._steps(self.survivors[number % len(self.survivors)]):
             began = time.monotonic()
             yield step.name

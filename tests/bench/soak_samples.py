@@ -1,4 +1,4 @@
-"""What a host and its sidecar hold at one moment: memory, descriptors, sockets, queues, and objects of the kernel."""
+"""Samples the resources of a host and its sidecar: memory, descriptors, sockets, queues and kernel objects."""
 
 __all__ = ["KERNEL", "PROCESS", "net_rows", "sample"]
 
@@ -108,7 +108,10 @@ def _kb(path: str, name: str) -> int:
 
 
 def _heap_kb(pid: int) -> int:
-    """How far the heap reaches: so many of its pages can be touched for the first time. Python's pools for what is small lie elsewhere."""
+    """How far the heap reaches: so many of its pages can be touched for the first time.
+
+    Python's pools for what is small lie elsewhere.
+    """
     heap = next(
         line.split()[0] for line in Path(f"/proc/{pid}/maps").read_text().splitlines() if line.endswith("[heap]")
     )
@@ -123,7 +126,9 @@ def net_rows(pid: int, name: str, header: int = 1) -> Iterator[list[str]]:
 
 
 def _memberships(pid: int, interface: str) -> int:
-    """How many times groups have been joined on the interface, by the kernel or a socket; what macvlans join ends with them."""
+    """How many times groups have been joined on the interface, by the kernel or a socket; what macvlans join ends with
+    them.
+    """
     joined, device = sum(int(row[3]) for row in net_rows(pid, "igmp6", header=0) if row[1] == interface), ""
     for row in net_rows(pid, "igmp"):
         if row[0].isdigit() and len(row) > 3 and ":" in row:

@@ -1,4 +1,4 @@
-"""What a soak says: slopes with their bounds. Measures nothing."""
+"""Computes how fast each resource grew during a soak test, with bounds, from the samples."""
 
 __all__ = ["Slope", "slope_of", "slopes", "table"]
 
@@ -13,7 +13,7 @@ from bench import results
 from bench.soak_samples import KERNEL, PROCESS
 
 WARM_UP = 0.2
-"""The part of a run in which caches fill, pools of threads and the state of peers are built: it is not judged."""
+"""The part of a run in which caches fill, pools of threads and the state of peers are built: it is not evaluated."""
 CONFIDENCE = 0.95
 GROWS_BY_NATURE = ("log_bytes",)
 """A log always grows."""
@@ -49,7 +49,8 @@ class Slope:
 def slope_of(hours: Sequence[float], values: Sequence[float]) -> tuple[float, float]:
     """Least squares per hour, and half the width of the confidence interval.
 
-    Neighbouring samples of memory are alike, so they count as fewer: as many as an autoregressive process of first order leaves.
+    Neighbouring samples of memory are alike, so they count as fewer: as many as an autoregressive process of first
+    order leaves.
     """
     if len(values) < FEWEST_SAMPLES or len(set(values)) == 1:
         return 0.0, 0.0
@@ -74,10 +75,15 @@ def _t(freedom: float) -> float:
 def slopes(document: Document) -> list[Slope]:
     """Every figure of every member that lived from the beginning to the end."""
     return [
-        Slope(member, figure, tuple(one[figure] for one in judged), *slope_of(hours, [one[figure] for one in judged]))
+        Slope(
+            member,
+            figure,
+            tuple(one[figure] for one in evaluated),
+            *slope_of(hours, [one[figure] for one in evaluated]),
+        )
         for member, samples in document.get("samples", {}).items()
-        if (judged := [one for one in samples if one["at_s"] >= WARM_UP * samples[-1]["at_s"]])
-        for hours in [[one["at_s"] / 3600 for one in judged]]
+        if (evaluated := [one for one in samples if one["at_s"] >= WARM_UP * samples[-1]["at_s"]])
+        for hours in [[one["at_s"] / 3600 for one in evaluated]]
         for figure in (*PROCESS, *KERNEL)
     ]
 
@@ -88,11 +94,11 @@ def table(document: Document) -> str:
     for one in slopes(document):
         name = (PROCESS | KERNEL)[one.figure]
         rate = f"{one.per_hour:+.1f} ± {one.bound:.1f}"
-        rows.append([one.member, name, f"{one.values[0]:g}", f"{one.values[-1]:g}", rate, _verdict(one)])
+        rows.append([one.member, name, f"{one.values[0]:g}", f"{one.values[-1]:g}", rate, _outcome(one)])
     return results.markdown(["host", "resource", "first", "last", "change per hour", "result"], rows)
 
 
-def _verdict(one: Slope) -> str:
+def _outcome(one: Slope) -> str:
     if one.constant:
         return "constant"
     if one.figure in GROWS_BY_NATURE:

@@ -1,4 +1,4 @@
-"""How soon a sidecar that is alone answers after its start."""
+"""Measures how soon after its start a sidecar without peers answers for its address."""
 
 __all__ = ["start_to_answer_ms"]
 

@@ -1,4 +1,4 @@
-"""Many groups whose master's host dies: when does each address answer elsewhere?"""
+"""Measures when each address answers again after the death of a host that is master of many groups."""
 
 __all__ = ["all_die"]
 

@@ -1,4 +1,7 @@
-"""Adverts and engines for micro-benchmarks: what a segment carries, made without one. Opens no socket, looks at no clock."""
+"""Builds adverts and election engines for the micro-benchmarks, without a network.
+
+Opens no socket, looks at no clock.
+"""
 
 __all__ = ["Stream", "Watch", "forged"]
 

@@ -1,4 +1,7 @@
-"""How long anything may last: numbers made of the constants of the product and of a scene, each with its reason. Pure."""
+"""The time limits that the checker applies, derived from the constants of the product and of a scene.
+
+Pure.
+"""
 
 __all__ = ["Bounds", "bounds_of"]
 
@@ -10,10 +13,15 @@ from carp_protocol.timing import HANDOVER_LIMIT_S, timing_of, widest_rank_delay_
 from carp_sidecar.guardian.supervisor import LINGER_S
 
 REACTION_S = 0.15
-"""From a packet to an address that is there or gone, on a machine that does other things: an attach takes 0.3 ms alone, a device that is
-set down 15 ms, an interpreter that collects 10 ms. What the machine itself pauses is measured and comes on top."""
+"""From a packet to an address that is there or gone, on a machine that does other things: an attach takes 0.3 ms alone,
+a device that is set down 15 ms, an interpreter that collects 10 ms.
+
+What the machine itself pauses is measured and comes on top.
+"""
 RETRY_S = 1.0
-"""``runner._RETRY_S``: a device that could not be made, or a socket that could not be opened, is tried again after this."""
+"""``runner._RETRY_S``: a device that could not be made, or a socket that could not be opened, is tried again after
+this.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,11 +29,16 @@ class Bounds:
     """In seconds."""
 
     stopped_s: float
-    """Two answer, because the process of one was stopped or starved: its fence silences it before a successor speaks."""
+    """Two answer, because the process of one was stopped or starved: its fence silences it before a successor speaks.
+    """
     orphaned_s: float
-    """Two answer, because the process of one was killed together with its guardian: a successor learns of that before the lease ends."""
+    """Two answer, because the process of one was killed together with its guardian: a successor learns of that before
+    the lease ends.
+    """
     killed_s: float
-    """Two answer, because the process of one was killed: its guardian removes the addresses when the successor has announced them."""
+    """Two answer, because the process of one was killed: its guardian removes the addresses when the successor has
+    announced them.
+    """
     peace_s: float
     """Two answer in any other case: a handover, a race of two backups, two masters that have just heard each other."""
     nobody_s: float
@@ -35,7 +48,9 @@ class Bounds:
 
 
 def bounds_of(*, interval_s: float, worst_advskew: int, mode: str, remade: bool) -> Bounds:
-    """Of a group whose members have at most this advskew, and at most this interval; ``remade``: a device may need a second try."""
+    """Of a group whose members have at most this advskew, and at most this interval; ``remade``: a device may need a
+    second try.
+    """
     group = GroupConfig(name="web", vhid=1, addresses=(ip_address("10.77.0.100"),), advskew=worst_advskew)
     group = replace(group, advertisement_interval_s=interval_s, authentication=Authentication(mode=Mode(mode)))
     timing = timing_of(group)

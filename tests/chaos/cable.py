@@ -1,4 +1,7 @@
-"""A cable with a bad temper between a host and its switch: it delays, reorders and duplicates frames. Needs no qdisc of the kernel."""
+"""An unreliable link between a host and its switch, which delays, reorders and duplicates frames.
+
+Needs no qdisc of the kernel.
+"""
 
 __all__ = ["Cable"]
 
@@ -22,7 +25,7 @@ Copies = Callable[[], list[float]]
 
 
 class Cable:
-    """From construction to ``close``; checksums that the sender left to its card travel as they are."""
+    """From construction to ``close``; checksums that the sender left to its NIC travel as they are."""
 
     def __init__(self, lab: Lab, host: Host, copies: Copies) -> None:
         self._lab, self._port, self._copies = lab, host.port(), copies

@@ -1,4 +1,4 @@
-"""The hands: does a fault of the plan to a world, and says what is left to do to end it."""
+"""Injects a planned fault into the hosts of a scene, and returns the steps that end the fault."""
 
 __all__ = ["Step", "begin"]
 
@@ -24,7 +24,8 @@ Hand = Callable[[World, Sequence[Member], Strike], list[Step]]
 DAY_S = 86_400
 LINKS = "i=0; while :; do i=$((i+1)); ip link add pod$i type veth peer name end$i; ip link del pod$i; sleep 0.02; done"
 HUNGRY = 2
-"""Busy processes beside a starved one; each gets 300 times its share of the processor (SCHED_IDLE weighs 3, they 1024)."""
+"""Busy processes beside a starved one; each gets 300 times its share of the processor (SCHED_IDLE weighs 3, they 1024).
+"""
 
 
 def begin(world: World, members: Sequence[Member], strike: Strike) -> list[Step]:
@@ -150,7 +151,9 @@ def _at_devices(world: World, members: Sequence[Member], strike: Strike, command
 
 
 def _refuse(world: World, members: Sequence[Member], strike: Strike) -> list[Step]:
-    """The kernel takes the IPv6 address away and refuses to add it again; without a device of the virtual MAC an address is removed."""
+    """The kernel takes the IPv6 address away and refuses to add it again; without a device of the virtual MAC an
+    address is removed.
+    """
     (member,) = members
     if not world.scenery.virtual_mac:
         return _address(world, members, strike)

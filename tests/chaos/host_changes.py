@@ -29,7 +29,9 @@ def _description(host: Host, strength: float) -> Undo:
 
 
 def _wireless(host: Host, _: float) -> Undo:
-    """The host has no radio, so we send the report of a scan to the listeners in its namespace, as net/wireless/wext-core.c does."""
+    """The host has no radio, so we send the report of a scan to the listeners in its namespace, as
+    net/wireless/wext-core.c does.
+    """
 
     def report() -> None:
         body = struct.pack("=BxHiII", socket.AF_UNSPEC, 1, socket.if_nametoindex("eth0"), _RUNNING, 0)
@@ -67,7 +69,10 @@ def _no_arp(host: Host, _: float) -> Undo:
 
 
 def _bridge(host: Host, _: float) -> Undo:
-    """The kernel refuses this while the interface has a device with a virtual MAC. Then only the empty bridge comes and goes."""
+    """The kernel refuses this while the interface has a device with a virtual MAC.
+
+    Then only the empty bridge comes and goes.
+    """
     own = f"{host.address()}/24"
     _shell(host, f"ip link add br0 address {host.port().mac} up type bridge")
     _shell(host, f"if ip link set eth0 master br0; then ip addr add {own} dev br0; ip addr del {own} dev eth0; fi")

@@ -1,4 +1,7 @@
-"""What must be true at every instant of a round: a pure checker over what the wire showed. It knows no log and no sidecar."""
+"""Checks the recorded timeline of a round against the invariants that must hold at every instant.
+
+It knows no log and no sidecar.
+"""
 
 __all__ = ["OBSERVED_S", "RESOLUTION_S", "UNREPORTED", "UNREPORTED_S", "Violation", "check", "figures"]
 
@@ -11,9 +14,10 @@ from chaos.plan import FAULTS, Kind
 from chaos.timeline import SLOT_S, Happening, Interval, Timeline, clip, common, without
 
 RESOLUTION_S = 2 * SLOT_S
-"""An interval begins and ends between two questions."""
+"""An interval begins and ends between two probes."""
 PAUSES = 3
-"""Processes in a row that a pause of the machine can hold up: a sidecar, its netlink thread or guardian, and its peer."""
+"""Processes in a row that a pause of the machine can hold up: a sidecar, its netlink thread or guardian, and its peer.
+"""
 UNPUNCTUAL = ("stop", "starve")
 ORPHANED = ("kill-both",)
 KILLED = ("kill", "state-lost", "clock")
@@ -41,10 +45,11 @@ class Violation:
     allowed_s: float
 
     @property
-    def sentence(self) -> str:
+    def message(self) -> str:
         """For people."""
         who = f" ({', '.join(self.hosts)})" if self.hosts else ""
-        return f"{self.invariant}: {self.address}{who} for {self.ended_s - self.began_s:.3f} s, allowed {self.allowed_s:.3f} s"
+        lasted_s = self.ended_s - self.began_s
+        return f"{self.invariant}: {self.address}{who} for {lasted_s:.3f} s, allowed {self.allowed_s:.3f} s"
 
 
 def check(seen: Timeline, bounds: Bounds) -> list[Violation]:
@@ -75,7 +80,9 @@ def _tolerance_s(seen: Timeline, first_s: float, last_s: float) -> float:
 
 
 def _two_answer(seen: Timeline, bounds: Bounds, address: str) -> Iterator[Violation]:
-    """Two hosts that can hear each other never both answer for longer than the lease, or than the reason they have allows."""
+    """Two hosts that can hear each other never both answer for longer than the lease, or than the reason they have
+    allows.
+    """
     for piece, sides in _sides(seen):
         for side in sides:
             for pair in combinations(side, 2):

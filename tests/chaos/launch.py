@@ -1,9 +1,10 @@
-"""Runs a sidecar whose wall clock somebody else sets, and with one thing broken if asked.
+"""Runs a sidecar with a wall clock that the chaos run controls, and optionally with an injected bug.
 
 ``python -m chaos.launch CLOCK BUG ... run --config FILE``
 
-The wall clock of a machine is everybody's, time namespaces do not shift it, and libfaketime 0.9.10 makes every ``time.sleep`` of Python
-fail (EINVAL from clock_nanosleep). So the one place where this program reads the wall clock, ``time.time``, is what is shifted.
+The wall clock of a machine is everybody's, time namespaces do not shift it, and libfaketime 0.9.10 makes every
+``time.sleep`` of Python fail (EINVAL from clock_nanosleep). So the one place where this program reads the wall clock,
+``time.time``, is what is shifted.
 """
 
 __all__ = ["BUGS"]

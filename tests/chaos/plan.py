@@ -1,6 +1,9 @@
-"""What is done to a group of hosts, and when: a plan made of a seed. Pure: the same seed and options make the same plan on every machine.
+"""Generates from a seed the plan of a round: which faults hit which hosts, and when.
 
-Victims are numbers, not hosts: 0 is the host that answers for the addresses when a round begins, the others follow in order.
+Pure: the same seed and options make the same plan on every machine.
+
+Victims are numbers, not hosts: 0 is the host that answers for the addresses when a round begins, the others follow in
+order.
 """
 
 __all__ = ["FAULTS", "Fault", "Options", "Round", "Scenery", "Strike", "make_round", "make_scenery"]
@@ -99,7 +102,9 @@ FAULTS: dict[str, Fault] = {
         "every member accepts a new key, then signs with it, and then drops the old one", Kind.SETTINGS, 0.6, 2.0
     ),
 }
-"""A group without a virtual MAC has no device, so `device`, `device-down` and `refuse` delete one of its addresses instead."""
+"""A group without a virtual MAC has no device, so `device`, `device-down` and `refuse` delete one of its addresses
+instead.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,7 +132,9 @@ class Scenery:
 
 @dataclass(frozen=True, slots=True)
 class Strike:
-    """One fault: which, on whom, when (seconds after the round began), how long, and how strong (0 to 1, read by the fault as it likes)."""
+    """One fault: which, on whom, when (seconds after the round began), how long, and how strong (0 to 1, read by the
+    fault as it likes).
+    """
 
     word: str
     victims: tuple[int, ...]
@@ -138,7 +145,9 @@ class Strike:
 
 @dataclass(frozen=True, slots=True)
 class Round:
-    """The faults of one round in order of their beginning; the round ends when the last has ended and everything had time to heal."""
+    """The faults of one round in order of their beginning; the round ends when the last has ended and everything had
+    time to heal.
+    """
 
     number: int
     strikes: tuple[Strike, ...]

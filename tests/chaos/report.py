@@ -1,4 +1,4 @@
-"""What a run found, as JSON and Markdown. Knows results, measures nothing."""
+"""Writes the results of a chaos run as JSON and Markdown."""
 
 __all__ = ["failures", "keep", "record", "write"]
 
@@ -9,22 +9,22 @@ from pathlib import Path
 from typing import Any
 
 from bench.machine import machine
+from chaos.diagram import draw
 from chaos.invariants import figures
-from chaos.picture import draw
 from chaos.scene import Result
 
 ABOUT = """\
 # Result of a chaos run
 
-We caused random faults on hosts that share addresses, and checked which hosts answer for them. In {minutes:.0f} minutes with
-{faults} faults, the checker found **{wrong} violations** of the limits in `tests/chaos/bounds.py`.
+We caused random faults on hosts that share addresses, and checked which hosts answer for them. In {minutes:.0f}
+minutes with {faults} faults, the checker found **{wrong} violations** of the limits in `tests/chaos/bounds.py`.
 """
 METHOD = """\
 ## How to read the tables
 
-The figures are the longest times in any round, including the time of the faults. They count only while the members can reach each other.
-Two hosts may answer for a moment while an address moves from one to the other. No host answers after the master was killed, until the
-backup has detected this.
+The figures are the longest times in any round, including the time of the faults. They count only while the members can
+reach each other. Two hosts may answer for a moment while an address moves from one to the other. No host answers after
+the master was killed, until the backup has detected this.
 
 The run used seed {seed}. It had {rounds} rounds on {scenes} sets of hosts, and each host was a network namespace.
 `make chaos ARGS=--help` describes the test, its faults and its options.
@@ -49,19 +49,19 @@ def record(result: Result) -> dict[str, Any]:
             name.removesuffix("_s"): round(getattr(result.bounds, name) * 1000)
             for name in type(result.bounds).__dataclass_fields__
         },
-        "violations": [one.sentence for one in result.violations],
-        "troubles": list(result.troubles),
+        "violations": [one.message for one in result.violations],
+        "errors": list(result.errors),
     }
 
 
 def keep(result: Result, folder: Path) -> None:
-    """The picture of a round; of one that broke a promise the timeline as data as well."""
+    """The diagram of a round; of one that broke a promise the timeline as data as well."""
     seen = result.seen
     name = f"round-{result.number}"
     (folder / f"{name}.svg").write_text(
         draw(f"Round {result.number}: who answered, and what was done", seen, result.violations)
     )
-    if not (result.violations or result.troubles):
+    if not (result.violations or result.errors):
         return
     data = record(result) | {
         "spans": {
@@ -77,8 +77,8 @@ def keep(result: Result, folder: Path) -> None:
 
 
 def failures(rounds: Sequence[Mapping[str, Any]], ends: Sequence[str]) -> list[str]:
-    """A sentence about everything that is wrong."""
-    told = [f"round {one['round']}: {text}" for one in rounds for text in (*one["violations"], *one["troubles"])]
+    """A message about everything that is wrong."""
+    told = [f"round {one['round']}: {text}" for one in rounds for text in (*one["violations"], *one["errors"])]
     return [*told, *ends]
 
 
@@ -109,7 +109,10 @@ def _markdown(data: Mapping[str, Any]) -> str:
     scenes = {one["scene"] for one in rounds}
     lines = [ABOUT.format(minutes=data["minutes"], faults=done.total(), wrong=len(wrong))]
     lines += [
-        "| MAC | mode | hosts | rounds | two hosts answered, ms | no host answered, ms | longest pause of the machine, ms |"
+        (
+            "| MAC | mode | hosts | rounds | two hosts answered, ms | no host answered, ms | "
+            "longest pause of the machine, ms |"
+        )
     ]
     lines += ["|---|---|---|---|---|---|---|"]
     for mac, mode, hosts in sorted({(one["mac"], one["mode"], one["hosts"]) for one in rounds}):

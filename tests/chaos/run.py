@@ -11,10 +11,10 @@ A run ends with exit code 1 if
   - a sidecar ends unasked or logs an error, or
   - a process, address, device or nftables rule remains after SIGTERM.
 
-Each side of a partition is judged alone. While packets are lost, late or pass in one
+Each side of a partition is evaluated alone. While packets are lost, late or pass in one
 direction only, two masters are allowed.
 
-The report is in build/chaos, with a picture of each round. A round with a violation
+The report is in build/chaos, with a diagram of each round. A round with a violation
 also leaves its timeline, its packets and the logs there.
 """
 
@@ -81,9 +81,9 @@ def main() -> int:
         minutes = (time.monotonic() - started_s) / 60
         report.write(asked.output, "make chaos", options.seed, minutes, rounds, ends)
     wrong = report.failures(rounds, ends)
-    for sentence in wrong:
-        print(sentence)
-    for broken in sorted({one["round"] for one in rounds if one["violations"] or one["troubles"]}):
+    for message in wrong:
+        print(message)
+    for broken in sorted({one["round"] for one in rounds if one["violations"] or one["errors"]}):
         print(f"again, this round alone: make chaos ARGS='--replay {options.seed}:{broken} {settings}'")
     print(f"{len(rounds)} rounds, {len(wrong)} violations; {asked.output}/chaos.md")
     return code or (1 if wrong else 0)
@@ -99,7 +99,9 @@ def play(
     only: int | None = None,
     bug: str = "none",
 ) -> None:
-    """Rounds until the time is over (at least one), or the one ``only``; adds to what was ``found``: rounds, and ends of scenes."""
+    """Rounds until the time is over (at least one), or the one ``only``; adds to what was ``found``: rounds, and ends
+    of scenes.
+    """
     rounds, ends = found
     started_s = time.monotonic()
     number = only or 0
@@ -118,7 +120,7 @@ def play(
                 over = only is not None or time.monotonic() - started_s >= for_s
                 if over or number % ROUNDS_OF_A_SCENE == 0:
                     break
-            ends += [f"scene {scenery.number}: {sentence}" for sentence in scene.end()]
+            ends += [f"scene {scenery.number}: {message}" for message in scene.end()]
         if over:
             return
 

@@ -1,4 +1,4 @@
-"""Plays rounds in a world: does the faults of the plan on time, and hands what the wire showed to the checker."""
+"""Runs rounds on one set of hosts: injects the planned faults on time, and passes the timeline to the checker."""
 
 __all__ = ["Result", "Scene"]
 
@@ -31,7 +31,7 @@ class Result:
     seen: Timeline
     bounds: Bounds
     violations: tuple[Violation, ...]
-    troubles: tuple[str, ...]
+    errors: tuple[str, ...]
     """What is wrong that the wire does not show: logs, exits, counters."""
 
 
@@ -58,11 +58,13 @@ class Scene:
         self._stack.close()
 
     def end(self) -> tuple[str, ...]:
-        """Stop everybody; sentences about what is wrong then."""
-        return (*self._new_troubles(), *self._world.stop_all())
+        """Stop everybody; messages about what is wrong then."""
+        return (*self._new_errors(), *self._world.stop_all())
 
     def play(self, plan: Round, where: str, tell: Show) -> Result:
-        """One round, from the first fault until everything had time to heal; ``tell`` hears ``where`` and what is being done."""
+        """One round, from the first fault until everything had time to heal; ``tell`` hears ``where`` and what is being
+        done.
+        """
 
         def show(what: str) -> None:
             tell(f"{where}: {what}")
@@ -84,20 +86,22 @@ class Scene:
             may_preempt = could_preempt or world.may_preempt
             seen = Timeline(began_s, asked[-1], members, asked, answers, pauses, happened, world.best, may_preempt)
             violations = tuple(check(seen, bounds))
-            troubles = (*self._new_troubles(), *world.splits())
-        if violations or troubles:
+            errors = (*self._new_errors(), *world.splits())
+        if violations or errors:
             capture.write_pcap(self._keep / f"round-{plan.number}.pcap")
             for member in world.members:
                 (self._keep / f"round-{plan.number}-{member.host.name}.log").write_text(member.sidecar.log())
-        return Result(self.scenery, plan.number, seen, bounds, violations, troubles)
+        return Result(self.scenery, plan.number, seen, bounds, violations, errors)
 
-    def _new_troubles(self) -> list[str]:
-        found = [one for one in self._world.troubles() if one not in self._told]
+    def _new_errors(self) -> list[str]:
+        found = [one for one in self._world.errors() if one not in self._told]
         self._told.update(found)
         return found
 
     def _strike(self, plan: Round, order: list[Member], show: Show) -> list[Happening]:
-        """Every part of every fault when its time has come; a slow part makes later ones late, and what really was is what counts."""
+        """Every part of every fault when its time has come; a slow part makes later ones late, and what really was is
+        what counts.
+        """
         start_s = time.monotonic()
         happened: list[Happening] = []
         waiting: list[tuple[float, int, Callable[[], None]]] = []
@@ -119,11 +123,11 @@ class Scene:
 
             for share, action in steps:
                 count += 1
-                waiting.append((strike.at_s + share * strike.lasts_s, count, lambda action=action: extend(action)))  # type: ignore[misc]
+                waiting.append((strike.at_s + share * strike.lasts_s, count, lambda action=action: extend(action)))
 
         for strike in plan.strikes:
             count += 1
-            waiting.append((strike.at_s, count, lambda strike=strike: strike_now(strike)))  # type: ignore[misc]
+            waiting.append((strike.at_s, count, lambda strike=strike: strike_now(strike)))
         while waiting:
             waiting.sort(key=lambda one: one[:2])
             at_s, _, action = waiting.pop(0)

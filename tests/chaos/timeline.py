@@ -1,4 +1,4 @@
-"""What the wire showed in one round: questions, answers host by host, and the faults that were really done. Pure."""
+"""The record of one round: the probes, the answers of each host, and the faults that were injected."""
 
 __all__ = ["Happening", "Interval", "Timeline", "clip", "common", "without"]
 
@@ -7,9 +7,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 MISSED = 4
-"""Questions that may go unanswered within a span: one can be lost, and a machine that is busy answers late."""
+"""Probes that may go unanswered within a span: one can be lost, and a machine that is busy answers late."""
 SLOT_S = 0.005
-"""Between two questions for one address."""
+"""Between two probes for one address."""
 
 Interval = tuple[float, float]
 
@@ -31,11 +31,11 @@ class Timeline:
     began_s: float
     ended_s: float
     members: tuple[str, ...]
-    questions: Sequence[float]
+    probes: Sequence[float]
     answers: Mapping[str, Mapping[str, Sequence[float]]]
     """Address, host: the moments at which it answered."""
     pauses: Sequence[tuple[float, float]] = ()
-    """When a question was asked too late, and by how much: what this machine did to everybody on it."""
+    """When a probe was sent too late, and by how much: what this machine did to everybody on it."""
     happenings: Sequence[Happening] = ()
     best: str = ""
     """The member with the best rank by the configuration at the end, if it may preempt."""
@@ -44,7 +44,7 @@ class Timeline:
     _spans: dict[tuple[str, str], list[Interval]] = field(default_factory=dict, init=False, repr=False)
 
     def spans(self, address: str, host: str) -> list[Interval]:
-        """From when to when a host answered: a span goes on while hardly a question is missed."""
+        """From when to when a host answered: a span goes on while hardly a probe is missed."""
         if (address, host) not in self._spans:
             self._spans[address, host] = self._find_spans(address, host)
         return self._spans[address, host]
@@ -59,16 +59,16 @@ class Timeline:
         return found
 
     def _asked_between(self, first_s: float, last_s: float) -> int:
-        return bisect_left(self.questions, last_s) - bisect_right(self.questions, first_s)
+        return bisect_left(self.probes, last_s) - bisect_right(self.probes, first_s)
 
     def silence(self, address: str, hosts: Iterable[str]) -> list[Interval]:
-        """When none of these hosts answered, though more questions were asked than may be missed."""
+        """When none of these hosts answered, though more probes were sent than may be missed."""
         whole = [(self.began_s, self.ended_s)]
         gaps = without(whole, [span for host in hosts for span in self.spans(address, host)])
         return [gap for gap in gaps if self._asked_between(*gap) > MISSED]
 
     def longest_pause_s(self, first_s: float, last_s: float) -> float:
-        """Of this machine, as the questions felt it."""
+        """Of this machine, as the delays of the probes show it."""
         return max((late_s for at_s, late_s in self.pauses if first_s <= at_s <= last_s + late_s), default=0.0)
 
     def during(self, words: Iterable[str]) -> list[Interval]:

@@ -1,4 +1,4 @@
-"""Reads the wire: asks for every address by ARP or NS, and notes which hosts answer at their ports of the switch."""
+"""Probes every address by ARP or NS, and records at the ports of the switch which hosts answer."""
 
 __all__ = ["Watch"]
 
@@ -19,11 +19,13 @@ from lab.witness import listen
 
 SOL_PACKET, PACKET_IGNORE_OUTGOING = 263, 23  # linux/socket.h, linux/if_packet.h
 LATE_S = SLOT_S
-"""A question that is later than a slot is a pause of the machine."""
+"""A probe that is later than a slot is a pause of the machine."""
 
 
 class Watch:
-    """From construction to the end of the ``with`` block, in a thread of its own; who asks is no client and heals nobody's cache."""
+    """From construction to the end of the ``with`` block, in a thread of its own; who asks is no client and heals
+    nobody's cache.
+    """
 
     def __init__(self, lab: Lab, asker: Host, addresses: Sequence[str], hosts: Sequence[Host]) -> None:
         self._lab = lab
@@ -34,7 +36,7 @@ class Watch:
             )
             for address in addresses
         }
-        self.questions: list[float] = []
+        self.probes: list[float] = []
         self.pauses: list[tuple[float, float]] = []
         self.answers: dict[str, dict[str, list[float]]] = {
             address: {host.name: [] for host in hosts} for address in addresses
@@ -79,17 +81,17 @@ class Watch:
         return sorted(last, key=lambda host: last[host])
 
     def seen(self) -> tuple[list[float], dict[str, dict[str, list[float]]], list[tuple[float, float]]]:
-        """Questions, answers and pauses so far, as they are at this moment."""
+        """Probes, answers and pauses so far, as they are at this moment."""
         with self._changing:
             answers = {
                 address: {host: [*times] for host, times in hosts.items()} for address, hosts in self.answers.items()
             }
-            return [*self.questions], answers, [*self.pauses]
+            return [*self.probes], answers, [*self.pauses]
 
     def forget(self) -> None:
-        """Begin again: what was seen so far has been judged."""
+        """Begin again: what was seen so far has been evaluated."""
         with self._changing:
-            self.questions, self.pauses = [], []
+            self.probes, self.pauses = [], []
             self.answers = {address: {host: [] for host in hosts} for address, hosts in self.answers.items()}
 
     def _run(self) -> None:
@@ -99,7 +101,7 @@ class Watch:
                 one.ask()
             now = time.monotonic()
             with self._changing:
-                self.questions.append(now)
+                self.probes.append(now)
                 if now - due > LATE_S:
                     self.pauses.append((now, now - due))
             due = max(due + SLOT_S, now)

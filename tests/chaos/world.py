@@ -1,4 +1,4 @@
-"""The hosts, sidecars and configurations of a scene, and what a person could do to them between faults."""
+"""The hosts, sidecars and configurations of a scene, and the operations of an administrator on them."""
 
 __all__ = ["ADDRESSES", "Member", "World"]
 
@@ -168,26 +168,25 @@ class World:
             one.sidecar.group()["provisional_s"] for one in self.members if one.alive
         )
 
-    def troubles(self) -> list[str]:
-        """Sentences about sidecars that ended by themselves, tracebacks and errors in logs."""
+    def errors(self) -> list[str]:
+        """Messages about sidecars that ended by themselves, tracebacks and errors in logs."""
         found = []
         for member in self.members:
             name, log = member.host.name, member.sidecar.log()
             if member.alive and not member.sidecar.running:
                 found.append(f"{name}: the sidecar ended by itself")
             errors = [line for line in log.splitlines() if "Traceback" in line or '"level": "error"' in line]
-            found += [
-                f"{name}: {line}" for line in errors if "IPv6 is off" not in line
-            ]  # the fault ``refuse`` turns it off
+            # the fault ``refuse`` turns it off
+            found += [f"{name}: {line}" for line in errors if "IPv6 is off" not in line]
         return found
 
     def splits(self) -> list[str]:
-        """Sentences about members that still count more than one master."""
+        """Messages about members that still count more than one master."""
         told = [(one.host.name, one.sidecar.group()) for one in self.members]
         return [f"{name}: counts {group['masters_seen']} masters" for name, group in told if group["masters_seen"] > 1]
 
     def stop_all(self) -> list[str]:
-        """SIGTERM to everybody; sentences about what did not end well and what is left in the kernels."""
+        """SIGTERM to everybody; messages about what did not end well and what is left in the kernels."""
         found = []
         for member in self.members:
             member.sidecar.signal(signal.SIGTERM)
@@ -197,7 +196,7 @@ class World:
                 found.append(f"{name}: exit code {code} after SIGTERM")
             member.alive = False
             try:
-                wait_until(lambda member=member: not member.host.namespace.processes(), 5.0, "no process is left")  # type: ignore[misc]
+                wait_until(lambda member=member: not member.host.namespace.processes(), 5.0, "no process is left")
             except LabError:
                 found.append(f"{name}: processes are left: {member.host.namespace.processes()}")
             if held := member.host.held_addresses():

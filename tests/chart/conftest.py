@@ -1,4 +1,4 @@
-"""Fixtures of the chart layer: each Helm, alone or beside a real API server that knows no CRD of ours until the chart brings it."""
+"""Fixtures of the chart layer: each version of Helm, alone or with a real API server that lacks our CRDs."""
 
 __all__ = ["api", "control_plane", "lab", "shared_control_plane"]
 

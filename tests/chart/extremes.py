@@ -1,12 +1,15 @@
-"""Values at both ends: every switch on, every switch off, every list and map filled. What the tests render beside the defaults."""
+"""Extreme values for the chart: every option on, every option off, and every list and map filled.
+
+What the tests render beside the defaults.
+"""
 
 __all__ = ["ALL_OFF", "ALL_ON", "EXTREMES", "SERVICE_MONITORS"]
 
 from typing import Any
 
 ALERTS = (
-    "noMaster", "multipleMasters", "addressConflict", "flapping", "memberDown", "authenticationFailed", "loopLag", "poolNearlyFull",
-    "agentFailing", "operatorDown", "unserved",
+    "noMaster", "multipleMasters", "addressConflict", "flapping", "memberDown", "authenticationFailed", "loopLag",
+    "poolNearlyFull", "agentFailing", "operatorDown", "unserved",
 )  # fmt: skip
 AFFINITY = {
     "nodeAffinity": {

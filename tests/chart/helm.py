@@ -1,4 +1,7 @@
-"""Helm as the tests use it: rendering without a cluster, and installing into the real API server. Knows nothing of what the chart holds."""
+"""Runs Helm for the tests: renders the chart without a cluster, or installs it into a real API server.
+
+Knows nothing of what the chart holds.
+"""
 
 __all__ = ["CHART", "NAMESPACE", "RELEASE", "Helm", "HelmError", "find_object", "one_of"]
 
@@ -29,7 +32,10 @@ class HelmError(Exception):
 
 
 class Helm:
-    """One Helm; ``program`` is helm3 or helm4. With a control plane it talks to that one's API server, as its administrator."""
+    """One Helm; ``program`` is helm3 or helm4.
+
+    With a control plane it talks to that one's API server, as its administrator.
+    """
 
     def __init__(self, program: str, home: Path, plane: ControlPlane | None = None) -> None:
         self.name = program

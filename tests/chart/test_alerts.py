@@ -1,4 +1,4 @@
-"""The alerts, evaluated by Prometheus' own promtool over series as three nodes would write them: each fires when it should."""
+"""Each alert fires when it should. Prometheus' promtool evaluates them over the series of three nodes."""
 
 import subprocess
 from dataclasses import dataclass, field
@@ -66,7 +66,10 @@ POOL = {
 MEMBERS = (
     f'carp_operator_group_members{{namespace="{NAMESPACE}", pod="operator-1", container="operator", group="intranet"}}'
 )
-UNSERVED = f'carp_operator_unserved{{namespace="{NAMESPACE}", pod="operator-1", group="lan-1", name="default/web", reason="NoLocalPod"}}'
+UNSERVED = (
+    f'carp_operator_unserved{{namespace="{NAMESPACE}", pod="operator-1", '
+    f'group="lan-1", name="default/web", reason="NoLocalPod"}}'
+)
 
 
 def healthy() -> dict[str, str]:
@@ -120,7 +123,7 @@ CASES = [
         GROUP,
     ),
     Case(
-        "two masters on the wire, one of them a stranger",
+        "two masters on the wire, one of them a foreign router",
         "MultipleMasters",
         {sidecar("carp_masters_seen", "c", **GROUP): "2x60"},
         GROUP,

@@ -1,4 +1,4 @@
-"""Every query of the dashboard, asked of a real Prometheus that has watched a real failover."""
+"""Every query of the dashboard works in a real Prometheus that has scraped a real failover."""
 
 import json
 import subprocess
@@ -32,7 +32,8 @@ def test_every_query_has_an_answer(lab: Lab, tmp_path: Path) -> None:
     (tmp_path / "prometheus.yml").write_text(CONFIGURATION)
     files = [f"--config.file={tmp_path}/prometheus.yml", f"--storage.tsdb.path={tmp_path}/data"]
     lab.client.namespace.start(["prometheus", *files, "--web.listen-address=127.0.0.1:9090"], tmp_path / "log")
-    # An agent without a sidecar and without an API server has every metric that the dashboard shows, except the shares of a master.
+    # An agent without a sidecar and without an API server has every metric that the dashboard shows, except the shares
+    # of a master.
     paths = [f"--{option}={tmp_path}/{option}" for option in ("config", "control-socket", "token-file", "ca-file")]
     for name in ("token-file", "ca-file"):
         (tmp_path / name).write_text("unused")

@@ -1,4 +1,4 @@
-"""What stands in two places of the chart and the code is the same in both. Reads files; renders nothing."""
+"""Values that appear in both the chart and the code agree. These tests read files and render nothing."""
 
 import json
 import re

@@ -59,9 +59,9 @@ def set_running(installation: Installation, node: str) -> None:
     installation.plane.api.patch(NODE, node, {"status": status}, subresource="status")
 
 
-def says(installation: Installation, home: Path, sentence: str) -> None:
+def says(installation: Installation, home: Path, message: str) -> None:
     """What `helm test` says at last; at first the API server may still be busy with the new kinds."""
-    wait_until(lambda: check(installation, home) == sentence + "\n", IN_FORCE_S, f"`helm test` says: {sentence}", 0.1)
+    wait_until(lambda: check(installation, home) == message + "\n", IN_FORCE_S, f"`helm test` says: {message}", 0.1)
 
 
 def test_helm_test_is_content_when_every_node_reports(installation: Installation, tmp_path: Path) -> None:
@@ -88,9 +88,8 @@ def test_helm_test_finds_crds_that_check_nothing(installation: Installation, tmp
     versions = api.get(*crd)["spec"]["versions"]
     versions[0]["schema"] = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
     versions[0].pop("selectableFields", None)
-    api.patch(
-        *crd, {"spec": {"versions": versions}}
-    )  # A PUT would conflict with the API server, which may still write the status.
+    # A PUT would conflict with the API server, which may still write the status.
+    api.patch(*crd, {"spec": {"versions": versions}})
     says(
         installation,
         tmp_path,

@@ -1,4 +1,7 @@
-"""The chart before a real API server, which validates every object; each Helm installs, upgrades and uninstalls. Nobody runs the pods."""
+"""Each version of Helm installs, upgrades and uninstalls the chart in a real API server.
+
+Nobody runs the pods.
+"""
 
 import shutil
 import subprocess
@@ -194,7 +197,7 @@ def test_an_upgrade_brings_the_newer_crds(cluster_helm: Helm, api: KubeClient, t
     assert column() == "Virtual host ID"
 
 
-def test_a_second_release_is_refused_with_a_sentence(cluster_helm: Helm, api: KubeClient) -> None:
+def test_a_second_release_is_refused_with_a_message(cluster_helm: Helm, api: KubeClient) -> None:
     install(cluster_helm)
     with pytest.raises(
         HelmError, match="runs in this cluster already, as release kubecarp in namespace kubecarp-system"

@@ -1,4 +1,4 @@
-"""detour.markPods in a real API server: what the policy refuses, and real operators with the arguments and the rights of the chart."""
+"""detour.markPods in a real API server, with the chart's admission policy, arguments and permissions."""
 
 import contextlib
 import time
@@ -17,7 +17,7 @@ from lab.pki import kubeconfig
 pytestmark = [pytest.mark.needs("netns", "kubernetes", "helm4"), pytest.mark.timeout(300)]
 
 WAIT_S = 30
-LONGER_THAN_A_VERDICT_S = 1.5
+LONGER_THAN_A_DECISION_S = 1.5
 MARK = {"type": "Ready", "status": "False", "reason": "HostSilent"}
 REFUSED = "may only set a ready pod to not ready"
 SCHEMAS = "#/components/schemas/"
@@ -137,7 +137,9 @@ def is_checked(policy):
 
 
 def check_every_field_of_the_status(installation, api):
-    """Each field of this API server's schema is refused by the policy, unless not even an administrator could write that value."""
+    """Each field of this API server's schema is refused by the policy, unless not even an administrator could write
+    that value.
+    """
     schemas = api.request("GET", "/openapi/v3/api/v1")["components"]["schemas"]
     fields = schemas["io.k8s.api.core.v1.PodStatus"]["properties"]
     before = api.get("v1/Pod", "sample", "default")["status"]
@@ -191,10 +193,13 @@ def test_replicas_mark_once_for_each_silence_and_need_no_leader(installation, re
 
     report(api, "ab", "c")
     wait_until(lambda: marked_pods(api) == web and notes(), WAIT_S, "the pods are marked", 0.1)
-    time.sleep(LONGER_THAN_A_VERDICT_S)
+    time.sleep(LONGER_THAN_A_DECISION_S)
     assert (writes("ok"), writes("error")) == (len(web), 0)
     assert notes() == [
-        "20 of the pods of c are set to not ready, because most nodes find it silent; 1 stays ready, because some clients have no other pod"
+        (
+            "20 of the pods of c are set to not ready, because most nodes find it silent; "
+            "1 stays ready, because some clients have no other pod"
+        )
     ]
 
     # The kubelet lives after all. Neither the replica that has marked nor a new one contradicts it.
@@ -203,7 +208,7 @@ def test_replicas_mark_once_for_each_silence_and_need_no_leader(installation, re
     standby.kill()
     standby.start(*installation.arguments, wait=False)
     wait_marking(standby)
-    time.sleep(LONGER_THAN_A_VERDICT_S)
+    time.sleep(LONGER_THAN_A_DECISION_S)
     assert not marked_pods(api)
 
     leader.kill()

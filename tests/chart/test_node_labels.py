@@ -1,4 +1,4 @@
-"""The label on the node that has an address, written by a real operator with the arguments and the rights that the chart gives it."""
+"""A real operator with the chart's arguments and permissions labels the node that has an address."""
 
 import pytest
 

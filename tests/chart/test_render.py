@@ -1,4 +1,4 @@
-"""What the chart renders, by both Helms, with the default values and the extreme ones; and what must hold whatever the values are."""
+"""What both versions of Helm render from default and extreme values, and what must hold for any values."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -160,8 +160,8 @@ def test_a_node_pod_can_hold_addresses(helm: Helm, values: Json) -> None:
     assert spec["terminationGracePeriodSeconds"] >= 30
     sidecar, agent, *_ = spec["containers"]
     assert "cpu" not in (sidecar["resources"] or {}).get("limits", {})
-    patience = sidecar["livenessProbe"]["periodSeconds"] * sidecar["livenessProbe"]["failureThreshold"]
-    assert patience >= 60, "a busy sidecar is not a dead one"
+    timeout_s = sidecar["livenessProbe"]["periodSeconds"] * sidecar["livenessProbe"]["failureThreshold"]
+    assert timeout_s >= 60, "a busy sidecar is not a dead one"
     assert sidecar["livenessProbe"]["httpGet"]["path"] == sidecar["readinessProbe"]["httpGet"]["path"] == "/healthz"
     assert agent["readinessProbe"]["httpGet"]["path"] == "/readyz"
 
@@ -245,7 +245,9 @@ def test_marks_may_read_the_traffic_policies_without_the_load_balancer(helm):
 
 
 def test_policies_state_what_the_api_server_would_fill_in(helm):
-    """``matchConstraints`` is stored as a whole, so Argo CD would report a policy without its defaults as OutOfSync for ever."""
+    """``matchConstraints`` is stored as a whole, so Argo CD would report a policy without its defaults as OutOfSync for
+    ever.
+    """
     policies = [one for one in helm.render(ALL_ON) if one["kind"] == "ValidatingAdmissionPolicy"]
     assert policies
     for policy in policies:
@@ -371,7 +373,7 @@ def test_releases_in_two_namespaces_share_no_object_but_the_crds(helm: Helm) -> 
 
 
 @pytest.mark.parametrize(
-    "values, complaint",
+    "values, message",
     [
         ({"nodes": {}}, "'nodes' not allowed"),
         ({"agent": {"tolerationz": []}}, "'tolerationz' not allowed"),
@@ -398,10 +400,10 @@ def test_releases_in_two_namespaces_share_no_object_but_the_crds(helm: Helm) -> 
         ),
     ],
 )
-def test_a_wrong_value_is_refused(helm: Helm, values: Json, complaint: str) -> None:
+def test_a_wrong_value_is_refused(helm: Helm, values: Json, message: str) -> None:
     with pytest.raises(HelmError) as refused:
         helm.render(values)
-    assert complaint in str(refused.value)
+    assert message in str(refused.value)
 
 
 @pytest.mark.parametrize("value", [0, 3, "500ms", "abc"])

@@ -1,4 +1,7 @@
-"""What each account of the chart may do, tried with real tokens: exactly what it needs, and an agent only for its own node."""
+"""Each service account of the chart may do only what it needs, and an agent only for its own node.
+
+The tests use real tokens.
+"""
 
 import base64
 from collections.abc import Iterator
@@ -194,7 +197,7 @@ def report(client: KubeClient, node: str) -> str:
 
 
 def wait_for_policy(client: KubeClient, node: str) -> str:
-    """The sentence with which the policy refuses."""
+    """The message with which the policy refuses."""
     return wait_until(lambda: report(client, node), IN_FORCE_S, "the policy is in force", 0.1)
 
 

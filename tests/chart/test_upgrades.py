@@ -1,4 +1,7 @@
-"""Old values, and what an installation keeps. tests/acceptance does the same with the charts of the releases themselves."""
+"""The chart accepts the values of earlier releases, and an upgrade keeps what an installation has.
+
+tests/acceptance does the same with the charts of the releases themselves.
+"""
 
 import copy
 import json

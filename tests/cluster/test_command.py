@@ -1,4 +1,4 @@
-"""`make cluster` as a developer uses it: it stays up by itself, is looked at, loses a node, and leaves nothing."""
+"""`make cluster` starts a cluster that stays up, can be inspected, survives a dead node, and leaves nothing."""
 
 import json
 import os
@@ -82,14 +82,14 @@ def test_a_cluster_to_break(developer: Developer) -> None:
 
 def test_it_says_what_a_cni_plugin_lacks(developer, tmp_path):
     (tmp_path / "calico-node").touch()
-    for options, sentence in (
+    for options, message in (
         (["--cni=calcio"], "CNI is 'calcio'. Set it to one of flannel, calico, cilium"),
         (["--cni=flannel"], "CNI=flannel needs the plugin's programs. Set CNI_FOLDER to a folder with flanneld."),
         (["--cni=calico", f"--cni-folder={tmp_path}"], f"{tmp_path} lacks calico, calico-ipam, crds."),
     ):
         done = developer.command("up", *options)
         assert done.returncode == 1
-        assert done.stderr.startswith(sentence)
+        assert done.stderr.startswith(message)
 
 
 def hang_up(developer: Developer, *words: str) -> None:

@@ -1,4 +1,4 @@
-"""What happens to nodes, pods and the control plane, and what it costs a client that asks each millisecond."""
+"""Faults of nodes, pods and the control plane, and the outage of a client that probes each millisecond."""
 
 import pytest
 

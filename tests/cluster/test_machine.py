@@ -1,4 +1,4 @@
-"""The machines of the laboratory: a power cut ends everything but the disk, and nothing of them is left on ours."""
+"""The simulated machines of the lab: only the disk survives a power cut, and nothing is left on the real host."""
 
 import subprocess
 from pathlib import Path

@@ -14,7 +14,7 @@ NET_ADMIN, NET_RAW = 12, 13
 TOKEN = "/run/secrets/kubernetes.io/serviceaccount"
 """Without the symbolic link of /var/run, which would lead out of the container's root."""
 NODE = "node-1"
-STRANGER = 1000
+OTHER_USER = 1000
 TRY = """
 import json, os, socket, sys
 user, *places = json.loads(sys.argv[1])
@@ -67,7 +67,7 @@ def test_nothing_of_the_image_can_be_written(kubecarp: RealCluster, container: s
     assert "ro" in root[3].split(",")
 
 
-def test_a_stranger_on_the_node_reads_no_key_and_opens_no_socket(kubecarp: RealCluster) -> None:
+def test_another_user_on_the_node_reads_no_key_and_opens_no_socket(kubecarp: RealCluster) -> None:
     """A user of the host or of a host-network pod tries each path to the files that agent and sidecar share."""
     pod = kubecarp.node_pod(NODE)["metadata"]["uid"]
     places = [
@@ -82,7 +82,7 @@ def test_a_stranger_on_the_node_reads_no_key_and_opens_no_socket(kubecarp: RealC
         return kubecarp[NODE].run(sys.executable, "-IS", "-c", TRY, json.dumps([user, *places])).splitlines()
 
     assert attempt(0) == ["open"] * len(places), "the places are those"
-    assert attempt(STRANGER) == ["Permission denied"] * len(places)
+    assert attempt(OTHER_USER) == ["Permission denied"] * len(places)
     network = kubecarp[NODE].run("cat", f"/proc/{kubecarp.process(NODE, 'sidecar')}/net/tcp").splitlines()[1:]
     listening = {line.split()[1] for line in network if line.split()[3] == "0A"}
     ours = {address for address in listening if int(address.partition(":")[2], 16) in (10112, 10113)}

@@ -87,7 +87,7 @@ def test_a_freebsd_backup_is_no_address_conflict(lab):
         wait_until(
             lambda: VIP4 in senders and "0.0.0.0" in senders[senders.index(VIP4) :],
             15,
-            "the master asks after the objection",
+            "the master asks after the competing advert",
         )
         stays([member], ["MASTER"], 2.5)
         assert member.group()["address_conflicts"] == 0

@@ -1,4 +1,6 @@
-"""keepalived on the same wire with the same number: VRRP and CARP share protocol, group and MAC prefix, and nothing else.
+"""kubecarp and keepalived do not disturb each other when the VHID equals the VRID on one network.
+
+VRRP and CARP share the IP protocol, the multicast group and the MAC prefix, and nothing else.
 
 Also the move from one to the other, with the files and in the order of docs/how-to/migrate-from-keepalived.md.
 """

@@ -1,6 +1,9 @@
-"""The same files elect the same masters in keepalived and, after ``carp-sidecar import``, in kubecarp. If not, the import lists the line.
+"""The same files elect the same masters in keepalived and, after ``carp-sidecar import``, in kubecarp.
 
-Each case is an instance in the files of the hosts a and b. Each program runs all cases at once, in a network of its own.
+If not, the import lists the line.
+
+Each case is an instance in the files of the hosts a and b. Each program runs all cases at once, in a network of its
+own.
 """
 
 import time

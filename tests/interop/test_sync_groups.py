@@ -1,4 +1,7 @@
-"""Two hosts with an address in each of two networks: how long until both answer again, beside keepalived with a vrrp_sync_group."""
+"""How soon the addresses of a sync group answer again, compared with keepalived's vrrp_sync_group.
+
+Two hosts have an address in each of two networks.
+"""
 
 import statistics
 import time

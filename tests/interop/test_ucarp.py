@@ -14,7 +14,7 @@ from lab.sidecar import VIP4, Sidecar, group
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.needs("ucarp")]
 
-UCARP_PATIENCE_S = 20.0
+UCARP_TIMEOUT_S = 20.0
 """ucarp takes 3 s plus up to 1 s of capture delay to become master, and reads adverts up to 1 s late."""
 
 
@@ -41,12 +41,14 @@ def fail(lab: Lab, member: Sidecar | Ucarp, ending: str) -> None:
         member.stop()
 
 
-def wait_holder(lab: Lab, holder: str, other: str) -> None:
-    """Until one has the address and the other has not: ucarp says what it is before it starts the script that makes it so."""
+def wait_master(lab: Lab, master: str, other: str) -> None:
+    """Until one has the address and the other has not: ucarp says what it is before it starts the script that makes it
+    so.
+    """
     wait_until(
-        lambda: (lab[holder].held_addresses(), lab[other].held_addresses()) == ([VIP4], []),
+        lambda: (lab[master].held_addresses(), lab[other].held_addresses()) == ([VIP4], []),
         15,
-        f"{holder} alone has the address",
+        f"{master} alone has the address",
     )
 
 
@@ -64,13 +66,13 @@ def watch_failover(lab: Lab, master: Sidecar | Ucarp, ending: str, wait_successo
 @pytest.mark.parametrize("ending", [pytest.param("crash", marks=pytest.mark.acceptance), "clean-stop"])
 def test_ucarp_takes_over_from_kubecarp(lab: Lab, ending: str, goal) -> None:
     master, backup = kubecarp(lab, "a"), ucarp(lab, "b", advskew=100)
-    master.start().wait_state("MASTER", UCARP_PATIENCE_S)
+    master.start().wait_state("MASTER", UCARP_TIMEOUT_S)
     backup.start()
     backup.wait_state("BACKUP")
     with Capture(lab.client.namespace, "eth0") as wire:
         wait_until(lambda: len(wire.adverts()) >= 4, 20, "ucarp could have timed out")
     assert backup.state == "BACKUP", "it hears and believes the master"
-    result = watch_failover(lab, master, ending, lambda: backup.wait_state("MASTER", UCARP_PATIENCE_S))
+    result = watch_failover(lab, master, ending, lambda: backup.wait_state("MASTER", UCARP_TIMEOUT_S))
     assert result.ttls == [lab["a"].ttl, lab["b"].ttl]
     goal("outage", result.longest_ms, limit_ms=6000 if ending == "crash" else 2000)
 
@@ -79,7 +81,7 @@ def test_ucarp_takes_over_from_kubecarp(lab: Lab, ending: str, goal) -> None:
 def test_kubecarp_takes_over_from_ucarp(lab: Lab, ending: str, goal) -> None:
     master, backup = ucarp(lab, "a"), kubecarp(lab, "b", advskew=100)
     master.start()
-    master.wait_state("MASTER", UCARP_PATIENCE_S)
+    master.wait_state("MASTER", UCARP_TIMEOUT_S)
     heard = backup.start().wait_for(lambda one: one["master"] is not None, "hears ucarp")
     assert heard["master"]["source"] == lab["a"].address()
     later = backup.wait_for(
@@ -95,47 +97,47 @@ def test_kubecarp_takes_over_from_ucarp(lab: Lab, ending: str, goal) -> None:
 def test_preempting_kubecarp_takes_over_from_a_worse_ucarp(lab: Lab) -> None:
     worse = ucarp(lab, "a", advskew=100)
     worse.start()
-    worse.wait_state("MASTER", UCARP_PATIENCE_S)
+    worse.wait_state("MASTER", UCARP_TIMEOUT_S)
     better = kubecarp(lab, "b", preemption={"enabled": True}).start()
     better.wait_state("MASTER")
-    worse.wait_state("BACKUP", UCARP_PATIENCE_S)
-    wait_holder(lab, "b", "a")
+    worse.wait_state("BACKUP", UCARP_TIMEOUT_S)
+    wait_master(lab, "b", "a")
 
 
 @pytest.mark.acceptance
 def test_preempting_ucarp_takes_over_from_a_worse_kubecarp(lab: Lab) -> None:
     worse = kubecarp(lab, "a", advskew=100).start()
-    worse.wait_state("MASTER", UCARP_PATIENCE_S)
+    worse.wait_state("MASTER", UCARP_TIMEOUT_S)
     better = ucarp(lab, "b", preempt=True)
     better.start()
-    better.wait_state("MASTER", UCARP_PATIENCE_S)
+    better.wait_state("MASTER", UCARP_TIMEOUT_S)
     worse.wait_state("BACKUP")
-    wait_holder(lab, "b", "a")
+    wait_master(lab, "b", "a")
 
 
 @pytest.mark.acceptance
 def test_a_wrong_password_is_not_believed(lab: Lab) -> None:
     ours = kubecarp(lab, "a", advskew=50).start()
-    ours.wait_state("MASTER", UCARP_PATIENCE_S)
+    ours.wait_state("MASTER", UCARP_TIMEOUT_S)
     before = ours.group()["transitions"]
-    stranger = ucarp(lab, "b", password="other")
-    stranger.start()
-    stranger.wait_state("MASTER", UCARP_PATIENCE_S)
+    foreign = ucarp(lab, "b", password="other")
+    foreign.start()
+    foreign.wait_state("MASTER", UCARP_TIMEOUT_S)
     ours.wait_for(lambda one: one["adverts"]["rejected"].get("bad-digest", 0) >= 3, "rejects its adverts")
     assert ours.state == "MASTER"
     assert ours.group()["transitions"] == before
-    assert "Bad digest" in stranger.log()
+    assert "Bad digest" in foreign.log()
 
 
 @pytest.mark.acceptance
 def test_two_masters_after_a_partition_become_one(lab: Lab) -> None:
     ours, theirs = kubecarp(lab, "a"), ucarp(lab, "b", advskew=100)
-    ours.start().wait_state("MASTER", UCARP_PATIENCE_S)
+    ours.start().wait_state("MASTER", UCARP_TIMEOUT_S)
     theirs.start()
     theirs.wait_state("BACKUP")
     lab.cut(lab["a"])
-    theirs.wait_state("MASTER", UCARP_PATIENCE_S)
+    theirs.wait_state("MASTER", UCARP_TIMEOUT_S)
     lab.heal(lab["a"])
-    theirs.wait_state("BACKUP", UCARP_PATIENCE_S)
+    theirs.wait_state("BACKUP", UCARP_TIMEOUT_S)
     ours.wait_state("MASTER")
-    wait_holder(lab, "a", "b")
+    wait_master(lab, "a", "b")

@@ -1,7 +1,7 @@
-"""What an API server does to an object with the schema of its kind: it refuses, fills in defaults, and would prune what is unknown.
+"""Imitates how an API server applies a schema: validation, defaults, and detection of unknown fields.
 
-Only the structural part: CEL rules are for tests with a real API server. Unknown fields are refused instead of pruned, because whoever
-writes one has forgotten it in the schema.
+Only the structural part: CEL rules are for tests with a real API server. Unknown fields are refused instead of pruned,
+because whoever writes one has forgotten it in the schema.
 """
 
 __all__ = ["Refused", "admit"]

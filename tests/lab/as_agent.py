@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Becomes the agent's container: the node's folders and the pod's token where a pod has them, and no more rights than uid 65532.
+"""Runs a program as in the agent's container: with the node's folders, the pod's token and the pod's privileges.
 
     unshare --mount as_agent.py STATE RUN CREDENTIALS PROGRAM...
 
@@ -21,7 +21,9 @@ def mount(*argv: str) -> None:
 
 
 def expose(paths: list[Path]) -> None:
-    """Make folders reachable for everybody, here only: a closed folder above them is replaced by an open one with nothing else in it."""
+    """Make folders reachable for everybody, here only: a closed folder above them is replaced by an open one with
+    nothing else in it.
+    """
     for path in paths:
         closed = next((above for above in reversed(path.parents) if not above.stat().st_mode & 0o001), None)
         if closed is None:

@@ -1,4 +1,7 @@
-"""What somebody on the network can do without the key: alter, invent, replay, flood. Takes adverts off the wire, as anybody could."""
+"""Alters, forges, replays and floods frames in a lab network, as a host without the key could.
+
+Takes adverts off the wire, as anybody could.
+"""
 
 __all__ = ["Flood", "altered", "forged", "overheard", "refitted", "sum_of"]
 

@@ -1,4 +1,7 @@
-"""What an API server held at one moment, and the way back to it: everything that came since is deleted. Knows kinds, not what they mean."""
+"""Records the objects of an API server, and later deletes every object that was created since.
+
+Knows kinds, not what they mean.
+"""
 
 __all__ = ["Baseline"]
 
@@ -45,7 +48,8 @@ class Baseline:
     def restore(self) -> None:
         """Delete every object that is not of that moment; returns when they are gone.
 
-        Listing all collections is slow, so that is done once. Programs that still run create objects again only in those that are in use.
+        Listing all collections is slow, so that is done once. Programs that still run create objects again only in
+        those that are in use.
         """
         if not self._is_restored(self._collections()):
             wait_until(lambda: self._is_restored(self._collections_in_use()), GONE_S, "nothing is left of a test")
@@ -56,11 +60,11 @@ class Baseline:
 
     def _is_restored(self, collections: Iterable[str]) -> bool:
         """Deletes once over; true when there was nothing left to delete."""
-        strangers = [(one, meta) for one, meta in self._objects(collections) if one not in self._kept]
-        for one, meta in strangers:
+        added = [(one, meta) for one, meta in self._objects(collections) if one not in self._kept]
+        for one, meta in added:
             self._used.add(one.collection)
             self._delete(one, meta)
-        return not strangers
+        return not added
 
     def _delete(self, one: Kept, meta: Json) -> None:
         collection, _, plural = one.collection.rpartition("/")
@@ -70,9 +74,8 @@ class Baseline:
             else f"{one.collection}/{one.name}"
         )
         try:
-            if (
-                meta.get("finalizers") and plural != "customresourcedefinitions"
-            ):  # whoever set them has ended with the test
+            # whoever set them has ended with the test
+            if meta.get("finalizers") and plural != "customresourcedefinitions":
                 self._client.request("PATCH", path, {"metadata": {"finalizers": None}}, "application/merge-patch+json")
             self._client.request("DELETE", path, propagationPolicy="Background", gracePeriodSeconds="0")
         except ApiError as error:

@@ -1,4 +1,4 @@
-"""A recorder on an interface of any namespace, and a reader of CARP frames that shares no code with the product.
+"""Captures frames on an interface of any namespace, and parses CARP without the product's code.
 
 Also puts frames back on a wire: recorded, altered or invented.
 """
@@ -26,7 +26,7 @@ CARP_HEADER = 36
 CARP_AUTHLEN = 7
 """Byte 3 of a CARP header; in VRRP the count of addresses."""
 ADVERT_KIND = 1
-"""Second byte of the extension of Strict mode; other kinds are questions and answers."""
+"""Second byte of the extension of Strict mode; other kinds are probes and answers."""
 SO_TIMESTAMPNS = 35
 NANOSECOND_PCAP = 0xA1B23C4D
 SNAPLEN = 2048
@@ -113,7 +113,10 @@ def parse_carp(frame: Frame) -> CarpFrame | None:
 
 
 def kernel_time_s(said: Sequence[tuple[int, int, bytes]]) -> float:
-    """When a frame passed its interface, on the monotonic clock: the kernel tells it on the other one. The reader may be late."""
+    """When a frame passed its interface, on the monotonic clock: the kernel tells it on the other one.
+
+    The reader may be late.
+    """
     for level, kind, data in said:
         if level == socket.SOL_SOCKET and kind == SO_TIMESTAMPNS:
             seconds, nanoseconds = map(int, struct.unpack("@qq", data[:16]))

@@ -1,6 +1,6 @@
-"""Pages as a reader sees them, in headless Chromium, on a light or a dark screen."""
+"""Renders pages in headless Chromium, with a light or a dark theme, and measures how they look."""
 
-__all__ = ["Look", "look_at", "take_picture"]
+__all__ = ["Look", "look_at", "take_screenshot"]
 
 import json
 import re
@@ -17,11 +17,13 @@ const shade = ([r, g, b]) => [r, g, b].map(v => v / 255).map(v => v <= .03928 ? 
 const numbers = text => text.match(/[0-9.]+/g).map(Number);
 const behind = node => { const own = numbers(getComputedStyle(node).backgroundColor);
   return own.length == 3 || own[3] == 1 || !node.parentElement ? own : behind(node.parentElement) };
-const ratios = [...document.querySelectorAll("h1, p, th, td, span")].filter(node => node.textContent.trim()).map(node => {
+const texts = [...document.querySelectorAll("h1, p, th, td, span")].filter(node => node.textContent.trim());
+const ratios = texts.map(node => {
   const [light, dark] = [numbers(getComputedStyle(node).color), behind(node)].map(shade).sort((a, b) => b - a);
   return (light + .05) / (dark + .05) });
 document.getElementById("look").textContent = JSON.stringify({
-  background: behind(document.body), contrast: Math.min(...ratios), overflow: document.documentElement.scrollWidth - innerWidth});
+  background: behind(document.body), contrast: Math.min(...ratios),
+  overflow: document.documentElement.scrollWidth - innerWidth});
 </script>"""
 
 
@@ -47,7 +49,7 @@ def look_at(page: str, *, dark: bool, width: int = 1200) -> Look:
     return Look(sum(measured["background"][:3]) < 3 * 128, measured["contrast"], measured["overflow"])
 
 
-def take_picture(page: str, picture: Path, *, dark: bool = False, width: int = 1200, height: int = 800) -> None:
+def take_screenshot(page: str, picture: Path, *, dark: bool = False, width: int = 1200, height: int = 800) -> None:
     """Write the page as a PNG."""
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder, "page.html")

@@ -24,7 +24,10 @@ def add_router(lab):
 
 
 def who_answers(lab, client="client", address=VIP4):
-    """The name of the host that answers a ping while no client and no router knows a MAC. None if there is no answer."""
+    """The name of the host that answers a ping while no client and no router knows a MAC.
+
+    None if there is no answer.
+    """
     for host in lab.hosts:
         if host.name in (client, "router"):
             host.namespace.ip("neigh flush all")

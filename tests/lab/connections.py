@@ -14,7 +14,7 @@ from typing import NamedTuple
 from lab.namespace import wait_until
 
 EVERY_S = 0.05
-PATIENCE_S = 2.5
+TIMEOUT_S = 2.5
 """Of a new connection. TCP repeats a lost SYN after 1 s."""
 SILENCE_S = 15.0
 """An open connection without an answer for so long is lost."""
@@ -52,7 +52,7 @@ def open_connection(namespace, address, path="/open"):
 
 def download(namespace, address, source, size):
     """Whether so many bytes arrive without a long pause."""
-    with new_socket(namespace, address, 2 * PATIENCE_S) as connection:
+    with new_socket(namespace, address, 2 * TIMEOUT_S) as connection:
         connection.bind((source, 0))
         with contextlib.suppress(OSError):
             _request(connection, address, "/download")
@@ -153,14 +153,14 @@ class NewConnections(Repeating):
     def __init__(self, namespace, address, source=""):
         self.calls = []
         self._namespace, self._address, self._source = namespace, address, source
-        self._pool = ThreadPoolExecutor(round(2 * PATIENCE_S / EVERY_S))
+        self._pool = ThreadPoolExecutor(round(2 * TIMEOUT_S / EVERY_S))
         self._begun = []
 
     def _step(self):
         self._begun.append(self._pool.submit(self._call))
 
     def _call(self):
-        with new_socket(self._namespace, self._address, PATIENCE_S, self._kind) as connection:
+        with new_socket(self._namespace, self._address, TIMEOUT_S, self._kind) as connection:
             connection.bind((self._source, 0))
             began, answered = time.monotonic(), False
             with contextlib.suppress(OSError):
@@ -232,7 +232,6 @@ class Transfers(Repeating):
 
     def _close(self):
         for connection in self._open:
-            connection.setsockopt(
-                socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0)
-            )  # discards what is not sent yet
+            # discards what is not sent yet
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             connection.close()

@@ -1,7 +1,8 @@
 """A real Kubernetes control plane in one network namespace: etcd, kube-apiserver, kube-controller-manager.
 
-It outlives the labs of single tests and is plugged into each of them with the same address. Nodes and Pods exist in the API alone, unless
-it is made for kubelets (``lab.real_cluster``). Everything that is started here ends with ``close``, or with the process.
+It outlives the labs of single tests and is plugged into each of them with the same address. Nodes and Pods exist in the
+API alone, unless it is made for kubelets (``lab.real_cluster``). Everything that is started here ends with ``close``,
+or with the process.
 """
 
 __all__ = ["ADDRESS", "PORT", "READY_S", "REMOTE_ETCD", "SERVER", "ControlPlane"]
@@ -47,7 +48,10 @@ CONTROLLERS = (
     "root-ca-certificate-publisher-controller",
     "validatingadmissionpolicy-status-controller",
 )
-"""Those that a test can see the work of. Not those that would find Nodes without a kubelet dead, nor those whose Pods nobody would run."""
+"""Those that a test can see the work of.
+
+Not those that would find Nodes without a kubelet dead, nor those whose Pods nobody would run.
+"""
 
 AUDIT_POLICY = {
     "apiVersion": "audit.k8s.io/v1",
@@ -61,8 +65,8 @@ AUDIT_POLICY = {
 class ControlPlane:
     """Up on return, with ``crds`` established; ``api`` is the administrator.
 
-    ``for_kubelets``: with every controller and the scheduler. ``names``: further addresses at which the API server will be reached.
-    ``dual_stack``: Services can have IPv6 addresses too.
+    ``for_kubelets``: with every controller and the scheduler. ``names``: further addresses at which the API server will
+    be reached. ``dual_stack``: Services can have IPv6 addresses too.
     """
 
     def __init__(
@@ -148,9 +152,8 @@ class ControlPlane:
     def _check_alive(self) -> None:
         for program, process in self._processes.items():
             if process.poll() is not None:
-                raise LabError(
-                    f"{program} ended with {process.returncode}:\n{self.log_path(program).read_text(errors='replace')[-3000:]}"
-                )
+                log = self.log_path(program).read_text(errors="replace")
+                raise LabError(f"{program} ended with {process.returncode}:\n{log[-3000:]}")
 
     def api_server_settings(self, address: str = ADDRESS, etcd: str = ETCD) -> dict[str, Any]:
         """The flags of an API server at ``address``, without dashes."""
@@ -195,7 +198,8 @@ class ControlPlane:
     def stop_api(self) -> None:
         """A dead API server: connections break, new ones are refused. etcd keeps the data.
 
-        The controllers go with it, as they do when they lose their leases; those that live on may be idle for a minute after an outage.
+        The controllers go with it, as they do when they lose their leases; those that live on may be idle for a minute
+        after an outage.
         """
         self.api.close()
         for program in ("kube-scheduler", "kube-controller-manager", "kube-apiserver"):
@@ -271,7 +275,9 @@ class ControlPlane:
 
     @contextlib.contextmanager
     def plugged_into(self, lab: Lab) -> Iterator[Host]:
-        """Reachable at ADDRESS from the hosts of a lab, for the length of the block; as a Host it can be cut off and healed."""
+        """Reachable at ADDRESS from the hosts of a lab, for the length of the block; as a Host it can be cut off and
+        healed.
+        """
         port = lab.plug_in(self.host, lab.hosts[0].port().segment, "eth0", f"{ADDRESS}/24", f"{ADDRESS6}/64")
         try:
             yield self.host
@@ -366,7 +372,8 @@ class ControlPlane:
     def requests_of(self, service_account: str, namespace: str) -> list[Json]:
         """What a ServiceAccount has asked for since the last ``reset``, oldest first: audit events.
 
-        Each has verb, requestURI, responseStatus.code. A watch appears when it begins (stage ResponseStarted) and again when it ends.
+        Each has verb, requestURI, responseStatus.code. A watch appears when it begins (stage ResponseStarted) and again
+        when it ends.
         """
         user = f"system:serviceaccount:{namespace}:{service_account}"
         events = map(json.loads, self._audit_log.read_text().splitlines())
@@ -426,7 +433,8 @@ class ControlPlane:
             self.reset()
 
     def reset(self) -> None:
-        """Back to the state after the start: the API server runs, and what came since is gone, whatever its finalizers say.
+        """Back to the state after the start: the API server runs, and what came since is gone, whatever its finalizers
+        say.
 
         Namespaces stay.
         """

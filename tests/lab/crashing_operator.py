@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""An operator that dies right before its n-th write to the API server (``KUBECARP_CRASH=3``). Its last words are what it would write."""
+"""An operator that dies right before its n-th write to the API server (``KUBECARP_CRASH=3``).
+
+Its last words are what it would write.
+"""
 
 __all__ = ["EXIT_CODE", "LAST_WORDS"]
 

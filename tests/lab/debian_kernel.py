@@ -1,7 +1,9 @@
-"""Debian's own kernel in QEMU, which needs no KVM, on the files of this machine: for kinds of interfaces that the kernel here may lack.
+"""Boots Debian's own kernel in QEMU on the files of this machine, for features that the local kernel may lack.
 
-The machine has one processor whose time is the number of instructions that it has carried out. So nothing in it is late when this host is
-busy. Its disk is the root folder of this host, which it can only read.
+QEMU needs no KVM for this.
+
+The machine has one processor whose time is the number of instructions that it has carried out. So nothing in it is late
+when this host is busy. Its disk is the root folder of this host, which it can only read.
 """
 
 __all__ = ["run_python"]
@@ -62,9 +64,8 @@ def _first_disk(system: Path, folder: Path, command: str) -> Path:
     for name in ("bin", "sbin", "lib", "host", "proc", "dev"):
         (root / name).mkdir(parents=True)
     shutil.copy(system / "bin/busybox", root / "bin")
-    (root / "sbin/modprobe").symlink_to(
-        "/bin/busybox"
-    )  # the kernel calls it when a program asks for a kind of interface
+    # the kernel calls it when a program asks for a kind of interface
+    (root / "sbin/modprobe").symlink_to("/bin/busybox")
     (modules,) = (system / "lib/modules").iterdir()
     drivers = list(dict.fromkeys(_with_needs(modules, DRIVERS)))
     for driver in drivers:

@@ -1,4 +1,7 @@
-"""Unpacks packages of any Debian release into the cache, without installing them. apt uses the Debian mirror of this machine."""
+"""Unpacks packages of any Debian release into the cache, without installing them.
+
+apt uses the Debian mirror of this machine.
+"""
 
 __all__ = ["RELEASES", "nft_command", "unpacked"]
 
@@ -23,7 +26,10 @@ def _run(*command: str | Path, folder: Path | None = None) -> str:
 
 
 def _apt_options(release: int, folder: Path) -> list[str]:
-    """Fetches the list of packages of a release into `folder`. Returns the options with which apt knows only that list."""
+    """Fetches the list of packages of a release into `folder`.
+
+    Returns the options with which apt knows only that list.
+    """
     mirrors = _run("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian").split()
     if not mirrors:
         raise LabError("apt knows no Debian mirror; run apt-get update on a Debian machine")
@@ -43,7 +49,9 @@ def _apt_options(release: int, folder: Path) -> list[str]:
 
 
 def unpacked(release: int, *packages: str, with_needs: str) -> Path:
-    """Returns a folder with the packages, and with those of their dependencies whose names match the pattern `with_needs`."""
+    """Returns a folder with the packages, and with those of their dependencies whose names match the pattern
+    `with_needs`.
+    """
     kept = cache_folder(f"debian-{release}-{packages[0]}")
     kept.parent.mkdir(parents=True, exist_ok=True)
     with locked(cache_folder("debian.lock")):

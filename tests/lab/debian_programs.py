@@ -47,7 +47,10 @@ def unpacked(*packages):
 
 
 def command(root, program, *arguments):
-    """The command line for a program below ``root``. It does not see itself as root, because PostgreSQL refuses that."""
+    """The command line for a program below ``root``.
+
+    It does not see itself as root, because PostgreSQL refuses that.
+    """
     libraries = ":".join(str(root / folder / sysconfig.get_config_var("MULTIARCH")) for folder in ("usr/lib", "lib"))
     (path,) = root.glob(program)
     as_nobody = ["unshare", "--user", "--map-user=65534", "--map-group=65534", "--ipc"]

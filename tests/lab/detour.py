@@ -18,7 +18,10 @@ POOR_KERNEL = Path(__file__).with_name("poor_kernel.py")
 
 
 class Detour:
-    """It ends with the lab. It stays off on a host without a table of kube-proxy. ``kernel_lacks``: expressions and targets."""
+    """It ends with the lab.
+
+    It stays off on a host without a table of kube-proxy. ``kernel_lacks``: expressions and targets.
+    """
 
     def __init__(self, lab, host, under=(), flags=(), sources=SOURCES, kernel_lacks=()):
         self.folder = lab.directory / f"detour-{host.name}"

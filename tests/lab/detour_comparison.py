@@ -1,4 +1,7 @@
-"""Causes the same fault with and without the detour, and compares what the clients saw. A seed always gives the same case."""
+"""Causes the same fault with and without the detour, and compares what the clients saw.
+
+A seed always gives the same case.
+"""
 
 import contextlib
 import random
@@ -12,7 +15,7 @@ from typing import NamedTuple
 from carp_detour.plan.hosts import RESET_AFTER_S
 from lab.connections import NewFlows, new_socket
 from lab.detour_nodes import NO_PINGS, is_acknowledged
-from lab.detour_setups import KEEPING, NETWORKS, POLICIES, TWO_CARDS, Setup, running
+from lab.detour_setups import KEEPING, NETWORKS, POLICIES, TWO_NICS, Setup, running
 from lab.sidecar import VIP4
 
 CLIENTS_PER_NODE, EVERY_S, TAKEOVER_S = 4, 0.05, 0.2
@@ -73,8 +76,8 @@ class Case(NamedTuple):
 def case_of(seed):
     """The faults take turns, so that a few seeds have them all."""
     chance, fault = random.Random(seed), list(FAULTS)[seed % len(FAULTS)]
-    network = chance.choice(TWO_CARDS if "cable" in fault else NETWORKS)
-    policy = chance.choice(POLICIES[:2] if network in TWO_CARDS else POLICIES)  # Spread needs one card.
+    network = chance.choice(TWO_NICS if "cable" in fault else NETWORKS)
+    policy = chance.choice(POLICIES[:2] if network in TWO_NICS else POLICIES)  # Spread needs one NIC.
     nodes = chance.choice((3, 5) if "pings" in fault else (2, 3, 5))
     return Case(Setup(nodes, policy, network), fault)
 
@@ -82,9 +85,9 @@ def case_of(seed):
 class Client:
     """Keeps its connection, and opens another one when that breaks.
 
-    It never falls silent. If a node dies after it has acknowledged a request, and before its pod answers, TCP has nothing to repeat.
-    Only a sidecar wakes such a client of a dead master, and this lab has none. So the client would hang with or without the detour,
-    and chance would decide in which of the two runs. Therefore it asks again.
+    It never falls silent. If a node dies after it has acknowledged a request, and before its pod answers, TCP has
+    nothing to repeat. Only a sidecar wakes such a client of a dead master, and this lab has none. So the client would
+    hang with or without the detour, and chance would decide in which of the two runs. Therefore it asks again.
     """
 
     def __init__(self, namespace):
@@ -162,7 +165,10 @@ def observe(case, watch_s, *, detour):
 
 
 def compare(case, slack_s):
-    """Returns both results, and a sentence for each way in which the detour was worse. A client may wait ``slack_s`` longer."""
+    """Returns both results, and a message for each way in which the detour was worse.
+
+    A client may wait ``slack_s`` longer.
+    """
     with ThreadPoolExecutor(2) as pool:
         off, on = pool.map(lambda detour: observe(case, RESET_AFTER_S + slack_s + 1.5, detour=detour), (False, True))
     # The clients of a silent node have their own limit, also if only a slot has brought them there.

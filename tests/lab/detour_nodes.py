@@ -1,7 +1,10 @@
-"""Hosts of the lab as nodes: each has a real sidecar and detour, a pod, and a stand-in for kube-proxy with the traffic policy Local.
+"""Lab hosts as nodes, each with a real sidecar, a real detour, a pod and a stand-in for kube-proxy.
 
-A pod answers a datagram or a piece of a stream with the name of its node. It answers "large" with many bytes, and "client" with the
-address of the client. After "hold" it keeps its side of the connection open. It acknowledges "think", and never answers it.
+The stand-in implements the traffic policy Local.
+
+A pod answers a datagram or a piece of a stream with the name of its node. It answers "large" with many bytes, and
+"client" with the address of the client. After "hold" it keeps its side of the connection open. It acknowledges "think",
+and never answers it.
 """
 
 import contextlib
@@ -21,10 +24,14 @@ LARGE = 20_000
 WAIT_S = 15
 WITHOUT_DUP = dict.fromkeys("abc", ("dup",))
 """As on Talos."""
-NO_PINGS = "table inet firewall {{ chain input {{ type filter hook input priority 0; {source} icmp type echo-request drop; }}; }}"
+NO_PINGS = (
+    "table inet firewall {{ chain input {{ type filter hook input priority 0; "
+    "{source} icmp type echo-request drop; }}; }}"
+)
 _TRANSLATION = """table {family} kube-proxy {{
     chain services {{
-        type nat hook prerouting priority dstnat; {family} daddr {address} meta l4proto {{ tcp, udp }} th dport 80 dnat to {pod};
+        type nat hook prerouting priority dstnat
+        {family} daddr {address} meta l4proto {{ tcp, udp }} th dport 80 dnat to {pod};
     }}
     chain forwarded {{ type filter hook forward priority 0; ct state invalid drop; }}
 }}
@@ -42,7 +49,10 @@ def is_acknowledged(connection):
 
 
 def behind_a_small_mtu(lab):
-    """Makes the client a router, and returns a host behind it. That announces segments for 1500 bytes, but its link takes only 1300."""
+    """Makes the client a router, and returns a host behind it.
+
+    That announces segments for 1500 bytes, but its link takes only 1300.
+    """
     router, far = lab.client.namespace, lab.host("far").namespace
     for setting, value in (
         ("ipv4.ip_forward", 1),
@@ -168,7 +178,8 @@ class Nodes(contextlib.ExitStack):
         """Until the other nodes would pass packets of both IP versions to this one."""
 
         def passes(name, version, family):
-            # One nft can show the target TEE for only one family. The table of slots names nodes too, but it serves no older connection.
+            # One nft can show the target TEE for only one family. The table of slots names nodes too, but it serves no
+            # older connection.
             ring = self.lab[name].namespace.run("nft", f"list table {family} kubecarp-older", check=False)
             return f"dup to {self.lab[claimant].address(version)} " in ring
 
@@ -200,7 +211,10 @@ class Nodes(contextlib.ExitStack):
         return connection
 
     def download(self, connections, seconds):
-        """Lets the pods send a stream to these clients, and read it. When this returns, the pods pause, but they have not finished."""
+        """Lets the pods send a stream to these clients, and read it.
+
+        When this returns, the pods pause, but they have not finished.
+        """
         by_port = {connection.getsockname()[1]: connection for connection in connections}
         for port in by_port.keys() - self._downloads.keys():
             by_port[port].send(b"download %d" % port)

@@ -1,4 +1,6 @@
-"""A Service on two to five nodes, in the networks of the manual, with or without the detour. The test plays the election.
+"""A Service on two to five nodes, in the networks of the manual, with or without the detour.
+
+The test plays the election.
 
 Each node has one pod, which all nodes can reach. Node a is master at first.
 """
@@ -17,16 +19,16 @@ from lab.sidecar import VIP4
 POLICIES = "Local", "Cluster", "spread"
 NETWORKS = (
     "plain",
-    "second card",
-    "strict second card",
+    "second NIC",
+    "strict second NIC",
     "source filter",
     "filter for clients",
     "firewall",
     "outgoing firewall",
 )
-KEEPING = "plain", "second card", "firewall"
+KEEPING = "plain", "second NIC", "firewall"
 """The networks in which a handover keeps connections."""
-TWO_CARDS = "second card", "strict second card", "filter for clients"
+TWO_NICS = "second NIC", "strict second NIC", "filter for clients"
 
 _PROXY = """table ip kube-proxy {{
     chain services {{ type nat hook prerouting priority dstnat;
@@ -35,7 +37,10 @@ _PROXY = """table ip kube-proxy {{
     chain forwarded {{ type filter hook forward priority 0; ct state invalid drop; }}
 }}"""
 _FIREWALL = """table inet firewall {{
-    chain usual {{ ct state established,related accept; ct state invalid drop; ct status dnat accept; icmp type echo-request accept; }}
+    chain usual {{
+        ct state established,related accept; ct state invalid drop
+        ct status dnat accept; icmp type echo-request accept
+    }}
     chain input {{ type filter hook input priority 0; policy drop; jump usual; }}
     chain forward {{ type filter hook forward priority 0; policy drop; jump usual; ip daddr 10.244.0.0/16 accept; }}
     chain output {{ type filter hook output priority 0; policy {outgoing}; jump usual; }}
@@ -63,8 +68,8 @@ class Service(Nodes):
     def __init__(self, lab, setup, has_detour, flags, sources):
         self.setup, self.has_detour, self.flags, self.sources, self.master = setup, has_detour, flags, sources, None
         self.pods = self.members = names = "abcde"[: setup.nodes]
-        self.card = "eth1" if setup.network in TWO_CARDS else "eth0"
-        if self.card == "eth1":
+        self.nic = "eth1" if setup.network in TWO_NICS else "eth0"
+        if self.nic == "eth1":
             inner = lab.segment("inner")
             for name in names:
                 lab.plug_in(lab[name], inner, "eth1", f"10.78.0.{lab[name].number}/24")
@@ -79,7 +84,7 @@ class Service(Nodes):
         super().__init__(lab, names)
 
     def internal_ip(self, name):
-        return self.lab[name].address(4, self.card)
+        return self.lab[name].address(4, self.nic)
 
     def pod_address(self, name):
         return f"10.244.{self.lab[name].number}.2"

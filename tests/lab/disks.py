@@ -1,4 +1,7 @@
-"""Disks that hang: whoever needs one waits until it comes back. Both raise OSError where they cannot be made, as for an ordinary user."""
+"""Disks that hang: every access blocks until the test releases the disk.
+
+Both raise OSError where they cannot be made, as for an ordinary user.
+"""
 
 __all__ = ["Disk", "disk", "hung_folder"]
 

@@ -9,7 +9,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from lab.chromium import take_picture
+from lab.chromium import take_screenshot
 from lab.namespace import become_root
 from lab.network import Lab
 from lab.sidecar import ENVIRONMENT, PROGRAM, start_cluster
@@ -37,4 +37,4 @@ def failover_page(lab: Lab, quiet_s: float = 0.0) -> str:
 if __name__ == "__main__":
     become_root()
     with Lab.simple(3) as made:
-        take_picture(failover_page(made, quiet_s=3.0), PICTURE, width=1100, height=410)
+        take_screenshot(failover_page(made, quiet_s=3.0), PICTURE, width=1100, height=410)

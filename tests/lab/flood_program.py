@@ -1,6 +1,9 @@
-"""Sends frames: ``flood_program.py INTERFACE SECONDS FRAMES_PER_SECOND``, one in hex on each line of its input. 0: as many as it can.
+"""Sends frames at a fixed rate: ``flood_program.py INTERFACE SECONDS FRAMES_PER_SECOND``.
 
-The frames lie in a ring that the kernel reads: one copy and one system call send all of it. Prints what was sent and in how many seconds.
+Each line of its input is one frame in hex. A rate of 0 means as fast as possible.
+
+The frames lie in a ring that the kernel reads: one copy and one system call send all of it. Prints what was sent and in
+how many seconds.
 """
 
 import mmap

@@ -1,4 +1,4 @@
-"""A port of this machine that leads into a namespace, so that a person's own kubectl reaches a control plane of the lab."""
+"""Forwards a local port into a namespace, so that a developer's kubectl reaches a control plane of the lab."""
 
 __all__ = ["Forward"]
 

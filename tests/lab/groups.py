@@ -1,4 +1,4 @@
-"""CarpGroups in a cluster: what tests wait for, and what they look at."""
+"""Helpers that read the CarpGroups of a cluster, and wait for their states."""
 
 __all__ = [
     "CARP_NODE", "EVENT", "GROUP", "INTERFACES", "NODES", "SECRET",

@@ -1,4 +1,4 @@
-"""The sidecar's netlink and wires in the namespaces of a laboratory, awaitable for tests."""
+"""The sidecar's netlink and packet sockets in the namespaces of a lab, as objects that tests can await."""
 
 __all__ = ["STATE_DIR", "TIMEOUT_S", "Ear", "Hands", "group", "inside", "until", "with_ears"]
 

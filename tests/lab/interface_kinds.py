@@ -1,4 +1,6 @@
-"""Runs inside ``lab.debian_kernel``: one group on each kind of interface. The master dies, and every address has to answer from the backup.
+"""Runs inside ``lab.debian_kernel``: one group on each kind of interface.
+
+The master dies, and every address has to answer from the backup.
 
 Prints a line of JSON for each kind: its name, and what went wrong if anything did.
 """
@@ -65,10 +67,10 @@ def settle(name: str, first: Sidecar, second: Sidecar) -> str:
     return ""
 
 
-def check(number: int, name: str, dead: Sidecar, heir: Sidecar) -> str:
+def check(number: int, name: str, dead: Sidecar, successor: Sidecar) -> str:
     """What is wrong with the group after the death of its master; empty if nothing is."""
     try:
-        heir.wait_state("MASTER", LIMIT_S, name)
+        successor.wait_state("MASTER", LIMIT_S, name)
         source = ["-I", f"vrf{number}"] if "vrf" in name else []
         dead.host.namespace.run("ping", "-c3", "-i0.2", "-W1", *source, f"10.{number}.0.100")
     except LabError as error:

@@ -86,8 +86,8 @@ class KeepAliveClients:
                 self.errors += 1
 
     def _are_answered(self):
-        if complaint := self._log.read_text():
-            raise LabError(f"the clients of urllib3 failed: {complaint}")
+        if stderr := self._log.read_text():
+            raise LabError(f"the clients of urllib3 failed: {stderr}")
         return all(self._answers)
 
     def served_by(self, node):

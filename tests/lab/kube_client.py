@@ -1,4 +1,4 @@
-"""One user of an API server, as a test wants it: objects in and out, refusals as errors, waiting for a state.
+"""A Kubernetes client for tests: reads and writes objects, raises API errors, and waits for states.
 
 Talks over a connection that somebody else opens, usually inside a namespace. A kind is written ``v1/Secret`` or
 ``kubecarp.io/v1alpha1/CarpGroup``; the server itself says which path belongs to it.
@@ -23,12 +23,13 @@ PATCHES = {
     "strategic": "application/strategic-merge-patch+json",
 }
 SHORT_S, LONG_S = 0.02, 30.0
-"""How often a state is looked at, and how long it is waited for: most takes milliseconds on an idle machine, the start of a program or of a
-controller some seconds, and a busy machine takes three times as long."""
+"""How often a state is looked at, and how long it is waited for: most takes milliseconds on an idle machine, the start
+of a program or of a controller some seconds, and a busy machine takes three times as long.
+"""
 
 
 class ApiError(LabError):
-    """The API server refused: its status code, its one-word reason, and its sentence."""
+    """The API server refused: its status code, its one-word reason, and its message."""
 
     def __init__(self, request: str, status: int, reason: str, message: str) -> None:
         super().__init__(f"{request}: {status} {reason}: {message}")
@@ -91,7 +92,9 @@ class KubeClient:
     def _send_when_ready(
         self, method: str, target: str, data: bytes | None, headers: Mapping[str, str]
     ) -> tuple[int, bytes] | None:
-        """None while the server still reads that kind from etcd, which it does when it is first asked: every client asks again."""
+        """None while the server still reads that kind from etcd, which it does when it is first asked: every client
+        asks again.
+        """
         status, answer = self._send(method, target, data, headers)
         return None if status == http.client.TOO_MANY_REQUESTS and b"(re)initializing" in answer else (status, answer)
 
@@ -156,7 +159,9 @@ class KubeClient:
             return None
 
     def list(self, kind: str, namespace: str = "", **query: str) -> list[Json]:
-        """All objects of a kind, in one namespace when it is named; ``labelSelector`` and ``fieldSelector`` narrow them down."""
+        """All objects of a kind, in one namespace when it is named; ``labelSelector`` and ``fieldSelector`` narrow them
+        down.
+        """
         found: list[Json] = self.request("GET", self.path(kind, namespace=namespace), **query)["items"]
         return found
 

@@ -1,4 +1,4 @@
-"""pytest fixtures of every layer that needs a Kubernetes API: one control plane for all its tests, emptied after each."""
+"""pytest fixtures for layers that need a Kubernetes API: one shared control plane, emptied after each test."""
 
 __all__ = ["api", "control_plane", "crds", "lab", "shared_control_plane"]
 

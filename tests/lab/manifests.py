@@ -1,4 +1,4 @@
-"""CarpGroups that the API server refuses, and the sentence it refuses them with."""
+"""CarpGroups that the API server refuses, each with the expected error message."""
 
 __all__ = ["REFUSED_AT_APPLY", "REFUSED_CHANGES", "REFUSED_LATER", "Refused", "RefusedLater", "carp_group", "condition"]
 
@@ -180,7 +180,8 @@ REFUSED_CHANGES = [
     Refused(
         "another mode",
         _with(authentication={"mode": "Compatible"}),
-        "mode cannot change while the group runs, its members would not understand each other; delete the group and create it again",
+        "mode cannot change while the group runs, its members would not understand each other; "
+        "delete the group and create it again",
         before=_with(authentication={"mode": "Strict"}),
     ),
 ]
@@ -250,7 +251,8 @@ REFUSED_LATER = [
         "another Secret has the name of the group's key ring",
         "SecretTaken",
         _with(),
-        "Secret kubecarp-key-web is not the operator's, and the group's keys go by this name; delete it, or name the group otherwise",
+        "Secret kubecarp-key-web is not the operator's, and the group's keys go by this name; "
+        "delete it, or name the group otherwise",
         secrets={"kubecarp-key-web": {"key": "9f" * 32}},
     ),
     RefusedLater(

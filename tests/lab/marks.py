@@ -1,4 +1,4 @@
-"""A cluster without kubelets in which hosts fall silent: ready pods, their EndpointSlices, and the reports of the detours."""
+"""Builds ready pods, EndpointSlices and reports of silent hosts in a cluster without kubelets."""
 
 __all__ = ["add_nodes", "add_ready_pod", "add_service", "marked_pods", "report", "set_ready", "wait_marking"]
 

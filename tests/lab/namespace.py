@@ -1,4 +1,4 @@
-"""The namespaces of the laboratory are those of the demo. Every part of the laboratory raises their error."""
+"""Network namespaces for the lab, shared with the demo, and the error that all lab helpers raise."""
 
 __all__ = ["COMMAND_TIMEOUT_S", "LabError", "Namespace", "become_root", "wait_until"]
 
@@ -16,7 +16,10 @@ LabError = NamespaceError
 
 
 def become_root() -> None:
-    """Enter a user namespace in which we are root, when we are not root anyway. Only while this process has one thread."""
+    """Enter a user namespace in which we are root, when we are not root anyway.
+
+    Only while this process has one thread.
+    """
     if os.geteuid() != 0:
         try:
             enter_user_namespace()

@@ -1,4 +1,4 @@
-"""A laboratory network: hosts with chosen interface names, segments (bridges) that join them, and the faults a wire can have.
+"""A lab network: hosts with chosen interface names, segments (bridges) that join them, and link faults.
 
 Knows nothing of CARP. Every host answers with its own TTL, so that a prober can tell who answered.
 """
@@ -165,11 +165,12 @@ class Lab:
         return host
 
     def replace(self, host: Host, make: Callable[[str], Namespace]) -> None:
-        """The host after a power cut, as a new machine: the same plugs and addresses, and nothing else of what was in its kernel."""
+        """The host after a power cut, as a new machine: the same plugs and addresses, and nothing else of what was in
+        its kernel.
+        """
         host.namespace.close()
-        ports = self.pull_out(
-            host
-        )  # the kernel keeps a dead namespace while one of its connections waits for an acknowledgement
+        # the kernel keeps a dead namespace while one of its connections waits for an acknowledgement
+        ports = self.pull_out(host)
         host.namespace = self._namespace(host.name, make)
         _set_ttl(host)
         self.put_in(host, ports)
@@ -199,9 +200,8 @@ class Lab:
         )
         if _HAS_IPV6:
             _write_sysctl(host, f"ipv6/conf/{interface}/accept_dad", 0)
-            _write_sysctl(
-                host, f"ipv6/conf/{interface}/router_solicitations", 0
-            )  # else kernels ask for one now and then, for ever
+            # else kernels ask for one now and then, for ever
+            _write_sysctl(host, f"ipv6/conf/{interface}/router_solicitations", 0)
         host.namespace.ip(f"link set {interface} up", *(f"addr add {address} dev {interface}" for address in addresses))
         host.ports.append(port)
         return port
@@ -266,7 +266,10 @@ class Lab:
         self._apply_filters()
 
     def part(self, *hosts: Host) -> None:
-        """These hosts and all others do not hear each other; observers are heard by all. ``heal`` ends it, host by host."""
+        """These hosts and all others do not hear each other; observers are heard by all.
+
+        ``heal`` ends it, host by host.
+        """
         self._side |= {port.device for host in hosts for port in host.ports}
         self._apply_filters()
 

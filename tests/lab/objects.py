@@ -1,4 +1,7 @@
-"""Kubernetes objects that tests need, as they are sent: namespaces, Nodes without a kubelet, Pods that never run. Sends nothing itself."""
+"""Kubernetes objects that tests need, as they are sent: namespaces, Nodes without a kubelet, Pods that never run.
+
+Sends nothing itself.
+"""
 
 __all__ = ["namespace", "node", "pod", "ready_condition", "secret", "service_account"]
 
@@ -8,7 +11,7 @@ from typing import Any
 from lab.kube_client import Json
 
 HEARTBEAT = "2026-01-01T00:00:00Z"
-"""Nobody judges a heartbeat here."""
+"""No test checks the time of a heartbeat."""
 
 
 def namespace(name: str) -> Json:

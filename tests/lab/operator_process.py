@@ -142,7 +142,10 @@ class Operator:
         return self.writes()
 
     def settle_fully(self) -> float:
-        """After a slow round the operator rests for up to five seconds. This settles for longer, so that no write is still to come."""
+        """After a slow round the operator rests for up to five seconds.
+
+        This settles for longer, so that no write is still to come.
+        """
         return self.settle(6.0, 60.0)
 
     def memory_kb(self) -> int:

@@ -1,4 +1,4 @@
-"""Typed values of the operator's plan, for tests of its single decisions: only what matters to a test has to be said."""
+"""Builds the typed inputs of the operator's planner, with defaults for what a test does not care about."""
 
 __all__ = ["carp_node", "group", "interface", "node", "report", "world"]
 

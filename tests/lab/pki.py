@@ -1,4 +1,7 @@
-"""A certificate authority for one control plane: its files, and the credentials (kubeconfigs) of those who ask it. Knows no process."""
+"""A certificate authority for one control plane: its files, and the kubeconfigs of its clients.
+
+Knows no process.
+"""
 
 __all__ = ["Authority", "kubeconfig"]
 

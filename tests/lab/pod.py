@@ -1,4 +1,7 @@
-"""Sidecars as their pods run them: uid 0 with two capabilities and the default paths, one fed by an agent of another user, one static."""
+"""Runs sidecars as their pods do: as uid 0 with two capabilities and the default paths.
+
+One kind is configured by an agent that runs as another user, and the other kind is a static pod.
+"""
 
 __all__ = ["AGENT", "CONFIG", "FedSidecar", "StaticPod", "document"]
 
@@ -51,7 +54,9 @@ def document(*groups: dict[str, Any], **settings: Any) -> str:
 
 
 class FedSidecar(Sidecar):
-    """``carp-sidecar run --agent-group``, with the folders of a node in the lab's directory; ``groups`` of the process can be others."""
+    """``carp-sidecar run --agent-group``, with the folders of a node in the lab's directory; ``groups`` of the process
+    can be others.
+    """
 
     def __init__(self, lab: Lab, host: Host, *, groups: Sequence[int] = (AGENT,), options: Sequence[str] = ()) -> None:
         super().__init__(lab, host, [])
@@ -75,7 +80,10 @@ class FedSidecar(Sidecar):
         return self
 
     def agent(self, request: str, text: str | None = None, *, user: int = AGENT) -> Any:
-        """What an agent does: replace the file if ``text`` is given, then ask. Gives the whole answer; LabError if it may not."""
+        """What an agent does: replace the file if ``text`` is given, then ask.
+
+        Gives the whole answer; LabError if it may not.
+        """
         what = json.dumps([user, CONFIG, text is not None, text, {"command": request}])
         inside = ["nsenter", f"--mount=/proc/{self.pid}/ns/mnt", "--", sys.executable, "-IS", "-c", _AGENT, what]
         return json.loads(self.host.namespace.run(*inside))

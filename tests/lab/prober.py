@@ -1,4 +1,4 @@
-"""A 1 ms prober in a client's namespace: start it, do something to the network, stop it, read what was lost when."""
+"""Probes an address each millisecond from a client's namespace, and reports which probes were lost and when."""
 
 __all__ = ["Outage", "ProbeResult", "Prober"]
 
@@ -77,14 +77,19 @@ class ProbeResult:
         return [one for one in self.outages if self.started_s + (one.start_ms + one.duration_ms) / 1000 >= moment_s]
 
     def between(self, since_s: float, until_s: float) -> list[tuple[float, float]]:
-        """The parts of outages that lie between two moments of the monotonic clock: milliseconds since the first, and length."""
+        """The parts of outages that lie between two moments of the monotonic clock: milliseconds since the first, and
+        length.
+        """
         since, until = ((moment - self.started_s) * 1000 for moment in (since_s, until_s))
         spans = [(max(one.start_ms, since), min(one.start_ms + one.duration_ms, until)) for one in self.outages]
         return [(round(start - since, 2), round(end - start, 2)) for start, end in spans if end > start]
 
 
 class Prober:
-    """A running prober. ``live`` is renewed ten times a second. ``how`` goes to the program: what a probe is, when it is not an echo."""
+    """A running prober.
+
+    ``live`` is renewed ten times a second. ``how`` goes to the program: what a probe is, when it is not an echo.
+    """
 
     def __init__(
         self,

@@ -1,9 +1,9 @@
 """The probing program: one ICMP echo each millisecond on an absolute schedule, and who answers ARP or NS.
 
-Other probes go the same way: a knock is a new TCP connection, a question is an ARP request.
-Runs alone inside a client's namespace (standard library only), started by ``prober``. A slot it was too late for is
-skipped and counted, never sent in a burst; answers are timed by the kernel, so a late prober is not taken for an outage.
-Lines of JSON on standard output: ``{"ready": ...}``, ``{"live": ...}`` now and then, ``{"result": ...}`` at the end.
+Other probes go the same way: a knock is a new TCP connection, a question is an ARP request. Runs alone inside a
+client's namespace (standard library only), started by ``prober``. A slot it was too late for is skipped and counted,
+never sent in a burst; answers are timed by the kernel, so a late prober is not taken for an outage. Lines of JSON on
+standard output: ``{"ready": ...}``, ``{"live": ...}`` now and then, ``{"result": ...}`` at the end.
 """
 
 import argparse
@@ -22,7 +22,10 @@ from typing import Any
 SLOT_LATE = 2
 """A probe that leaves this many slots late is not sent: it would measure the prober."""
 PAUSE_S = 0.02
-"""If the prober is this late, we assume that the whole machine stood still. It cannot tell that from being held up alone."""
+"""If the prober is this late, we assume that the whole machine stood still.
+
+It cannot tell that from being held up alone.
+"""
 LIVE_EVERY_S = 0.1
 SETTLE_S = 0.3
 """After the end, the time in which the last answers may still arrive."""
@@ -35,8 +38,11 @@ NS, NA = 135, 136
 MARK = os.urandom(6)
 SYN, RST = 2, 4
 FIRST_PORT, PORTS = 10_000, 20_000
-"""Below those that the kernel gives away. A prober begins where the clock is, so that none soon uses a port again: a node would still send
-the new connection to where the old one went."""
+"""Below those that the kernel gives away.
+
+A prober begins where the clock is, so that none soon uses a port again: a node would still send
+the new connection to where the old one went.
+"""
 
 
 SOURCE_IN_IPV4, SENDER_IN_ARP = 12, 28
@@ -44,7 +50,9 @@ SOURCE_IN_IPV4, SENDER_IN_ARP = 12, 28
 
 
 def hear_only(socket_: socket.socket, source: str, offset: int = SOURCE_IN_IPV4) -> None:
-    """Let the kernel drop what other IPv4 addresses send: every raw socket gets a copy of all, and thirty probers starve the nodes."""
+    """Let the kernel drop what other IPv4 addresses send: every raw socket gets a copy of all, and thirty probers
+    starve the nodes.
+    """
     address = int.from_bytes(socket.inet_aton(source))
     load_source, is_address = (0x20, 0, 0, offset), (0x15, 0, 1, address)
     keep, drop = (0x06, 0, 0, 0xFFFF), (0x06, 0, 0, 0)
@@ -113,7 +121,7 @@ def internet_checksum(data: bytes) -> int:
 
 
 class Neighbours:
-    """Who claims the address by ARP (or NA), and questions about it when wanted."""
+    """Who claims the address by ARP (or NA), and optionally sends requests for it."""
 
     def __init__(self, target: str, interface: str, own: str) -> None:
         self.v6 = ":" in target
@@ -183,7 +191,9 @@ class Neighbours:
 
 
 class Knock:
-    """New TCP connections to a port, IPv4: a SYN out, a SYN and ACK in; the kernel, which knows of none of it, ends it by a reset."""
+    """New TCP connections to a port, IPv4: a SYN out, a SYN and ACK in; the kernel, which knows of none of it, ends it
+    by a reset.
+    """
 
     def __init__(self, target: str, own: str, port: int) -> None:
         self.socket = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_TCP)
@@ -223,8 +233,10 @@ class Knock:
                 yield acknowledged - 1, seconds + nanoseconds / 1e9, data[8]
 
 
-class Question:
-    """ARP requests (or NS) as probes: answers say of no question that they belong to it, so they count for the last one."""
+class ArpProbe:
+    """ARP requests (or NS) as probes: an answer does not identify its request, so it counts for the last
+    one.
+    """
 
     def __init__(self, neighbours: Neighbours, heard: Callable[[str, str], None]) -> None:
         self.neighbours, self.socket, self.heard = neighbours, neighbours.socket, heard
@@ -266,7 +278,10 @@ class Record:
         self.pauses.append((since, until))
 
     def answered(self, sequence: int, wall: float, ttl: int) -> None:
-        """The kernel dates arrivals by the wall clock, which may be set meanwhile. So the age of the answer counts, not its date."""
+        """The kernel dates arrivals by the wall clock, which may be set meanwhile.
+
+        So the age of the answer counts, not its date.
+        """
         if self.answered_after[sequence] != LOST:
             self.duplicates += 1
             return
@@ -359,11 +374,11 @@ def probe(options: argparse.Namespace, stopped: list[bool]) -> Record:
     neighbours = Neighbours(options.target, options.interface, options.own)
     slot_s = options.every_ms / 1000
     record = Record(options.late_answer_ms / 1000)
-    probes: Echo | Knock | Question = Echo(options.target)
+    probes: Echo | Knock | ArpProbe = Echo(options.target)
     if options.knock:
         probes = Knock(options.target, options.own, options.knock)
     elif options.question:
-        probes = Question(neighbours, record.claimed)
+        probes = ArpProbe(neighbours, record.claimed)
     slot, live_at, ends_at = 0, 0.0, float("inf")
     say("ready", {"started_s": record.started})
     while (now := time.monotonic()) < ends_at:

@@ -1,7 +1,8 @@
-"""Runs a program under the seccomp profile of the sidecar, as a container runtime does, and notes which calls were refused.
+"""Runs a program under the sidecar's seccomp profile, as a container runtime does, and logs refused calls.
 
-A process beside the program answers every call that the profile does not allow with the profile's own error, and writes its name to a file:
-the program sees what it would see in a container, and a test sees what a silent fallback would hide. Standard library and libseccomp alone.
+A process beside the program answers every call that the profile does not allow with the profile's own error, and writes
+its name to a file: the program sees what it would see in a container, and a test sees what a silent fallback would
+hide. Standard library and libseccomp alone.
 """
 
 __all__ = ["PROFILE", "number_of", "refused", "under"]
@@ -41,8 +42,8 @@ class _Call(ctypes.Structure):
     """struct seccomp_notif with its seccomp_data."""
 
     _fields_ = (
-        ("id", ctypes.c_uint64), ("pid", ctypes.c_uint32), ("flags", ctypes.c_uint32),
-        ("number", ctypes.c_int), ("arch", ctypes.c_uint32), ("place", ctypes.c_uint64), ("arguments", ctypes.c_uint64 * 6),
+        ("id", ctypes.c_uint64), ("pid", ctypes.c_uint32), ("flags", ctypes.c_uint32), ("number", ctypes.c_int),
+        ("arch", ctypes.c_uint32), ("place", ctypes.c_uint64), ("arguments", ctypes.c_uint64 * 6),
     )  # fmt: skip
 
 
@@ -66,7 +67,9 @@ def _library() -> ctypes.CDLL:
 
 
 def under(log: Path | None = None) -> list[str]:
-    """What to start a program with: calls that are refused are written to ``log``; without one the kernel refuses them itself."""
+    """What to start a program with: calls that are refused are written to ``log``; without one the kernel refuses them
+    itself.
+    """
     return [sys.executable, "-IS", __file__, *(["--log", str(log)] if log else []), "--"]
 
 
@@ -76,7 +79,7 @@ def refused(log: Path) -> set[str]:
 
 
 def number_of(name: str, architecture: str) -> int:
-    """The number of a call; below zero if the architecture has none of this name, or the library is too old to know it."""
+    """The number of a system call. It is negative if the architecture or the library does not know the name."""
     number: int = _library().seccomp_syscall_resolve_name_arch(
         ctypes.c_uint32(_ARCHITECTURES[architecture]), name.encode()
     )
@@ -126,7 +129,7 @@ def _answer_calls(notifications: int, error: int, log: Path) -> None:
 
 
 def main() -> None:
-    """Ends in the program, or in the sentence why it cannot be run."""
+    """Executes the program, or exits with a message that says why it cannot run."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--profile", type=Path, default=PROFILE)
     parser.add_argument("--log", type=Path)

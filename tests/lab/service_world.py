@@ -1,4 +1,7 @@
-"""A cluster in memory with the operator's work for Services: whole rounds, or single writes for an operator that dies between two."""
+"""An in-memory cluster that runs the operator's planning for Services.
+
+It applies whole rounds, or single writes to imitate an operator that crashes between two of them.
+"""
 
 __all__ = ["ServiceWorld"]
 
@@ -46,9 +49,8 @@ class ServiceWorld(Cluster):
         """Create or change a Service of type LoadBalancer; ``has``: what another program wrote into its status."""
         given = {"type": "LoadBalancer", "ports": [{"port": 80}]} | spec
         before = self.objects[Kind.SERVICE].get(name, {"metadata": {}})["metadata"].get("annotations", {})
-        kept = {
-            key: value for key, value in before.items() if key == LAST_ADDRESSES_ANNOTATION
-        }  # As `kubectl apply` does.
+        # As `kubectl apply` does.
+        kept = {key: value for key, value in before.items() if key == LAST_ADDRESSES_ANNOTATION}
         metadata = {"name": name, "namespace": "default", "annotations": kept | (annotations or {})}
         self.put(Kind.SERVICE, {"metadata": metadata, "spec": given})
         if has:

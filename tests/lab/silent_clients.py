@@ -18,7 +18,10 @@ from dataclasses import dataclass
 from lab.namespace import LabError, wait_until
 
 KINDS = ("listens", "waits", "downloads")
-STRICT_FIREWALL = "table inet laptop { chain input { type filter hook input priority 0; meta l4proto tcp ct state != established drop; }; }"
+STRICT_FIREWALL = (
+    "table inet laptop { chain input { type filter hook input priority 0; "
+    "meta l4proto tcp ct state != established drop; }; }"
+)
 LIMIT_S = 40
 
 
@@ -125,9 +128,8 @@ class Clients(contextlib.ExitStack):
             opened.append(Client(f"{kind} at {address}"))
             self._selector.register(connection, selectors.EVENT_READ, opened[-1])
         self.all += opened
-        time.sleep(
-            0.3
-        )  # A request that the server has not acknowledged would be repeated, and that client is not silent.
+        # A request that the server has not acknowledged would be repeated, and that client is not silent.
+        time.sleep(0.3)
         return opened
 
     def _read(self):

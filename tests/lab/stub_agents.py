@@ -1,4 +1,6 @@
-"""Agents of many nodes in one thread, without sidecars: they report that everything runs, and that the best ranked member is master.
+"""Stub agents for many nodes in one thread, without sidecars.
+
+They report that every group runs, and that the member with the best rank is master.
 
 What the operator is measured and tested with where a hundred real nodes do not fit on one machine.
 """
@@ -70,9 +72,8 @@ class StubAgents:
         """Report of these nodes again, as after a change on the wire (``masters``)."""
         for name in names:
             body = self._client().request("GET", f"{COLLECTION}/{name}")
-            self._newest[name] = max(
-                body["metadata"]["generation"], self._newest.get(name, 0)
-            )  # the watch may be ahead of this answer
+            # the watch may be ahead of this answer
+            self._newest[name] = max(body["metadata"]["generation"], self._newest.get(name, 0))
             self._report(name, body["metadata"]["generation"], body.get("spec") or {})
 
     def _follow(self) -> None:
@@ -124,9 +125,8 @@ class StubAgents:
                 "interfaces": list(self._interfaces[name]),
                 "groups": groups,
             }
-            patch = [
-                {"op": "add", "path": "/status", "value": status}
-            ]  # as the real agent, so that it costs the API server the same
+            # as the real agent, so that it costs the API server the same
+            patch = [{"op": "add", "path": "/status", "value": status}]
             self._client().request(
                 "PATCH", f"{COLLECTION}/{name}/status", patch, PATCHES["json"], ONLY_METADATA, fieldManager="agent"
             )

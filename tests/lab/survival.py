@@ -107,11 +107,11 @@ def hand_over(cluster, address):
 
 
 @contextlib.contextmanager
-def seeming_dead(cluster, node, judge):
-    """The node answers no ping, and does everything else. The block begins when the node ``judge`` avoids it."""
+def seeming_dead(cluster, node, observer):
+    """The node answers no ping, and does everything else. The block begins when the node ``observer`` avoids it."""
     cluster[node].run("nft", _NO_ECHO)
     try:
-        wait_until(lambda: node in avoided(cluster, judge), READY_S, f"{judge} avoids {node}", 0.1)
+        wait_until(lambda: node in avoided(cluster, observer), READY_S, f"{observer} avoids {node}", 0.1)
         yield
     finally:
         cluster[node].run("nft", "delete table inet no-echo")

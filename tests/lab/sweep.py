@@ -1,4 +1,4 @@
-"""Echo requests to many addresses in turn, for the question when each of them was first answered by whom."""
+"""Pings many addresses in turn, and records when each one first answered, and from which host."""
 
 __all__ = ["Sweep"]
 

@@ -28,7 +28,10 @@ _START = (
 )
 _THIS_SYSTEM = f"""
 mount -t proc none /proc
-for folder in fs kernel vm; do mount --bind /proc/sys/$folder /proc/sys/$folder; mount -o remount,bind,ro /proc/sys/$folder; done
+for folder in fs kernel vm; do
+    mount --bind /proc/sys/$folder /proc/sys/$folder
+    mount -o remount,bind,ro /proc/sys/$folder
+done
 umount -R /sys/fs/cgroup
 mount -t cgroup2 none /sys/fs/cgroup
 units=/usr/lib/systemd/system
@@ -52,7 +55,10 @@ mkdir -p "$2/written" "$2/work" "$2/root"
 mount -t overlay -o "lowerdir=$1,upperdir=$2/written,workdir=$2/work" none "$2/root"
 cd "$2/root"
 mount -t proc none proc
-for folder in fs kernel vm; do mount --bind proc/sys/$folder proc/sys/$folder; mount -o remount,bind,ro proc/sys/$folder; done
+for folder in fs kernel vm; do
+    mount --bind proc/sys/$folder proc/sys/$folder
+    mount -o remount,bind,ro proc/sys/$folder
+done
 mount -t sysfs -o ro none sys
 mount -t cgroup2 none sys/fs/cgroup
 mount -t tmpfs -o mode=755 none dev  # Its own /dev, because journald creates /dev/log there.

@@ -1,4 +1,7 @@
-"""A failover with both kinds of MAC, for a kernel that was booted with ``ipv6.disable=1``. ``debian_kernel`` runs this."""
+"""A failover with both kinds of MAC, for a kernel that was booted with ``ipv6.disable=1``.
+
+``debian_kernel`` runs this.
+"""
 
 from pathlib import Path
 

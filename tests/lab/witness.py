@@ -1,6 +1,9 @@
-"""Who answers for an address, host by host: a neighbour asks by ARP or NS, and the answers are counted at each host's port of the switch.
+"""Records which hosts answer for an address.
 
-The port tells hosts apart that share a virtual MAC. The one who asks is no client: what it learns heals nobody's ARP cache.
+A neighbour sends ARP or NS probes, and the answers are counted at each host's port of the switch.
+
+The port tells hosts apart that share a virtual MAC. The one who asks is no client: what it learns heals nobody's ARP
+cache.
 """
 
 __all__ = ["Sighting", "Witness", "listen"]
@@ -23,7 +26,7 @@ from lab.prober_program import Neighbours
 
 ASK_EVERY_S = 0.01
 GAP_S = 0.035
-"""Three questions without an answer: silence."""
+"""Three probes without an answer: silence."""
 ETH_P_ALL, SO_ATTACH_FILTER = 0x0003, 26
 ARP_AND_ND = (
     (0x28, 0, 0, 12),  # the ethertype
@@ -42,7 +45,9 @@ Interval = tuple[float, float]
 
 
 def listen(lab: Lab, host: Host) -> socket.socket:
-    """Everything the host sends that is ARP or a neighbour advertisement; a bridge shows its ports' frames to ETH_P_ALL alone."""
+    """Everything the host sends that is ARP or a neighbour advertisement; a bridge shows its ports' frames to ETH_P_ALL
+    alone.
+    """
     listener = lab.switch.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
     instructions = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *one) for one in ARP_AND_ND))
     listener.setsockopt(
@@ -55,7 +60,7 @@ def listen(lab: Lab, host: Host) -> socket.socket:
 
 @dataclass(frozen=True, slots=True)
 class Sighting:
-    """Who answered from when to when (monotonic clock), between two moments; times are good to one question, 10 ms."""
+    """Who answered from when to when (monotonic clock), between two moments; times are good to one probe, 10 ms."""
 
     began_s: float
     ended_s: float
@@ -99,7 +104,10 @@ class Witness:
         self._answers: dict[str, list[float]] = {host.name: [] for host in hosts}
         self._ports = {listen(lab, host): self._answers[host.name] for host in hosts}
         self._listened_s = time.monotonic()
-        """When it asked the last question after which it has read answers. If its thread is held up, that is no silence of a host."""
+        """When it sent the last probe after which it has read answers.
+
+        If its thread is held up, that is no silence of a host.
+        """
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._run, name=f"witness-{address}", daemon=True)
         self._thread.start()

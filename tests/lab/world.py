@@ -1,7 +1,9 @@
-"""A cluster in memory: objects with their schemas, the operator's cache and planner, and agents that follow as fast as a test wants.
+"""An in-memory cluster: objects with their schemas, the operator's cache and planner, and fake agents.
 
-Every body goes through ``admit`` on its way in, so what the operator writes must fit its own definitions. Time stands still
-until a test moves ``now``.
+The test decides how soon the agents follow a change.
+
+Every body goes through ``admit`` on its way in, so what the operator writes must fit its own definitions. Time stands
+still until a test moves ``now``.
 """
 
 __all__ = ["KEY", "NAMESPACE", "NODES", "Agent", "Cluster", "Lost"]
@@ -322,7 +324,9 @@ class Cluster:
         return plan
 
     def reconcile(self, lost: Lost = never) -> Plan:
-        """One round, as in the reconciler: a write that is lost holds up no other, but no CarpNode may name a key that is not there."""
+        """One round, as in the reconciler: a write that is lost holds up no other, but no CarpNode may name a key that
+        is not there.
+        """
         if not self.lagging:
             self.deliver()
         self.writes = []
@@ -369,7 +373,7 @@ class Cluster:
             ]
             if not alive:
                 continue
-            best = min(alive, key=lambda agent: _standing(agent, group))
+            best = min(alive, key=lambda agent: _election_order(agent, group))
             for agent in alive:
                 agent.set_state(group, "Master" if agent is best else "Backup")
 
@@ -396,7 +400,9 @@ class Cluster:
         return write
 
     def prune(self, body: Json) -> Json:
-        """What an API server with older definitions makes of it: it drops these fields of every group's entry and status."""
+        """What an API server with older definitions makes of it: it drops these fields of every group's entry and
+        status.
+        """
         if "status" in body:
             return body | {
                 "status": {key: value for key, value in body["status"].items() if key not in self.unknown_fields}
@@ -443,6 +449,6 @@ def _without_version(body: Json) -> Json:
     return body | {"metadata": metadata}
 
 
-def _standing(agent: Agent, group: str) -> tuple[int, bool, int]:
+def _election_order(agent: Agent, group: str) -> tuple[int, bool, int]:
     entry = agent.running[group]
     return entry.get("demotion", 0), agent.states[group]["state"] != "Master", entry["advskew"]

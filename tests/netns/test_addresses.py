@@ -225,8 +225,8 @@ def test_a_kernel_that_has_ipv6_off_says_so_and_is_asked_again(lab: Lab) -> None
     member = Sidecar(lab, lab["a"], [group(addresses=[VIP4, VIP6])]).start()  # It asks again after some intervals.
     wait_until(lambda: lab["a"].held_addresses() == [VIP4], 15, "it serves with the other address")
     warnings = member.wait_for(lambda one: "refused" in str(one["warnings"]), "names the address")["warnings"]
-    sentence = next(one for one in warnings if "refused" in one)
-    assert sentence.startswith(
+    message = next(one for one in warnings if "refused" in one)
+    assert message.startswith(
         f"the kernel refused {VIP6}: Permission denied; IPv6 is off: write 0 to disable_ipv6 in /proc/sys/"
     )
     host.run("sysctl", "-qw", "net.ipv6.conf.carp1-2.disable_ipv6=0")

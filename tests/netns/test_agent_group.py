@@ -1,4 +1,4 @@
-"""Fed by an agent: a sidecar without a file, without any capability but its two, and the permissions of what both share."""
+"""A sidecar that an agent configures: no file, only two capabilities, and the permissions of shared files."""
 
 import json
 import socket
@@ -19,7 +19,7 @@ from lab.sidecar import STEADY, VIP4, group
 pytestmark = pytest.mark.needs("netns")
 
 NET_ADMIN, NET_RAW = 1 << 12, 1 << 13
-STRANGER = 65533
+OTHER_USER = 65533
 
 
 def shown(path: Path) -> tuple[int, int, int]:
@@ -84,11 +84,11 @@ def test_a_file_that_is_gone_or_wrong_changes_nothing(lab: Lab) -> None:
 
 @pytest.mark.usefixtures("real_root")
 @pytest.mark.slow
-def test_a_stranger_gets_neither_keys_nor_control(lab: Lab) -> None:
+def test_another_user_gets_neither_keys_nor_control(lab: Lab) -> None:
     member = FedSidecar(lab, lab["a"]).start()
     for text in (None, document(group(**STEADY))):
         with pytest.raises(LabError, match="PermissionError"):
-            member.agent("reload", text, user=STRANGER)
+            member.agent("reload", text, user=OTHER_USER)
     assert member.agent("reload", document(group(**STEADY)))["ok"]
     file = member.agent_folder / "sidecar.json"
     file.chmod(0o644)
@@ -99,7 +99,7 @@ def test_a_stranger_gets_neither_keys_nor_control(lab: Lab) -> None:
 
 @pytest.mark.usefixtures("real_root")
 @pytest.mark.slow
-def test_a_group_the_process_is_not_in_is_a_sentence(lab: Lab) -> None:
+def test_a_group_the_process_is_not_in_is_an_error_message(lab: Lab) -> None:
     member = FedSidecar(lab, lab["a"], groups=[])
     member.start(wait=False)
     assert member.reap() == 2

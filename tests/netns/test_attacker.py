@@ -1,4 +1,4 @@
-"""Somebody on the network without the key: docs/explanation/security.md says what each attack does, and these tests show it on a real kernel.
+"""What a host without the key can do, on a real kernel, as docs/explanation/security.md describes it.
 
 tests/virtual/test_network_faults.py has altered and replayed adverts.
 """
@@ -101,15 +101,15 @@ def refusal(lab: Lab, refused_by: Host, asked_by: Host, port: int) -> bytes:
     """What the kernel of the first host would send if no sidecar ran there (RFC 792)."""
     macs = (bytes.fromhex(host.port().mac.replace(":", "")) for host in (asked_by, lab["c"]))
     ends = [bytes(map(int, host.address().split("."))) for host in (asked_by, refused_by)]
-    question = b"\x45\x00\x00\x24\x00\x00\x40\x00\x40\x11\x00\x00" + ends[0] + ends[1]
-    question += port.to_bytes(2, "big") + PROBE_PORT.to_bytes(2, "big") + b"\x00\x10\x00\x00"
-    icmp = b"\x03\x03\x00\x00" + bytes(4) + question
+    datagram = b"\x45\x00\x00\x24\x00\x00\x40\x00\x40\x11\x00\x00" + ends[0] + ends[1]
+    datagram += port.to_bytes(2, "big") + PROBE_PORT.to_bytes(2, "big") + b"\x00\x10\x00\x00"
+    icmp = b"\x03\x03\x00\x00" + bytes(4) + datagram
     icmp = icmp[:2] + sum_of(icmp) + icmp[4:]
     header = b"\x45\x00\x00\x00\x00\x00\x00\x00\x40\x01\x00\x00" + ends[1] + ends[0]
     return refitted(b"".join(macs) + b"\x08\x00" + header + icmp)
 
 
-def question(lab: Lab, asked: Host) -> bytes:
+def probe_frame(lab: Lab, asked: Host) -> bytes:
     """Whether the sidecar there lives, as any host may ask."""
     macs = (bytes.fromhex(host.port().mac.replace(":", "")) for host in (asked, lab["c"]))
     ends = [bytes(map(int, host.address().split("."))) for host in (lab["c"], asked)]
@@ -151,35 +151,35 @@ def flooded() -> Iterator[tuple[Lab, list[Sidecar]]]:
         yield lab, members
 
 
-def standing(members: list[Sidecar]) -> list[tuple[str, str, int]]:
+def election_states(members: list[Sidecar]) -> list[tuple[str, str, int]]:
     return [
         (one.host.name, entry["state"], entry["transitions"]) for one in members for entry in one.status()["groups"]
     ]
 
 
 @pytest.mark.acceptance
-@pytest.mark.parametrize("kind", ["adverts", "VRRP", "ARP for the address", "questions"])
+@pytest.mark.parametrize("kind", ["adverts", "VRRP", "ARP for the address", "probes"])
 @pytest.mark.timing
 def test_a_flood_moves_no_election_fills_no_memory_and_no_log(flooded: tuple[Lab, list[Sidecar]], kind: str) -> None:
     lab, members = flooded
-    stranger = {6: bytes.fromhex(lab["c"].port().mac.replace(":", "")), 26: bytes([10, 77, 0, 3])}
-    if kind == "questions":
-        frames = [question(lab, members[0].host)]
+    foreign_sender = {6: bytes.fromhex(lab["c"].port().mac.replace(":", "")), 26: bytes([10, 77, 0, 3])}
+    if kind == "probes":
+        frames = [probe_frame(lab, members[0].host)]
     elif kind == "ARP for the address":
         frames = [make(lab["c"].port().mac, VIP4) for make in (gratuitous_arp_request, gratuitous_arp_reply)]
     else:
-        frames = [refitted(frame, stranger) for vhid in (1, 2) for frame in forged(overheard(lab["c"], vhid), 16)]
+        frames = [refitted(frame, foreign_sender) for vhid in (1, 2) for frame in forged(overheard(lab["c"], vhid), 16)]
     if kind == "VRRP":  # RFC 5798, of the highest priority
         frames = [altered(frame, {0: b"\x31", 2: b"\xff"}) for frame in frames]
     before, memory, lines = (
-        standing(members),
+        election_states(members),
         [one.memory_kb() for one in members],
         [one.log().count("\n") for one in members],
     )
     with Flood(lab["c"], frames, FLOOD_S, READABLE_PER_S) as flood:
         wait_until(lambda: not flood.running, FLOOD_S + 30, "the flood ends", every_s=0.1)
     assert flood.sent > 20_000, "a flood"
-    assert standing(members) == before, f"{flood.rate_per_s:.0f} frames/s moved an election"
+    assert election_states(members) == before, f"{flood.rate_per_s:.0f} frames/s moved an election"
     for member, then, said in zip(members, memory, lines, strict=True):
         assert member.memory_kb() < then + GROWTH_KB
         assert member.log().count("\n") < said + LOUD_LINES, member.log()[-3000:]
@@ -189,8 +189,8 @@ def test_a_flood_moves_no_election_fills_no_memory_and_no_log(flooded: tuple[Lab
 def test_a_member_that_starts_in_a_flood_gives_way_at_the_latest_afterwards(lab: Lab) -> None:
     """The adverts of the master may be among those that it cannot read."""
     first, second = start_cluster(lab, 2, **STEADY)
-    stranger = {6: bytes.fromhex("020000000003"), 26: bytes([10, 77, 0, 3])}
-    frames = [refitted(frame, stranger) for frame in forged(overheard(lab["c"]), 16)]
+    foreign_sender = {6: bytes.fromhex("020000000003"), 26: bytes([10, 77, 0, 3])}
+    frames = [refitted(frame, foreign_sender) for frame in forged(overheard(lab["c"]), 16)]
     newcomer = Sidecar(lab, lab["c"], [group(advskew=100, **STEADY)])
     with Flood(lab["client"], frames, FLOOD_S / 2) as flood:
         newcomer.start()

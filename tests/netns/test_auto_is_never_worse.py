@@ -1,4 +1,7 @@
-"""The same hosts and servers without kubecarp, with the MAC of the interface, and with Auto. Clients have to reach the same."""
+"""The same hosts and servers without kubecarp, with the MAC of the interface, and with Auto.
+
+Clients have to reach the same.
+"""
 
 import sys
 from functools import partial
@@ -94,11 +97,11 @@ def filtering_uplink(lab):
 
 
 def router_that_ignores_probes(lab):
-    """It answers ordinary questions. A kernel asks those now and then, and these hosts ask them all the time."""
+    """It answers ordinary ARP requests. A kernel sends those now and then, and these hosts send them all the time."""
     for host in (lab["a"], lab["b"]):
-        question = arp_request(host.port().mac, host.address(), ROUTER)
+        request = arp_request(host.port().mac, host.address(), ROUTER)
         host.namespace.start(
-            [sys.executable, "-c", REPEATER, question.hex()], lab.directory / f"questions-{host.name}.log"
+            [sys.executable, "-c", REPEATER, request.hex()], lab.directory / f"requests-{host.name}.log"
         )
     rule = "type filter hook ingress device eth0 priority 0; arp saddr ip 0.0.0.0 drop"
     lab["router"].namespace.run("nft", "-f", "-", stdin=f"table netdev quiet {{ chain probes {{ {rule}; }}; }}")
@@ -156,14 +159,14 @@ def iptables(program, lab):
 
 
 def macvlan_as_interface(lab):
-    """The card below has an address of another subnet, and answers ARP for all addresses of the host."""
+    """The NIC below has an address of another subnet, and answers ARP for all addresses of the host."""
     for number, name in enumerate("ab", 1):
         lab[name].namespace.ip(
             "link set eth0 down",
             "addr flush dev eth0",
-            "link set eth0 name card up",
-            f"addr add 10.66.0.{number}/24 dev card",
-            "link add eth0 link card up type macvlan mode bridge",
+            "link set eth0 name nic up",
+            f"addr add 10.66.0.{number}/24 dev nic",
+            "link add eth0 link nic up type macvlan mode bridge",
             f"addr add 10.77.0.{number}/24 dev eth0",
             f"route add default via {ROUTER}",
         )

@@ -12,7 +12,10 @@ from lab.sidecar import STEADY, VIP4, Sidecar, group, hand_over, start_cluster
 pytestmark = pytest.mark.needs("netns")
 
 PAIRS = 200
-PODS = "i=0; while :; do i=$((i+1)); ip link add c$i type veth peer name d$i; ip link set c$i up; ip link del c$i; sleep 0.04; done"
+PODS = (
+    "i=0; while :; do i=$((i+1)); ip link add c$i type veth peer name d$i; "
+    "ip link set c$i up; ip link del c$i; sleep 0.04; done"
+)
 
 
 def add_pairs(namespace: Namespace, count: int) -> None:
@@ -99,7 +102,10 @@ def test_addresses_are_watched_within_the_memory_that_old_kernels_grant_a_filter
 @pytest.mark.timing  # Its changes of links would hold up the takeovers of other tests.
 @pytest.mark.acceptance
 def test_an_interface_that_comes_back_while_reports_are_lost_is_used_again(lab: Lab) -> None:
-    """keepalived issue 1847, MetalLB issue 534. The index is the same, but the packet sockets belong to the former interface."""
+    """keepalived issue 1847, MetalLB issue 534.
+
+    The index is the same, but the packet sockets belong to the former interface.
+    """
     first, second = start_cluster(lab)
     hand_over(first, second)
     here, there = lab["a"].namespace, Namespace("elsewhere")

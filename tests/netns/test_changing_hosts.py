@@ -58,7 +58,7 @@ def test_a_group_goes_on_with_the_bridge_that_its_interface_joins(lab):
     wait_reached(lab)
 
 
-def test_the_device_has_the_mtu_of_its_card_and_a_foreign_address_on_it_is_reported(lab):
+def test_the_device_has_the_mtu_of_its_nic_and_a_foreign_address_on_it_is_reported(lab):
     (member,) = start_cluster(lab, 1, **STEADY)
     host = member.host.namespace
     host.ip("link set eth0 mtu 9000", "addr add 10.77.0.150/24 dev carp1-2")
@@ -223,21 +223,21 @@ GROUPS = [
     group("plain", 2, virtual_mac=False, interface="wan", addresses=["10.2.0.127"], **CALM),
     group("apart", 3, interface="lan", advert_interface="wan", addresses=["10.3.0.100/24"], **CALM),
 ]
-PLUG = "ip link add {card} up type veth peer name {card}-far; ip link set {card}-far up"
+PLUG = "ip link add {nic} up type veth peer name {nic}-far; ip link set {nic}-far up"
 DEVICE = "$(ip -o link | grep -o 'carp{vhid}-[0-9]*')"
 CHANGES = [
-    "ip link set {card} down; ip link set {card} {state}",
-    "ip link set {card}-far down; ip link set {card}-far {state}",
-    "ip link set {card} up; ip link set {card}-far up",
-    "ip link set {card} mtu {mtu}",
-    "ip link set {card} address 02:00:00:00:09:{host}",
-    "ip link del {card}; " + PLUG,
-    "ip link set {card} name renamed; sleep 0.05; ip link set renamed name {card}",
+    "ip link set {nic} down; ip link set {nic} {state}",
+    "ip link set {nic}-far down; ip link set {nic}-far {state}",
+    "ip link set {nic} up; ip link set {nic}-far up",
+    "ip link set {nic} mtu {mtu}",
+    "ip link set {nic} address 02:00:00:00:09:{host}",
+    "ip link del {nic}; " + PLUG,
+    "ip link set {nic} name renamed; sleep 0.05; ip link set renamed name {nic}",
     "ip link set wan master br0",
     "ip link set wan nomaster",
-    "ip addr add 10.{vhid}.0.{host}/{prefix} dev {card}",
+    "ip addr add 10.{vhid}.0.{host}/{prefix} dev {nic}",
     "ip addr add 10.{vhid}.0.{host}/{prefix} dev br0",
-    "ip -4 addr flush dev {card}",
+    "ip -4 addr flush dev {nic}",
     "ip -4 addr flush dev lan; ip addr add 10.1.0.100/24 dev lan",
     "ip route flush proto 112",
     "echo {bit} > /proc/sys/net/ipv4/conf/all/arp_filter",
@@ -249,7 +249,7 @@ CHANGES = [
 ]
 """None leaves a group on an interface that a start would not find, because it would stay there on purpose."""
 VALUES = {
-    "card": ["lan", "wan", "spare"],
+    "nic": ["lan", "wan", "spare"],
     "state": ["up", "up", "down"],
     "mtu": [1400, 9000],
     "host": range(10, 20),
@@ -259,7 +259,7 @@ VALUES = {
 }
 
 
-def picture(member):
+def snapshot(member):
     """What the sidecar reports, and what it has done to the kernel."""
     host = member.host.namespace
     fields = ("state", "interface", "interface_state", "source", "virtual_mac", "addresses", "demotion", "warnings")
@@ -282,7 +282,10 @@ def picture(member):
 @pytest.mark.parametrize("seed", range(int(os.environ.get("HISTORIES", "3"))))
 @pytest.mark.acceptance
 def test_after_any_history_a_host_is_as_after_a_fresh_start(lab, seed):
-    """Two hosts that are not connected get the same changes. The sidecar of one runs meanwhile, and that of the other starts afterwards."""
+    """Two hosts that are not connected get the same changes.
+
+    The sidecar of one runs meanwhile, and that of the other starts afterwards.
+    """
     chance = random.Random(seed)
     history = [
         chance.choice(CHANGES).format(**{name: chance.choice(values) for name, values in VALUES.items()})
@@ -291,7 +294,7 @@ def test_after_any_history_a_host_is_as_after_a_fresh_start(lab, seed):
     print(*history, sep="\n")
     veteran, fresh = (Sidecar(lab, lab[name], GROUPS) for name in "ab")
     for member in (veteran, fresh):
-        member.host.namespace.run("sh", "-c", "; ".join(PLUG.format(card=card) for card in VALUES["card"]))
+        member.host.namespace.run("sh", "-c", "; ".join(PLUG.format(nic=nic) for nic in VALUES["nic"]))
         member.host.namespace.ip(
             "link del eth0",
             "link add br0 up type bridge",
@@ -304,20 +307,19 @@ def test_after_any_history_a_host_is_as_after_a_fresh_start(lab, seed):
     fresh.host.namespace.run("sh", "-c", "\n".join(history), check=False)
     veteran.status()  # It has seen all changes when it answers.
     veteran.request("undemote")  # It has saved its state when it answers.
-    shutil.copytree(
-        veteran.state_dir, fresh.state_dir, ignore=shutil.ignore_patterns("routes*", "*.new")
-    )  # A restart knows the last subnets.
+    # A restart knows the last subnets.
+    shutil.copytree(veteran.state_dir, fresh.state_dir, ignore=shutil.ignore_patterns("routes*", "*.new"))
     fresh.start()
 
     def is_alike():
         waits = any(
             status["state"] == "BACKUP" and not status["demotion"]["excluded"] for status in fresh.status()["groups"]
         )
-        return not waits and picture(veteran) == picture(fresh)
+        return not waits and snapshot(veteran) == snapshot(fresh)
 
     try:
         wait_until(is_alike, 30, "both hosts are alike", every_s=0.5)
     except LabError:
-        assert picture(veteran) == picture(fresh), veteran.log()
+        assert snapshot(veteran) == snapshot(fresh), veteran.log()
         raise
     assert "internal error" not in veteran.log()

@@ -1,4 +1,7 @@
-"""Clients that send nothing learn of a failover, and connections that can go on do so. tests/unit/clients tests the times."""
+"""Clients that send nothing learn of a failover, and connections that can go on do so.
+
+tests/unit/clients tests the times.
+"""
 
 import contextlib
 import socket
@@ -406,7 +409,10 @@ def test_doctor_notes_a_firewall_that_drops_the_port(lab):
     lab["b"].namespace.run(
         "nft", "table inet wall { chain input { type filter hook input priority 0; tcp dport 9112 drop; }; }"
     )
-    code = "import sys; from carp_sidecar.doctor.client_port import *; print(*check_client_port([*zip('bc', sys.argv[1:])]))"
+    code = (
+        "import sys; from carp_sidecar.doctor.client_port import *; "
+        "print(*check_client_port([*zip('bc', sys.argv[1:])]))"
+    )
     said = lab["a"].namespace.run(
         "env", f"PYTHONPATH={SOURCES}", sys.executable, "-c", code, lab["b"].address(), lab["c"].address()
     )

@@ -32,7 +32,7 @@ def first_found(host):
     return found
 
 
-def signposts(host):
+def decoys(host):
     return [link["ifname"] for link in host.namespace.ip_json("link") if link["ifname"].startswith("carp0-")]
 
 
@@ -43,22 +43,22 @@ def test_calico_finds_on_a_master_what_it_finds_without_kubecarp(lab, mac):
     own = first_found(host)
     member = Sidecar(lab, host, [dual_stack(mac_address=mac)]).start()
     member.wait_state("MASTER")
-    assert not signposts(host)
+    assert not decoys(host)
     host.namespace.ip(CALICO, "address add 10.244.0.1/32 dev vxlan.calico")
-    wait_until(lambda: signposts(host) and first_found(host) == own, 15, "Calico finds the node's addresses")
+    wait_until(lambda: decoys(host) and first_found(host) == own, 15, "Calico finds the node's addresses")
     for family in ("-4", "-6"):
         assert "carp0-" not in host.namespace.run("ip", family, "route", "show", "table", "all")
     for address in (VIP4, VIP6, host.address(), host.address(6)):
         lab.client.namespace.run("ping", "-c1", "-w10", address)
     host.namespace.ip("link add storage type bridge", "address add 10.88.0.1/25 dev storage")
-    wait_until(lambda: first_found(host) == own | {4: "10.88.0.1/25"}, 15, "the signpost follows")
+    wait_until(lambda: first_found(host) == own | {4: "10.88.0.1/25"}, 15, "the decoy follows")
     assert member.stop() == 0
-    assert not signposts(host)
+    assert not decoys(host)
     assert host.namespace.run("sysctl", "-n", "net.ipv4.conf.eth0.arp_ignore").strip() == "0"
 
 
 @pytest.mark.acceptance
-def test_each_sidecar_has_a_signpost_before_calico_starts_again_and_only_while_it_needs_one(lab):
+def test_each_sidecar_has_a_decoy_before_calico_starts_again_and_only_while_it_needs_one(lab):
     host = lab["a"]
     own = first_found(host)
     host.namespace.ip(CALICO)
@@ -66,17 +66,17 @@ def test_each_sidecar_has_a_signpost_before_calico_starts_again_and_only_while_i
     static = Sidecar(
         lab, host, [group("api", 2, addresses=["10.77.0.101"])], name="static", probe_port=9113, metrics_address=""
     ).start()
-    wait_until(lambda: len(signposts(host)) == 2, 15, "both have one")
+    wait_until(lambda: len(decoys(host)) == 2, 15, "both have one")
     static.stop()
     wait_until(lambda: json.loads((member.state_dir / "state.json").read_text())["calico"], 15, "Calico is on the disk")
     member.kill_all()
     host.namespace.ip("link delete vxlan.calico")
     member.start().wait_state("MASTER")
-    wait_until(lambda: len(signposts(host)) == 1 and first_found(host) == own, 15, "it is replaced")
+    wait_until(lambda: len(decoys(host)) == 1 and first_found(host) == own, 15, "it is replaced")
     member.configure([group(virtual_mac=False)])
     member.request("reload")
     member.wait_state("MASTER")
-    wait_until(lambda: not signposts(host), 15, "the card is free")
+    wait_until(lambda: not decoys(host), 15, "the NIC is free")
     assert first_found(host) == own
 
 
@@ -96,7 +96,7 @@ def test_without_ipv6_auto_leaves_the_virtual_mac_when_calico_appears(lab):
     member.wait_for(lambda web: "Calico" in str(web["warnings"]), "says why it has the MAC of the interface")
     wait_until(lambda: first_found(host) == own, 15, "Calico finds the node's address")
     lab.client.namespace.run("ping", "-c1", "-w10", VIP4)
-    assert not signposts(host)
+    assert not decoys(host)
 
 
 @pytest.mark.parametrize("ipv6", [True, False])
@@ -132,15 +132,15 @@ def test_a_node_without_devices_of_calico_is_known_by_its_rules(lab, rules):
     own = first_found(host)
     Sidecar(lab, host, [dual_stack()]).start().wait_state("MASTER")
     host.namespace.run(*rules.split())
-    wait_until(lambda: signposts(host) and first_found(host) == own, 20, "Calico finds the node's addresses")
+    wait_until(lambda: decoys(host) and first_found(host) == own, 20, "Calico finds the node's addresses")
 
 
 @pytest.mark.acceptance
-def test_the_signpost_shows_what_calico_makes_of_unusual_addresses(lab):
+def test_the_decoy_shows_what_calico_makes_of_unusual_addresses(lab):
     host = lab["a"]
     host.namespace.ip(CALICO)
     Sidecar(lab, host, [dual_stack()]).start().wait_state("MASTER")
-    wait_until(lambda: signposts(host), 15, "there is a signpost")
+    wait_until(lambda: decoys(host), 15, "there is a decoy")
     host.namespace.ip("address add fd77::51/64 dev eth0 nodad")
     wait_until(lambda: first_found(host)[6] == "fd77::51/64", 15, "it shows the newest IPv6 address")
     host.namespace.ip("link add vpn type bridge", "address add 10.8.0.6 peer 10.8.0.0/24 dev vpn")
@@ -159,7 +159,7 @@ def test_the_log_has_the_remedy_if_new_devices_get_no_ipv6(lab):
     member.wait_logged("net.ipv6.conf.default.disable_ipv6")
     host.namespace.sysctl("net.ipv6.conf.default.disable_ipv6", 0)
     member.wait_state("MASTER")
-    wait_until(lambda: signposts(host) and first_found(host)[6] == "fd77::1/64", 15, "the remedy works")
+    wait_until(lambda: decoys(host) and first_found(host)[6] == "fd77::1/64", 15, "the remedy works")
 
 
 @pytest.mark.slow
@@ -213,8 +213,7 @@ def test_a_router_advertisement_does_not_reach_the_device_of_the_virtual_mac(lab
         router.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b"eth0")
         router.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, 255)
         router.sendto(bytes.fromhex("86000000 40000708") + bytes(8), ("ff02::1", 0))
-    wait_until(lambda: "eth0" in host.run("ip", "-6", "route", "show", "default"), 15, "the card has a default route")
-    lab.client.namespace.run(
-        "ping", "-c1", "-w10", VIP6
-    )  # Its solicitation waits in the same queue as the advertisement.
+    wait_until(lambda: "eth0" in host.run("ip", "-6", "route", "show", "default"), 15, "the NIC has a default route")
+    # Its solicitation waits in the same queue as the advertisement.
+    lab.client.namespace.run("ping", "-c1", "-w10", VIP6)
     assert "carp" not in host.run("ip", "-6", "route", "show", "default")

@@ -1,4 +1,4 @@
-"""What the sidecar relies on, checked on Linux and on the kernel in memory of tests/virtual, so that the two cannot drift apart."""
+"""The kernel behaviour that the sidecar relies on is the same in Linux and in the fake kernel of tests/virtual."""
 
 import asyncio
 import errno
@@ -121,7 +121,10 @@ class Asker:
         self._sockets.close()
 
     async def macs(self, address):
-        """Those that answer for the address. The host answers in order, so its answer for its own address comes after them."""
+        """Those that answer for the address.
+
+        The host answers in order, so its answer for its own address comes after them.
+        """
         self.heard.clear()
         self._prober.ask_address(address)
         self._prober.ask_address(OWN)

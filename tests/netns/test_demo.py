@@ -25,7 +25,7 @@ WITHOUT_RIGHTS = ["unshare", "--user", "--map-user=1000", "--map-group=1000", "-
 AS_NOBODY = ["setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups", "--", "env"]
 """With env, because setpriv itself keeps the rights of root until it executes something."""
 NO_NAMESPACES = [*IN_A_USER_NAMESPACE, "sh", "-c", 'echo 0 >/proc/sys/user/max_net_namespaces && exec "$@"', "sh"]
-PATIENCE_S = 100
+TIMEOUT_S = 100
 
 
 @pytest.fixture
@@ -79,9 +79,9 @@ def test_interrupted_it_leaves_nothing(left: Path) -> None:
             assert "SIMULATED" not in line
         assert socket.if_nameindex() == interfaces
         demo.terminate()
-        _, complaint = demo.communicate(timeout=PATIENCE_S)
+        _, stderr = demo.communicate(timeout=TIMEOUT_S)
     assert demo.returncode == 128 + signal.SIGTERM
-    assert complaint == "kubecarp: The demo was interrupted and has removed everything it had started.\n"
+    assert stderr == "kubecarp: The demo was interrupted and has removed everything it had started.\n"
 
 
 @pytest.mark.slow
@@ -94,7 +94,7 @@ def test_on_a_terminal_it_draws_and_gives_the_screen_back(left: Path) -> None:
         shown = read_until(ours, "replies for 10.0.0.100", "● MASTER")
         demo.send_signal(signal.SIGINT)
         shown += read_until(ours, "interrupted")
-        assert demo.wait(PATIENCE_S) == 130
+        assert demo.wait(TIMEOUT_S) == 130
     os.close(ours)
     assert (
         shown.index("\x1b[?1049h") < shown.index("● MASTER") < shown.index("\x1b[?1049l") < shown.index("interrupted")
@@ -103,7 +103,7 @@ def test_on_a_terminal_it_draws_and_gives_the_screen_back(left: Path) -> None:
 
 def read_until(terminal: int, *texts: str) -> str:
     """What appears on a terminal until all ``texts`` have, in any order."""
-    shown, deadline = b"", time.monotonic() + PATIENCE_S
+    shown, deadline = b"", time.monotonic() + TIMEOUT_S
     while not all(text.encode() in shown for text in texts):
         assert time.monotonic() < deadline, shown.decode()
         if select.select([terminal], [], [], 1)[0]:
@@ -122,9 +122,9 @@ def test_without_namespaces_it_is_simulated_and_installs_nothing(left: Path) -> 
         while "gets replies from a" not in demo.stdout.readline():
             assert demo.poll() is None
         demo.send_signal(signal.SIGINT)
-        _, complaint = demo.communicate(timeout=PATIENCE_S)
+        _, stderr = demo.communicate(timeout=TIMEOUT_S)
     assert demo.returncode == 130
-    assert complaint.count("\n") == 1
+    assert stderr.count("\n") == 1
 
 
 @pytest.mark.usefixtures("real_root")
@@ -133,7 +133,7 @@ def test_make_demo_gives_an_ordinary_user_the_packages_for_real_sidecars() -> No
     """A script stands in for the Python of the virtual environment and shows how it was started."""
     if (
         subprocess.run(
-            [*AS_NOBODY, "unshare", "--user", "true"], capture_output=True, timeout=PATIENCE_S, check=False
+            [*AS_NOBODY, "unshare", "--user", "true"], capture_output=True, timeout=TIMEOUT_S, check=False
         ).returncode
         != 0
     ):
@@ -150,7 +150,7 @@ def test_make_demo_gives_an_ordinary_user_the_packages_for_real_sidecars() -> No
         (folder / "venv/.base").touch()
         folder.chmod(0o755)
         command = [*AS_NOBODY, "tests/setup.sh", "demo", "venv"]
-        shown = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+        shown = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
     assert (shown.stdout, shown.stderr) == ("65534 -m carp_sidecar demo\n", "")
 
 
@@ -180,7 +180,10 @@ def test_with_the_ip_of_busybox_it_names_the_package(left, tmp_path):
 
 @pytest.mark.slow
 def test_without_a_writable_folder_it_names_tmpdir():
-    read_only = 'for d in /tmp /var/tmp; do mount --rbind $d $d && mount -o remount,bind,ro $d || exit; done; cd /tmp && exec "$@"'
+    read_only = (
+        "for d in /tmp /var/tmp; do mount --rbind $d $d && mount -o remount,bind,ro $d || exit; done; "
+        'cd /tmp && exec "$@"'
+    )
     command = ["unshare", "--user", "--map-root-user", "--mount", "sh", "-c", read_only, "sh", *DEMO]
     assert "set TMPDIR" in why_simulated(command, environment(Path("/tmp")))
 

@@ -1,4 +1,7 @@
-"""The process of the detour finds dead hosts on a real network, and says where it cannot work. No sidecar runs on any host."""
+"""The process of the detour finds dead hosts on a real network, and says where it cannot work.
+
+No sidecar runs on any host.
+"""
 
 from ipaddress import ip_address
 

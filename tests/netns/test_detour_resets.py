@@ -131,7 +131,10 @@ def test_a_bad_packet_does_not_end_a_connection_of_a_spread_address():
     with running(Setup(2, "spread")) as service:
         client = service.lab.client.namespace
         (connection,) = connections_to(service, "b", 1)
-        shift = "table ip bad { chain sent { type filter hook postrouting priority 0; tcp flags psh tcp sequence set 0x%x counter; }; }"
+        shift = (
+            "table ip bad { chain sent { type filter hook postrouting priority 0; "
+            "tcp flags psh tcp sequence set 0x%x counter; }; }"
+        )
         for sequence in (0x10000000, 0x90000000):  # At least one of them is far beyond the window.
             client.run("nft", shift % sequence)
             connection.send(b"?")

@@ -64,7 +64,10 @@ def wait_shares(nodes, master, serving, **left_out):
 
 
 def served(nodes, expected, kind=TCP, **options):
-    """New connections to both addresses, each with the node that answers it. Together they reach exactly the expected nodes."""
+    """New connections to both addresses, each with the node that answers it.
+
+    Together they reach exactly the expected nodes.
+    """
     found = {}
     for address in ADDRESSES:
         connections = [nodes.connect(address, kind, **options) for _ in range(COUNT)]
@@ -205,7 +208,8 @@ def test_pods_and_closed_ports_stay_with_the_master(lab, nodes):
     wait_shares(nodes, "a", "bc")
     lab["a"].namespace.run(
         "nft",
-        "add chain ip kube-proxy pods { type nat hook postrouting priority 100; }; add rule ip kube-proxy pods oif pod masquerade",
+        "add chain ip kube-proxy pods { type nat hook postrouting priority 100; }; "
+        "add rule ip kube-proxy pods oif pod masquerade",
     )
     assert ask(nodes.connect(VIP4, origin=lab["pod-a"].namespace)) == "a"
     for address in ADDRESSES:
@@ -228,17 +232,15 @@ def test_a_node_gets_no_slots_unless_packets_reach_it_and_its_rules(lab, nodes):
     spread(nodes)
     wait_shares(nodes, "a", "abc")
 
-    lab["b"].namespace.ip(
-        "route replace default via 10.244.0.2"
-    )  # With its strict rp_filter, b drops distant clients now.
-    nodes.detours["a"].wait(lambda status: "Filtered" in str(status.get("spread")), "b fails the trial")
+    # With its strict rp_filter, b drops distant clients now.
+    lab["b"].namespace.ip("route replace default via 10.244.0.2")
+    nodes.detours["a"].wait(lambda status: "Filtered" in str(status.get("spread")), "b fails the path probe")
     lab["b"].namespace.sysctl("net.ipv4.conf.eth0.rp_filter", 2)
     wait_shares(nodes, "a", "abc")
 
     nodes.stop("b", REPLACED)
-    lab["b"].namespace.run(
-        "nft", "delete table ip kubecarp-older; delete table ip6 kubecarp-older"
-    )  # as with an older kubecarp
+    # as with an older kubecarp
+    lab["b"].namespace.run("nft", "delete table ip kubecarp-older; delete table ip6 kubecarp-older")
     assert "kubecarp-slots" not in nodes.rules("b")
     wait_shares(nodes, "a", "ac", b="NoDetour")
     served(nodes, "ac")

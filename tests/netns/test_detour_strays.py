@@ -79,7 +79,8 @@ def test_a_packet_goes_round_once_although_routers_lie_on_its_way_back(lab):
         "nft",
         "-f",
         "-",
-        stdin=f"table inet routers {{ chain three {{ type filter hook postrouting priority 0; {rules} tcp dport 80 drop; }}; }}",
+        stdin=f"table inet routers {{ chain three {{ type filter hook postrouting priority 0; "
+        f"{rules} tcp dport 80 drop; }}; }}",
     )
     send_strays(lab.client.namespace, port=81)  # No Service has it, so these stay with the master.
     send_strays(lab.client.namespace)

@@ -38,7 +38,9 @@ def state_disk(lab: Lab) -> Iterator[Disk]:
 
 @pytest.mark.acceptance
 def test_a_check_on_a_file_server_that_is_gone_fails_and_holds_no_election_up(lab: Lab) -> None:
-    """Every host that has the check would fall silent at once: where the program cannot even be started, nobody else may wait for it."""
+    """Every host that has the check would fall silent at once: where the program cannot even be started, nobody else
+    may wait for it.
+    """
     path = lab.directory / "share"
     check = {
         "name": "share",

@@ -1,4 +1,7 @@
-"""The kernel lease: a master that hangs is silent before its successor speaks, and nothing that is not its own is ever dropped."""
+"""The fence silences a hung master before its successor takes over, and never drops unrelated packets.
+
+The fence is a lease in the kernel that the master has to renew.
+"""
 
 import contextlib
 import errno
@@ -28,14 +31,19 @@ table inet services {{
   chain output {{ type nat hook output priority -100; ip daddr {VIP4} dnat ip to %s; }}
 }}
 """
-"""What kube-proxy does on every node for an external address: whoever sends to it reaches an endpoint, here the node itself."""
+"""What kube-proxy does on every node for an external address: whoever sends to it reaches an endpoint, here the node
+itself.
+"""
 BUSY = """
 table ip busy
 delete table ip busy
 table ip busy {
 %s}
 """
-"""A transaction of 20 000 chains, as kube-proxy commits them for some thousand Services. It takes the kernel half a second."""
+"""A transaction of 20 000 chains, as kube-proxy commits them for some thousand Services.
+
+It takes the kernel half a second.
+"""
 BUSY_S = 5.0
 
 
@@ -51,7 +59,7 @@ def fenced(*members: Sidecar) -> None:
 
 
 def pings(host: Host, address: str = VIP4) -> bool:
-    """Whether one of three questions is answered."""
+    """Whether one of three probes is answered."""
     return ", 0 received" not in host.namespace.run("ping", "-c3", "-i0.05", "-W0.3", "-n", address, check=False)
 
 
@@ -92,7 +100,9 @@ def test_a_stopped_master_is_silent_before_its_successor_answers(
 @pytest.mark.timing
 @pytest.mark.acceptance
 def test_a_stopped_master_falls_silent_in_both_families_at_once(lab: Lab, goal) -> None:
-    """When the lease ends, and not one family sooner: what the other says then would draw the packets of both to this host."""
+    """When the lease ends, and not one family sooner: what the other says then would draw the packets of both to this
+    host.
+    """
     first, second = start_cluster(lab, addresses=[VIP4, VIP6], advertisement_interval="1s")
     fenced(first)
     hosts = [first.host, second.host]
@@ -310,7 +320,10 @@ Fence._is_installed = in_place
 sys.argv = sys.argv[3:]
 runpy.run_module("carp_sidecar", run_name="__main__")
 """
-"""The sidecar, with a flush between its first write and its look at the result. From outside, only chance hits the moment."""
+"""The sidecar, with a flush between its first write and its look at the result.
+
+From outside, only chance hits the moment.
+"""
 
 
 @pytest.mark.slow
@@ -396,9 +409,8 @@ def test_without_nftables_the_lifetime_has_to_do_and_who_requires_more_abstains(
     profile = json.loads(seccomp.PROFILE.read_text())
     for rule in profile["syscalls"]:
         if rule.get("comment") == "AF_NETLINK":
-            rule["args"].append(
-                {"index": 2, "value": 0, "op": "SCMP_CMP_EQ"}
-            )  # NETLINK_ROUTE; a kernel without NETLINK_NETFILTER
+            # NETLINK_ROUTE; a kernel without NETLINK_NETFILTER
+            rule["args"].append({"index": 2, "value": 0, "op": "SCMP_CMP_EQ"})
     path = tmp_path / "profile.json"
     path.write_text(json.dumps(profile))
     groups = [group("auto", 1, **STEADY), group("required", 2, addresses=["10.77.0.102"], fence="Required", **STEADY)]
@@ -429,7 +441,9 @@ def test_a_member_that_requires_a_fence_and_has_it_takes_part(lab: Lab) -> None:
 def test_who_hands_over_answers_packets_and_leaves_it_to_the_successor_to_say_where_the_address_is(
     lab: Lab, virtual_mac: bool, fence: str, address: str, goal
 ) -> None:
-    """An answer after the successor's would take switches and clients back to a host that is about to let go. Here nobody succeeds.
+    """An answer after the successor's would take switches and clients back to a host that is about to let go.
+
+    Here nobody succeeds.
 
     Nor does a member answer that has no lease.
     """
@@ -478,7 +492,10 @@ def test_a_master_that_hangs_in_a_handover_answers_packets_but_no_arp(lab: Lab) 
 
 @pytest.mark.slow
 def test_what_a_killed_master_left_is_not_answered_for_when_its_group_is_gone(lab: Lab) -> None:
-    """The operator gave the group to other hosts meanwhile, or the agent has not written it yet. The addresses would live for minutes."""
+    """The operator gave the group to other hosts meanwhile, or the agent has not written it yet.
+
+    The addresses would live for minutes.
+    """
     (member,) = start_cluster(lab, 1, virtual_mac=False, addresses=[VIP4, VIP6], **STEADY)
     member.wait_long_lifetimes(VIP4, VIP6)
     member.kill_all()

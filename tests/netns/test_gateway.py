@@ -1,4 +1,4 @@
-"""The two NAT gateways of examples/gateway, with a host behind them: both addresses are on one gateway, and connections outlive it."""
+"""The two NAT gateways of examples/gateway keep both addresses together, and connections survive a failover."""
 
 import contextlib
 import socket

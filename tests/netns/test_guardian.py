@@ -174,7 +174,9 @@ def test_whoever_is_told_to_stop_the_addresses_are_handed_over_once(lab: Lab, st
 
 
 def test_nothing_is_left_of_a_killed_sidecar_whose_groups_have_no_device_of_their_own(lab: Lab) -> None:
-    """The guardian has nothing to set down for the first group, and must still set down the device of the second and remove the fence."""
+    """The guardian has nothing to set down for the first group, and must still set down the device of the second and
+    remove the fence.
+    """
     before = left_on(lab["a"])
     groups = [group(virtual_mac=False, **STEADY), group("mail", 2, addresses=["10.77.0.101"], **STEADY)]
     member = Sidecar(lab, lab["a"], groups).start()

@@ -1,4 +1,7 @@
-"""Health checks of the ways out of a host, with a second and a third network behind the members. Other checks: ``test_operations.py``."""
+"""Health checks of the ways out of a host, with a second and a third network behind the members.
+
+Other checks: ``test_operations.py``.
+"""
 
 import time
 

@@ -1,4 +1,4 @@
-"""A pod with hostPorts, set up by the real CNI plugin portmap, beside a Service at an address with closed host ports."""
+"""hostPorts of the real CNI plugin portmap, beside a Service at an address with closed host ports."""
 
 import contextlib
 import json
@@ -107,7 +107,9 @@ class Node(contextlib.ExitStack):
     def proxy_with_nftables(self):
         for family, address, target in (("ip", VIP4, PODS[4]), ("ip6", VIP6, f"[{PODS[6]}]")):
             rules = f"""table {family} kube-proxy {{
-              chain services {{ {family} daddr {address} tcp dport {SERVICE_PORT} dnat to {target}:{TARGETS["service"]}; }}
+              chain services {{
+                {family} daddr {address} tcp dport {SERVICE_PORT} dnat to {target}:{TARGETS["service"]}
+              }}
               chain prerouting {{ type nat hook prerouting priority -100; jump services; }}
               chain output {{ type nat hook output priority -100; jump services; }}
             }}"""

@@ -42,7 +42,9 @@ def announcements(frames: list[Frame], address: str) -> list[Frame]:
 @BOTH_MACS
 @pytest.mark.acceptance
 def test_hosts_that_check_the_way_back_answer(lab: Lab, virtual_mac: bool) -> None:
-    """Where rp_filter is strict for all interfaces, as many distributions have it; and the hosts' own addresses stay reachable."""
+    """Where rp_filter is strict for all interfaces, as many distributions have it; and the hosts' own addresses stay
+    reachable.
+    """
     for host in lab.members():
         for scope in ("all", "default", "eth0"):
             host.namespace.sysctl(f"net.ipv4.conf.{scope}.rp_filter", 1)
@@ -59,7 +61,7 @@ def test_hosts_that_check_the_way_back_answer(lab: Lab, virtual_mac: bool) -> No
         ttls = prober.stop().ttls  # for some milliseconds both answer
         assert (ttls[0], ttls[-1]) == (first.host.ttl, second.host.ttl)
         assert own.stop().unanswered == 0, "the host's own address is there all the time"
-    wait_until(lambda: second.group()["since_s"] > BURST_S, 15, "no announcement answers a question by chance")
+    wait_until(lambda: second.group()["since_s"] > BURST_S, 15, "no announcement answers a probe by chance")
     lab["c"].namespace.run("ping", "-c", "1", "-W", "5", VIP4)
 
 
@@ -100,13 +102,15 @@ def test_the_virtual_mac_on_a_bridge(lab: Lab) -> None:
 
 @pytest.mark.acceptance
 def test_the_whole_segment_goes_and_comes_back(lab: Lab) -> None:
-    """Every host loses its carrier at once, for longer than the dead time: afterwards one of them answers, without anybody's help."""
+    """Every host loses its carrier at once, for longer than the dead time: afterwards one of them answers, without
+    anybody's help.
+    """
     members = start_cluster(lab, 3, **STEADY)
     for member in members:
         lab.unplug(member.host)
     for member in members:
         member.wait_state("INIT")
-        wait_until(lambda host=member.host: not host.held_addresses(), 15, "nobody has the address")  # type: ignore[misc]
+        wait_until(lambda host=member.host: not host.held_addresses(), 15, "nobody has the address")
     for member in members:
         lab.heal(member.host)
     master = wait_single_master(members)
@@ -132,7 +136,9 @@ def test_a_short_flap_of_the_masters_link_is_announced(lab: Lab) -> None:
 
 @pytest.mark.slow
 def test_an_announcement_comes_in_both_forms_from_the_groups_interface_alone(lab: Lab) -> None:
-    """Request and reply, because routers believe one or the other; the frame's sender and that of the ARP in it are the same."""
+    """Request and reply, because routers believe one or the other; the frame's sender and that of the ARP in it are the
+    same.
+    """
     other = lab.segment("other")
     for name, number in (("a", 1), ("client", 200)):
         lab.plug_in(lab[name], other, "eth1", f"10.78.0.{number}/24")
@@ -152,7 +158,9 @@ def test_an_announcement_comes_in_both_forms_from_the_groups_interface_alone(lab
 
 @pytest.mark.slow
 def test_unicast_peers_keep_the_virtual_mac_known_to_the_switch(lab: Lab) -> None:
-    """Adverts to peers come from the host's own MAC: what the switch learns from are the announcements, at a takeover and every minute."""
+    """Adverts to peers come from the host's own MAC: what the switch learns from are the announcements, at a takeover
+    and every minute.
+    """
     peers = [lab["a"].address(), lab["b"].address()]
     with Capture(lab["b"].namespace, "eth0") as wire:
         first, second = start_cluster(lab, vhid=VHID, peers={"mode": "Unicast", "addresses": peers}, **STEADY)
@@ -196,7 +204,7 @@ def test_a_demotion_by_hand_outlives_a_restart(lab: Lab) -> None:
 
 
 @pytest.mark.slow
-def test_what_a_stranger_on_the_segment_reaches_of_a_host(lab: Lab) -> None:
+def test_what_another_host_on_the_segment_reaches_of_a_host(lab: Lab) -> None:
     """One port in UDP and TCP, and nothing of metrics and control."""
     (first,) = start_cluster(lab, 1, addresses=[VIP4, VIP6], **STEADY)
     wait_until(lambda: answers(first.host, "127.0.0.1"), 15, "the metrics are served on the host")
@@ -251,7 +259,10 @@ def test_a_group_on_an_interface_that_is_a_macvlan_itself(lab: Lab, in_a_contain
 
 @pytest.mark.slow
 def test_groups_follow_their_subnet_to_another_interface(lab: Lab) -> None:
-    """baremetal-runtimecfg #213: an administrator puts the address of the host on a new bridge, say. At boot, DHCP may be late."""
+    """baremetal-runtimecfg #213: an administrator puts the address of the host on a new bridge, say.
+
+    At boot, DHCP may be late.
+    """
     other = lab.segment("other")
     for name in ("a", "b", "client"):
         lab.plug_in(lab[name], other, "eth1")

@@ -1,4 +1,4 @@
-"""Netlink and address plans on a real kernel: devices, addresses, leases, settings and what is heard of them."""
+"""Netlink and address plans on a real kernel: devices, addresses, leases, settings and their notifications."""
 
 import asyncio
 import errno

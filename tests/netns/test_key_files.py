@@ -1,4 +1,4 @@
-"""Keys as containers get them: on a read-only mount, with the mode and the owner that Docker, Compose or Kubernetes chose."""
+"""Key files on a read-only mount, with the modes and owners that Docker, Compose and Kubernetes give them."""
 
 import os
 import sys

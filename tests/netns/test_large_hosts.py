@@ -1,4 +1,7 @@
-"""Adverts come first, and work grows with the groups concerned. These tests count work. ``make bench-hosts`` times it."""
+"""On a host with many groups, adverts have priority, and a change costs work only for the groups that it affects.
+
+These tests count work. ``make bench-hosts`` times it.
+"""
 
 import os
 import sys

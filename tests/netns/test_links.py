@@ -21,7 +21,10 @@ TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x0001, 0x1000  # linux/if_tun.h
 
 @pytest.fixture
 def lab() -> Iterator[Lab]:
-    """Hosts a and b, which also have a cable between them. When it breaks, or one of them dies, the other one has no carrier."""
+    """Hosts a and b, which also have a cable between them.
+
+    When it breaks, or one of them dies, the other one has no carrier.
+    """
     with Lab.simple(2) as network:
         cable = network.segment("cable")
         for number, name in enumerate("ab", 1):

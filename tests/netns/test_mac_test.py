@@ -1,4 +1,7 @@
-"""The test for virtual MACs on a real kernel. Its verdict stays, so neither a busy sidecar nor a late or unusual answer may change it."""
+"""The test for virtual MACs on a real kernel.
+
+Its result stays, so neither a busy sidecar nor a late or unusual answer may change it.
+"""
 
 import asyncio
 import sys
@@ -20,11 +23,11 @@ wire.bind(("eth0", 0x0806))
 mac = wire.getsockname()[4]
 print("ready", flush=True)
 while True:
-    question = wire.recv(64)
-    asker = question[22:28]
-    if question[38:42] == own and asker.hex(":").startswith(sys.argv[3]):
+    request = wire.recv(64)
+    asker = request[22:28]
+    if request[38:42] == own and asker.hex(":").startswith(sys.argv[3]):
         time.sleep(0.002)
-        wire.send(asker + mac + question[12:20] + bytes([0, 2]) + mac + own + asker + target)
+        wire.send(asker + mac + request[12:20] + bytes([0, 2]) + mac + own + asker + target)
 """
 
 
@@ -53,7 +56,7 @@ def ignore_arp(host):
 
 
 def answer_probes(lab, host, *, target="0.0.0.0", only_from=""):
-    """Instead of the kernel, whose answer would be there before the question is sent."""
+    """Instead of the kernel, whose answer would be there before the request is sent."""
     ignore_arp(host)
     command = [sys.executable, "-c", ANSWERER, host.address(), target, only_from]
     with host.namespace.start(command, lab.directory / "answerer.log", pipe=True).stdout as output:
@@ -61,7 +64,7 @@ def answer_probes(lab, host, *, target="0.0.0.0", only_from=""):
 
 
 @pytest.fixture
-def obstacle(lab, monkeypatch):
+def mac_error(lab, monkeypatch):
     """Runs the test on the host a. Only a thread enters that host, so the routes in /proc/net are not its own."""
 
     def find(members, *, gateway=None, turn_s=0.0):
@@ -79,26 +82,26 @@ def obstacle(lab, monkeypatch):
     return find
 
 
-def test_a_member_that_answers_only_the_last_search_is_still_asked(lab, obstacle):
-    assert obstacle(Members(None, None, None, None, lab["b"])) == ""
+def test_a_member_that_answers_only_the_last_search_is_still_asked(lab, mac_error):
+    assert mac_error(Members(None, None, None, None, lab["b"])) == ""
 
 
-def test_the_search_goes_on_while_the_first_member_is_silent(lab, obstacle):
+def test_the_search_goes_on_while_the_first_member_is_silent(lab, mac_error):
     ignore_arp(lab["b"])
-    assert "tested with 10.77.0.2" in obstacle(Members(lab["b"]))
-    assert obstacle(Members(lab["b"], lab.client)) == ""
+    assert "tested with 10.77.0.2" in mac_error(Members(lab["b"]))
+    assert mac_error(Members(lab["b"], lab.client)) == ""
 
 
 @pytest.mark.timing
 @pytest.mark.acceptance
-def test_a_sidecar_that_is_busy_for_longer_than_a_round_loses_no_answer(lab, obstacle):
+def test_a_sidecar_that_is_busy_for_longer_than_a_round_loses_no_answer(lab, mac_error):
     answer_probes(lab, lab["b"])
-    assert obstacle(Members(lab["b"]), turn_s=0.06) == ""
+    assert mac_error(Members(lab["b"]), turn_s=0.06) == ""
 
 
 @pytest.mark.timing
 @pytest.mark.acceptance
-def test_a_filter_is_found_if_the_gateway_names_itself_as_the_target_of_its_answer(lab, obstacle):
+def test_a_filter_is_found_if_the_gateway_names_itself_as_the_target_of_its_answer(lab, mac_error):
     add_router(lab)
     answer_probes(lab, lab["router"], target=ROUTER, only_from=lab["a"].port().mac)
-    assert f"tested with the gateway {ROUTER}" in obstacle(Members(lab["b"]), gateway=ROUTER, turn_s=0.06)
+    assert f"tested with the gateway {ROUTER}" in mac_error(Members(lab["b"]), gateway=ROUTER, turn_s=0.06)

@@ -1,4 +1,4 @@
-"""Daily business with real sidecars: commands, hooks, metrics and bad files."""
+"""Everyday operation of real sidecars: commands, hooks, metrics and invalid files."""
 
 import json
 import stat
@@ -26,7 +26,9 @@ def last_line(path: Path) -> str:
 
 @pytest.mark.slow
 def test_the_hook_of_a_killed_sidecar_does_not_go_on(lab: Lab) -> None:
-    """It would end after the call that says BACKUP, and whoever believes the last one would take this host for the master."""
+    """It would end after the call that says BACKUP, and whoever believes the last one would take this host for the
+    master.
+    """
     told, script = lab.directory / "told", lab.directory / "hook"
     script.write_text(f'#!/bin/sh\necho $5 >> {told}\n[ "$5" = MASTER ] && sleep 60\necho "$5 ends" >> {told}\n')
     script.chmod(script.stat().st_mode | stat.S_IXUSR)
@@ -55,7 +57,10 @@ def test_demote_and_undemote_by_command(lab: Lab) -> None:
 @pytest.mark.slow
 def test_a_full_disk_is_survived_and_said(lab: Lab) -> None:
     member = Sidecar(lab, lab["a"], [group()])
-    full = f'mkdir -p {member.state_dir} && mount -t tmpfs -o size=4k none {member.state_dir} && yes > {member.state_dir}/fill; exec "$@"'
+    full = (
+        f"mkdir -p {member.state_dir} && mount -t tmpfs -o size=4k none {member.state_dir} && "
+        f'yes > {member.state_dir}/fill; exec "$@"'
+    )
     member.start(under=["unshare", "--mount", "sh", "-c", full, "sh"]).wait_state("MASTER")
     member.wait_logged("was not written: No space left on device")
     assert str(member.state_dir) in member.log()
@@ -134,7 +139,7 @@ def test_a_page_says_who_is_master_and_does_not_lie_after_a_pause(lab: Lab) -> N
     second.wait_state("MASTER")
     with ThreadPoolExecutor() as threads:
         asked = threads.submit(is_master, first.host)
-        time.sleep(0.3)  # the question waits in the kernel
+        time.sleep(0.3)  # the request waits in the kernel
         first.thaw()
         assert asked.result()[0] == 503
     assert is_master(second.host)[0] == 200

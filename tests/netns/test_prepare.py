@@ -16,7 +16,10 @@ from lab.sidecar import STEADY, VIP4, Sidecar, start_cluster
 pytestmark = pytest.mark.needs("netns")
 
 PORT = 80
-SERVER = f'import signal, socket; keep = socket.create_server(("", {PORT}), backlog=4096); print("listens", flush=True); signal.pause()'
+SERVER = (
+    f'import signal, socket; keep = socket.create_server(("", {PORT}), backlog=4096); '
+    'print("listens", flush=True); signal.pause()'
+)
 
 
 def executable(path: Path, *lines: str) -> str:

@@ -1,4 +1,4 @@
-"""The probes that are no echoes: new TCP connections and ARP questions. The bench of the cluster believes them."""
+"""The lab's TCP and ARP probes, on which the benchmarks of the cluster rely."""
 
 import contextlib
 import sys
@@ -14,7 +14,10 @@ pytestmark = [pytest.mark.needs("netns"), pytest.mark.acceptance]
 
 PORT = 8080
 ROUNDED_MS = 0.01
-LISTEN = f'import signal, socket; keep = socket.create_server(("", {PORT}), backlog=64); print("listens", flush=True); signal.pause()'
+LISTEN = (
+    f'import signal, socket; keep = socket.create_server(("", {PORT}), backlog=64); '
+    'print("listens", flush=True); signal.pause()'
+)
 
 
 @contextlib.contextmanager
@@ -44,25 +47,25 @@ def test_knocks_are_answered_while_somebody_listens_and_the_gap_is_as_long_as_he
     assert gap.ended
 
 
-def test_questions_are_answered_by_whoever_has_the_address(lab: Lab) -> None:
+def test_arp_probes_are_answered_by_whoever_has_the_address(lab: Lab) -> None:
     address = lab["a"].address()
-    with Prober(lab.client, address, every_ms=10, how=["--question"]) as questions:
-        questions.wait_answering()
-        assert questions.live["mac"] == lab["a"].port().mac
+    with Prober(lab.client, address, every_ms=10, how=["--question"]) as prober:
+        prober.wait_answering()
+        assert prober.live["mac"] == lab["a"].port().mac
         lab.cut(lab["a"])
-        questions.wait_silent()
+        prober.wait_silent()
         lab["b"].namespace.ip(f"addr add {address}/24 dev eth0")
-        questions.wait_answering()
-        assert questions.live["mac"] == lab["b"].port().mac
-        assert questions.stop().duplicates == 0
+        prober.wait_answering()
+        assert prober.live["mac"] == lab["b"].port().mac
+        assert prober.stop().duplicates == 0
 
 
-def test_two_hosts_with_one_address_answer_a_question_twice(lab: Lab) -> None:
+def test_two_hosts_with_one_address_answer_an_arp_probe_twice(lab: Lab) -> None:
     address = lab["a"].address()
-    with Prober(lab.client, address, every_ms=10, how=["--question"]) as questions:
-        questions.wait_answering()
+    with Prober(lab.client, address, every_ms=10, how=["--question"]) as prober:
+        prober.wait_answering()
         lab["b"].namespace.ip(f"addr add {address}/24 dev eth0")
-        questions.wait_answering()
-        seen = questions.stop()
+        prober.wait_answering()
+        seen = prober.stop()
     assert seen.duplicates > 50
     assert seen.macs == {lab["a"].port().mac, lab["b"].port().mac}

@@ -1,4 +1,7 @@
-"""Routes and rules that follow the addresses: two gateways with one public address, the router of their provider, and a host beyond it."""
+"""Routes and rules follow the addresses.
+
+The network has two gateways with one public address, their provider's router, and a host beyond it.
+"""
 
 import socket
 from collections.abc import Callable
@@ -31,7 +34,10 @@ def routing(host: Host) -> str:
 
 
 def internet(lab: Lab) -> Host:
-    """Connect a and b to the provider c, without an address there. Each of them is the other's way out while it is a backup."""
+    """Connect a and b to the provider c, without an address there.
+
+    Each of them is the other's way out while it is a backup.
+    """
     wan, beyond = lab.segment("wan"), lab.segment("beyond")
     far = lab.host("far")
     lab.plug_in(lab["c"], wan, "eth1", f"{PROVIDER}/29")
@@ -95,7 +101,10 @@ def leaves_nothing(member: Sidecar, before: str) -> Callable[[], bool]:
 @pytest.mark.parametrize("virtual_mac", [True, False], ids=["virtual-mac", "interface-mac"])
 @pytest.mark.acceptance
 def test_two_gateways_share_one_public_address(lab: Lab, virtual_mac: bool) -> None:
-    """Whoever is master reaches the internet by the address. The other one goes out through the master, by its own unchanged routes."""
+    """Whoever is master reaches the internet by the address.
+
+    The other one goes out through the master, by its own unchanged routes.
+    """
     far = internet(lab)
     routes = [f"default via {PROVIDER} src {PUBLIC}", f"10.9.0.0/16 via {PROVIDER} table 100"]
     fields = WAN | {"routes": routes, "rules": [f"from {PUBLIC} table 100"], "virtual_mac": virtual_mac}

@@ -29,7 +29,7 @@ def test_nftables(lab):
         "iif { lo, eth0 } accept",
         'iifname { lo, "et*" } accept',
         "iifname vmap { eth0 : accept, lo : drop }",
-        "iifname @cards accept",
+        "iifname @nics accept",
         "tcp dport . iifname { 80 . eth0, 22 . lo } accept",
         'iifname . tcp dport { "eth*" . 80, lo . 22 } accept',
     ]
@@ -43,19 +43,19 @@ def test_nftables(lab):
         f"inet no{n}": rule for n, rule in enumerate(others)
     }
     rules |= {"ip out": "oifname eth0 accept", "bridge ports": matching[0], "inet kubecarp-pods": matching[0]}
-    cards = "set cards { type ifname; elements = { eth0 }; }"
+    nics = "set nics { type ifname; elements = { eth0 }; }"
     host, reader = lab["a"].namespace, Nftables()
     assert host.call(reader.read) == []
     host.run(
         "nft",
         "-f",
         "-",
-        stdin="".join(f"table {name} {{ {cards}; chain c {{ {rule}; }}; }}\n" for name, rule in rules.items()),
+        stdin="".join(f"table {name} {{ {nics}; chain c {{ {rule}; }}; }}\n" for name, rule in rules.items()),
     )
     expected = {f"the nftables table inet yes{number}" for number in range(len(matching))}
     assert naming_eth0(host, reader.read) == (expected, {"the nftables table ip out"})
     assert host.call(reader.read) is host.call(reader.read), "unchanged rules are not read again"
-    host.run("nft", "delete element inet yes8 cards { eth0 }")
+    host.run("nft", "delete element inet yes8 nics { eth0 }")
     assert naming_eth0(host, reader.read)[0] == expected - {"the nftables table inet yes8"}
 
 

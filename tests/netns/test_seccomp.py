@@ -1,4 +1,4 @@
-"""The seccomp profile: a sidecar lives its whole life under it without missing a call, and what it does not need is refused."""
+"""The seccomp profile allows every system call that a sidecar needs, and refuses the others."""
 
 import json
 import stat
@@ -20,17 +20,18 @@ pytestmark = [pytest.mark.needs("netns", "libseccomp"), pytest.mark.timeout(180)
 FALLBACKS = ("clone3(",)
 """A filter cannot look at the flags of clone3, so that runtimes refuse it; the C library then calls clone."""
 HOOK = """#!/bin/sh
-{program} -c 'import json, ssl, subprocess, threading; threading.Thread(target=print).start(); subprocess.run(["true"])' || exit 1
+{program} -c 'import json, ssl, subprocess, threading; threading.Thread(target=print).start()
+subprocess.run(["true"])' || exit 1
 echo "$@" | tr a-z A-Z | sort >> $0.told && cp $0.told $0.new && mv $0.new $0.last
 ls -l $0.told && timeout 5 sleep 0.01 && cat $0.last && rm -f $0.none
 """
 NEWER_NAMES = {
     "access": "faccessat", "alarm": "setitimer", "chmod": "fchmodat", "chown": "fchownat", "dup2": "dup3",
     "epoll_create": "epoll_create1", "epoll_wait": "epoll_pwait", "fork": "clone", "getpgrp": "getpgid",
-    "lchown": "fchownat", "link": "linkat", "lstat": "newfstatat", "mkdir": "mkdirat", "open": "openat", "pause": "ppoll",
-    "pipe": "pipe2", "poll": "ppoll", "readlink": "readlinkat", "rename": "renameat", "rmdir": "unlinkat",
-    "select": "pselect6", "stat": "newfstatat", "symlink": "symlinkat", "time": "clock_gettime", "unlink": "unlinkat",
-    "utime": "utimensat", "utimes": "utimensat", "vfork": "clone",
+    "lchown": "fchownat", "link": "linkat", "lstat": "newfstatat", "mkdir": "mkdirat", "open": "openat",
+    "pause": "ppoll", "pipe": "pipe2", "poll": "ppoll", "readlink": "readlinkat", "rename": "renameat",
+    "rmdir": "unlinkat", "select": "pselect6", "stat": "newfstatat", "symlink": "symlinkat", "time": "clock_gettime",
+    "unlink": "unlinkat", "utime": "utimensat", "utimes": "utimensat", "vfork": "clone",
 }  # fmt: skip
 """Calls that aarch64 does not have, and what its C library calls instead."""
 FORBIDDEN = """
@@ -40,9 +41,10 @@ user_namespace, children_namespace = 0x10000000, 0x20000000
 calls = {
     "ptrace": (0, 0, 0, 0), "mount": (b"none", b"/mnt", b"tmpfs", 0, 0), "unshare": (user_namespace,), "setns": (0, 0),
     "clone": (children_namespace | 17, 0, 0, 0, 0), "init_module": (0, 0, b""), "keyctl": (0, 0, 0), "bpf": (0, 0, 0),
-    "perf_event_open": (0, 0, 0, 0, 0), "io_uring_setup": (1, 0), "userfaultfd": (0,), "process_vm_readv": (1, 0, 0, 0, 0, 0),
-    "kexec_load": (0, 0, 0, 0), "chroot": (b"/",), "pivot_root": (b"/", b"/"), "swapon": (b"/none", 0), "reboot": (0, 0, 0, 0),
-    "setuid": (1,), "settimeofday": (0, 0), "sethostname": (b"x", 1), "name_to_handle_at": (0, 0, 0, 0, 0), "memfd_create": (b"x", 0),
+    "perf_event_open": (0, 0, 0, 0, 0), "io_uring_setup": (1, 0), "userfaultfd": (0,),
+    "process_vm_readv": (1, 0, 0, 0, 0, 0), "kexec_load": (0, 0, 0, 0), "chroot": (b"/",), "pivot_root": (b"/", b"/"),
+    "swapon": (b"/none", 0), "reboot": (0, 0, 0, 0), "setuid": (1,), "settimeofday": (0, 0), "sethostname": (b"x", 1),
+    "name_to_handle_at": (0, 0, 0, 0, 0), "memfd_create": (b"x", 0),
 }
 seccomp = ctypes.CDLL("libseccomp.so.2")
 for name, arguments in calls.items():
@@ -66,7 +68,9 @@ def missing(log: Path) -> set[str]:
 
 @pytest.fixture
 def members(lab: Lab) -> Iterator[tuple[Sidecar, Sidecar]]:
-    """Two sidecars under the profile, with everything that a configuration can ask for; at the end none of them has missed a call."""
+    """Two sidecars under the profile, with everything that a configuration can ask for; at the end none of them has
+    missed a call.
+    """
     web = lab.directory / "web"
     web.touch()
     quick = {"period": "500ms", "timeout": "10s"}
@@ -90,7 +94,9 @@ def members(lab: Lab) -> Iterator[tuple[Sidecar, Sidecar]]:
 
 
 def test_a_whole_life_under_the_profile(lab: Lab, members: tuple[Sidecar, Sidecar]) -> None:
-    """Start, takeover, metrics, health checks, hook, handover, demotion, reload, a link that goes, a guardian that works, a clean stop."""
+    """Start, takeover, metrics, health checks, hook, handover, demotion, reload, a link that goes, a guardian that
+    works, a clean stop.
+    """
     first, second = members
     wait_until(
         lambda: all(check["passing"] for one in members for check in one.group()["health_checks"]),

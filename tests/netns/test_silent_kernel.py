@@ -1,4 +1,4 @@
-"""A kernel that refuses to change addresses, or does not answer: another member must serve, and nothing may be left behind."""
+"""If the kernel refuses address changes or does not answer, another member serves, and nothing is left behind."""
 
 import sys
 import time
@@ -28,7 +28,10 @@ def waits(channel, requests):
 netlink._Channel._exchange_once = waits
 sys.exit(process.run(sys.argv[-1]))
 """
-"""Stands for the kernel while another program or a driver holds its lock for network settings. The real lock would stop every test here."""
+"""Stands for the kernel while another program or a driver holds its lock for network settings.
+
+The real lock would stop every test here.
+"""
 
 
 def start_with_lock(lab: Lab, host: Host, lock: Path, monkeypatch: pytest.MonkeyPatch, **fields: Any) -> Sidecar:

@@ -1,4 +1,4 @@
-"""What switches and hypervisors do to frames, and which setting is the way out: docs/how-to/networks.md says the same in words."""
+"""Switches and hypervisors that filter frames, and the settings that docs/how-to/networks.md gives for them."""
 
 import time
 from collections.abc import Iterator
@@ -57,7 +57,7 @@ def police(lab: Lab, *rules: str) -> None:
 
 
 def answerers(lab: Lab, address: str = VIP4) -> set[str]:
-    """The MACs that answer a client's ARP question."""
+    """The MACs that answer a client's ARP request."""
     port = lab.client.port()
     with Capture(lab.client.namespace, port.interface) as wire:
         for _ in range(3):
@@ -112,12 +112,16 @@ def test_where_only_the_own_mac_may_speak_the_virtual_mac_fails_and_the_physical
 
 FILTERS = {
     "only the own MAC may send": 'iifname "{device}" ether saddr != {mac} drop',
-    "only the own MAC receives": 'oifname "{device}" ether daddr != {mac} ether daddr & 01:00:00:00:00:00 == 00:00:00:00:00:00 drop',
+    "only the own MAC receives": 'oifname "{device}" ether daddr != {mac} '
+    "ether daddr & 01:00:00:00:00:00 == 00:00:00:00:00:00 drop",
 }
 
 
 def start_choosing(lab: Lab) -> list[Sidecar]:
-    """Two members that choose their MAC themselves. The second one is better, and both have tested the network beside the other."""
+    """Two members that choose their MAC themselves.
+
+    The second one is better, and both have tested the network beside the other.
+    """
     waiting = Sidecar(lab, lab["b"], []).start()
     first = Sidecar(lab, lab["a"], [group(advskew=50, mac_address="Auto", **STEADY)]).start()
     first.wait_state("MASTER")
@@ -240,7 +244,9 @@ def test_arp_inspection_lets_the_election_pass_and_no_answer(lab: Lab, virtual_m
 
 @pytest.mark.acceptance
 def test_a_snooping_switch_passes_adverts_of_both_families(lab: Lab) -> None:
-    """A Linux bridge that snoops, with a querier: 224.0.0.18 is flooded as RFC 4541 wants, ff02::12 goes to whoever has joined."""
+    """A Linux bridge that snoops, with a querier: 224.0.0.18 is flooded as RFC 4541 wants, ff02::12 goes to whoever has
+    joined.
+    """
     lan = "link set br-lan type bridge"
     lab.switch.ip(
         f"{lan} mcast_snooping 1 mcast_query_response_interval 10 mcast_startup_query_interval 10",
@@ -276,7 +282,9 @@ def test_a_snooping_switch_passes_adverts_of_both_families(lab: Lab) -> None:
 
 @pytest.fixture
 def everywhere(lab: Lab) -> Lab:
-    """Every node has the address of the Service on an interface of its own, as kube-proxy in IPVS mode does (kube-ipvs0)."""
+    """Every node has the address of the Service on an interface of its own, as kube-proxy in IPVS mode does
+    (kube-ipvs0).
+    """
     for host in lab.members():
         host.namespace.ip(
             "link add kube-ipvs0 type bridge", "link set kube-ipvs0 up", f"addr add {VIP4}/32 dev kube-ipvs0"
@@ -314,7 +322,8 @@ def test_ipvs_with_the_physical_mac_everybody_answers_until_strict_arp(everywher
 
 FIREWALL = """
 table inet host {
-  chain input { type filter hook input priority 0; policy drop; ct state established accept; icmp type echo-request accept
+  chain input { type filter hook input priority 0; policy drop
+    ct state established accept; icmp type echo-request accept
   }
   chain output { type filter hook output priority 0; policy drop; ip protocol icmp accept
   }
@@ -325,7 +334,9 @@ table inet host {
 @pytest.mark.parametrize("peers", ["Multicast", "Unicast"])
 @pytest.mark.acceptance
 def test_a_firewall_on_the_host_stops_unicast_adverts_and_no_multicast_ones(lab: Lab, peers: str) -> None:
-    """Multicast adverts leave and arrive by packet sockets, beside the chains input and output; unicast ones are routed."""
+    """Multicast adverts leave and arrive by packet sockets, beside the chains input and output; unicast ones are
+    routed.
+    """
     members = []
     for rank, name in enumerate("ab"):
         lab[name].namespace.run("nft", "-f", "-", stdin=FIREWALL)
@@ -358,7 +369,9 @@ def to_many(frame: Frame) -> bool:
 
 @pytest.mark.acceptance
 def test_a_former_master_pulls_no_switch_back(lab: Lab) -> None:
-    """The kernel says that it leaves the multicast group of an IPv6 address that is removed; of many groups their devices still are up."""
+    """The kernel says that it leaves the multicast group of an IPv6 address that is removed; of many groups their
+    devices still are up.
+    """
     names = [f"g{number}" for number in range(1, 31)]
     groups = [group(name, vhid, addresses=[f"fd77::1:{vhid:x}"], **CALM) for vhid, name in enumerate(names, 1)]
     first, second = (
@@ -383,7 +396,9 @@ def test_a_former_master_pulls_no_switch_back(lab: Lab) -> None:
 @pytest.mark.parametrize("virtual_mac", [True, False], ids=["virtual-mac", "physical-mac"])
 @pytest.mark.acceptance
 def test_a_master_says_nothing_but_its_adverts_while_all_is_well(lab: Lab, virtual_mac: bool) -> None:
-    """Not even by its kernel, which tells of IPv6 memberships when a lifetime is renewed: with its own MAC every few seconds, for all."""
+    """Not even by its kernel, which tells of IPv6 memberships when a lifetime is renewed: with its own MAC every few
+    seconds, for all.
+    """
     first, _ = start_cluster(lab, addresses=[VIP4, VIP6], virtual_mac=virtual_mac, **STEADY)
     first.wait_for(lambda one: one["since_s"] > ANNOUNCING_S, "has announced")
     with Capture(lab.switch, first.host.port().device) as wire:
@@ -434,7 +449,7 @@ def test_a_peer_that_cannot_be_reached_does_not_matter_while_another_can(lab: La
 
 @pytest.mark.parametrize("virtual_mac", [True, False], ids=["virtual-mac", "physical-mac"])
 @pytest.mark.slow
-def test_of_two_cards_in_one_subnet_one_answers(lab: Lab, virtual_mac: bool) -> None:
+def test_of_two_nics_in_one_subnet_one_answers(lab: Lab, virtual_mac: bool) -> None:
     host = lab["a"]
     segment = host.port().segment
     lab.plug_in(host, segment, "eth1", "10.77.0.11/24")
@@ -448,8 +463,8 @@ def test_of_two_cards_in_one_subnet_one_answers(lab: Lab, virtual_mac: bool) -> 
         assert prober.stop().macs == {answer}
     assert member.stop() == 0
     settings = [
-        f"/proc/sys/net/ipv4/conf/{card}/{name}"
-        for card in ("eth0", "eth1", "eth2")
+        f"/proc/sys/net/ipv4/conf/{nic}/{name}"
+        for nic in ("eth0", "eth1", "eth2")
         for name in ("arp_ignore", "arp_announce")
     ]
     assert host.namespace.run("cat", *settings).split() == ["0"] * 6

@@ -1,4 +1,4 @@
-"""Two sidecars on one interface of one host, as a static pod beside a agent pod: nothing that one does spoils what is the other's."""
+"""Two sidecars on one interface do not disturb each other, as with a static pod beside an agent pod."""
 
 import signal
 from collections.abc import Iterator, Sequence
@@ -53,7 +53,9 @@ def start_all(*members: Sidecar) -> None:
 
 @contextmanager
 def answered_by_one_mac(lab: Lab, name: str) -> Iterator[None]:
-    """A client that asks by ARP every millisecond hears the virtual MAC of that sidecar alone, and for the host's address the host's."""
+    """A client that asks by ARP every millisecond hears the virtual MAC of that sidecar alone, and for the host's
+    address the host's.
+    """
     host = lab["a"]
     with Prober(lab.client, ADDRESSES[name], ask=True) as virtual, Prober(lab.client, host.address(), ask=True) as own:
         virtual.wait_answering()

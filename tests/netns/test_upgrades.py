@@ -1,4 +1,4 @@
-"""A host keeps what it had with an earlier release: its identity, its MAC, its metrics port and the names that programs read."""
+"""After an upgrade a host keeps its identity, its MAC, its metrics port and the names that programs read."""
 
 import json
 

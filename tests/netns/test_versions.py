@@ -1,4 +1,4 @@
-"""A sidecar of this release reads what an agent of a later one wrote: what it does not understand takes no address away."""
+"""A sidecar keeps its addresses when an agent of a later release writes settings that it does not know."""
 
 import json
 from typing import Any

@@ -1,4 +1,7 @@
-"""A pool in a VLAN without addresses of the nodes, from the CarpPool to the wire. The default route of the nodes leads to no client."""
+"""A pool in a VLAN without addresses of the nodes, from the CarpPool to the wire.
+
+The default route of the nodes leads to no client.
+"""
 
 import socket
 
@@ -31,7 +34,7 @@ def forward(host):
 
 
 def build(lab):
-    """The clients near and far, the router c between them, and the nodes a and b with a pod and the NAT of kube-proxy."""
+    """The clients near and far, the router c between them, and the nodes a and b with a pod and kube-proxy's NAT."""
     vlan, beyond = lab.segment("vlan"), lab.segment("beyond")
     lab.plug_in(lab.host("near"), vlan, "eth0", "198.51.100.99/24", "2001:db8:1::99/64")
     lab.plug_in(lab["c"], vlan, "eth1", "198.51.100.1/24", "2001:db8:1::1/64")

@@ -41,7 +41,7 @@ def test_a_route_in_another_table_leads_to_the_clients_too(lab):
 
 
 @pytest.mark.acceptance
-def test_a_card_can_join_its_bridge_again_after_a_restart_of_the_network(lab):
+def test_a_nic_can_join_its_bridge_again_after_a_restart_of_the_network(lab):
     host = lab["a"].namespace
     bridge = (
         "link add br0 up type bridge",

@@ -101,8 +101,8 @@ def test_the_filters_let_only_what_concerns_us_pass(lab: Lab) -> None:
             frames.gratuitous_arp_request(two.mac, "10.77.0.3"),
             frames.unsolicited_neighbor_advert(two.mac, "fd77::2", router=False),
             frames.unsolicited_neighbor_advert(two.mac, "fd77::3", router=False),
-            frames.AdvertHeader(two.mac, "10.77.0.3").frame(b"stranger"),
-            frames.AdvertHeader(two.mac, "fe80::3").frame(b"stranger"),
+            frames.AdvertHeader(two.mac, "10.77.0.3").frame(b"outsider"),
+            frames.AdvertHeader(two.mac, "fe80::3").frame(b"outsider"),
             advert,
         ):
             assert two.wire.send(frame)
@@ -112,7 +112,7 @@ def test_the_filters_let_only_what_concerns_us_pass(lab: Lab) -> None:
             "NeighborAdvert",
             *["ReceivedAdvert"] * 3,
         ]
-        assert sorted(one.payloads) == [b"advert", b"stranger", b"stranger"]
+        assert sorted(one.payloads) == [b"advert", b"outsider", b"outsider"]
 
     with_ears(lab, work)
 

@@ -1,6 +1,9 @@
-"""Asks the programs on the module path what they offer to users. The same code records a release and examines today's programs.
+"""Lists the interfaces that the programs on the module path offer to users.
 
-Each function yields pairs of a place and a word, such as a command and one of its flags. A later version may add pairs, but lose none.
+The same code records a release and examines today's programs.
+
+Each function yields pairs of a place and a word, such as a command and one of its flags. A later version may add pairs,
+but lose none.
 """
 
 import argparse
@@ -121,7 +124,8 @@ def configuration():
         return {key: "x" for where, key in found if where == name} | inner
 
     with spy("has") as has, spy("choice") as choice, spy("refuse_unknown") as finished:
-        # The first pass finds the keys. The second sets them all, because the reader looks at the words of a key only if it is set.
+        # The first pass finds the keys. The second sets them all, because the reader looks at the words of a key only
+        # if it is set.
         for _ in range(2):
             check = {key: "x" for key in table("group.health_checks") if key not in ACTIONS}
             checks = [check | {action: table(f"group.health_checks.{action}", headers=[{}])} for action in ACTIONS]
@@ -253,7 +257,7 @@ def kubectl_json():
 
 
 def sidecar_json(lab):
-    """The fields of status, events and answers, and the variables of a hook, from two real sidecars during a handover."""
+    """The fields of status, events and answers, and the hook variables, of two real sidecars during a handover."""
     variables = lab.directory / "variables"
     settings = {
         "advertisement_interval": "1s",
@@ -290,16 +294,18 @@ def _fields(place, value):
     if isinstance(value, list):
         for item in value:
             yield from _fields(f"{place}[]", item)
-    elif isinstance(value, dict) and not place.endswith(
-        ("_by_reason", ".rejected", ".services")
-    ):  # Their keys are data.
+    # Their keys are data.
+    elif isinstance(value, dict) and not place.endswith(("_by_reason", ".rejected", ".services")):
         for name, inner in value.items():
             yield place, name
             yield from _fields(f"{place}.{name}", inner)
 
 
 def library():
-    """The names that carp_protocol exports, and the public members of its classes. A function has its parameters in brackets."""
+    """The names that carp_protocol exports, and the public members of its classes.
+
+    A function has its parameters in brackets.
+    """
     for place, name, exported in _exported("carp_protocol"):
         module = place.removeprefix("carp_protocol.")
         yield module, name + _parameters(exported)

@@ -36,8 +36,8 @@ def cell(
     column: str, fault: str, runs: list[dict[str, Any]], interval_s: float = 0.1, groups: int = 1
 ) -> dict[str, Any]:
     return {
-        "contender": column.partition(",")[0], "column": column, "fault": fault, "interval_s": interval_s, "groups": groups,
-        "virtual_mac": "virtual" in column, "families": [4], "runs": runs, "failures": [],
+        "contender": column.partition(",")[0], "column": column, "fault": fault, "interval_s": interval_s,
+        "groups": groups, "virtual_mac": "virtual" in column, "families": [4], "runs": runs, "failures": [],
     }  # fmt: skip
 
 

@@ -5,8 +5,8 @@ from collections.abc import Sequence
 import pytest
 
 from chaos.bounds import bounds_of
+from chaos.diagram import draw
 from chaos.invariants import check, figures
-from chaos.picture import draw
 from chaos.timeline import SLOT_S, Happening, Interval, Timeline, common, without
 
 LENGTH_S = 12.0
@@ -20,14 +20,12 @@ def timeline(
     **answering: Sequence[Interval],
 ) -> Timeline:
     """Hosts a, b and c, asked in every slot; ``answering`` says who answered from when to when."""
-    questions = [number * SLOT_S for number in range(round(LENGTH_S / SLOT_S))]
+    probes = [number * SLOT_S for number in range(round(LENGTH_S / SLOT_S))]
     answers = {
-        host: [
-            at_s + 0.001 for at_s in questions if any(first <= at_s < last for first, last in answering.get(host, ()))
-        ]
+        host: [at_s + 0.001 for at_s in probes if any(first <= at_s < last for first, last in answering.get(host, ()))]
         for host in "abc"
     }
-    return Timeline(0.0, LENGTH_S, ("a", "b", "c"), questions, {"10.77.0.100": answers}, pauses, happenings, best)
+    return Timeline(0.0, LENGTH_S, ("a", "b", "c"), probes, {"10.77.0.100": answers}, pauses, happenings, best)
 
 
 def told(seen: Timeline) -> list[str]:
@@ -112,7 +110,7 @@ def test_an_unhurt_master_keeps_the_address() -> None:
     assert told(timeline([stopped, hurt], a=[(0.0, 1.2), (5.5, LENGTH_S)], b=[(1.5, 5.3)])) == []
 
 
-def test_a_few_missed_questions_are_no_silence() -> None:
+def test_a_few_missed_probes_are_no_silence() -> None:
     seen = timeline(a=[(0.0, 3.0), (3.0 + 3 * SLOT_S, LENGTH_S)])
     assert len(seen.spans("10.77.0.100", "a")) == 1
     assert len(timeline(a=[(0.0, 3.0), (3.0 + 8 * SLOT_S, LENGTH_S)]).spans("10.77.0.100", "a")) == 2
@@ -123,9 +121,9 @@ def test_intervals() -> None:
     assert without([(0, 10)], [(2, 3), (5, 12)]) == [(0, 2), (3, 5)]
 
 
-def test_the_picture_shows_everybody_and_marks_what_is_wrong() -> None:
+def test_the_diagram_shows_everybody_and_marks_what_is_wrong() -> None:
     seen = timeline([Happening("stop", ("a",), 2.0, 6.0)], a=[WHOLE], b=[(3.0, 6.0)])
-    picture = draw("round 1", seen, check(seen, BOUNDS))
-    assert picture.count("10.77.0.100  ") == 3
-    assert "stop a" in picture
-    assert "#fa5252" in picture
+    diagram = draw("round 1", seen, check(seen, BOUNDS))
+    assert diagram.count("10.77.0.100  ") == 3
+    assert "stop a" in diagram
+    assert "#fa5252" in diagram

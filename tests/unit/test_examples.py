@@ -1,4 +1,4 @@
-"""The examples are ready to run: their configurations load, and units, containers and defaults agree with each other."""
+"""The examples are ready to run: their configurations load, and their units, containers and defaults agree."""
 
 import errno
 import json

@@ -19,7 +19,9 @@ def empty_cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def install_go(folder: Path, monkeypatch: pytest.MonkeyPatch, version: str, build: str = BUILD) -> Path:
-    """A ``go`` that tells its version and builds $target as the shell commands ``build`` do; returns the log of its calls."""
+    """A ``go`` that tells its version and builds $target as the shell commands ``build`` do; returns the log of its
+    calls.
+    """
     (folder / "bin").mkdir()
     log = folder / "calls"
     find_target = 'while [ "$1" != -o ]; do shift; done; target=$2'

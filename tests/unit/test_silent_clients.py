@@ -1,4 +1,7 @@
-"""Clients that send nothing, or half a request, never shut out a good one. test_control.py has the same for the control socket."""
+"""Clients that send nothing, or half a request, never shut out a good one.
+
+test_control.py has the same for the control socket.
+"""
 
 import asyncio
 import contextlib
@@ -90,7 +93,10 @@ async def test_the_operator_accepts_a_port_alone():
 
 @pytest.mark.parametrize("server", [operator, agent])
 async def test_only_the_sidecar_rations_its_answers(monkeypatch, server):
-    """Kubelet would wait behind all other clients. The turn never ends here, so a ration would hold up the ninth request."""
+    """Kubelet would wait behind all other clients.
+
+    The turn never ends here, so a ration would hold up the ninth request.
+    """
     monkeypatch.setattr(webserver, "_TURN_S", 600)
     async with server() as address:
         for _ in range(webserver._CLIENTS + 1):

@@ -31,7 +31,9 @@ def test_growth_is_found_and_lies_within_its_bound(seed: int) -> None:
 @pytest.mark.parametrize("samples, stick", [(100, 0.0), (100, 0.8), (900, 0.97), (900, 0.99)])
 @pytest.mark.slow
 def test_what_only_jumps_about_grows_in_few_of_many_runs(samples: int, stick: float) -> None:
-    """Two and a half of a hundred are expected to look as if they grew, also when noise sticks, and however often it is looked at."""
+    """Two and a half of a hundred are expected to look as if they grew, also when noise sticks, and however often it is
+    looked at.
+    """
     hours = [number / samples for number in range(samples)]
     grown = [
         slope - bound > 0 for slope, bound in (slope_of(hours, walk(seed, 0, stick, hours)) for seed in range(200))
@@ -63,7 +65,7 @@ def test_the_table_names_what_grew_and_nothing_else() -> None:
     assert rows == ["| a | file descriptors | 19 | 99 | +100.0 ± 0.0 | **grew** |"]
 
 
-def test_the_warm_up_is_not_judged() -> None:
+def test_the_warm_up_is_not_evaluated() -> None:
     filled = [*range(19), *[20] * 81]
     assert all(one.flat for one in slopes(document(fds=filled)))
     assert not all(one.flat for one in slopes(document(fds=[20 + at // 10 for at in range(100)])))

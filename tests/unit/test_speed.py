@@ -1,4 +1,7 @@
-"""The packet path and the engine stay fast, measured against work of the same kind beside them: no absolute time, wide limits."""
+"""The packet path and the engine stay fast.
+
+Each test compares with similar work in the same run, so no absolute time is asserted. The limits are wide.
+"""
 
 import hmac
 import time
@@ -11,7 +14,7 @@ from bench.traffic import Stream, Watch, forged
 ADVERTS = 500
 ATTEMPTS = 7
 PER_DIGEST = 13
-"""Decoding, verifying and judging an advert take 4 times as long as one HMAC over it by the standard library."""
+"""Decoding, verifying and evaluating an advert take 4 times as long as one HMAC over it by the standard library."""
 PER_GROUP = 6
 """A group among 200 takes up to 2 times as long as one among 4, with colder caches; a quadratic growth would be 50."""
 

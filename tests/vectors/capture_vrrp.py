@@ -1,4 +1,7 @@
-"""Records keepalived-vrrp.pcap from a real keepalived in a namespace. As root, in tests: ``python -m vectors.capture_vrrp``."""
+"""Records keepalived-vrrp.pcap from a real keepalived in a namespace.
+
+As root, in tests: ``python -m vectors.capture_vrrp``.
+"""
 
 import struct
 

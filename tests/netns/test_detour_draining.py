@@ -1,4 +1,7 @@
-"""Open connections survive when their address moves: real sidecars and detours, and a pod behind each host."""
+"""Connection draining: open connections survive when their address moves to another node.
+
+The tests run real sidecars and detours, and a pod behind each host.
+"""
 
 import contextlib
 import re
@@ -60,9 +63,8 @@ def test_only_the_connections_of_a_former_master_that_dies_are_reset(lab, nodes)
         nodes.hand_over("c")
         of_c = [nodes.connect(address) for address in ADDRESSES]
         nodes.hand_over("b")
-        lab["a"].namespace.ip(
-            "neigh flush dev eth0"
-        )  # It has to ask for the client, and must not do so in the name of the address.
+        # It has to ask for the client, and must not do so in the name of the address.
+        lab["a"].namespace.ip("neigh flush dev eth0")
         assert (of_a.lost(), list(map(ask, of_c))) == ([], ["c", "c"])
         assert {entry["lladdr"] for entry in lab.client.namespace.ip_json("neigh") if entry["dst"] in ADDRESSES} == {
             lab["b"].port().mac

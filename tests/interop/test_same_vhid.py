@@ -1,4 +1,4 @@
-"""A group that chooses its MAC leaves the virtual one to a router or another cluster with the same number."""
+"""A group that chooses its MAC leaves the virtual one to a router or another cluster with the same VHID."""
 
 import json
 import time

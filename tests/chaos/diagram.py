@@ -15,17 +15,21 @@ FAULT, WRONG = "#868e96", "#fa5252"
 STYLE = """\
 <style>
 text { font: 12px system-ui, sans-serif; fill: #343a40 }
-.small { font-size: 10px } .end { text-anchor: end } .middle { text-anchor: middle } .grid { stroke: #adb5bd; stroke-width: .5 }
+.small { font-size: 10px } .end { text-anchor: end } .middle { text-anchor: middle }
+.grid { stroke: #adb5bd; stroke-width: .5 }
 @media (prefers-color-scheme: dark) { text { fill: #dee2e6 } .grid { stroke: #495057 } }
 </style>"""
 
 
 def draw(title: str, seen: Timeline, violations: Sequence[Violation]) -> str:
-    """The picture of a round; what broke a promise is red."""
+    """The diagram of a round; violations are red."""
     rows = sum(len(seen.members) for _ in seen.answers) + len(seen.happenings)
     bottom = TOP + rows * ROW + (len(seen.answers) + 1) * GAP
     parts = [*_axis(seen, bottom), *_rows(seen, violations)]
-    head = f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {bottom + 24:.0f}" role="img" aria-label="{escape(title)}">'
+    head = (
+        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {bottom + 24:.0f}" '
+        f'role="img" aria-label="{escape(title)}">'
+    )
     return "\n".join([head, STYLE, _text(LEFT, 18, title), *parts, "</svg>"]) + "\n"
 
 
@@ -40,7 +44,10 @@ def _text(x: float, y: float, text: str, kind: str = "") -> str:
 def _bar(seen: Timeline, first_s: float, last_s: float, y: float, colour: str, opacity: float = 1.0) -> str:
     x = _x(seen, max(first_s, seen.began_s))
     width = max(1.5, _x(seen, min(last_s, seen.ended_s)) - x)
-    return f'<rect x="{x:.1f}" y="{y:.1f}" width="{width:.1f}" height="{ROW - 5}" fill="{colour}" fill-opacity="{opacity}"/>'
+    return (
+        f'<rect x="{x:.1f}" y="{y:.1f}" width="{width:.1f}" height="{ROW - 5}" '
+        f'fill="{colour}" fill-opacity="{opacity}"/>'
+    )
 
 
 def _axis(seen: Timeline, bottom: float) -> Iterator[str]:
@@ -57,7 +64,10 @@ def _rows(seen: Timeline, violations: Sequence[Violation]) -> Iterator[str]:
         height = len(seen.members) * ROW
         for one in wrong:
             x, width = _x(seen, one.began_s), max(2.0, _x(seen, one.ended_s) - _x(seen, one.began_s))
-            yield f'<rect x="{x:.1f}" y="{y - 4:.1f}" width="{width:.1f}" height="{height}" fill="{WRONG}" fill-opacity=".3"/>'
+            yield (
+                f'<rect x="{x:.1f}" y="{y - 4:.1f}" width="{width:.1f}" height="{height}" '
+                f'fill="{WRONG}" fill-opacity=".3"/>'
+            )
         for number, host in enumerate(seen.members):
             yield _text(LEFT - 8, y + 9, f"{address}  {host}", "end")
             for span in seen.spans(address, host):
