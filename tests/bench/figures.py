@@ -33,8 +33,9 @@ class Figures:
         return [run["takeovers"] for run in self.runs if "takeovers" in run]
 
     def steps(self, name: str) -> list[float]:
-        """A step of a takeover as the successor told it, by run: decided_ms, to_kernel_ms, to_answer_ms; of many groups
-        the slowest.
+        """The duration of one step of a takeover in each run, as the successor reported it.
+
+        The steps are decided_ms, to_kernel_ms and to_answer_ms. With many groups, the slowest counts.
         """
         return [run[name] for run in self.runs if name in run]
 

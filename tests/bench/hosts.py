@@ -173,8 +173,9 @@ class LargePair:
         self.show_latest_advert("reload", frames, "10.88.0.1")
 
     def death(self):
-        """From the last advert of the host to the first announcement of each address, which follows the answer of the
-        kernel.
+        """The time from the host's last advert to the first announcement of each address.
+
+        The announcement follows the answer of the kernel.
         """
         before = transitions(self.backup)
         with recorded(self.lab.client) as frames:

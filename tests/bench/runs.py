@@ -94,8 +94,9 @@ def _state(member: Member) -> str:
 
 
 def run(pair: Pair, watch_limit_s: float) -> dict[str, Any]:
-    """Let the fault happen at a random moment between two adverts, and watch until its effect is over; what was seen,
-    by family.
+    """Causes the fault at a random moment between two adverts, and watches until its effect is over.
+
+    Returns the observations by address family.
     """
     lab, cell, fault = pair.lab, pair.cell, pair.fault
     pair.settle()

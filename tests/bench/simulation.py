@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
-"""A thousand segments of 100 nodes and 255 groups, in virtual time: `make bench-simulation` writes
-build/bench/simulation.json.
+"""Simulates a thousand segments of 100 nodes and 255 groups in virtual time.
+
+`make bench-simulation` writes build/bench/simulation.json.
 
 Everything is decided by seeds.
 """

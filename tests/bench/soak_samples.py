@@ -126,8 +126,9 @@ def net_rows(pid: int, name: str, header: int = 1) -> Iterator[list[str]]:
 
 
 def _memberships(pid: int, interface: str) -> int:
-    """How many times groups have been joined on the interface, by the kernel or a socket; what macvlans join ends with
-    them.
+    """Counts the multicast joins on the interface, by the kernel or by a socket.
+
+    The joins of a macvlan end with that device.
     """
     joined, device = sum(int(row[3]) for row in net_rows(pid, "igmp6", header=0) if row[1] == interface), ""
     for row in net_rows(pid, "igmp"):

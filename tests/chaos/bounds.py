@@ -29,16 +29,11 @@ class Bounds:
     """In seconds."""
 
     stopped_s: float
-    """Two answer, because the process of one was stopped or starved: its fence silences it before a successor speaks.
-    """
+    """Two hosts answer after a sidecar was stopped or starved: its fence silences it before a successor sends."""
     orphaned_s: float
-    """Two answer, because the process of one was killed together with its guardian: a successor learns of that before
-    the lease ends.
-    """
+    """Two hosts answer after a sidecar and its guardian were killed: the successor notices before the lease ends."""
     killed_s: float
-    """Two answer, because the process of one was killed: its guardian removes the addresses when the successor has
-    announced them.
-    """
+    """Two hosts answer after a sidecar was killed: its guardian removes the addresses once the successor announces."""
     peace_s: float
     """Two answer in any other case: a handover, a race of two backups, two masters that have just heard each other."""
     nobody_s: float
@@ -48,8 +43,9 @@ class Bounds:
 
 
 def bounds_of(*, interval_s: float, worst_advskew: int, mode: str, remade: bool) -> Bounds:
-    """Of a group whose members have at most this advskew, and at most this interval; ``remade``: a device may need a
-    second try.
+    """The bounds for a group whose members have at most this advskew and this interval.
+
+    ``remade`` says that a device may need a second attempt.
     """
     group = GroupConfig(name="web", vhid=1, addresses=(ip_address("10.77.0.100"),), advskew=worst_advskew)
     group = replace(group, advertisement_interval_s=interval_s, authentication=Authentication(mode=Mode(mode)))

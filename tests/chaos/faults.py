@@ -24,7 +24,9 @@ Hand = Callable[[World, Sequence[Member], Strike], list[Step]]
 DAY_S = 86_400
 LINKS = "i=0; while :; do i=$((i+1)); ip link add pod$i type veth peer name end$i; ip link del pod$i; sleep 0.02; done"
 HUNGRY = 2
-"""Busy processes beside a starved one; each gets 300 times its share of the processor (SCHED_IDLE weighs 3, they 1024).
+"""Busy processes beside a starved one.
+
+Each gets 300 times its share of the processor, because SCHED_IDLE weighs 3 and they weigh 1024.
 """
 
 

@@ -16,7 +16,9 @@ from chaos.timeline import SLOT_S, Happening, Interval, Timeline, clip, common, 
 RESOLUTION_S = 2 * SLOT_S
 """An interval begins and ends between two probes."""
 PAUSES = 3
-"""Processes in a row that a pause of the machine can hold up: a sidecar, its netlink thread or guardian, and its peer.
+"""How many processes in a row a pause of the machine can delay.
+
+They are a sidecar, its netlink thread or guardian, and its peer.
 """
 UNPUNCTUAL = ("stop", "starve")
 ORPHANED = ("kill-both",)

@@ -132,8 +132,9 @@ class Scenery:
 
 @dataclass(frozen=True, slots=True)
 class Strike:
-    """One fault: which, on whom, when (seconds after the round began), how long, and how strong (0 to 1, read by the
-    fault as it likes).
+    """One fault, with its target, its start in seconds after the round began, its duration and its strength.
+
+    The strength goes from 0 to 1, and each fault interprets it in its own way.
     """
 
     word: str
@@ -145,8 +146,9 @@ class Strike:
 
 @dataclass(frozen=True, slots=True)
 class Round:
-    """The faults of one round in order of their beginning; the round ends when the last has ended and everything had
-    time to heal.
+    """The faults of one round, ordered by their start.
+
+    The round ends when the last fault has ended and the hosts have had time to recover.
     """
 
     number: int

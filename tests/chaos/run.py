@@ -99,8 +99,9 @@ def play(
     only: int | None = None,
     bug: str = "none",
 ) -> None:
-    """Rounds until the time is over (at least one), or the one ``only``; adds to what was ``found``: rounds, and ends
-    of scenes.
+    """Runs rounds until the time is over, but at least one, or else just the round ``only``.
+
+    Appends the results of the rounds, and the errors at the end of each scene, to ``found``.
     """
     rounds, ends = found
     started_s = time.monotonic()

@@ -62,8 +62,9 @@ class Scene:
         return (*self._new_errors(), *self._world.stop_all())
 
     def play(self, plan: Round, where: str, tell: Show) -> Result:
-        """One round, from the first fault until everything had time to heal; ``tell`` hears ``where`` and what is being
-        done.
+        """Runs one round, from the first fault until the hosts have had time to recover.
+
+        ``tell`` is called with ``where`` and the current step.
         """
 
         def show(what: str) -> None:
@@ -99,8 +100,9 @@ class Scene:
         return found
 
     def _strike(self, plan: Round, order: list[Member], show: Show) -> list[Happening]:
-        """Every part of every fault when its time has come; a slow part makes later ones late, and what really was is
-        what counts.
+        """Runs each step of each fault at its planned time.
+
+        A slow step delays the later ones, so the result has the actual times.
         """
         start_s = time.monotonic()
         happened: list[Happening] = []

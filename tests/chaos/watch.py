@@ -23,8 +23,9 @@ LATE_S = SLOT_S
 
 
 class Watch:
-    """From construction to the end of the ``with`` block, in a thread of its own; who asks is no client and heals
-    nobody's cache.
+    """Probes in a thread of its own, from construction to the end of the ``with`` block.
+
+    The probing host is not a client, and does not refresh anybody's neighbour cache.
     """
 
     def __init__(self, lab: Lab, asker: Host, addresses: Sequence[str], hosts: Sequence[Host]) -> None:

@@ -42,8 +42,9 @@ def fail(lab: Lab, member: Sidecar | Ucarp, ending: str) -> None:
 
 
 def wait_master(lab: Lab, master: str, other: str) -> None:
-    """Until one has the address and the other has not: ucarp says what it is before it starts the script that makes it
-    so.
+    """Waits until only ``master`` has the address.
+
+    ucarp reports its state before it starts the script that adds or removes the address.
     """
     wait_until(
         lambda: (lab[master].held_addresses(), lab[other].held_addresses()) == ([VIP4], []),

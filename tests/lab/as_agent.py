@@ -21,8 +21,9 @@ def mount(*argv: str) -> None:
 
 
 def expose(paths: list[Path]) -> None:
-    """Make folders reachable for everybody, here only: a closed folder above them is replaced by an open one with
-    nothing else in it.
+    """Makes folders reachable for every user, in this mount namespace only.
+
+    A closed folder above them is replaced by an open one that contains nothing else.
     """
     for path in paths:
         closed = next((above for above in reversed(path.parents) if not above.stat().st_mode & 0o001), None)

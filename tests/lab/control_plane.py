@@ -275,8 +275,9 @@ class ControlPlane:
 
     @contextlib.contextmanager
     def plugged_into(self, lab: Lab) -> Iterator[Host]:
-        """Reachable at ADDRESS from the hosts of a lab, for the length of the block; as a Host it can be cut off and
-        healed.
+        """Makes the API server reachable at ADDRESS from the hosts of a lab, during the block.
+
+        It is a Host there, so a test can cut it off and reconnect it.
         """
         port = lab.plug_in(self.host, lab.hosts[0].port().segment, "eth0", f"{ADDRESS}/24", f"{ADDRESS6}/64")
         try:
@@ -433,8 +434,9 @@ class ControlPlane:
             self.reset()
 
     def reset(self) -> None:
-        """Back to the state after the start: the API server runs, and what came since is gone, whatever its finalizers
-        say.
+        """Restores the state after the start.
+
+        The API server runs, and every newer object is gone, even if it has finalizers.
 
         Namespaces stay.
         """

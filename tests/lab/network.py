@@ -165,9 +165,7 @@ class Lab:
         return host
 
     def replace(self, host: Host, make: Callable[[str], Namespace]) -> None:
-        """The host after a power cut, as a new machine: the same plugs and addresses, and nothing else of what was in
-        its kernel.
-        """
+        """The host after a power cut: a new machine with the same links and addresses, and no other kernel state."""
         host.namespace.close()
         # the kernel keeps a dead namespace while one of its connections waits for an acknowledgement
         ports = self.pull_out(host)

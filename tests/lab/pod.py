@@ -54,8 +54,9 @@ def document(*groups: dict[str, Any], **settings: Any) -> str:
 
 
 class FedSidecar(Sidecar):
-    """``carp-sidecar run --agent-group``, with the folders of a node in the lab's directory; ``groups`` of the process
-    can be others.
+    """``carp-sidecar run --agent-group``, with the folders of a node in the lab's directory.
+
+    ``groups`` overrides the Unix groups of the process.
     """
 
     def __init__(self, lab: Lab, host: Host, *, groups: Sequence[int] = (AGENT,), options: Sequence[str] = ()) -> None:

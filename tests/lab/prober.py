@@ -77,9 +77,7 @@ class ProbeResult:
         return [one for one in self.outages if self.started_s + (one.start_ms + one.duration_ms) / 1000 >= moment_s]
 
     def between(self, since_s: float, until_s: float) -> list[tuple[float, float]]:
-        """The parts of outages that lie between two moments of the monotonic clock: milliseconds since the first, and
-        length.
-        """
+        """The parts of outages between two times of the monotonic clock, as offset and length in milliseconds."""
         since, until = ((moment - self.started_s) * 1000 for moment in (since_s, until_s))
         spans = [(max(one.start_ms, since), min(one.start_ms + one.duration_ms, until)) for one in self.outages]
         return [(round(start - since, 2), round(end - start, 2)) for start, end in spans if end > start]

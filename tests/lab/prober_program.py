@@ -50,8 +50,9 @@ SOURCE_IN_IPV4, SENDER_IN_ARP = 12, 28
 
 
 def hear_only(socket_: socket.socket, source: str, offset: int = SOURCE_IN_IPV4) -> None:
-    """Let the kernel drop what other IPv4 addresses send: every raw socket gets a copy of all, and thirty probers
-    starve the nodes.
+    """Makes the kernel drop packets from other IPv4 addresses.
+
+    Every raw socket gets a copy of all packets, so thirty probers would starve the nodes.
     """
     address = int.from_bytes(socket.inet_aton(source))
     load_source, is_address = (0x20, 0, 0, offset), (0x15, 0, 1, address)
@@ -191,8 +192,9 @@ class Neighbours:
 
 
 class Knock:
-    """New TCP connections to a port, IPv4: a SYN out, a SYN and ACK in; the kernel, which knows of none of it, ends it
-    by a reset.
+    """Probes with new IPv4 TCP connections: sends a SYN, and expects a SYN-ACK.
+
+    The kernel does not know the connection, so it ends it with a reset.
     """
 
     def __init__(self, target: str, own: str, port: int) -> None:
@@ -234,8 +236,9 @@ class Knock:
 
 
 class ArpProbe:
-    """ARP requests (or NS) as probes: an answer does not identify its request, so it counts for the last
-    one.
+    """Probes with ARP requests or NS.
+
+    An answer does not identify its request, so it counts for the latest one.
     """
 
     def __init__(self, neighbours: Neighbours, heard: Callable[[str, str], None]) -> None:

@@ -67,8 +67,9 @@ def _library() -> ctypes.CDLL:
 
 
 def under(log: Path | None = None) -> list[str]:
-    """What to start a program with: calls that are refused are written to ``log``; without one the kernel refuses them
-    itself.
+    """The command prefix that starts a program under the profile.
+
+    Refused calls are written to ``log``. Without a log, the kernel refuses them itself.
     """
     return [sys.executable, "-IS", __file__, *(["--log", str(log)] if log else []), "--"]
 

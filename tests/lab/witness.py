@@ -45,8 +45,9 @@ Interval = tuple[float, float]
 
 
 def listen(lab: Lab, host: Host) -> socket.socket:
-    """Everything the host sends that is ARP or a neighbour advertisement; a bridge shows its ports' frames to ETH_P_ALL
-    alone.
+    """Captures every ARP frame and neighbour advertisement that the host sends.
+
+    A bridge shows the frames of its ports only to sockets of ETH_P_ALL.
     """
     listener = lab.switch.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
     instructions = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *one) for one in ARP_AND_ND))

@@ -324,8 +324,9 @@ class Cluster:
         return plan
 
     def reconcile(self, lost: Lost = never) -> Plan:
-        """One round, as in the reconciler: a write that is lost holds up no other, but no CarpNode may name a key that
-        is not there.
+        """Runs one round, as the reconciler does.
+
+        A lost write blocks no other write, but no CarpNode may name a key that does not exist.
         """
         if not self.lagging:
             self.deliver()

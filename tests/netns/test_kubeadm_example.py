@@ -1,4 +1,7 @@
-"""examples/kubeadm as it is written: the address of a control plane from static pods, beside agent pods with groups of their own."""
+"""examples/kubeadm works as written: static pods serve the address of the control plane.
+
+They run beside agent pods that have groups of their own.
+"""
 
 import io
 import sys

@@ -82,7 +82,7 @@ def add_interfaces(host, *names):
 @pytest.mark.timing
 @pytest.mark.acceptance
 def test_a_reload_and_a_burst_of_reports_that_outlast_the_dead_time_move_no_group(lab, count):
-    count("group.GroupRunner.reconfigure", "group.GroupRunner.host_changed", takes_s=0.05)
+    count("group.runner.GroupRunner.reconfigure", "group.runner.GroupRunner.host_changed", takes_s=0.05)
     member = start_master(lab, many(36, **CALM))
     before = of_all(member, "transitions")
     member.configure(many(36, priority=200, **CALM))
@@ -95,7 +95,7 @@ def test_a_reload_and_a_burst_of_reports_that_outlast_the_dead_time_move_no_grou
 
 
 def test_a_change_reaches_only_the_groups_that_it_concerns(lab, count):
-    count("group.GroupRunner.host_changed", "group.GroupRunner.address_removed")
+    count("group.runner.GroupRunner.host_changed", "group.runner.GroupRunner.address_removed")
     add_interfaces(lab["a"], "other")
     member = start_master(
         lab, [*many(5), group(interface="other", addresses=["10.78.0.9"], virtual_mac=False, **STEADY)]
@@ -113,10 +113,10 @@ def test_a_change_reaches_only_the_groups_that_it_concerns(lab, count):
 @pytest.mark.acceptance
 def test_adverts_cost_a_sync_group_nothing_and_answers_reach_only_groups_that_asked(lab, count):
     count(
-        "sync_groups.SyncGroups.update",
-        "sync_groups.SyncGroups._update",
+        "daemon.sync_groups.SyncGroups.update",
+        "daemon.sync_groups.SyncGroups._update",
         "group.sender.Sender.ask_host",
-        "group.GroupRunner.receive_probe_answer",
+        "group.runner.GroupRunner.receive_probe_answer",
     )
     master = start_master(lab, many(16, sync_group="gateway", **CALM))
     backup = Sidecar(lab, lab["b"], many(16, sync_group="gateway", priority=100, **CALM)).start()

@@ -1,4 +1,4 @@
-"""The pages lead somewhere: every relative link, every anchor, every command that the reader shall type, every test that is named."""
+"""Every relative link, anchor, command and test that the pages name exists."""
 
 import ast
 import re
@@ -122,8 +122,8 @@ def test_sections_that_tests_read_have_code() -> None:
 @pytest.mark.parametrize(
     "anchor",
     [
-        "no-master", "several-masters", "two-hosts-answer", "it-keeps-moving", "the-sidecar-does-not-answer", "authentication-failed",
-        "a-service-does-not-work", "not-programmed",
+        "no-master", "several-masters", "two-hosts-answer", "it-keeps-moving", "the-sidecar-does-not-answer",
+        "authentication-failed", "a-service-does-not-work", "not-programmed",
     ],
 )  # fmt: skip
 def test_the_runbook_of_a_released_alert_exists(anchor: str) -> None:

@@ -1,4 +1,4 @@
-"""Installed alerts link to docs/how-to/troubleshooting.md, and users search the reference for the reasons that they see."""
+"""Installed alerts link to docs/how-to/troubleshooting.md, and users search the reference for reasons."""
 
 import re
 from pathlib import Path

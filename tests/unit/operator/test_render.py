@@ -303,13 +303,16 @@ def test_what_a_sidecar_would_run_is_not_refused(title: str) -> None:
         (
             {"interface": {"pattern": "(eth"}},
             (
-                "interface_pattern: '(eth' is not a regular expression: missing ), unterminated subpattern at position 0; "
-                "write for example ^en"
+                "interface_pattern: '(eth' is not a regular expression: missing ), unterminated subpattern "
+                "at position 0; write for example ^en"
             ),
         ),
         (
             {"advertisementInterval": "1500ms", "authentication": {"mode": "Compatible"}},
-            "advertisement_interval: 1.5s: Compatible mode knows whole seconds from 1s to 254s only; use Strict mode for others",
+            (
+                "advertisement_interval: 1.5s: Compatible mode knows whole seconds from 1s to 254s only; "
+                "use Strict mode for others"
+            ),
         ),
     ],
 )
