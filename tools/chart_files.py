@@ -1,6 +1,8 @@
-"""Writes what the chart takes from elsewhere: CRDs and dashboard from the code, the table of its README from the comments of values.yaml.
+"""Writes the generated files of the Helm chart. `make pages` runs this module.
 
-A comment that begins with ``# --`` describes the value below it, as helm-docs has it; its further lines follow as plain comments.
+The CRDs and the dashboard come from the code. The table in the chart's README and the file of
+defaults come from values.yaml. There, a comment that begins with ``# --`` describes the value below
+it, as in helm-docs, and may continue on further comment lines.
 """
 
 __all__ = ["crd_files", "defaults_file", "readme", "uncommented", "value_rows"]
@@ -18,38 +20,40 @@ from tools.dashboard import dashboard
 
 CHART = Path(__file__).resolve().parents[1] / "charts" / "kubecarp"
 CRDS = CHART / "files" / "crds"
-BEGIN, END = "<!-- made from values.yaml: make pages -->\n", "<!-- end -->\n"
+BEGIN = "<!-- made from values.yaml: make pages -->\n"
+END = "<!-- end -->\n"
 _KEY = re.compile(r"^( *)([A-Za-z]+):")
 
 
 def crd_files() -> dict[Path, str]:
-    """Every file of ``files/crds``, and what should be in it."""
+    """Return the content of each file in ``files/crds``."""
     return {CRDS / name: text for name, text in crds_yaml().items()}
 
 
 def uncommented(text: str) -> str:
-    """values.yaml with the defaults that it shows as ``#name: value``."""
+    """Return values.yaml with each commented-out default (``#name: value``) enabled."""
     return re.sub(r"^( *)#(?=[A-Za-z]+:)", r"\1", text, flags=re.MULTILINE)
 
 
 def defaults_file(text: str) -> str:
-    """The defaults that the templates apply, because Helm does not find them in values.yaml."""
+    """Return the defaults that are commented out in values.yaml, which the templates apply."""
     defaults = _without(yaml.safe_load(uncommented(text)), yaml.safe_load(text))
     return "# Made from values.yaml: make pages\n" + yaml.safe_dump(defaults, sort_keys=False)
 
 
-def _without(values: dict[str, Any], known: dict[str, Any]) -> dict[str, Any]:
+def _without(values: dict[str, Any], others: dict[str, Any]) -> dict[str, Any]:
+    """Return the nested values that are missing from ``others``."""
     rest = {}
     for name, value in values.items():
-        if name not in known:
+        if name not in others:
             rest[name] = value
-        elif value != known[name]:
-            rest[name] = _without(value, known[name])
+        elif value != others[name]:
+            rest[name] = _without(value, others[name])
     return rest
 
 
 def value_rows(text: str) -> Iterator[tuple[str, Any, str]]:
-    """Every value that has a description: its path, its default, its description."""
+    """Yield the path, default and description of each value that has a description."""
     text = uncommented(text)
     values = yaml.safe_load(text)
     path: list[str] = []
@@ -77,7 +81,7 @@ def _look_up(values: Any, path: list[str]) -> Any:
 
 
 def readme(old: str, values: str) -> str:
-    """The README with its table made again."""
+    """Return the README ``old`` with a new table of values."""
     rows = [
         f"| `{path}` | `{json.dumps(default)}` | {description} |\n"
         for path, default, description in value_rows(values)
@@ -88,12 +92,12 @@ def readme(old: str, values: str) -> str:
 
 
 def main() -> None:
-    """Write the files that differ."""
-    wanted = crd_files() | {CHART / "files" / "dashboard.json": dashboard()}
-    wanted[CHART / "files" / "defaults.yaml"] = defaults_file((CHART / "values.yaml").read_text())
+    """Write the files that are out of date."""
+    contents = crd_files() | {CHART / "files" / "dashboard.json": dashboard()}
+    contents[CHART / "files" / "defaults.yaml"] = defaults_file((CHART / "values.yaml").read_text())
     page = CHART / "README.md"
-    wanted[page] = readme(page.read_text(), (CHART / "values.yaml").read_text())
-    for path, text in wanted.items():
+    contents[page] = readme(page.read_text(), (CHART / "values.yaml").read_text())
+    for path, text in contents.items():
         path.parent.mkdir(parents=True, exist_ok=True)
         if not path.exists() or path.read_text() != text:
             path.write_text(text)

@@ -1,6 +1,7 @@
-"""The Grafana dashboard: its panels in one table, and the JSON that Grafana imports. `make pages` writes it into the chart.
+"""Defines the Grafana dashboard, which `make pages` writes into the chart as JSON.
 
-Only its last two rows need the metrics of the agents, so it also works for hosts without Kubernetes.
+Only the last two rows need the metrics of the agents, which run in Kubernetes. The other rows also
+work for plain hosts.
 """
 
 __all__ = ["PANELS", "Panel", "dashboard"]
@@ -19,7 +20,7 @@ _RED_FROM_1 = {
 
 @dataclass(frozen=True, slots=True)
 class Panel:
-    """``kind``: the plugin that draws it. ``width`` is of 24 columns."""
+    """One panel. ``kind`` is its Grafana plugin, and ``width`` counts columns out of 24."""
 
     title: str
     kind: str
@@ -33,73 +34,168 @@ class Panel:
 
 PANELS = (
     Panel("Groups", "stat", 4, 4, 'count(count by (group) (carp_masters_seen{group=~"$group"}))'),
-    Panel("Groups without a master", "stat", 5, 4, 'count(max by (group) (carp_masters_seen{group=~"$group"}) == 0) or vector(0)'),
-    Panel("Groups with several masters", "stat", 5, 4, 'count(max by (group) (carp_masters_seen{group=~"$group"}) > 1) or vector(0)'),
+    Panel(
+        "Groups without a master",
+        "stat",
+        5,
+        4,
+        'count(max by (group) (carp_masters_seen{group=~"$group"}) == 0) or vector(0)',
+    ),
+    Panel(
+        "Groups with several masters",
+        "stat",
+        5,
+        4,
+        'count(max by (group) (carp_masters_seen{group=~"$group"}) > 1) or vector(0)',
+    ),
     Panel("Hosts that report", "stat", 4, 4, "count(carp_build_info)"),
     Panel(
-        "Longest takeover", "stat", 6, 4,
-        'histogram_quantile(1, sum by (le) (increase(carp_takeover_seconds_bucket{group=~"$group"}[$__range])))', unit="s",
+        "Longest takeover",
+        "stat",
+        6,
+        4,
+        "histogram_quantile(1, sum by (le) "
+        '(increase(carp_takeover_seconds_bucket{group=~"$group"}[$__range])))',
+        unit="s",
         description="From the decision to take over until the kernel had the addresses.",
     ),
     Panel(
-        "Which host is master", "state-timeline", 24, 9, 'carp_state{state="MASTER", group=~"$group"} == 1', "{{group}} on {{instance}}",
+        "Which host is master",
+        "state-timeline",
+        24,
+        9,
+        'carp_state{state="MASTER", group=~"$group"} == 1',
+        "{{group}} on {{instance}}",
         description="A gap in one row and a new row below it is a failover.",
     ),
-    Panel("Changes of state since the start", "timeseries", 12, 8,
-          'sum by (group, instance) (carp_transitions_total{group=~"$group"})', "{{group}} on {{instance}}",
-          description="A step is a change. A line that climbs is a group that keeps moving."),
-    Panel("Age of the last advert", "timeseries", 12, 8, 'carp_last_advert_age_seconds{group=~"$group"}', "{{group}} on {{instance}}", "s",
-          description="As each backup sees it. It should stay below the interval of the adverts."),
-    Panel("Rejected packets", "timeseries", 8, 8,
-          'sum by (group, reason) (rate(carp_packets_rejected_total{group=~"$group"}[$__rate_interval]))', "{{group}}: {{reason}}", "pps"),
-    Panel("Lateness of the event loop (99 %)", "timeseries", 8, 8,
-          "histogram_quantile(0.99, sum by (le, instance) (rate(carp_loop_lateness_seconds_bucket[$__rate_interval])))",
-          "{{instance}}", "s", description="A master that is late by several intervals steps down."),
-    Panel("Memory", "timeseries", 8, 8,
-          "process_resident_memory_bytes * on (instance) group_left () carp_build_info", "{{instance}}", "bytes"),
-    Panel("Agents without a sidecar", "stat", 4, 8, "sum(1 - carp_agent_sidecar_up)", description="Only in Kubernetes."),
-    Panel("Requests of agents to the API server", "timeseries", 8, 8,
-          "sum by (code) (rate(carp_agent_api_requests_total[$__rate_interval]))", "{{code}}", "reqps",
-          description="By HTTP status. 0 is no answer, and 429 is an overloaded API server."),
-    Panel("Failed configurations", "timeseries", 6, 8,
-          'sum by (instance) (increase(carp_agent_configurations_total{result!="ok"}[$__rate_interval]))', "{{instance}}",
-          description="Changes that an agent could not bring to its sidecar."),
-    Panel("Failed reports", "timeseries", 6, 8,
-          'sum by (instance) (increase(carp_agent_reports_total{result="failed"}[$__rate_interval]))', "{{instance}}",
-          description="While the reports of an agent fail, the status of its groups may be old."),
-    Panel("Share of each node in a spread address", "timeseries", 24, 8,
-          "max by (address, member) (carp_agent_detour_share)", "{{address}} on {{member}}", "percentunit",
-          description="The part of the clients that the master gives to each node. It is empty if no address is spread."),
-)  # fmt: skip
+    Panel(
+        "Changes of state since the start",
+        "timeseries",
+        12,
+        8,
+        'sum by (group, instance) (carp_transitions_total{group=~"$group"})',
+        "{{group}} on {{instance}}",
+        description="A step is a change. A line that climbs is a group that keeps moving.",
+    ),
+    Panel(
+        "Age of the last advert",
+        "timeseries",
+        12,
+        8,
+        'carp_last_advert_age_seconds{group=~"$group"}',
+        "{{group}} on {{instance}}",
+        "s",
+        description="As each backup sees it. It should stay below the interval of the adverts.",
+    ),
+    Panel(
+        "Rejected packets",
+        "timeseries",
+        8,
+        8,
+        "sum by (group, reason) "
+        '(rate(carp_packets_rejected_total{group=~"$group"}[$__rate_interval]))',
+        "{{group}}: {{reason}}",
+        "pps",
+    ),
+    Panel(
+        "Lateness of the event loop (99 %)",
+        "timeseries",
+        8,
+        8,
+        "histogram_quantile(0.99, sum by (le, instance) "
+        "(rate(carp_loop_lateness_seconds_bucket[$__rate_interval])))",
+        "{{instance}}",
+        "s",
+        description="A master that is late by several intervals steps down.",
+    ),
+    Panel(
+        "Memory",
+        "timeseries",
+        8,
+        8,
+        "process_resident_memory_bytes * on (instance) group_left () carp_build_info",
+        "{{instance}}",
+        "bytes",
+    ),
+    Panel(
+        "Agents without a sidecar",
+        "stat",
+        4,
+        8,
+        "sum(1 - carp_agent_sidecar_up)",
+        description="Only in Kubernetes.",
+    ),
+    Panel(
+        "Requests of agents to the API server",
+        "timeseries",
+        8,
+        8,
+        "sum by (code) (rate(carp_agent_api_requests_total[$__rate_interval]))",
+        "{{code}}",
+        "reqps",
+        description="By HTTP status. 0 is no answer, and 429 is an overloaded API server.",
+    ),
+    Panel(
+        "Failed configurations",
+        "timeseries",
+        6,
+        8,
+        "sum by (instance) "
+        '(increase(carp_agent_configurations_total{result!="ok"}[$__rate_interval]))',
+        "{{instance}}",
+        description="Changes that an agent could not bring to its sidecar.",
+    ),
+    Panel(
+        "Failed reports",
+        "timeseries",
+        6,
+        8,
+        'sum by (instance) (increase(carp_agent_reports_total{result="failed"}[$__rate_interval]))',
+        "{{instance}}",
+        description="While the reports of an agent fail, the status of its groups may be old.",
+    ),
+    Panel(
+        "Share of each node in a spread address",
+        "timeseries",
+        24,
+        8,
+        "max by (address, member) (carp_agent_detour_share)",
+        "{{address}} on {{member}}",
+        "percentunit",
+        description=(
+            "The part of the clients that the master gives to each node. "
+            "It is empty if no address is spread."
+        ),
+    ),
+)
 
 
 def dashboard() -> str:
-    """The file that Grafana imports."""
-    panels, column, row, tallest = [], 0, 0, 0
-    for number, panel in enumerate(PANELS, 1):
-        if column + panel.width > _WIDTH:
-            column, row, tallest = 0, row + tallest, 0
-        panels.append(
-            _panel(number, panel)
-            | {"gridPos": {"x": column, "y": row, "w": panel.width, "h": panel.height}}
-        )
-        column, tallest = column + panel.width, max(tallest, panel.height)
-    names = {
+    """Return the JSON file that Grafana imports. The panels fill the rows from left to right."""
+    panels = []
+    x = y = row_height = 0
+    for panel_id, panel in enumerate(PANELS, 1):
+        if x + panel.width > _WIDTH:
+            y += row_height
+            x = row_height = 0
+        position = {"x": x, "y": y, "w": panel.width, "h": panel.height}
+        panels.append(_panel(panel_id, panel) | {"gridPos": position})
+        x += panel.width
+        row_height = max(row_height, panel.height)
+    group_variable = {
         "name": "group",
         "label": "Group",
         "type": "query",
         "query": "label_values(carp_masters_seen, group)",
+        "datasource": _DATASOURCE,
+        "multi": True,
+        "includeAll": True,
+        "allValue": ".*",
+        "refresh": 2,
     }
     variables = [
         {"name": "datasource", "label": "Prometheus", "type": "datasource", "query": "prometheus"},
-        names
-        | {
-            "datasource": _DATASOURCE,
-            "multi": True,
-            "includeAll": True,
-            "allValue": ".*",
-            "refresh": 2,
-        },
+        group_variable,
     ]
     document = {
         "title": "kubecarp",
@@ -114,7 +210,7 @@ def dashboard() -> str:
     return json.dumps(document, indent=1) + "\n"
 
 
-def _panel(number: int, panel: Panel) -> dict[str, Any]:
+def _panel(panel_id: int, panel: Panel) -> dict[str, Any]:
     defaults: dict[str, Any] = {"unit": panel.unit}
     if panel.title.startswith(("Groups with", "Agents with")):
         defaults["thresholds"] = _RED_FROM_1
@@ -125,7 +221,7 @@ def _panel(number: int, panel: Panel) -> dict[str, Any]:
         "legendFormat": panel.legend or "__auto",
     }
     return {
-        "id": number,
+        "id": panel_id,
         "title": panel.title,
         "description": panel.description,
         "type": panel.kind,

@@ -1,8 +1,11 @@
-"""Builds container images as archives that `ctr images import`, `docker load`, Podman and k3s accept.
+"""Builds container images as archives for `ctr images import`, `docker load`, Podman and k3s.
 
-buildah builds kubecarp's image from the Dockerfile, the same file that a user builds with Docker. The base image is pulled, or made with
-mmdebstrap where no registry can be reached. The archives stay in a cache folder outside the tree, each under a hash of its sources.
-buildah's layers stay there too, so a change of our sources does not install every package again. Your own images are not touched.
+buildah builds kubecarp's image from the same Dockerfile that users build with Docker. The base
+image is pulled, or made with mmdebstrap if no registry can be reached.
+
+The archives are cached outside the source tree, under a hash of their sources. buildah's layers are
+cached there too, so a change of our sources does not install every package again. Your own images
+are not touched.
 """
 
 __all__ = [
@@ -41,11 +44,19 @@ from tools.publishing import OWNER, REPOSITORY
 ROOT = Path(__file__).resolve().parents[1]
 BASE = "docker.io/library/debian:trixie-slim"
 KUBECARP = f"{REPOSITORY if OWNER else 'docker.io/library/kubecarp'}:{__version__}"
-"""What a container runtime calls the image of the chart."""
+"""The full name of the chart's image in a container runtime."""
 
 SOURCES = (
-    "Dockerfile", ".dockerignore", "LICENSE", "README.md", "pyproject.toml", "requirements.lock", "tools/closure.py", "operator", "sidecar",
-)  # fmt: skip
+    "Dockerfile",
+    ".dockerignore",
+    "LICENSE",
+    "README.md",
+    "pyproject.toml",
+    "requirements.lock",
+    "tools/closure.py",
+    "operator",
+    "sidecar",
+)
 """Every file and folder that goes into the image."""
 SLIM = ["doc", "info", "locale", "man"]
 """Folders of /usr/share that Debian's slim images leave empty."""
@@ -55,49 +66,48 @@ OCI = "application/vnd.oci.image"
 GZIP_LEVEL = 6
 """Level 9 takes several times as long, and saves almost nothing."""
 
-KEPT = 3
-"""Archives of older sources that are kept: another worktree may want them."""
-DAYS_OF_A_LAYER = 7
+KEPT_ARCHIVES = 3
+"""Archives of older sources stay in the cache, because another worktree may need them."""
+LAYER_CACHE_DAYS = 7
 LAYERS_LIMIT_MB = 3000
-"""More than this, and buildah's layers are thrown away; the next build makes those it needs."""
+"""If buildah's layers grow beyond this size, they are deleted and built again as needed."""
 SPACE_MB = 1500
-"""A build from nothing takes this much of the disk."""
+"""The disk space that a build without cached layers needs."""
 DATE = 1580601600
-"""2020-02-02: the date of every file in our archives, as in wheels. The same sources then give the same bytes."""
+"""2020-02-02, the date of every file in our archives and wheels. It makes builds reproducible."""
 PULL_LIMIT_S = 60
 STEP_LIMIT_S = 300
 BUILD_LIMIT_S = 1200
 
 
 class ImageError(Exception):
-    """An image is not there and cannot be built; the message says what to do."""
+    """An image cannot be built. The message says what to do."""
 
 
 def kubecarp_image(source: Path = ROOT, name: str = KUBECARP) -> Path:
-    """The archive of the image that is built from ``source``, with its ``name`` in it."""
-    kind = (
-        "image" if source == ROOT else "other"
-    )  # kept apart, so that new builds do not push the images of releases out of the cache
+    """Return the archive of the image ``name``, and build it from ``source`` if necessary."""
+    # Images of other trees, such as earlier releases, are cached separately. Otherwise new builds
+    # of this tree would evict them.
+    kind = "image" if source == ROOT else "other"
     return cached_archive(
         kind, f"{key_of(source)}-{_week()}", name, lambda: _build_kubecarp(source, name)
     )
 
 
 def _week() -> str:
-    """Year and number of the week. Images are built again after it, so that they get Debian's security updates."""
+    """Return the year and week. Images are built again each week for Debian's security updates."""
     return time.strftime("%G-%V")
 
 
 def key_of(tree: Path) -> str:
-    """What tells the image that is built from ``tree`` from others: content, not times."""
+    """Return the cache key of the image of ``tree``: a hash of its sources' names and contents."""
     content = hashlib.sha256(os.uname().machine.encode())
     for name in SOURCES:
-        found = tree / name
-        files = (
-            [found]
-            if found.is_file()
-            else sorted(path for path in found.rglob("*") if path.is_file())
-        )
+        source = tree / name
+        if source.is_file():
+            files = [source]
+        else:
+            files = sorted(path for path in source.rglob("*") if path.is_file())
         for file in files:
             if "__pycache__" not in file.parts:
                 content.update(f"{file.relative_to(tree)} {file.stat().st_size}\n".encode())
@@ -106,7 +116,7 @@ def key_of(tree: Path) -> str:
 
 
 def cached_archive(kind: str, key: str, image: str, build: Callable[[], None]) -> Path:
-    """The archive in the cache. Whoever comes while another builds, waits for it."""
+    """Return a cached archive, and call ``build`` if it is missing. Other callers wait for that."""
     archive = cache_folder(f"{kind}-{key}") / "oci.tar"
     if archive.exists():
         return archive
@@ -115,7 +125,8 @@ def cached_archive(kind: str, key: str, image: str, build: Callable[[], None]) -
         if not archive.exists():
             _check_machine()
             say(
-                f"building the image {image} (once; a minute or two the first time, seconds after a change)"
+                f"building the image {image} "
+                "(once; a minute or two the first time, seconds after a change)"
             )
             started = time.monotonic()
             build()
@@ -123,18 +134,19 @@ def cached_archive(kind: str, key: str, image: str, build: Callable[[], None]) -
             unfinished.unlink(missing_ok=True)
             _save(image, unfinished)
             unfinished.replace(archive)
-            _tidy(kind)
-            say(
-                f"{image} is ready after {time.monotonic() - started:.0f} s: {archive} ({archive.stat().st_size / 1e6:.0f} MB)"
-            )
+            _remove_old_archives(kind)
+            took_s = time.monotonic() - started
+            size_mb = archive.stat().st_size / 1e6
+            say(f"{image} is ready after {took_s:.0f} s: {archive} ({size_mb:.0f} MB)")
     return archive
 
 
 def _save(image: str, target: Path) -> None:
     """Write the format that `docker save` has written since Docker 25.
 
-    It is an OCI layout with compressed layers. containerd and Podman read index.json; older versions of Docker read manifest.json.
-    buildah could write the layout, but it would compress the unchanged layers again each time.
+    It is an OCI layout with compressed layers. containerd and Podman read index.json, and older
+    versions of Docker read manifest.json. buildah could write the layout, but it would compress the
+    unchanged layers again each time.
     """
     with tempfile.TemporaryDirectory(prefix="layout-", dir=target.parent) as folder:
         exported = Path(folder) / "exported"
@@ -156,10 +168,9 @@ def _save(image: str, target: Path) -> None:
             "org.opencontainers.image.ref.name": image.rpartition(":")[2],
             "io.containerd.image.name": image,
         }
-        descriptor = {"mediaType": f"{OCI}.manifest.v1+json", "annotations": names} | _add_blob(
-            layout, json.dumps(manifest).encode()
-        )
-        older = {
+        descriptor = {"mediaType": f"{OCI}.manifest.v1+json", "annotations": names}
+        descriptor |= _add_blob(layout, json.dumps(manifest).encode())
+        docker_manifest = {
             "Config": _blob(manifest["config"]),
             "RepoTags": [image],
             "Layers": [_blob(layer) for layer in manifest["layers"]],
@@ -168,21 +179,21 @@ def _save(image: str, target: Path) -> None:
         (layout / "index.json").write_text(
             json.dumps({"schemaVersion": 2, "manifests": [descriptor]})
         )
-        (layout / "manifest.json").write_text(json.dumps([older]))
+        (layout / "manifest.json").write_text(json.dumps([docker_manifest]))
         with target.open("wb") as file:
             write_tar(file, layout)
 
 
 def _compressed(layer: Path) -> bytes:
-    """Compress a layer, or read the result from the cache. The name of the layer's file is the hash of its content."""
-    kept = cache_folder("buildah") / "compressed" / layer.name
-    if kept.exists():
-        return kept.read_bytes()
+    """Compress a layer, or read the result from the cache. A layer's file name is its hash."""
+    cached = cache_folder("buildah") / "compressed" / layer.name
+    if cached.exists():
+        return cached.read_bytes()
     content = gzip.compress(layer.read_bytes(), compresslevel=GZIP_LEVEL, mtime=0)
-    kept.parent.mkdir(exist_ok=True)
-    with tempfile.NamedTemporaryFile(dir=kept.parent, delete=False) as unfinished:
+    cached.parent.mkdir(exist_ok=True)
+    with tempfile.NamedTemporaryFile(dir=cached.parent, delete=False) as unfinished:
         unfinished.write(content)
-    Path(unfinished.name).replace(kept)
+    Path(unfinished.name).replace(cached)
     return content
 
 
@@ -204,11 +215,12 @@ def _blob(descriptor: dict[str, Any]) -> str:
 
 
 def write_tar(file: IO[bytes], folder: Path, prefix: str = "") -> None:
-    """Pack the files of a folder, without hidden ones. Only their names and contents decide the bytes."""
+    """Pack a folder without its hidden files. The bytes depend only on names and contents."""
     with tarfile.open(fileobj=file, mode="w") as tar:
         for path in sorted(path for path in folder.rglob("[!.]*") if path.is_file()):
             member = tarfile.TarInfo(f"{prefix}{path.relative_to(folder)}")
-            member.size, member.mtime = path.stat().st_size, DATE
+            member.size = path.stat().st_size
+            member.mtime = DATE
             with path.open("rb") as content:
                 tar.addfile(member, content)
 
@@ -216,7 +228,8 @@ def write_tar(file: IO[bytes], folder: Path, prefix: str = "") -> None:
 def _check_machine() -> None:
     if missing := [name for name in ("buildah", "mmdebstrap") if shutil.which(name) is None]:
         raise ImageError(
-            f"not installed: {', '.join(missing)}. On Debian or Ubuntu: sudo apt-get install {' '.join(missing)}"
+            f"not installed: {', '.join(missing)}. "
+            f"On Debian or Ubuntu: sudo apt-get install {' '.join(missing)}"
         )
     if os.geteuid():
         raise ImageError("images are built as root: use sudo")
@@ -231,47 +244,41 @@ def _check_machine() -> None:
     free = shutil.disk_usage(cache_folder("")).free // 10**6
     if free < SPACE_MB:
         raise ImageError(
-            f"an image needs {SPACE_MB} MB of free disk, and {cache_folder('')} has {free} MB. Free some, or set XDG_CACHE_HOME"
+            f"an image needs {SPACE_MB} MB of free disk, and {cache_folder('')} has {free} MB. "
+            "Free some, or set XDG_CACHE_HOME"
         )
 
 
 def _megabytes(folder: Path) -> int:
-    done = subprocess.run(
+    result = subprocess.run(
         ["du", "-sm", folder], capture_output=True, text=True, timeout=STEP_LIMIT_S, check=True
     )
-    return int(done.stdout.split()[0])
+    return int(result.stdout.split()[0])
 
 
-def _tidy(kind: str) -> None:
-    """Removes the oldest archives."""
+def _remove_old_archives(kind: str) -> None:
     folders = sorted(cache_folder("").glob(f"{kind}-*"), key=lambda path: path.stat().st_mtime)
-    for folder in folders[:-KEPT]:
+    for folder in folders[:-KEPT_ARCHIVES]:
         shutil.rmtree(folder)
 
 
 def _build_kubecarp(source: Path, name: str) -> None:
-    made = cache_folder("buildah") / f"base-{_week()}"
-    if not made.exists():
+    marker = cache_folder("buildah") / f"base-{_week()}"
+    if not marker.exists():
         _make_base()
-        made.touch()
+        marker.touch()
     with tempfile.TemporaryDirectory(prefix="certificates-", dir=cache_folder("")) as folder:
         options = [
             "--layers",
-            f"--cache-ttl={DAYS_OF_A_LAYER * 24}h",
+            f"--cache-ttl={LAYER_CACHE_DAYS * 24}h",
             "--pull=never",
             "--tag",
             name,
         ]
-        bundle = next(
-            (
-                path
-                for path in (os.environ.get("PIP_CERT"), *BUNDLES)
-                if path and Path(path).exists()
-            ),
-            None,
-        )
+        bundles = [os.environ.get("PIP_CERT"), *BUNDLES]
+        bundle = next((path for path in bundles if path and Path(path).exists()), None)
         if bundle:
-            # A folder that every base image has: for a mount point that is missing, an empty file would stay in the image.
+            # Mount at /mnt, which every base image has. A new mount point would stay in the image.
             shutil.copy(bundle, Path(folder) / "ca.crt")
             options += [f"--volume={folder}:/mnt:ro", "--build-arg=PIP_CERT=/mnt/ca.crt"]
         if index := os.environ.get("PIP_INDEX_URL"):
@@ -280,19 +287,18 @@ def _build_kubecarp(source: Path, name: str) -> None:
 
 
 def _make_base() -> None:
-    """Debian's image if it can be pulled, else its like: Debian's smallest system without documentation."""
+    """Pull Debian's slim image, or else make a similar one with mmdebstrap."""
     try:
         _buildah("pull", "--quiet", BASE, limit_s=PULL_LIMIT_S)
     except ImageError:
-        say(f"{BASE} cannot be pulled; mmdebstrap makes its like (half a minute)")
+        say(f"{BASE} cannot be pulled; mmdebstrap makes a similar image (half a minute)")
     else:
         return
     with tempfile.TemporaryDirectory(prefix="base-", dir=cache_folder("")) as folder:
         system = Path(folder) / "system.tar"
         options = [f"--dpkgopt=path-exclude=/usr/share/{name}/*" for name in SLIM]
-        options.append(
-            '--customize-hook=rm -f "$1/etc/hostname" "$1/etc/resolv.conf"'
-        )  # this machine's
+        # mmdebstrap copies these two files from the build machine.
+        options.append('--customize-hook=rm -f "$1/etc/hostname" "$1/etc/resolv.conf"')
         _run(
             "mmdebstrap",
             "--quiet",
@@ -305,7 +311,10 @@ def _make_base() -> None:
 
 
 def commit_layer(image: str, source: Path, target: str, *configuration: str) -> None:
-    """An image of one layer."""
+    """Create an image whose only layer has ``source`` at the path ``target``.
+
+    ``configuration`` are arguments for `buildah config`.
+    """
     container = _buildah("from", "scratch")
     _buildah("add", "--quiet", container, str(source), target)
     _buildah("config", *configuration, container)
@@ -313,7 +322,7 @@ def commit_layer(image: str, source: Path, target: str, *configuration: str) -> 
 
 
 def _buildah(*arguments: str, limit_s: float = STEP_LIMIT_S) -> str:
-    """buildah with images of its own."""
+    """Run buildah with a separate storage folder in our cache."""
     layers = cache_folder("buildah")
     return _run(
         "buildah",
@@ -327,7 +336,7 @@ def _buildah(*arguments: str, limit_s: float = STEP_LIMIT_S) -> str:
 
 
 def _run(*command: str, limit_s: float = STEP_LIMIT_S) -> str:
-    """What a program printed. The steps of a build are told on the way."""
+    """Run a program and return its output. The steps of a build are reported as they begin."""
     environment = os.environ | {"BUILDAH_ISOLATION": "chroot", "STORAGE_DRIVER": "overlay"}
     program = subprocess.Popen(
         command,

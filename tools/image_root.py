@@ -1,4 +1,7 @@
-"""What is in an image: its archive unpacked as a container runtime does it, and programs started in it with a read-only root."""
+"""Unpacks a container image as a runtime would, and runs programs in it with a read-only root.
+
+The tests of the image and the bill of materials use this, so they need no container runtime.
+"""
 
 __all__ = ["USER", "ImageRoot"]
 
@@ -10,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 USER = 65532
-"""The chart's, for operator and agent."""
+"""The user as which the chart runs the operator and the agent."""
 LIMIT_S = 60.0
 
 _WHITEOUT = ".wh."
@@ -27,7 +30,7 @@ exec env -i "$@"
 
 
 class ImageRoot:
-    """Needs real root."""
+    """The file system of an image archive, unpacked below ``folder``. This needs root."""
 
     def __init__(self, archive: Path, folder: Path) -> None:
         self.folder = folder / "root"
@@ -43,11 +46,14 @@ class ImageRoot:
             self._unpack(layer)
 
     def _unpack(self, layer: Path) -> None:
-        """One layer over those before it. A file .wh.NAME says that NAME of a layer below is gone."""
+        """Unpack a layer over the earlier ones.
+
+        A whiteout file, named .wh.NAME, deletes the file NAME of an earlier layer.
+        """
         with tarfile.open(layer) as tar:
-            gone = [Path(name) for name in tar.getnames() if Path(name).name.startswith(_WHITEOUT)]
-        for mark in gone:
-            target = self.folder / mark.with_name(mark.name.removeprefix(_WHITEOUT))
+            members = [Path(name) for name in tar.getnames()]
+        for whiteout in (path for path in members if path.name.startswith(_WHITEOUT)):
+            target = self.folder / whiteout.with_name(whiteout.name.removeprefix(_WHITEOUT))
             if target.is_dir() and not target.is_symlink():
                 shutil.rmtree(target)
             else:
@@ -65,7 +71,10 @@ class ImageRoot:
         subprocess.run(command, timeout=LIMIT_S, check=True)
 
     def command(self, *argv: str, user: int = USER, shared: Path | None = None) -> list[str]:
-        """The command line that runs ``argv`` in the image, with its environment alone; ``shared`` is what it sees as /mnt."""
+        """Return the command line that runs ``argv`` in the image, with the image's environment.
+
+        The program sees the folder ``shared`` as /mnt.
+        """
         start = ["chroot", f"--userspec={user}:{user}", "--groups=", str(self.folder), *argv]
         arguments = [str(self.folder), str(shared or ""), *self.config["Env"], *start]
         return ["unshare", "--mount", "--", "sh", "-ec", _ENTER, "sh", *arguments]
@@ -73,6 +82,7 @@ class ImageRoot:
     def run(
         self, *argv: str, user: int = USER, shared: Path | None = None
     ) -> subprocess.CompletedProcess[str]:
+        """Run ``argv`` in the image, and return its output and exit code."""
         return subprocess.run(
             self.command(*argv, user=user, shared=shared),
             stdin=subprocess.DEVNULL,

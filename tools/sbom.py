@@ -1,7 +1,8 @@
-"""The bill of materials of the image, as CycloneDX 1.6: what the records of dpkg and pip say is in it, and the hashes that the lock allows.
+"""Writes the software bill of materials (SBOM) of the container image, in CycloneDX 1.6.
 
-Written from the unpacked image and not from the files that asked for it: what is listed is what is there. The same image gives the same
-document: no time, no serial number.
+The packages are read from the records of dpkg and pip in the unpacked image, so the document lists
+what was really installed. The hashes come from requirements.lock. The document has no timestamp and
+no serial number, so the same image always gives the same bytes.
 """
 
 __all__ = ["bill_of_materials", "materials_of"]
@@ -20,14 +21,14 @@ from tools.image import ROOT
 from tools.image_root import ImageRoot
 
 INSTALLED = "install ok installed"
-LICENSE_NAME = 60
-"""Characters: some packages have the whole text where others have the name."""
+MAX_LICENSE_NAME = 60
+"""A longer License field contains the text of the license instead of its name."""
 
 Json = dict[str, Any]
 
 
 def bill_of_materials(root: Path, lock: str) -> Json:
-    """The document about the image that is unpacked at ``root``."""
+    """Return the SBOM of the image that is unpacked at ``root``."""
     return {
         "$schema": "http://cyclonedx.org/schema/bom-1.6.schema.json",
         "bomFormat": "CycloneDX",
@@ -42,17 +43,14 @@ def bill_of_materials(root: Path, lock: str) -> Json:
             }
         },
         "components": sorted(
-            [*_debian(root), *_python(root, _hashes(lock))], key=lambda one: str(one["purl"])
+            [*_debian(root), *_python(root, _hashes(lock))], key=lambda entry: str(entry["purl"])
         ),
     }
 
 
 def _debian(root: Path) -> Iterator[Json]:
-    release = dict(
-        re.findall(
-            r'^([A-Z_]+)="?([^"\n]*)"?$', (root / "etc/os-release").read_text(), re.MULTILINE
-        )
-    )
+    os_release = (root / "etc/os-release").read_text()
+    release = dict(re.findall(r'^([A-Z_]+)="?([^"\n]*)"?$', os_release, re.MULTILINE))
     distribution = f"{release['ID']}-{release['VERSION_ID']}"
     yield _component(
         "operating-system",
@@ -63,13 +61,14 @@ def _debian(root: Path) -> Iterator[Json]:
     for entry in (root / "var/lib/dpkg/status").read_text().split("\n\n"):
         fields = email.parser.Parser(policy=email.policy.compat32).parsestr(entry, headersonly=True)
         if fields["Status"] == INSTALLED:
-            name, version = fields["Package"], fields["Version"]
-            place = f"{release['ID']}/{quote(name, safe='')}@{quote(version, safe='')}"
+            name = fields["Package"]
+            version = fields["Version"]
+            package = f"{release['ID']}/{quote(name, safe='')}@{quote(version, safe='')}"
             yield _component(
                 "library",
                 name,
                 version,
-                f"pkg:deb/{place}?arch={fields['Architecture']}&distro={distribution}",
+                f"pkg:deb/{package}?arch={fields['Architecture']}&distro={distribution}",
             )
 
 
@@ -78,16 +77,17 @@ def _python(root: Path, hashes: dict[str, list[str]]) -> Iterator[Json]:
         fields = email.parser.Parser(policy=email.policy.compat32).parsestr(
             metadata.read_text(), headersonly=True
         )
-        name, version = re.sub(r"[-_.]+", "-", fields["Name"]).lower(), fields["Version"]
+        name = re.sub(r"[-_.]+", "-", fields["Name"]).lower()
+        version = fields["Version"]
         component = _component(
             "library", name, version, f"pkg:pypi/{name}@{quote(version, safe='')}"
         )
         if expression := fields["License-Expression"]:
             component["licenses"] = [{"expression": expression}]
-        elif (text := fields["License"]) and len(text) <= LICENSE_NAME:
+        elif (text := fields["License"]) and len(text) <= MAX_LICENSE_NAME:
             component["licenses"] = [{"license": {"name": text}}]
         if locked := hashes.get(f"{name}=={version}"):
-            files = [{"alg": "SHA-256", "content": one} for one in locked]
+            files = [{"alg": "SHA-256", "content": digest} for digest in locked]
             comment = "one of these files was installed: one for each platform"
             component["externalReferences"] = [
                 {
@@ -105,7 +105,7 @@ def _component(kind: str, name: str, version: str, purl: str) -> Json:
 
 
 def _hashes(lock: str) -> dict[str, list[str]]:
-    """By ``name==version``."""
+    """Return the hashes that the lock allows for each ``name==version``."""
     entries = re.split(r"^(?=[a-z0-9])", lock, flags=re.MULTILINE)
     return {
         re.split(r"[ \\]", entry)[0]: re.findall(r"--hash=sha256:([0-9a-f]{64})", entry)
@@ -115,7 +115,7 @@ def _hashes(lock: str) -> dict[str, list[str]]:
 
 
 def materials_of(archive: Path) -> Json:
-    """The document about the image in an archive."""
+    """Return the SBOM of the image in an archive."""
     with tempfile.TemporaryDirectory(prefix="kubecarp-sbom-") as folder:
         return bill_of_materials(
             ImageRoot(archive, Path(folder)).folder, (ROOT / "requirements.lock").read_text()
