@@ -17,7 +17,7 @@ endif
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help demo test test-slow test-kubernetes acceptance check lint format fuzz bench bench-clients bench-goals bench-scale bench-simulation bench-apply bench-hosts bench-detour bench-costs bench-micro bench-cluster bench-cni soak chaos cluster cluster-down cluster-shell cluster-kill cluster-boot pages pictures coverage release deb site lock clean programs cluster-programs
+.PHONY: help demo test test-slow test-kubernetes acceptance check lint format fuzz bench bench-clients bench-goals bench-scale bench-simulation bench-apply bench-hosts bench-detour bench-costs bench-micro bench-cluster bench-cni soak chaos cluster cluster-down cluster-shell cluster-kill cluster-boot pages pictures coverage release deb rpm site lock clean programs cluster-programs
 
 help: ## list these commands
 	@echo "kubecarp: virtual IP addresses that survive the death of their host"
@@ -28,12 +28,18 @@ demo: ## watch an address survive the failure of its host (half a minute, needs 
 	@tests/setup.sh demo $(VENV)
 
 release: $(VENV)/.all ## write image, chart, manifest and packages to dist/ (root)
-	@tests/setup.sh programs buildah mmdebstrap
+	@tests/setup.sh programs buildah mmdebstrap rpmbuild
 	@PYTHONPATH=operator:sidecar $(PY) -m tools.release
 	@tests/setup.sh owner
 
-deb: $(VENV)/.all ## write only the Debian package and the wheel for plain hosts to dist/ (needs dpkg-deb, but no root)
-	@PYTHONPATH=operator:sidecar $(PY) -m tools.release --only-deb
+deb: ## write only the Debian package and the wheel for plain hosts to dist/ (needs dpkg-deb, but no root)
+	@tests/setup.sh build $(VENV)
+	@PYTHONPATH=sidecar $(PY) -m tools.release --only deb
+
+rpm: ## write only the RPM and the wheel for plain hosts to dist/ (needs rpmbuild, but no root)
+	@tests/setup.sh programs rpmbuild
+	@tests/setup.sh build $(VENV)
+	@PYTHONPATH=sidecar $(PY) -m tools.release --only rpm
 
 cluster: $(VENV)/.all programs cluster-programs ## start a Kubernetes cluster of three nodes with kubecarp (root; without micromamba, the first run builds Kubernetes)
 	@$(PROVIDE)
@@ -65,7 +71,7 @@ test-kubernetes: $(VENV)/.all programs cluster-programs ## run the tests that ne
 # The Kubernetes layers run whole here, because they get the newest Kubernetes, which is built from source.
 acceptance: export KUBECARP_FROM_SOURCE := 1
 acceptance: $(VENV)/.all programs cluster-programs ## run the tests that take over an hour: kubeadm, upgrades, Kubernetes 1.31 and Traefik (both need micromamba), moves from MetalLB and kube-vip, random faults
-	@tests/setup.sh programs chromium qemu-system-x86_64
+	@tests/setup.sh programs chromium qemu-system-x86_64 lintian ansible-playbook zsh
 	-@$(PROVIDE) --all
 	@export KUBECARP_TEST_RESULTS=$$(mktemp); failed=; \
 		$(RUN) --part acceptance $(PURE_LAYERS) $(HOST_LAYERS); \
@@ -165,7 +171,7 @@ programs:
 	@tests/setup.sh programs openssl ip unshare tc ping tcpdump nft ps mkfs.ext4 systemd ucarp keepalived conntrackd conntrack iptables /usr/lib/cni/portmap
 
 cluster-programs:
-	@tests/setup.sh programs prometheus lua5.1 buildah mmdebstrap catatonit containerd runc /usr/lib/cni/bridge iptables ipset
+	@tests/setup.sh programs prometheus lua5.1 buildah mmdebstrap rpmbuild catatonit containerd runc /usr/lib/cni/bridge iptables ipset
 
 $(VENV)/.base: requirements.lock tests/setup.sh
 	@tests/setup.sh base $(VENV)

@@ -1,6 +1,7 @@
-"""Who publishes kubecarp, and what chart and documentation say about it. Only pyproject.toml names the owner, in ``[tool.kubecarp]``.
+"""Fills in the version, and where to get kubecarp, in the manual and the chart.
 
-Without an owner, people build the files themselves, and the documentation says how. ``make pages`` writes these parts.
+``[tool.kubecarp]`` in pyproject.toml names the GitHub account that publishes releases. If it names
+none, the pages tell users how to build the files themselves. `make pages` writes these passages.
 """
 
 __all__ = ["OWNER", "REPOSITORY", "ROOT", "VERSIONED", "chart_file", "page"]
@@ -14,32 +15,39 @@ from carp_sidecar import __version__
 ROOT = Path(__file__).resolve().parents[1]
 OWNER: str = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["kubecarp"]["owner"]
 REPOSITORY = f"ghcr.io/{OWNER}/kubecarp" if OWNER else "kubecarp"
-"""The image without its tag, as the chart has it."""
+"""The chart's default image, without its tag."""
 VERSIONED = (
     "Dockerfile",
+    "examples/ansible/inventory.yaml",
     "examples/docker/compose.yaml",
+    "examples/kustomize/install/kustomization.yaml",
     "operator/carp_operator/__init__.py",
     "sidecar/carp_agent/__init__.py",
     "sidecar/carp_detour/__init__.py",
 )
-"""The files beside pages and chart that repeat the version of ``carp_sidecar``."""
+"""The files, other than pages and the chart, that repeat the version of ``carp_sidecar``."""
 _VERSION = re.compile(
-    r'(kubecarp[-_:]|image\.version="|^__version__ = "|"version": ?"|^version: |^appVersion: )\d+\.\d+\.\d+(?:(?:a|b|rc)\d+)?',
+    r'(kubecarp[-_:]|image\.version="|^__version__ = "|"version": ?"|^version: |^appVersion: )'
+    r"\d+\.\d+\.\d+(?:(?:a|b|rc)\d+)?",
     re.MULTILINE,
 )
-_BEGIN, _END = "<!-- {}: make pages -->\n", "<!-- end -->\n"
+_BEGIN = "<!-- {}: make pages -->\n"
+_END = "<!-- end -->\n"
 
 _BUILT = {
     "kubernetes": """\
-There is no published image yet, so build one in the clone. Replace `registry.example.com` with a registry from which your nodes can pull.
-If the nodes have another processor architecture than your computer, add `--platform linux/amd64` or `linux/arm64` to the build.
+There is no published image yet, so build one in the clone. Replace `registry.example.com` with a \
+registry from which your nodes can pull.
+If the nodes have another processor architecture than your computer, add `--platform linux/amd64` \
+or `linux/arm64` to the build.
 
 ```
 docker build -t registry.example.com/kubecarp:VERSION .
 docker push registry.example.com/kubecarp:VERSION
 kubectl create namespace kubecarp-system
 kubectl label namespace kubecarp-system pod-security.kubernetes.io/enforce=privileged
-helm install kubecarp charts/kubecarp --namespace kubecarp-system --set image.repository=registry.example.com/kubecarp --wait
+helm install kubecarp charts/kubecarp --namespace kubecarp-system --set \
+image.repository=registry.example.com/kubecarp --wait
 ```
 """,
     "hosts": """\
@@ -47,13 +55,14 @@ Run `make deb` in a clone of this repository to build the package.
 Copy `dist/kubecarp_VERSION_all.deb` to two or more hosts with Debian 12, Ubuntu 24.04 or later.
 """,
     "files": """\
-These files are not published yet. `make deb` builds only the Debian package, and needs no root.
+These files are not published yet. `make deb` and `make rpm` each build one package without root.
 `make release`, as root on Debian or Ubuntu, writes all of them to `dist/`.
 Its first run installs what it needs and takes a few minutes, longer if it has to build Helm.
 """,
     "image": """\
 Build the image in a checkout, and push it to a registry from which your nodes can pull.
-If the nodes have another processor architecture than your computer, add `--platform linux/amd64` or `linux/arm64` to the build.
+If the nodes have another processor architecture than your computer, add `--platform linux/amd64` \
+or `linux/arm64` to the build.
 
 ```
 docker build -t registry.example.com/kubecarp:VERSION .
@@ -66,19 +75,23 @@ _PUBLISHED = {
 ```
 kubectl create namespace kubecarp-system
 kubectl label namespace kubecarp-system pod-security.kubernetes.io/enforce=privileged
-helm install kubecarp oci://ghcr.io/OWNER/charts/kubecarp --version VERSION --namespace kubecarp-system --wait
+helm install kubecarp oci://ghcr.io/OWNER/charts/kubecarp --version VERSION --namespace \
+kubecarp-system --wait
 ```
 """,
     "hosts": """\
-On Debian 12, Ubuntu 24.04 or later, download `kubecarp_VERSION_all.deb` from [the release](https://github.com/OWNER/kubecarp/releases)
+On Debian 12, Ubuntu 24.04 or later, download `kubecarp_VERSION_all.deb` from [the \
+release](https://github.com/OWNER/kubecarp/releases)
 to two or more hosts.
 """,
     "files": """\
-Download the files from [the release](https://github.com/OWNER/kubecarp/releases/tag/vVERSION) into a folder `dist`. Or build them:
+Download the files from [the release](https://github.com/OWNER/kubecarp/releases/tag/vVERSION) \
+into a folder `dist`. Or build them:
 on Debian or Ubuntu, run `make release` as root in a checkout of kubecarp.
 """,
     "image": """\
-The nodes pull the image from `ghcr.io/OWNER/kubecarp`, so you can skip this step and the `--set` of the next one.
+The nodes pull the image from `ghcr.io/OWNER/kubecarp`, so you can skip this step and the `--set` \
+of the next one.
 """,
 }
 
@@ -88,23 +101,18 @@ def _with_version(path: str) -> str:
 
 
 def page(path: str, owner: str = OWNER) -> str:
-    """A file with the current version, whose parts about publishing are those of ``owner``."""
+    """Return a file with the current version, and the passages about downloads for ``owner``."""
     text = _with_version(path)
-    for name, part in (_PUBLISHED if owner else _BUILT).items():
-        head, found, rest = text.partition(_BEGIN.format(name))
-        if found:
-            text = (
-                head
-                + found
-                + part.replace("OWNER", owner).replace("VERSION", __version__)
-                + _END
-                + rest.partition(_END)[2]
-            )
+    for name, template in (_PUBLISHED if owner else _BUILT).items():
+        head, marker, rest = text.partition(_BEGIN.format(name))
+        if marker:
+            passage = template.replace("OWNER", owner).replace("VERSION", __version__)
+            text = head + marker + passage + _END + rest.partition(_END)[2]
     return text
 
 
 def chart_file(path: str, repository: str = REPOSITORY) -> str:
-    """values.yaml or Chart.yaml with the image that releases publish."""
+    """Return values.yaml or Chart.yaml with the image that releases publish."""
     text = _with_version(path)
     text = re.sub(r"^(  repository: ).*$", rf"\g<1>{repository}", text, flags=re.MULTILINE)
     return re.sub(

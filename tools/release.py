@@ -1,7 +1,8 @@
-"""`make release` writes the files that a user installs: image, chart, manifest, packages and checksums.
+"""Writes the files that a user installs: image, chart, manifest, packages and checksums.
 
-The tests of the cluster layer and `make cluster` install these files too. The same sources give the same bytes, except for the image, which
-is built again each week with Debian's current packages.
+`make release`, `make deb` and `make rpm` run this module. The tests of the cluster layer and
+`make cluster` install the same files. The same sources give the same bytes, except for the image,
+which is built again each week with Debian's current packages.
 """
 
 __all__ = ["CHART", "NAMESPACE", "Release", "write_host_packages", "write_release"]
@@ -16,12 +17,13 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
 
 from carp_sidecar import __version__
 from tools.image import DATE, ROOT, ImageError, kubecarp_image, write_tar
-from tools.packages import debian_package, kubectl_plugin
+from tools.packages import debian_package, host_files, kubectl_plugin, rpm_package
 from tools.programs import ProgramError, build, find, say
 from tools.sbom import materials_of
 
@@ -41,46 +43,53 @@ metadata:
     # Node pods use the network and a folder of the node.
     pod-security.kubernetes.io/enforce: privileged
 """
+PACKAGE_BUILDERS = {"deb": ("dpkg-deb", "dpkg"), "rpm": ("rpmbuild", "rpm or rpm-build")}
+"""For each format, the program that builds it and the package that contains that program."""
 HELM_LABELS = re.compile(r"^ +(app\.kubernetes\.io/managed-by|helm\.sh/chart): .*\n", re.MULTILINE)
 OLDEST_KUBERNETES = "1.31.0"
-"""Helm 3.15 and older would render the chart for a version that it refuses."""
+"""Without this version, Helm 3.15 and older assume one that the chart refuses."""
 LIMIT_S = 120
 
 
 @dataclass(frozen=True, slots=True)
 class Release:
-    """The files of one version."""
+    """The paths of the files of one version."""
 
     folder: Path
 
     @property
     def image(self) -> Path:
-        """For `ctr images import`, `docker load`, Podman and k3s."""
+        """The container image, for `ctr images import`, `docker load`, Podman and k3s."""
         return self.folder / f"{NAME}-image.tar"
 
     @property
     def chart(self) -> Path:
-        """For `helm install`."""
+        """The chart, for `helm install`."""
         return self.folder / f"{NAME}.tgz"
 
     @property
     def manifest(self) -> Path:
-        """For `kubectl apply`: the chart with its default values."""
+        """The chart rendered with its default values, for `kubectl apply`."""
         return self.folder / f"{NAME}.yaml"
 
     @property
     def wheel(self) -> Path:
-        """For `pip install`."""
+        """The wheel, for `pip install`."""
         return self.folder / f"{NAME}-py3-none-any.whl"
 
     @property
     def debian_package(self) -> Path:
-        """The sidecar, for `apt install`."""
+        """The daemon for hosts, for `apt install`."""
         return self.folder / f"kubecarp_{__version__}_all.deb"
 
     @property
+    def rpm_package(self) -> Path:
+        """The daemon for hosts, for `dnf install` and `zypper install`."""
+        return self.folder / f"{NAME}-1.noarch.rpm"
+
+    @property
     def plugin(self) -> Path:
-        """What kubectl runs as `kubectl carp`."""
+        """The program that kubectl runs as `kubectl carp`."""
         return self.folder / "kubectl-carp"
 
     @property
@@ -90,15 +99,15 @@ class Release:
 
 
 def write_release(folder: Path, *, packages: bool = True) -> Release:
-    """Write a release of this tree into ``folder``. It appears there when all its files are finished.
+    """Write a release of this tree. The files appear in ``folder`` when all are finished.
 
-    ``packages``: not only what a cluster needs. They take ten seconds.
+    If ``packages`` is false, only the files that a cluster needs are written, which is faster.
     """
     manifest = _manifest(_helm())
     image = kubecarp_image()
     unfinished = Path(tempfile.mkdtemp(prefix=f".{folder.name}-", dir=folder.parent))
     try:
-        _write(Release(unfinished), image, manifest)
+        _write_cluster_files(Release(unfinished), image, manifest)
         if packages:
             _write_packages(Release(unfinished), image)
         folder.mkdir(exist_ok=True)
@@ -109,21 +118,26 @@ def write_release(folder: Path, *, packages: bool = True) -> Release:
     return Release(folder)
 
 
-def write_host_packages(folder: Path) -> Release:
-    """Write only what a plain host installs: the Debian package, and the wheel of which it is made."""
-    if not shutil.which("dpkg-deb"):
-        raise ProgramError(
-            "the Debian package is made by dpkg-deb. Install the package dpkg, or use pip as docs/how-to/packages.md shows"
-        )
+def write_host_packages(folder: Path, formats: Collection[str] = ("deb",)) -> Release:
+    """Write only what a plain host installs: the wheel, and a package in each of ``formats``."""
+    for package_format in formats:
+        builder, package = PACKAGE_BUILDERS[package_format]
+        if not shutil.which(builder):
+            raise ProgramError(
+                f"{builder} is needed to build the .{package_format} file. Install the package "
+                f"{package}, or use pip as docs/how-to/packages.md shows"
+            )
     release = Release(folder)
-    _run(
-        sys.executable, "-m", "hatchling", "build", "--target", "wheel", "--directory", str(folder)
-    )
-    debian_package(release.wheel, release.debian_package)
+    _run(sys.executable, "-m", "hatchling", "build", "--target=wheel", f"--directory={folder}")
+    with host_files(release.wheel) as files:
+        if "deb" in formats:
+            debian_package(files, release.debian_package)
+        if "rpm" in formats:
+            rpm_package(files, release.rpm_package)
     return release
 
 
-def _write(release: Release, image: Path, manifest: str) -> None:
+def _write_cluster_files(release: Release, image: Path, manifest: str) -> None:
     shutil.copyfile(image, release.image)
     release.chart.write_bytes(_chart())
     release.manifest.write_text(manifest)
@@ -131,7 +145,7 @@ def _write(release: Release, image: Path, manifest: str) -> None:
 
 def _write_packages(release: Release, image: Path) -> None:
     release.materials.write_text(json.dumps(materials_of(image), indent=1) + "\n")
-    write_host_packages(release.folder)
+    write_host_packages(release.folder, PACKAGE_BUILDERS)
     kubectl_plugin(release.plugin)
     sums = [
         f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.name}\n"
@@ -154,7 +168,8 @@ def _helm() -> str:
         build("helm4")
     except ProgramError as error:
         raise ProgramError(
-            f"the manifest is rendered by Helm. Install Helm 3 or 4, or what it takes to build it: {error}"
+            f"the manifest is rendered by Helm. "
+            f"Install Helm 3 or 4, or what it takes to build it: {error}"
         ) from None
     return str(find("helm4"))
 
@@ -174,25 +189,24 @@ def _manifest(helm: str) -> str:
 
 
 def _run(*command: str) -> str:
-    done = subprocess.run(
+    result = subprocess.run(
         command, cwd=ROOT, capture_output=True, text=True, timeout=LIMIT_S, check=False
     )
-    if done.returncode:
-        raise ProgramError(
-            f"{Path(command[0]).name} ended with {done.returncode}:\n{done.stderr or done.stdout}"
-        )
-    return done.stdout
+    if result.returncode:
+        output = result.stderr or result.stdout
+        raise ProgramError(f"{Path(command[0]).name} ended with {result.returncode}:\n{output}")
+    return result.stdout
 
 
 def main() -> int:
-    """0 when the files are written."""
+    """Write the files to dist/, and return the exit code."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument(
-        "--only-deb", action="store_true", help="write only the Debian package and the wheel"
+        "--only", choices=PACKAGE_BUILDERS, help="write only this package and the wheel"
     )
-    write = write_host_packages if parser.parse_args().only_deb else write_release
+    only = parser.parse_args().only
     try:
-        release = write(DIST)
+        release = write_host_packages(DIST, [only]) if only else write_release(DIST)
     except (ImageError, ProgramError, OSError, subprocess.SubprocessError) as error:
         say(str(error))
         return 1

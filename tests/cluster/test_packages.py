@@ -14,12 +14,12 @@ from lab.control_plane import ControlPlane
 from lab.image import ROOT
 from lab.manifests import carp_group
 
-pytestmark = [pytest.mark.needs("machines", "kubernetes", "helm4", "buildah"), pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.needs("machines", "kubernetes", "helm4", "buildah", "rpmbuild"), pytest.mark.timeout(900)]
 
 INSTALL_S = 120
 
 
-def test_each_file_has_the_packages_that_its_programs_need(release) -> None:
+def test_each_file_has_the_packages_that_its_programs_need(release, tmp_path: Path) -> None:
     ours = {init.parent.name for folder in ("operator", "sidecar") for init in (ROOT / folder).glob("*/__init__.py")}
     for path in (release.wheel, release.plugin):
         with zipfile.ZipFile(path) as archive:
@@ -28,6 +28,9 @@ def test_each_file_has_the_packages_that_its_programs_need(release) -> None:
     listing = subprocess.run(command, capture_output=True, text=True, timeout=INSTALL_S, check=True).stdout
     on_a_host = {name for name in ours if f"/usr/lib/kubecarp/{name}/__init__.py" in listing}
     assert on_a_host == {"carp_common", "carp_compat", "carp_protocol", "carp_sidecar"}
+    command = ["rpm", "--dbpath", tmp_path, "--query", "--list", "--package", release.rpm_package]
+    listing = subprocess.run(command, capture_output=True, text=True, timeout=INSTALL_S, check=True).stdout
+    assert {name for name in ours if f"/usr/lib/kubecarp/{name}/__init__.py" in listing} == on_a_host
 
 
 def test_the_plugin_is_one_file(release, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -18,7 +18,7 @@ ROOT = Path(__file__).resolve().parents[2]
 PAGES = [ROOT / page for page in markdown_pages()]
 SOURCES = (
     "Makefile", "Dockerfile", "pyproject.toml", "docs/mkdocs.yml", ".github/**/*", "charts/**/*", "examples/**/*",
-    "operator/**/*.py", "sidecar/**/*.py", "sidecar/debian/*", "tests/**/*.py", "tests/*.sh",
+    "operator/**/*.py", "sidecar/**/*.py", "sidecar/debian/*", "sidecar/rpm/*", "tests/**/*.py", "tests/*.sh",
 )  # fmt: skip
 LINK = re.compile(r"(?<!!)\[[^\]]*\]\(([^()\s]+)\)|!\[[^\]]*\]\(([^()\s]+)\)")
 COMMANDS = {"carp-sidecar": set(build_parser()[1]), "kubectl carp": set(carp.list_commands(click.Context(carp)))}

@@ -1,0 +1,26 @@
+# ../sync.yaml applies this folder. Replace the registry with one that has the image.
+apiVersion: v1
+kind: Namespace
+metadata:
+  name: kubecarp-system
+  labels:
+    # The pods on the nodes use the host's network.
+    pod-security.kubernetes.io/enforce: privileged
+---
+apiVersion: helm.toolkit.fluxcd.io/v2
+kind: HelmRelease
+metadata:
+  name: kubecarp
+  namespace: kubecarp-system
+spec:
+  interval: 10m
+  chart:
+    spec:
+      chart: ./charts/kubecarp
+      sourceRef:
+        kind: GitRepository
+        name: kubecarp
+        namespace: flux-system
+  values:
+    image:
+      repository: registry.example.com/kubecarp

@@ -1,0 +1,9 @@
+# Replace the addresses with free ones in the network of your nodes.
+apiVersion: kubecarp.io/v1alpha1
+kind: CarpPool
+metadata:
+  name: lan
+spec:
+  addresses: [192.0.2.200-192.0.2.239]
+  group:
+    nodePorts: Closed  # The NodePorts of Services do not answer at these addresses.
