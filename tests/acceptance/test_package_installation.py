@@ -29,13 +29,15 @@ authentication = {{ key_file = "/etc/kubecarp/key" }}
 EOF
 systemctl enable --now carp-sidecar
 """
-# An interactive zsh loads the completions from the folder $1, and gets a single Tab.
-PRESS_TAB = r"""
+# An interactive zsh loads the completions from the folder $1, gets the keys $2, and shows the resulting arguments.
+TYPE_COMMAND = r"""
 zmodload zsh/zpty
 zpty shell zsh -f
-zpty -w shell "fpath=($1 \$fpath); autoload compinit; compinit -u -D; carp-sidecar() { echo got:\$*:end }"
-zpty -w shell $'carp-sidecar hand\t'
-zpty -r shell output '*got:hand*:end*'
+zpty -w shell "fpath=($1 \$fpath); autoload compinit; compinit -u -D"
+zpty -w shell 'carp-sidecar() { print -r -- "<<$*>>" done$? }; print ready$?'
+zpty -r shell output '*ready0*'
+zpty -w shell "carp-sidecar $2"
+zpty -r shell output '*done[0-9]*'
 print -r -- $output
 """
 
@@ -64,10 +66,12 @@ def test_lintian_finds_no_error_and_no_broken_man_page(release):
 
 
 @pytest.mark.needs("zsh")
-def test_zsh_completes_at_the_first_tab(release, tmp_path, monkeypatch):
+@pytest.mark.parametrize("keys, completed", [("hand\t", "handover"), ("status -o js\t", "status -o json")])
+def test_zsh_completes_at_the_first_tab(release, tmp_path, monkeypatch, keys, completed):
     monkeypatch.setenv("TERM", "xterm")
     run("dpkg-deb", "--extract", release.debian_package, tmp_path)
-    assert "got:handover:end" in run("zsh", "-fc", PRESS_TAB, "zsh", tmp_path / "usr/share/zsh/vendor-completions")
+    functions = tmp_path / "usr/share/zsh/vendor-completions"
+    assert f"<<{completed}>>" in run("zsh", "-fc", TYPE_COMMAND, "zsh", functions, keys)
 
 
 @pytest.mark.needs("machines", "mmdebstrap")

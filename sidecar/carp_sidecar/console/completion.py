@@ -8,7 +8,7 @@ _BASH = """\
 # bash completion for {program}; use it with: source <({program} completion bash)
 _{function}() {{
     local current=${{COMP_WORDS[COMP_CWORD]}} previous=${{COMP_WORDS[COMP_CWORD-1]}} command= word
-    for word in "${{COMP_WORDS[@]:1:COMP_CWORD-1}}"; do
+    for word in "${{COMP_WORDS[@]:1:$((COMP_CWORD-1))}}"; do
         case $word in {commands_or}) command=$word; break;; esac
     done
     case "$command $previous" in
