@@ -54,8 +54,8 @@ OPNSENSE = """\
   </interfaces>
   <hasync><disablepreempt>0</disablepreempt><pfsyncinterface/></hasync>
   <virtualip version="1.0.1">
-    <vip><interface>lan</interface><mode>ipalias</mode><subnet>192.0.2.11</subnet>
-      <subnet_bits>32</subnet_bits><vhid>1</vhid></vip>
+    <vip><interface>lan</interface><mode>ipalias</mode><subnet>192.0.2.11</subnet>\
+<subnet_bits>32</subnet_bits><vhid>1</vhid></vip>
     <vip>
       <interface>lan</interface><mode>carp</mode><subnet>192.0.2.10</subnet><subnet_bits>24</subnet_bits>
       <password>hunter2</password><vhid>1</vhid><advbase>2</advbase><advskew>20</advskew><peer/><peer6/>
@@ -74,12 +74,12 @@ PFSENSE = """\
   <interfaces><lan><enable></enable><if>em0</if><ipaddr>192.0.2.2</ipaddr><subnet>24</subnet></lan></interfaces>
   <virtualip>
     <vip>
-      <mode>carp</mode><interface>lan</interface><vhid>1</vhid><advskew>20</advskew><advbase>2</advbase>
-      <uniqid>5f00aa</uniqid>
+      <mode>carp</mode><interface>lan</interface><vhid>1</vhid><advskew>20</advskew><advbase>2</advbase>\
+<uniqid>5f00aa</uniqid>
       <password><![CDATA[hunter2]]></password><subnet_bits>24</subnet_bits><subnet>192.0.2.10</subnet>
     </vip>
-    <vip><mode>ipalias</mode><interface>_vip5f00aa</interface>
-      <subnet_bits>32</subnet_bits><subnet>192.0.2.11</subnet></vip>
+    <vip><mode>ipalias</mode><interface>_vip5f00aa</interface>\
+<subnet_bits>32</subnet_bits><subnet>192.0.2.11</subnet></vip>
   </virtualip>
 </pfsense>
 """
