@@ -47,6 +47,7 @@ def test_the_api_server_accepts_the_manifest(kubecarp: RealCluster) -> None:
     assert "daemonset.apps/kubecarp-agent" in said
 
 
+@pytest.mark.needs("rpmbuild")
 def test_every_file_has_its_checksum(release) -> None:
     folder = release.folder
     subprocess.run(["sha256sum", "--check", "--strict", "SHA256SUMS"], cwd=folder, check=True, timeout=60)
