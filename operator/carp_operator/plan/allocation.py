@@ -43,7 +43,7 @@ class Claim:
 
 @dataclass(frozen=True, slots=True)
 class VhidCandidates:
-    """The VHIDs from which the operator chooses for a group whose spec names none."""
+    """The VHIDs from which the operator chooses for a group whose spec sets no VHID."""
 
     order: Sequence[int]
     """All VHIDs of the configured range, in the order in which they are tried."""
@@ -81,8 +81,9 @@ def allocate(
 ) -> dict[str, int | Refusal]:
     """Return the VHID of each group by name, or the reason why the group is refused.
 
-    ``node_addresses`` maps the nodes' own addresses to their names. ``refused`` has the groups that
-    are already refused for another reason. They get nothing new, but keep what they run with.
+    ``node_addresses`` maps the nodes' own addresses to their names. ``supply`` lists the VHIDs to
+    choose from. ``refused`` contains the groups that are already refused for another reason. They
+    get nothing new, but keep the VHID and the addresses that they already use.
     """
     ordered = sorted(
         claims, key=lambda claim: (claim.group.created, claim.group.uid, claim.group.name)
@@ -96,8 +97,9 @@ def allocate(
         if group.name in refused:
             outcome: int | Refusal = refused[group.name]
         elif group.is_ours:
-            # A group for Services reserves its VHID even if another group has its address. An
-            # address conflict then means that it will run as soon as that address is released.
+            # A group that the operator generated for Services reserves its VHID even if another
+            # group has its address. An address conflict then means that the group will run as soon
+            # as that address is released.
             vhid = vhids.take(claim, supply)
             outcome = vhid if isinstance(vhid, Refusal) else conflict or vhid
         else:
@@ -109,13 +111,14 @@ def allocate(
 
 
 def _running_addresses(ordered: Sequence[Claim]) -> dict[str, str]:
-    """Map each address in use to its group. If two groups list an address, the older one wins."""
+    """Map each address in use to its group. If two groups list an address, the older group wins."""
     running: dict[str, str] = {}
     for claim in ordered:
         for address in claim.running.addresses:
             running.setdefault(address, claim.group.name)
     for claim in ordered:
-        # A user's group must not take the address of a Service while it moves between two groups.
+        # A user's group must not take the address of a Service while that address moves between two
+        # generated groups.
         if claim.group.is_ours:
             for address in claim.group.address_texts:
                 running.setdefault(address, claim.group.name)

@@ -1,8 +1,9 @@
 """Reports, as Events on a Node, that other nodes avoid it because it does not answer.
 
 Each node can run the *detour*, a component that probes the other hosts and steers new connections
-away from the pods of a host that has stopped answering. A Node gets one Event when the first node
-begins to avoid it, and one when the last node has stopped.
+away from the pods of a host that has stopped answering. A *host* is a node as the target of those
+probes. Its Node object gets one Event when the first node begins to avoid it, and one when the last
+node has stopped.
 """
 
 __all__ = ["Avoidance", "avoidance_events", "find_avoided"]
@@ -21,10 +22,10 @@ class Avoidance(NamedTuple):
 
     since: str
     first: str
-    """The node that reported it."""
+    """The node that was the first to avoid the host."""
     has_rules: bool = True
-    """False if that node only reports the host and redirects nothing, as it does without
-    kube-proxy."""
+    """Whether that node has firewall rules that redirect connections. Without kube-proxy, for
+    example, it has none and only reports the host."""
 
 
 def find_avoided(
@@ -32,7 +33,7 @@ def find_avoided(
 ) -> dict[str, Avoidance]:
     """Return the avoided hosts by name.
 
-    The report of a node that is not ready may be stale, so it does not count.
+    The report of a node that is not ready may be stale, so it is ignored.
     """
     avoided: dict[str, Avoidance] = {}
     for name, carp_node in carp_nodes.items():
@@ -48,11 +49,11 @@ def avoidance_events(
 ) -> Iterator[Event]:
     """Yield an Event for each host that is avoided in only one of ``before`` and ``now``."""
     for host in sorted((before.keys() ^ now.keys()) & nodes.keys()):
-        since, first, has_rules = now.get(host) or before[host]
+        since, reporter, has_rules = now.get(host) or before[host]
         if host in now:
             reason = EventReason.HOST_AVOIDED
             consequence = ", so new connections avoid its pods" if has_rules else ""
-            note = f"{host} has not answered {first} since {since}{consequence}"
+            note = f"{host} has not answered {reporter} since {since}{consequence}"
         else:
             reason = EventReason.HOST_USED_AGAIN
             note = (

@@ -1,8 +1,8 @@
 """Chooses the members of a group so that a change never takes working addresses offline.
 
 The rule is that an address leaves the nodes that serve it only if the user has removed it, or if
-its next nodes can serve it. This module defines what "can serve" means. The planner checks it
-before a group moves to other nodes. ``service_groups`` checks it before a group gets other
+its next nodes can serve it. This module defines what "can serve" means. The planner checks the rule
+before a group moves to other nodes. ``service_groups`` checks the rule before a group gets new
 settings, and before an address moves to another group.
 
 An *entry* is the configuration of one group in the spec of a CarpNode. The *sidecar* is the CARP
@@ -46,8 +46,8 @@ class _Health(IntEnum):
     DEMOTED = 1
     """The node is cordoned, in maintenance or excluded from load balancers."""
     UNPLUGGED = 2
-    """The node's interface is down. Only members report that, so such a node has to stay a member.
-    Otherwise it would look healthy and be chosen again."""
+    """The node's interface is down. Only members report that, so the node has to stay a member.
+    Otherwise the node would look healthy and be chosen again."""
     DEAD = 3
 
 
@@ -78,7 +78,8 @@ def _health(world: World, group: CarpGroup, node: str) -> _Health:
 def _has_link(world: World, group: CarpGroup, node: str, interface: Interface | None) -> bool:
     """Return whether the group's interface is up on this node.
 
-    If the interface is not in the node's list, only the report about the group can tell.
+    If the interface is not in the node's list, only the node's report about the group shows its
+    state.
     """
     carp_node = world.carp_nodes[node]
     if interface:
@@ -126,10 +127,11 @@ def refuse_placement(world: World, group: CarpGroup, membership: Membership) -> 
 def desired_member_count(group: CarpGroup) -> int:
     """Return how many healthy members the group should have.
 
-    A group whose master needs a local pod gets all nodes, because a pod may start on any of them
-    while no operator runs. A group with a spread address, which several nodes serve at once, gets
-    all nodes too. The exception is unicast, where each further member would change the entries of
-    all the others.
+    Only groups that the operator generates for Services are limited in size. Of those, a group
+    whose master needs a local pod gets all nodes, because a pod may start on any node while no
+    operator runs. A group with a spread address, which several nodes serve at once, gets all nodes
+    too. The exception is a spread group with unicast adverts, because each further member would
+    change the list of peers in the entries of all the others.
     """
     wants_all = group.follows_pods or (group.spread and group.peer_mode is PeerMode.MULTICAST)
     return _SERVICE_GROUP_MEMBERS if group.made and not wants_all else MAX_MEMBERS
@@ -152,8 +154,8 @@ def choose_members(
         return set(candidates)
     health = {node: _health(world, group, node) for node in candidates}
     members = _add_members(group, health, health.keys() & present, desired_count, balance)
-    # A node that restarts keeps its membership and its rank. It loses them only when so many
-    # members are away that the group has doubled in size.
+    # A node that restarts keeps its membership and its rank in the election. It loses them only
+    # when so many members are unavailable that the group has doubled in size.
     surplus = max(0, len(members) - min(2 * desired_count, MAX_MEMBERS))
     master = group.status.master.node if group.status.master else ""
     removable = [
@@ -191,21 +193,22 @@ def substitute_members(
 ) -> set[str]:
     """Return nodes to add to the running version of a refused group whose members are failing.
 
-    Without them, the group would go offline with its last member. ``held`` has the group's current
-    entries by node. The node selector of the running version is unknown, so a substitute has to
-    match the current selector and be on the network where the group runs.
+    Without them, the group would go offline with its last member. ``held`` contains the group's
+    current entries by node. The node selector of the running version is unknown, so a substitute
+    has to match the current selector and be on the network where the group runs.
     """
     # Either nothing runs that a node could join, or no selector says which nodes may join.
     if not held or group.unreadable:
         return set()
-    # Such a group already has all nodes, each with its own health check.
+    # A group whose master needs a local pod already includes all nodes, each with its own health
+    # check.
     if group.follows_pods:
         return set()
     health = {node: _health(world, group, node) for node in held}
     healthy_members = list(health.values()).count(_Health.HEALTHY)
     if healthy_members >= _MASTER_AND_BACKUP:
         return set()
-    # Any entry would do. We take that of the first node by name, so that every plan agrees.
+    # Any entry would do. We take the entry of the first node by name, so that every plan agrees.
     placement = placement_of_entry(held[min(held)])
     networks = networks_of(
         placement, [find_interface(placement, world.carp_nodes[node].interfaces) for node in held]

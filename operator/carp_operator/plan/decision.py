@@ -3,6 +3,9 @@
 The result is one *entry* for each member: the configuration of the group in the spec of that node's
 CarpNode. A member's *rank* is its CARP advskew, and the lowest one wins the election. If the newest
 version of a group is refused, the entries of the previous version stay in place.
+
+A *key ring* holds the keys with which a group signs its adverts. A *demotion* is a penalty in the
+election. A refused group can get *substitutes*, further nodes that stand in for failing members.
 """
 
 __all__ = ["Decision", "decide", "keep_running_version"]
@@ -45,7 +48,7 @@ class Decision:
     ring: KeyRing | None
     """The desired keys, or None if the group needs none."""
     stored: Mapping[str, int] = field(default_factory=dict)
-    """The ranks that the CarpNodes had when this decision was made."""
+    """The ranks that were stored in the CarpNodes when this decision was made."""
 
     @property
     def rotating(self) -> bool:
@@ -66,8 +69,8 @@ def decide(
     """Decide what an accepted group should run.
 
     ``before`` is the previous decision, which is used to restore what a person has edited or
-    deleted. ``leader`` is the decision for another group of the same sync group. Such groups fail
-    over together, so this group copies its ranks.
+    deleted. ``leader`` is the decision for another group of the same sync group. The groups of a
+    sync group fail over together, so this group copies the leader's ranks.
     """
     actual = world.entries(group)
     stored = {node: entry["advskew"] for node, entry in actual.items() if "advskew" in entry}
@@ -106,8 +109,8 @@ def decide(
     entries = {}
     if ring:
         entries = entries_for(group, vhid, members, ring, world.nodes, actual, world.node_ports)
-    # This is the key from the user's Secret, or None if we generate the key. It is never a Refusal
-    # here, because the group is accepted.
+    # This is the key from the user's Secret, or None if we generate the key. The result is never a
+    # Refusal here, because the group is accepted.
     user_key = source_key(group, world.secrets)
     changed_ring = next_ring(
         group,
@@ -128,8 +131,9 @@ def _known_ranks(
 ) -> dict[str, int]:
     """Return the current ranks of the group.
 
-    A rank that another operator has written is adopted, but a manual edit is reverted. Only an
-    entry written by an operator has a version that matches its content.
+    A rank that another operator has written is adopted, but a manual edit is reverted. The two can
+    be told apart, because only an entry written by an operator has a ``version`` digest that
+    matches its content.
     """
     if before is None:
         return dict(stored)
@@ -151,7 +155,7 @@ def keep_running_version(
     before: Decision | None,
     balance: RankBalancer | None,
 ) -> Decision:
-    """Decide for a group whose newest version is refused: its running version stays in place."""
+    """Decide to keep the running version of a group whose newest version is refused."""
     entries = {}
     members = {}
     for node, entry in _running_entries(world, group).items():
@@ -178,8 +182,9 @@ def _running_entries(world: World, group: CarpGroup) -> Mapping[str, Mapping[str
     """Return the entries of the running version, for its members and for their substitutes."""
     actual = world.entries(group)
     if group.is_ours:
-        # A group for Services drops an address only if its Service is gone or its next group is
-        # waiting for it. So that change is applied even to the running version.
+        # A group that was generated for Services drops an address only if the Service is gone, or
+        # if another group is waiting to take the address over. So the removal is applied even to
+        # the running version.
         actual = {
             node: reduced
             for node, entry in actual.items()

@@ -6,6 +6,9 @@ node passes the entries to the *sidecar*, the CARP daemon, whose configuration f
 
 Each entry has a ``version``, which is a digest of its content. The node reports the version that it
 runs, so the operator can tell when a change has arrived.
+
+A *key ring* holds the keys with which a group signs its adverts. A *handover* is a user's request
+that the master pass the addresses to another member.
 """
 
 __all__ = [
@@ -92,7 +95,7 @@ def entries_for(
     before: Mapping[str, Mapping[str, Any]] = MappingProxyType({}),
     node_ports: NodePortUsage = _DEFAULT_NODE_PORT_USAGE,
 ) -> dict[str, Entry]:
-    """Build the entry of each member, by node. ``before`` has the current entries."""
+    """Build the entry of each member, by node. ``before`` holds the current entries."""
     authentication: Entry = {
         "mode": group.mode.value,
         "secretName": key_ring_name(group.name),
@@ -128,7 +131,8 @@ def entries_for(
 def _endpoint_host(group: CarpGroup, interface: Interface | None, node: Node | None) -> str | None:
     """Return the address at which a member asks kube-proxy whether it has a pod of a Service.
 
-    The result is None if the group has no such check, or if the node has no address.
+    The address goes into the group's health check. The result is None if the group does not check
+    for local pods, or if the node has no address.
 
     kube-proxy answers only in the address families of the Service, and may listen only on the
     addresses in the Node object. The agent could substitute ``$(NODE_IP)`` itself, but it knows
@@ -158,7 +162,8 @@ def _peers_of(
     }
     all_peers = {source for source in sources.values() if source}
     if not all(sources.values()):
-        # A node reports no address at the moment. We keep the previous peers, so it stays listed.
+        # One of the nodes reports no address at the moment. We keep the previous peers, so that
+        # this node stays in the list.
         for entry in before.values():
             all_peers.update((entry.get("peers") or {}).get("addresses") or ())
     return {name: sorted(all_peers - {source}) for name, source in sources.items()}
@@ -167,8 +172,8 @@ def _peers_of(
 def source_address(group: CarpGroup, interface: Interface | None, node: Node | None) -> str:
     """Return the source address of a member's adverts, or "" if it is unknown.
 
-    That is an address of its interface, in the same family as the group's first address. If the
-    interface is unknown, an InternalIP of the Node is used.
+    The source is an address of the member's interface, in the same family as the group's first
+    address. If the interface is unknown, an InternalIP of the Node is used.
     """
     version = group.addresses[0].version
     on_interface = [
@@ -189,9 +194,9 @@ def refresh_entry(
 ) -> Entry:
     """Update an entry that keeps running because the group's newest version was refused.
 
-    The configuration stays, but a new demotion still applies, so that maintenance works. ``owner``
-    is the UID of the group, which an earlier release did not write. Keys that are no longer in
-    ``ring`` are dropped.
+    The configuration is unchanged, but a new demotion still applies, so that maintenance works.
+    ``owner`` is the UID of the group, which an earlier release did not write. Keys that are no
+    longer in ``ring`` are dropped.
     """
     authentication = entry["authentication"] | {"owner": owner}
     if ring and not ring.keys.keys() >= set(authentication.get("accept", ())):
@@ -230,7 +235,8 @@ def with_members(
         for name, member in members.items()
     }
     has_peers = bool((template.get("peers") or {}).get("addresses"))
-    # The entry of a single member lists no peers, so only the spec shows that it uses unicast.
+    # The entry of a single member lists no peers, so only the spec shows that the group uses
+    # unicast.
     if has_peers or (len(held) == 1 and group.peer_mode is PeerMode.UNICAST):
         for name, addresses in _peers_of(group, members, nodes, held).items():
             if addresses:
@@ -272,7 +278,7 @@ def has_valid_version(entry: Mapping[str, Any]) -> bool:
 def with_handover(entry: Entry, request: HandoverRequest, to: str) -> Entry:
     """Add a handover request to an entry. ``to`` is the successor's address, or "" for any.
 
-    The version stays, because the configuration is the same.
+    The version is unchanged, because the configuration is the same.
     """
     options = {name: value for name, value in (("to", to), ("force", request.force)) if value}
     return entry | {

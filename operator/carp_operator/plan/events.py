@@ -2,6 +2,9 @@
 
 The name of an Event is derived from its content. So a restarted operator, or a second one, writes
 the same object again and creates no duplicate.
+
+A *key ring* holds the keys with which a group signs its adverts. A *report* is the state of one
+group in the status of a CarpNode.
 """
 
 __all__ = ["Event", "handover_events", "key_events", "transition_events", "warning_events"]
@@ -45,7 +48,7 @@ class Event:
     """A Kubernetes Event about a CarpGroup, a Service or a Node."""
 
     group: str = ""
-    """The name of the object, even if that is a Service or a Node."""
+    """The name of the object. Despite the field's name, it can be a Service or a Node."""
     uid: str
     kind: str = "CarpGroup"
     namespace: str = ""
@@ -58,7 +61,7 @@ class Event:
     node: str = ""
     """The name of a related Node, if there is one."""
     when: str = ""
-    """A value, usually a time, that distinguishes this occurrence from others with the same
+    """A value, usually a time, that distinguishes this Event from others with the same
     text."""
 
     @property
@@ -73,7 +76,7 @@ class Event:
 def transition_events(
     group: CarpGroup, now: Mapping[str, Any], reports: Mapping[str, GroupReport], outside: str = ""
 ) -> list[Event]:
-    """Return Events for the differences between the group's stored status and the status ``now``.
+    """Return Events for the differences between the group's stored status and the new one, ``now``.
 
     ``outside`` is the address of a master that is not a node of the cluster, if there is one.
     """
@@ -101,7 +104,7 @@ def warning_events(
 
 
 def key_events(group: CarpGroup, before: KeyRing | None, now: KeyRing) -> list[Event]:
-    """Return an Event if the group has got its first key, or if a key rotation is complete."""
+    """Return an Event if the group has received its first key, or if a key rotation is complete."""
     secret = f"Secret {key_ring_name(group.name)} in the operator's namespace"
     if before is None or before.owner != now.owner:
         origin = f"is a copy of the one in Secret {group.secret}" if group.secret else "was made"
@@ -170,7 +173,7 @@ def _master_event(
     note = f"{node} has {addresses}"
     if previous:
         note += f", after {previous.node}"
-    # A reason code that this version does not know is shown as it is.
+    # A reason code that this version does not recognize is shown verbatim.
     if cause := (_FAILOVER_CAUSES | _HANDOVER_CAUSES).get(code, code):
         note += f": {cause}"
     return _event(group, reason, "Elect", note, node=node, when=master.get("since", ""))
@@ -185,8 +188,8 @@ def _master_lost_event(
     if report and report.parked:
         return None
     note = f"{previous.node} is not master any more, and no other member is"
-    # The status ignores the report of a node that is not ready. But that node may still serve the
-    # addresses, so the note says that we do not know.
+    # The group's status ignores the report of a node that is not ready. But that node may still
+    # serve the addresses, so the note says that we do not know.
     if report and report.state == "Master":
         note = (
             f"it is unknown whether {previous.node} is still master: its node is not ready or "

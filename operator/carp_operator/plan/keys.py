@@ -1,7 +1,7 @@
 """Creates the keys with which a group signs its adverts, and rotates them without downtime.
 
 The keys of a group form its *key ring*, which is stored in a Secret. A rotation has three steps,
-and each begins only when every member runs the previous one:
+and each begins only when every member has applied the previous step:
 
     accept   all members sign with the old key and accept both
     send     all members sign with the new key and accept both
@@ -32,19 +32,20 @@ from .world import KeyRing, Refusal, World, key_number
 
 _FIELDS = {Mode.STRICT: ("key",), Mode.COMPATIBLE: ("password", "key")}
 KEY_FIELDS = frozenset({"key", "password"})
-"""The only entries of a user's Secret that the operator reads."""
+"""The only data fields of a user's Secret that the operator reads."""
 
 
 def source_key(
     group: CarpGroup, secrets: Mapping[str, Mapping[str, bytes]], ring: KeyRing | None = None
 ) -> bytes | Refusal | None:
-    """Return the key from the Secret that the group names, in the format of a key ring.
+    """Return the key from the Secret that the group refers to, in the format of a key ring.
 
-    Return None if the group names no Secret, and a Refusal if the group cannot get usable keys.
-    ``ring`` is the group's current key ring.
+    Return None if the group has no ``secretRef``, and a Refusal if the group cannot get usable
+    keys. ``ring`` is the group's current key ring.
     """
     ring_name = key_ring_name(group.name)
-    # ``secrets`` has only the Secrets of users. The operator's own are read as key rings.
+    # ``secrets`` contains only the Secrets that users have created. The operator's own Secrets are
+    # read as key rings instead.
     if ring_name in secrets:
         message = (
             f"Secret {ring_name} is not the operator's, and the group's keys go by this name; "
@@ -94,7 +95,7 @@ def _key_in(secret: Mapping[str, bytes], group: CarpGroup) -> bytes | Refusal:
 
 
 def _check_text(password: bytes) -> None:
-    """Raise ValueError unless the password is text, because it reaches the nodes in documents."""
+    """Raise ValueError unless the password is text, the form in which the nodes receive it."""
     try:
         printable = "\0" not in password.decode()
     except UnicodeDecodeError:
@@ -116,8 +117,8 @@ def next_ring(
 ) -> KeyRing | None:
     """Return the key ring after its next step, or None if it does not change.
 
-    ``source`` is the key from the user's Secret, if there is one. ``known`` has the names of the
-    keys that members may still have, so that a name is never reused for a different key.
+    ``source`` is the key from the user's Secret, if there is one. ``known`` contains the names of
+    the keys that members may still have, so that a name is never reused for a different key.
     ``settled`` says that every member runs the current ring. ``make`` returns a new random key.
     """
     if ring is None or not ring.is_usable or ring.owner != group.uid:
@@ -166,7 +167,7 @@ class NodeKeys:
     def version(self) -> str:
         """A digest that changes with the keys but reveals nothing about them.
 
-        Empty without keys.
+        It is empty if the node needs no keys.
         """
         parts = [
             self.public_key,

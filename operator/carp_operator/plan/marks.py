@@ -22,7 +22,7 @@ class PodSelection(NamedTuple):
     to_mark: list[Pod]
     needed: list[Pod]
     """The pods that stay ready, because some clients have no other pod. Marking would not help
-    those clients, and after a false alarm it would cut them off."""
+    those clients, and if the host is in fact alive, marking would cut them off."""
 
 
 def choose_pods(
@@ -34,12 +34,13 @@ def choose_pods(
 ) -> PodSelection:
     """Choose which of ``pods``, those of the unresponsive host, can be marked safely.
 
-    ``endpoints`` are those of the whole cluster. ``local_services`` have the traffic policy Local,
-    with which a node drops connections rather than use a pod on another node. ``unready_services``
-    have ``publishNotReadyAddresses``, so their pods stay in DNS when marked.
+    ``endpoints`` lists the endpoints of the whole cluster. ``local_services`` are the Services with
+    the traffic policy ``Local``, with which a node drops connections rather than use a pod on
+    another node. ``unready_services`` are the Services that set ``publishNotReadyAddresses``, so
+    their pods stay in DNS when marked.
     """
-    # kubecarp's own pods stay ready. During an upgrade, a DaemonSet would replace a pod that is not
-    # ready ahead of its turn.
+    # kubecarp's own pods stay ready. During an upgrade, a DaemonSet would replace an unready pod at
+    # once instead of in its turn.
     candidates = {
         pod.uid: pod for pod in pods if pod.is_ready and not pod.opts_out and not pod.is_ours
     }

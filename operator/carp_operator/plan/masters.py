@@ -4,8 +4,8 @@ The reports can be stale, can come from nodes that are gone, and can contradict 
 reports only when something changes, so the age of a report says nothing. A node *claims* to be
 master if its last report says so, and the claims are evaluated by these rules:
 
-- If Kubernetes considers a node not ready, its claim counts only while a live member receives its
-  adverts.
+- If Kubernetes considers a node not ready, its claim is accepted only while a live member receives
+  its adverts.
 - Of several claims, the newest wins. The other nodes may be dead, or their next report may be on
   its way.
 - If several claims remain after a second, the operator holds a *roll call*. It raises a counter in
@@ -39,8 +39,8 @@ SETTLE_S = 1.0
 """How long two claims may coexist before a roll call. In a handover, two masters overlap for
 milliseconds, and each node reports at most once a second."""
 ROLL_CALL_TIMEOUT_S = 5.0
-"""A live node answers a roll call within about a second. Until this timeout, the newest claim
-counts without an answer."""
+"""How long to wait for the answer to a roll call. A live node answers within about a second. Until
+the timeout expires, the newest claim is accepted without an answer."""
 _LONG_AGO = float("-inf")
 _LINK_LOCAL = "fe80:"
 _NO_ADDRESS = ("0.0.0.0", "::")
@@ -49,17 +49,18 @@ _STEPPED_DOWN = {"Handover", "Backup"}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MasterClaims:
-    """The state that ``find_masters`` keeps between calls. Losing it costs one more roll call."""
+    """What ``find_masters`` remembers between evaluations. Losing it costs one more roll call."""
 
     said: tuple[tuple[str, str], ...] = ()
     """Each node that claims to be master, with the timestamp in its report. The claim that the
-    operator saw last comes first."""
+    operator saw most recently comes first."""
     masters: tuple[str, ...] = ()
     """The nodes whose claims are still credible, in the same order."""
     changed_at: float = _LONG_AGO
     """When a node was last added to ``masters``, or the last master stepped down."""
     calls: Mapping[str, tuple[int, float]] = field(default_factory=dict)
-    """For each node in a roll call, the value of the counter and the time of the call."""
+    """For each node in a roll call, the value of the counter and the time at which the node was
+    called."""
     answered: frozenset[str] = frozenset()
     """The nodes that answered the roll call and were still master."""
 
@@ -83,7 +84,7 @@ class MasterStatus:
     again_in_s: float | None = None
     """The delay after which to evaluate again, even without a new report."""
     claims: MasterClaims = field(default_factory=MasterClaims, compare=False)
-    """The state to pass to the next call."""
+    """The state to pass to the next call of ``find_masters``."""
 
 
 def claims_from_status(status: GroupStatus) -> MasterClaims:
@@ -201,8 +202,8 @@ def _update_claims(
     # waits.
     changed_at = min(before.changed_at, now)
     calls = {
-        name: (call, min(called_at, now))
-        for name, (call, called_at) in before.calls.items()
+        name: (counter, min(called_at, now))
+        for name, (counter, called_at) in before.calls.items()
         if name in masters
     }
     if before.masters and not masters:
@@ -249,7 +250,7 @@ def _credible_claimants(
 def _advance_roll_call(
     claims: MasterClaims, carp_nodes: Mapping[str, CarpNode], now: float
 ) -> MasterClaims:
-    """Call each of these nodes once, and record which of them have answered."""
+    """Include each of these nodes in the roll call once, and record which have answered."""
     calls = dict(claims.calls)
     for name in carp_nodes.keys() - claims.answered:
         stored_counter = carp_nodes[name].roll_call
@@ -266,8 +267,8 @@ def _advance_roll_call(
         and carp_nodes[name].roll_call >= counter
         and carp_nodes[name].has_answered(counter)
     }
-    # Earlier answers are kept, because an old agent seems not to have answered after any later
-    # change of its CarpNode.
+    # Earlier answers are kept, because with the node agent of an earlier release, any later change
+    # of the CarpNode makes the roll call look unanswered again.
     return replace(claims, calls=calls, answered=claims.answered | answered)
 
 

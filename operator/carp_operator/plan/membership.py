@@ -4,6 +4,9 @@ A node joins when the group's selector matches its labels and the node has repor
 interface. It leaves when the selector no longer matches, or when the group moves to another
 network. An interface or a report that is missing for a while changes nothing, because the CARP
 daemon on the node knows its interfaces better than the operator's cache does.
+
+An *entry* is the configuration of one group in the spec of a CarpNode. A group is *unreadable* if
+the operator cannot parse its spec.
 """
 
 __all__ = ["Membership", "runs_here", "select_members"]
@@ -62,7 +65,8 @@ class Membership:
     def judge(self, group: CarpGroup, world: World, names: Iterable[str]) -> bool:
         """Evaluate these nodes again, and return whether the result can affect the group.
 
-        It can if one of the nodes is or was eligible, or is now ineligible for another reason.
+        The group is affected if one of the nodes is or was eligible, or is now ineligible for
+        another reason.
         """
         is_affected = False
         for name in names:
@@ -110,15 +114,15 @@ def _evaluate(group: CarpGroup, world: World, name: str) -> Interface | _Ineligi
         if interface := find_interface(placement, carp_node.interfaces):
             return interface
         # A group with its own routes can use an interface without an address. So this second search
-        # finds an interface that lacks nothing but an address.
-        if bare := find_interface(replace(placement, has_routes=True), carp_node.interfaces):
+        # finds an interface that would be suitable if it had an address.
+        if unaddressed := find_interface(replace(placement, has_routes=True), carp_node.interfaces):
             # A member that has lost its address may get it back. But an edit of the group must not
             # take the routes away from a member that depends on them.
             has_lost_address = runs_here(group, entry) and "network" not in (entry or ())
             if has_lost_address:
                 return None
             consequence = why_node_address_is_needed(group)
-            return _Ineligible(f"without an address on {bare.name}, so {consequence}")
+            return _Ineligible(f"without an address on {unaddressed.name}, so {consequence}")
     if runs_here(group, entry):
         # The node stays a member, because its interface or its report may come back.
         return None
@@ -128,9 +132,9 @@ def _evaluate(group: CarpGroup, world: World, name: str) -> Interface | _Ineligi
 
 
 def runs_here(group: CarpGroup, entry: Mapping[str, Any] | None) -> bool:
-    """Return whether a CarpNode's entry for the group is on the network that its spec names.
+    """Return whether a CarpNode's entry for the group is on the network in the group's spec.
 
-    If the spec cannot be read, every existing entry counts.
+    If the spec cannot be read, the result is True for every existing entry.
     """
     if group.unreadable:
         return entry is not None

@@ -1,6 +1,7 @@
 """Works out on which interface of a node, and on which networks, a group sends its adverts.
 
-The networks matter because a VHID has to be unique on each network, but not across networks.
+The networks matter because a VHID, the number that identifies a CARP group, has to be unique on
+each network, but not across networks.
 """
 
 __all__ = [
@@ -39,8 +40,8 @@ class Placement:
     has_routes: bool = False
     """True if the group has its own routes to clients, so that its interface needs no address."""
     subnets: tuple[str, ...] = ()
-    """The subnets in ``spec.network``. They identify a VLAN that has another name, or an address,
-    on other nodes."""
+    """The subnets in ``spec.network``. They identify the group's VLAN even if other nodes use a
+    different interface name for it, or do have an address on it."""
 
 
 def placement_of(group: CarpGroup) -> Placement:
@@ -58,7 +59,8 @@ def placement_of(group: CarpGroup) -> Placement:
 def why_node_address_is_needed(group: CarpGroup) -> str:
     """Explain what would go wrong if the group used an interface without an address.
 
-    The result is part of a message and includes the remedy. It is empty if nothing would.
+    The result is part of a message and includes the remedy. It is empty if the group can use such
+    an interface.
     """
     network = group.config.network
     has_routes = bool(network) and all(
@@ -109,7 +111,7 @@ def find_interface(place: Placement, interfaces: Sequence[Interface]) -> Interfa
     if not place.addresses:
         return None
     # The narrowest subnet that contains the first address wins. If a pattern is given and no subnet
-    # contains the address, the first match is used.
+    # contains the address, the first interface that matches the pattern is used.
     best = interfaces[0] if place.pattern and interfaces else None
     longest_prefix = -1
     first_address = place.addresses[0]

@@ -1,11 +1,11 @@
 """Decides which ports a group with ``nodePorts: Closed`` closes, and which Services are exposed.
 
-In the modes iptables and IPVS, kube-proxy accepts NodePorts at every local address, so also at
-virtual IPs. A NodePort ignores ``loadBalancerSourceRanges``.
+In iptables and IPVS mode, kube-proxy accepts NodePorts at every local address, including virtual
+IPs. A NodePort ignores ``loadBalancerSourceRanges``.
 
 A group closes the whole NodePort range instead of single ports. So a new NodePort is closed from
 the start, and the nodes need no update for it. The API does not publish that range. We assume the
-default, and widen it by the NodePorts that we find outside.
+default, and add ranges for any NodePorts that we find outside it.
 """
 
 __all__ = ["NodePortUsage", "exposure_warning", "has_closed_node_ports"]
@@ -40,12 +40,12 @@ class NodePortUsage:
         return cls(ranges, tuple(sorted(inside, key=str)))
 
     def complete(self, config: GroupConfig) -> GroupConfig:
-        """Return the configuration with the ports that a sidecar needs to close the NodePorts."""
+        """Add the port lists that the CARP daemon needs to close the NodePorts."""
         if config.node_ports is NodePorts.OPEN:
             return config
-        own = [ports for ports in self.service_ports if ports.address in config.addresses]
+        own_ports = [ports for ports in self.service_ports if ports.address in config.addresses]
         return replace(
-            config, node_port_ranges=self.ranges, service_ports=tuple(own[:MAX_SERVICE_PORTS])
+            config, node_port_ranges=self.ranges, service_ports=tuple(own_ports[:MAX_SERVICE_PORTS])
         )
 
 
@@ -57,7 +57,7 @@ def has_closed_node_ports(group: CarpGroup) -> bool:
 def exposure_warning(service: Service, open_groups: Sequence[tuple[str, str]]) -> str | None:
     """Return a warning if virtual IPs let clients bypass the source ranges of a Service.
 
-    ``open_groups`` has the name and the pool, if any, of each group that leaves NodePorts open.
+    ``open_groups`` lists the name and the pool, if any, of each group that leaves NodePorts open.
     """
     if not (service.has_source_ranges and service.node_ports and open_groups):
         return None

@@ -4,10 +4,11 @@ Theory of operation
 ===================
 
 A CarpGroup is a set of virtual IP addresses that one node, the master, serves at a time. The nodes
-elect the master among themselves with CARP, so the operator takes no part in a failover. Its job is
-to configure the nodes and to summarize their reports. Both go through the CarpNode object of each
-node. Its spec has one *entry*, a complete configuration, for each group that the node should run.
-Its status has one *report* for each group that the node does run.
+elect the master among themselves with CARP, so the operator takes no part in a failover. The
+operator's job is to configure the nodes and to summarize their reports. Both go through the
+CarpNode object of each node. The CarpNode's spec has one *entry*, a complete configuration, for
+each group that the node should run. Its status has one *report* for each group that the node does
+run.
 
 ``Planner.plan`` takes a snapshot of the cluster (``World``) and returns the writes that would bring
 the cluster to the desired state (``Plan``). It does no IO; the controller applies the plan. One
@@ -21,10 +22,15 @@ identify CARP groups on a network. A plan has five steps:
 4. Derive the status and the Events of each group from the reports (``masters``, ``status``).
 5. Compare the desired entries with the CarpNodes, and list the CarpNodes that differ.
 
-Everything that must last is stored in the cluster's objects, so a restarted operator continues
+All persistent state is stored in the cluster's objects, so a restarted operator continues
 where the previous one stopped. The planner also caches its last results (``planner_cache``), so
 that it recomputes only the groups that a change can affect. It never assumes that a write has
 succeeded: whatever one plan wrote is compared again in the next.
+
+A member's *rank* is its CARP advskew, and the lowest rank wins the election. A *key ring* holds the
+keys with which a group signs its adverts. In a *roll call*, the operator raises a counter in a
+CarpNode to make the node send a fresh report. A *claim* is a group's request for a VHID and
+addresses. In ``masters``, the same word means a node's report that it is master.
 """
 
 __all__ = ["CarpNodeWrite", "Plan", "Planner"]
@@ -127,8 +133,8 @@ class Planner:
         self._cache = PlannerCache()
         self._avoided: dict[str, Avoidance] = {}
         """The hosts that other nodes avoided at the last plan. It starts empty, because the
-        previous operator may have died with such a host before it wrote the Event. If it did write
-        the Event, ours has the same name and is no duplicate."""
+        previous operator may have run on such a host, and died before it wrote the Event. If it did
+        write the Event, our Event has the same name, so no duplicate arises."""
 
     def plan(self, world: World, changes: Changes, now: float) -> Plan:
         """Return the writes that bring ``world`` to the desired state.
@@ -164,7 +170,7 @@ class Planner:
             may_advance = cache.may_take_next_step(world, world.groups[name])
             if may_advance or cache.groups[name].depends_on_health:
                 undecided.add(name)
-        # The groups of a sync group fail over together, so they must have the same ranks.
+        # Groups with the same ``syncGroup`` fail over together, so they must have the same ranks.
         undecided |= cache.in_sync_with(undecided)
         for name in cache.in_order(undecided):
             self._decide(world, name, draft)
@@ -176,8 +182,8 @@ class Planner:
         draft.events.extend(avoidance_events(world.nodes, self._avoided, avoided))
         self._avoided = avoided
 
-        # 5. List the CarpNodes that differ from the desired state. Those that the last plan wrote
-        # are compared again, because a write may have failed.
+        # 5. List the CarpNodes that differ from the desired state. The CarpNodes that the last plan
+        # wrote are compared again, because a write may have failed.
         for name in undecided:
             self._mark_entries_dirty(world, name, draft)
         dirty_nodes = changes.written | changes.nodes | cache.written
@@ -333,7 +339,7 @@ class Planner:
             for node, carp_node in world.carp_nodes.items()
             if name in carp_node.groups
         }
-        # An operator that has just started knows the previous masters only from the status.
+        # An operator that has just started can learn the previous masters only from the status.
         previous_claims = cached.masters or claims_from_status(group.status)
         masters = find_masters(reports, world.nodes, world.carp_nodes, draft.now, previous_claims)
         cached.masters = masters.claims
@@ -402,8 +408,8 @@ class Planner:
         last_request_id, requested_at = cached.asked
         if last_request_id != request.id:
             # The user's clock may differ from ours, so a request that arrives while the operator
-            # runs is dated now. That does not apply if its time was already old when it was
-            # written, as in a manifest that is applied again.
+            # runs gets the current time. The exception is a request whose timestamp was already old
+            # when the user wrote it, as in a manifest that is applied again.
             saw_it_arrive = request.was_new and not is_first_plan
             requested_at = draft.now if saw_it_arrive else request.at
             cached.asked = (request.id, requested_at)
@@ -467,8 +473,8 @@ class Planner:
             else:
                 names = draft.dirty_entries[node]
             differing = [name for name in names if actual.get(name) != desired.get(name)]
-            # An outdated CustomResourceDefinition drops new fields. Such an entry would differ
-            # however often we wrote it.
+            # An outdated CustomResourceDefinition drops new fields. An entry with such a field
+            # would differ however often we wrote it.
             altered = world.altered_entries.get(node, {})
             differing = [
                 name
@@ -476,7 +482,7 @@ class Planner:
                 if name not in altered
                 or not altered[name].explains(desired.get(name), actual.get(name))
             ]
-            # The counter never goes down, or it would look as if the node had not been called.
+            # The counter never goes down, or it would look as if there had been no roll call.
             roll_call = max(draft.roll_calls.get(node, 0), current.roll_call if current else 0)
             if current and current.answered_roll_call is not None:
                 # A node that has become ready again must prove that its report is fresh.
@@ -511,7 +517,8 @@ def _current_allocation(
 ) -> CurrentAllocation:
     """Return the VHID, addresses and networks that the group uses now.
 
-    Both its status and its entries count, because either may have been written without the other.
+    Both its status and its entries are considered, because either may have been written without the
+    other.
     """
     entries = world.entries(group)
     outdated = {
@@ -521,7 +528,7 @@ def _current_allocation(
     }
     has_current_entry = len(outdated) < len(entries)
     occupied: frozenset[str] = networks if has_current_entry else frozenset()
-    # A group that moves to another network uses its VHID on the former one until its last entry
+    # A group that moves to another network uses its VHID on the former network until its last entry
     # there is gone.
     for node, entry in outdated.items():
         placement = placement_of_entry(entry)
@@ -542,7 +549,7 @@ def _advert_source(
     reports: Mapping[str, GroupReport],
     node: str,
 ) -> str | None:
-    """Return the source address of a member's adverts, by which the master identifies it."""
+    """Return the source address of a member's adverts, which identifies it to the master."""
     # The member's own report is preferred, because IPv6 adverts come from a link-local address,
     # which the node's list of interfaces does not contain.
     report = reports.get(node)

@@ -1,10 +1,12 @@
 """Caches the planner's last results, and finds the groups that a change can affect.
 
 Planning 1000 groups on 100 nodes from scratch takes 1.3 s, but a typical report from a node affects
-only one group. Without the cache, a plan takes longer and has the same result, because everything
-that must last is stored in the cluster's objects.
+only one group. Without the cache, a plan takes longer and has the same result, because all
+persistent state is stored in the cluster's objects.
 
-An *entry* is the configuration of one group in the spec of a CarpNode.
+An *entry* is the configuration of one group in the spec of a CarpNode. A member's *rank* is its
+CARP advskew. A *key ring* holds the keys with which a group signs its adverts. The groups of a
+*sync group* fail over together, and the oldest accepted one is their *leader*.
 """
 
 __all__ = ["CachedGroup", "PlannerCache", "lacks_status"]
@@ -33,6 +35,7 @@ class CachedGroup:
 
     membership: Membership
     claim: Claim
+    """The VHID and the addresses that the group asks for, and those that it already uses."""
     invalid: Refusal | None
     """Why the group's configuration is invalid, or None if it is valid."""
     objection: Refusal | None = None
@@ -41,7 +44,8 @@ class CachedGroup:
     """The group's VHID, or why it gets none. None until the first allocation."""
     decision: Decision | None = None
     entries: dict[str, Entry] = field(default_factory=dict)
-    """The desired entry of each member: that of the decision, plus any requested handover."""
+    """The desired entry of each member: the entry from ``decision``, plus any requested
+    handover."""
     status: Mapping[str, Any] | None = None
     """The desired status."""
     unconfirmed: bool = False
@@ -49,7 +53,7 @@ class CachedGroup:
     has_next_key_step: bool = False
     """True if the key ring was just changed, so that its rotation may be able to continue."""
     masters: MasterClaims | None = None
-    """Which members claimed to be master."""
+    """Which members have reported that they are master."""
     has_deadline: bool = False
     """True if a timer may change the status without any new report."""
     complaints: Mapping[WarningKey, str] | None = None
@@ -61,11 +65,11 @@ class CachedGroup:
     asked_master: str = ""
     """The node to which that request was forwarded. Empty if it has not been forwarded."""
     patience: OutageDebouncer = field(default_factory=OutageDebouncer)
-    """Delays the group's outages until they have lasted long enough to report."""
+    """Holds back the report of each outage of the group until it has lasted long enough."""
 
     @property
     def depends_on_health(self) -> bool:
-        """Whether other nodes join when members fail. Most groups have all eligible nodes."""
+        """Whether other nodes join when members fail. Most groups already include every node."""
         if isinstance(self.outcome, Refusal):
             return bool(self.entries)
         return len(self.membership.nodes) > desired_member_count(self.claim.group)
@@ -81,7 +85,7 @@ class PlannerCache:
         self.written: set[str] = set()
         """The CarpNodes that the last plan wrote. Those writes may have failed."""
         self.working: set[str] = set()
-        """The nodes that were working at the last plan."""
+        """The nodes that were ready and ran the CARP daemon at the last plan."""
         self.links_down: dict[str, frozenset[str]] = {}
         """The interfaces of each node that were down at the last plan."""
 
@@ -103,7 +107,8 @@ class PlannerCache:
         """Sort groups into the order in which to decide them.
 
         The other groups of a sync group copy the ranks of its leader, so they come last. Running
-        groups come before new ones, whose ranks depend on theirs. Otherwise the oldest is first.
+        groups come before new ones, because the ranks of a new group are balanced against the
+        existing ranks. Otherwise the oldest is first.
         """
 
         def sort_key(name: str) -> tuple[object, ...]:
@@ -202,7 +207,8 @@ class PlannerCache:
 def lacks_status(world: World, group: str, status: Mapping[str, Any] | None) -> bool:
     """Return whether ``status`` has to be written to the group.
 
-    It does not if the API server already has it, or is known to drop the part that differs.
+    No write is needed if the API server already has this status, or is known to drop the part that
+    differs.
     """
     actual = world.groups[group].status.raw
     altered = world.altered_statuses.get(group)

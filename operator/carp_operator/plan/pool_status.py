@@ -37,9 +37,10 @@ def pool_statuses(
 ) -> dict[str, dict[str, Any]]:
     """Return the complete status of each pool by name.
 
-    ``layout`` has the desired CarpGroups for Services, and ``stored`` the existing ones.
-    ``unwritten`` names the groups that still have to be created or updated. ``time`` is the current
-    time in RFC 3339 format.
+    The operator generates CarpGroups to serve the addresses of Services. ``layout`` holds the
+    desired groups, and ``stored`` the existing ones. ``unwritten`` lists the groups that still have
+    to be created or updated. ``trial`` predicts whether a group could serve an address. ``time`` is
+    the current time in RFC 3339 format.
     """
     assigned: defaultdict[str, set[Address]] = defaultdict(set)
     outside: defaultdict[str, set[str]] = defaultdict(set)
@@ -88,8 +89,8 @@ def _predict_error(pool: CarpPool, pools: Pools, check: FeasibilityCheck) -> str
     for version, address_type in ((4, IPv4Address), (6, IPv6Address)):
         for span in pools.usable(pool, version):
             upwards = range(span.first, span.last + 1)
-            for numbers in (upwards, upwards[::-1]):
-                addresses = (address_type(number) for number in numbers)
+            for ordered in (upwards, upwards[::-1]):
+                addresses = (address_type(number) for number in ordered)
                 free = next(
                     (address for address in addresses if address not in pools.reserved), None
                 )

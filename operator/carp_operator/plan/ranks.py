@@ -4,11 +4,11 @@ A rank is a CARP advskew from 0 to 255. The member with the lowest number is the
 election. A node with an explicit priority has the rank 255 minus that priority, and all other nodes
 get worse ranks.
 
-A group keeps the ranks that its CarpNodes have, so no address moves when another group or node
-comes or goes. A new member takes a rank that another node has left, or else one that is worse than
-all others. If the best rank is free, it goes to the node that is the best in the fewest groups. The
-second rank is balanced in the same way, so that the groups of a failed node are distributed over
-the others.
+A group keeps the ranks that are stored in its CarpNodes, so no address moves when another group or
+node comes or goes. A new member takes a rank that a former member has freed, or else one that is
+worse than all others. If the best rank is free, it goes to the node that is the best in the fewest
+groups. The second rank is balanced in the same way, so that the groups of a failed node are
+distributed over the others.
 """
 
 __all__ = ["MAX_MEMBERS", "WIDEST_STEP", "RankBalancer", "rank_members", "shuffled"]
@@ -19,10 +19,12 @@ from collections.abc import Iterable, Mapping
 from types import MappingProxyType
 
 MAX_MEMBERS = 255
-"""One member for each advskew from 0 to 254. A member with 255 never becomes master."""
+"""The largest size of a group: one member for each advskew from 0 to 254. A member with 255 never
+becomes master."""
 WIDEST_STEP = 16
 """The preferred distance between two ranks. It lets the advert of the better member arrive before
-the worse member takes over. In a group of more than 16, only the best are this far apart."""
+the worse member takes over. In a group of more than 16 members, only the best members are this far
+apart."""
 _WORST_RANK = 254
 _NO_RANKS: Mapping[str, int] = MappingProxyType({})
 
@@ -82,11 +84,11 @@ def rank_members(
     """Return the advskew of each member, best first.
 
     All ranks differ, except for nodes with priority 0. If there are more than 255 nodes, only the
-    best become members. ``before`` has the group's current ranks.
+    best become members. ``before`` holds the group's current ranks.
 
-    ``waiting`` has the nodes that may still become members, but have not reported yet. If it is the
-    turn of such a node to be the best, the best rank is kept free for it. Otherwise the first node
-    to report would become the best of all groups.
+    ``waiting`` lists the nodes that may still become members, but have not reported yet. If
+    balancing would make a waiting node the best member, the best rank is kept free for that node.
+    Otherwise the first node to report would become the best of all groups.
 
     ``balance`` is updated with the result. Without it, a hash of group and node decides the order.
     """
@@ -117,8 +119,8 @@ def rank_members(
     )
     newcomers = shuffled(group, without_priority - ranks.keys())
 
-    # 3. If there is room for a rank a full step better than the best member, it goes to the node
-    # that is the best in the fewest groups.
+    # 3. If there is room for a rank that is ``WIDEST_STEP`` better than the best member's, that
+    # rank goes to the node that is the best in the fewest groups.
     best_rank, first = min(
         ((rank, node) for node, rank in (explicit | ranks).items()), default=(_WORST_RANK + 1, "")
     )
@@ -168,8 +170,9 @@ def shuffled(group: str, nodes: Iterable[str]) -> list[str]:
 def _kept_ranks(before: Mapping[str, int], taken: set[int], count: int) -> dict[str, int]:
     """Return the ranks of the existing members that have no explicit priority.
 
-    They keep their ranks, unless these collide with or beat a rank in ``taken``, which has the
-    explicit ones. Then they get new ranks in the same order. ``count`` includes the newcomers.
+    They keep their ranks, unless one of those ranks equals or beats a rank in ``taken``, the ranks
+    that follow from priorities. In that case the members get new ranks in the same order. ``count``
+    is the number of members without a priority, including the newcomers.
     """
     before = {node: rank for node, rank in before.items() if rank <= _WORST_RANK}
     ranks = set(before.values())
@@ -208,8 +211,8 @@ def _free_ranks(count: int, taken: set[int]) -> list[int]:
     """
     worst_taken = max(taken, default=-WIDEST_STEP)
     if count <= _WORST_RANK - max(worst_taken, -1):
-        # The successor is nearly always one of the best members. So as many of these as possible
-        # are a full step apart, and the rest get consecutive ranks.
+        # The successor is nearly always one of the best members. So as many of the best as possible
+        # are ``WIDEST_STEP`` apart, and the rest get consecutive ranks.
         wide_count = min(count, (_WORST_RANK - worst_taken - count) // (WIDEST_STEP - 1))
         wide = [worst_taken + WIDEST_STEP * index for index in range(1, wide_count + 1)]
         last_wide = worst_taken + WIDEST_STEP * wide_count

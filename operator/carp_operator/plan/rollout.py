@@ -1,9 +1,9 @@
 """Tells deployment tools whether the newest generation of a CarpGroup or CarpPool is running.
 
 The tools read different things. ``kubectl wait`` ignores a condition whose observedGeneration is
-outdated. Flux and Helm 4 use kstatus, which ignores that field, but waits while the condition
-Reconciling is True and fails if Stalled is True. We write both forms, so that Ready can stay True
-as long as the addresses work.
+outdated. Flux and Helm 4 use the library kstatus, which ignores that field, but waits while the
+condition ``Reconciling`` is true and fails if ``Stalled`` is true. We write both forms, so that
+``Ready`` can stay true as long as the addresses work.
 """
 
 __all__ = [
@@ -58,7 +58,8 @@ def with_rollout_condition(
     """Return the conditions for the status that replaces ``before``.
 
     ``obstacle`` is the Stalled or Reconciling condition, or None if this generation runs. While
-    there is one, a true Ready condition keeps an older observedGeneration.
+    such a condition exists, a true ``Ready`` condition keeps an older ``observedGeneration``, so
+    that ``kubectl wait`` keeps waiting.
     """
     previous = before.get("conditions") or ()
     if obstacle is None:
@@ -80,8 +81,9 @@ def pool_rollout_condition(
 ) -> Condition | None:
     """Return the Stalled or Reconciling condition of a pool, or None if it is rolled out.
 
-    A pool is rolled out when the ``groups`` that are generated from it are. ``unwritten`` names
-    those that still have to be created or updated.
+    A pool is rolled out when all ``groups`` that are generated from it are rolled out.
+    ``unwritten`` lists the groups that still have to be created or updated. ``trial`` predicts
+    whether a group with the pool's settings could run.
     """
     # If nodes have not reported yet or are down, the refusal can end without any user action. A
     # deployment tool should then wait instead of failing.
@@ -97,7 +99,7 @@ def pool_rollout_condition(
             group.name in waiting or status.get("observedGeneration") != group.generation
         )
         if is_status_outdated:
-            waiting.add(group.name)  # A refusal in its status is that of an earlier version.
+            waiting.add(group.name)  # A refusal in its status applies to an earlier version.
         elif refusal := find_condition(status, ConditionType.STALLED):
             return stalled(
                 PoolReason.GROUP_REFUSED, f"CarpGroup {group.name}: {refusal.get('message')}"

@@ -10,7 +10,10 @@ computed from scratch in every plan, in three steps:
    choose first, and otherwise older Services choose before newer ones.
 
 This module defines the order of the steps. ``service_allocator`` has the rules that all steps obey.
-Services with the same *sharing key* (the annotation kubecarp.io/share) may share an address.
+Services with the same *sharing key* (the annotation ``kubecarp.io/share``) may share an address. A
+user *reassigns* a Service to ask for its address to be chosen again. Addresses are *recorded* in an
+annotation of the Service and in the CarpGroup that serves them. A ``version`` is an IP version, 4
+or 6.
 """
 
 __all__ = ["Address", "AddressProblem", "Assignment", "Pools", "assign"]
@@ -90,7 +93,7 @@ def _is_managed(service: Service, pools: Pools, *, is_eligible: bool) -> bool:
     if service.reassigned:
         return True
     if service.addresses and all(address in pools.made for address in service.addresses):
-        return True  # We serve it already, so its class does not matter any more.
+        return True  # We serve it already, so its class no longer matters.
     return is_eligible and not service.is_foreign and all(map(pools.is_ours, service.addresses))
 
 
@@ -135,8 +138,8 @@ class _AssignmentSteps:
     def _restore_from_groups(self, service: Service) -> None:
         """Restore the addresses that CarpGroups have recorded for the Service.
 
-        A record counts if its group comes from a backup. It also counts if the Service requests the
-        address, because the operator may have died in the middle of an exchange.
+        A record is used if its group was restored from a backup. It is also used if the Service
+        requests the address, because the operator may have died in the middle of an exchange.
         """
         records = self._records.of(service)
         requested = read_addresses(service.requests) if service.addresses else ()
@@ -151,8 +154,8 @@ class _AssignmentSteps:
     def _restore_from_annotation(self, service: Service) -> None:
         """Restore the addresses that the operator has recorded in the Service's annotation.
 
-        Users can edit the annotation, and they copy it along with a manifest. So it restores only
-        addresses that the Service would be allowed to request.
+        Users can edit the annotation, and they copy it along with a manifest. So this method
+        restores only addresses that the Service would be allowed to request.
         """
         if service.reassigned or service.namespace not in self._allocator.namespaces:
             return
@@ -230,7 +233,8 @@ class _AssignmentSteps:
             services, key=lambda service: (not service.requests, not former.get(service.key))
         )
         for service in ordered:
-            # No Service should join one that may be about to move to another shared address.
+            # Offer the address for sharing, unless the Service may be about to move to another
+            # shared address.
             may_move = service.reassigned and service.wants_to_share
             if not may_move:
                 self._allocator.invite(service)
@@ -256,8 +260,9 @@ class _AssignmentSteps:
     def _wait_for_backup(self, service: Service) -> AddressProblem | None:
         """Return why a restored Service should wait for the rest of the backup, if it should.
 
-        Its pool may not have been restored yet. And if it was waiting for an address before the
-        backup, that address may belong to a Service that has not been restored yet.
+        The Service's pool may not have been restored yet. And if the Service was waiting for an
+        address before the backup, that address may belong to a Service that has not been restored
+        yet.
         """
         without_pool = [
             address
@@ -280,11 +285,12 @@ class _AssignmentSteps:
     def _join_shared_address(self, service: Service, version: int) -> None:
         """Move the Service to the address of another Service with the same sharing key.
 
-        It moves only if a user asks for that or has edited its key. Otherwise an upgrade, or a
-        change of another Service, could change its address. After an edit it joins only an older
-        Service, because clients have known the older address for longer.
+        The Service moves only if a user reassigns it or has edited its sharing key. Otherwise an
+        upgrade, or a change of another Service, could change its address. After an edit it joins
+        only an older Service, because clients have known the older address for longer.
         """
-        # Only our own annotation asks for sharing. Those of other load balancers merely permit it.
+        # Only our own annotation asks for sharing. The annotations of other load balancers merely
+        # permit sharing.
         if not service.wants_to_share:
             return
         if not service.reassigned and not self._records.has_new_share(service):

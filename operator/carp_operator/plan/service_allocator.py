@@ -1,7 +1,8 @@
 """Tracks which Service has which address during one plan, and decides who may have an address.
 
 ``service_addresses`` uses these rules to assign addresses to LoadBalancer Services. Services in one
-namespace with the same *sharing key* (the annotation kubecarp.io/share) may share an address.
+namespace with the same *sharing key* (the annotation ``kubecarp.io/share``) may share an address. A
+user *reassigns* a Service to ask for its address to be chosen again.
 """
 
 __all__ = ["AddressAllocator"]
@@ -22,8 +23,8 @@ from .service_sharing import can_share, common_port, why_not_shared
 class AddressAllocator:
     """The address assignments of one plan, and the rules for adding to them.
 
-    ``namespaces`` maps each namespace to its labels. ``others`` has the addresses that another load
-    balancer serves, each with a description for messages. ``everyone`` lists all Services.
+    ``namespaces`` maps each namespace to its labels. ``others`` contains the addresses that another
+    load balancer serves, each with a description for messages. ``everyone`` lists all Services.
     """
 
     def __init__(
@@ -37,9 +38,10 @@ class AddressAllocator:
         self.namespaces = namespaces
         self.reserved = {**pools.reserved, **others}
         self.kept = {record.address: record for record in pools.records.still_kept()}
-        """The addresses that are reserved for Services of a backup that are not restored yet."""
+        """The addresses that are reserved for Services that have yet to be restored from a
+        backup."""
         self.users: dict[Address, list[Service]] = {}
-        """The Services at each address, including those that are moving away from it."""
+        """The Services that use each address, including those that are moving away from it."""
         self._assigned: defaultdict[str, dict[int, Address]] = defaultdict(dict)
         self._external: defaultdict[Address, list[Service]] = defaultdict(list)
         """The Services that have each address in their externalIPs."""
@@ -54,7 +56,8 @@ class AddressAllocator:
     def give(self, service: Service, address: Address) -> None:
         """Assign an address to a Service.
 
-        The Service stays in ``users`` of its former address, because its status still has that.
+        The Service stays in ``users`` of its former address, because its status still lists that
+        address.
         """
         self._assigned[service.key][address.version] = address
         self.users.setdefault(address, []).append(service)
@@ -64,7 +67,7 @@ class AddressAllocator:
         return self._assigned[service.key]
 
     def holders(self, address: Address) -> list[Service]:
-        """Return the Services at an address, except those that are moving away from it."""
+        """Return the Services that use an address, except those that are moving away from it."""
         return [
             user
             for user in self.users.get(address, ())
@@ -149,7 +152,8 @@ class AddressAllocator:
     def external_clash(self, address: Address, service: Service) -> str:
         """Describe a port conflict with a Service that lists the address in its externalIPs.
 
-        kube-proxy forwards a Service's ports at its externalIPs too. Return "" if none conflicts.
+        kube-proxy forwards a Service's ports at its externalIPs too. Return "" if there is no
+        conflict.
         """
         for other in self._external.get(address, ()):
             if other.key != service.key and (port := common_port(service, other)):
@@ -206,14 +210,15 @@ class AddressAllocator:
         )
 
     def is_in_another_pool(self, address: Address, service: Service) -> bool:
-        """Return whether the Service names a pool, and the address belongs to a different one."""
+        """Return whether the Service requests a pool, but the address is in a different one."""
         owner = self.pools.owner(address)
         return owner is not None and service.pool not in ("", owner.name)
 
     def has_to_leave(self, address: Address, service: Service) -> bool:
-        """Return whether a Service that requests no specific address has to give this one up.
+        """Return whether a Service that requests no specific address must release this address.
 
-        Only a user can cause that, with an annotation or with ``kubectl carp reassign``.
+        Only a user can force a Service to move, with an annotation or with ``kubectl carp
+        reassign``.
         """
         if self.is_in_another_pool(address, service):
             return True

@@ -1,6 +1,7 @@
 """Backs off from writing to a Service when another controller keeps undoing our writes.
 
-This applies the policy of ``undone_writes`` to the status and the annotation of Services.
+This module applies the exponential backoff of ``undone_writes`` to the status and the annotation of
+Services.
 """
 
 __all__ = ["ServiceWriteBackoff", "StatusWrite"]
@@ -50,8 +51,8 @@ class ServiceWriteBackoff:
     def note(self, write: StatusWrite, now: float) -> Event | None:
         """Record a successful write. Return a warning Event if it starts a backoff."""
         service = write.service
-        # Each `kubectl carp reassign` replaces our condition and may get the same answer again.
-        # That is not a conflict with another controller.
+        # Each `kubectl carp reassign` replaces our condition and may lead to the same write again.
+        # Such a repetition is not a conflict with another controller.
         if service.reassigned or not self._writes.note(*_describe(write), now):
             return None
         return Event(
@@ -76,8 +77,8 @@ def _describe(write: StatusWrite) -> tuple[Hashable, object]:
         for name, value in (write.condition or {}).items()
         if name != "lastTransitionTime"
     }
-    rest = (write.addresses, write.last_text) if isinstance(write, ServiceWrite) else ()
-    return (write.service.key, write.service.uid, type(write)), (condition, rest)
+    address_fields = (write.addresses, write.last_text) if isinstance(write, ServiceWrite) else ()
+    return (write.service.key, write.service.uid, type(write)), (condition, address_fields)
 
 
 def _undone_part(write: StatusWrite) -> str:

@@ -1,9 +1,10 @@
-"""Builds the health checks that the operator adds to the groups of Services.
+"""Builds the health checks that the operator adds to the CarpGroups that serve Services.
 
 A node can serve a Service only if kube-proxy forwards its packets to a pod. With
 ``externalTrafficPolicy: Local``, that pod must also run on the node. When kube-proxy stops, its
-rules stay in the kernel and keep working for a while. So both checks tolerate a restart, and a
-rolling update of kube-proxy moves no address.
+rules stay in the kernel and keep working for a while. There is one check for a local pod and one
+for kube-proxy itself. Both tolerate a restart of kube-proxy, so that a rolling update of kube-proxy
+moves no address.
 """
 
 __all__ = ["ServiceChecks"]
@@ -18,25 +19,28 @@ from carp_operator.api.node import CarpNode
 Json = dict[str, Any]
 
 _RESTART_S = 30
+"""How long kube-proxy may be down before a check fails."""
 _PERIOD_S = 2
 _DEMOTION = 254
-"""This outweighs a cordon and maintenance, also in Compatible mode."""
+"""The penalty in the election for a failing check. It outweighs the penalties for a cordon and for
+maintenance, even in the authentication mode ``Compatible``."""
 
 
 class ServiceChecks:
-    """Chooses the check of each group, given what the agents have reported."""
+    """Chooses the check of each group, given what the nodes have reported."""
 
     def __init__(self, carp_nodes: Collection[CarpNode]) -> None:
-        # One node is enough to show that the cluster uses kube-proxy. The node that lacks it is
-        # the one that the check has to find.
+        # One node is enough to show that the cluster uses kube-proxy. The purpose of the check is
+        # to find the nodes where kube-proxy is missing.
         ports = Counter(node.kube_proxy_port for node in carp_nodes if node.kube_proxy_port)
         self._kube_proxy_port = max(sorted(ports), key=ports.__getitem__, default=0)
-        # A sidecar of 0.3.0 refuses a check with ``restartGrace``.
+        # The CARP daemon of release 0.3.0 refuses a check with ``restartGrace``. Only nodes of
+        # later releases report ``answered_roll_call``, so that field identifies them.
         reporting = [node for node in carp_nodes if node.reported]
-        self._all_know_grace = all(node.answered_roll_call is not None for node in reporting)
+        self._all_support_grace = all(node.answered_roll_call is not None for node in reporting)
 
     def of_group(self, endpoint_port: int) -> list[Json]:
-        """Return the checks of a group. ``endpoint_port`` is 0 unless the policy is Local."""
+        """Return the checks of a group. ``endpoint_port`` is 0 unless the policy is ``Local``."""
         if endpoint_port:
             return [self._endpoint_check(endpoint_port)]
         return [self._kube_proxy_check()] if self._kube_proxy_port else []
@@ -50,7 +54,7 @@ class ServiceChecks:
             "failureThreshold": 1,
             "demotion": _DEMOTION,
         }
-        if self._all_know_grace and self._kube_proxy_port:
+        if self._all_support_grace and self._kube_proxy_port:
             check["restartGrace"] = f"{_RESTART_S}s"
         return check
 

@@ -19,14 +19,15 @@ from .service_pools import Address
 def closed_addresses(
     control_plane: ControlPlane, services: Iterable[Service]
 ) -> frozenset[Address]:
-    """Return the control plane's addresses, except those of Services that lead to the API."""
+    """Return the control plane's addresses, except those of Services that expose the API."""
     closed = set(control_plane.addresses)
     for service in services:
         is_kubernetes = service.key == "default/kubernetes"
         if not (is_kubernetes or ("TCP", control_plane.port) in service.ports):
             continue
         closed.difference_update(service.addresses)
-        # An administrator must be able to create such a Service again, but other users must not.
+        # A Service that exposes the API may also request the address, but only if it is an
+        # administrator's. The administrator must be able to recreate that Service.
         if is_kubernetes or service.namespace == "kube-system":
             closed.difference_update(read_addresses(service.requests))
     return frozenset(closed)

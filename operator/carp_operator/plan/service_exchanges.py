@@ -19,7 +19,7 @@ Address = IPv4Address | IPv6Address
 
 @dataclass(frozen=True, slots=True)
 class Move:
-    """A request of one Service for other addresses, which only other Services can block."""
+    """One Service's request for new addresses, which nothing but other Services can block."""
 
     service: Service
     leaves: frozenset[Address]
@@ -31,7 +31,8 @@ class Move:
 def find_exchanges(moves: Sequence[Move], users: Mapping[Address, Sequence[Service]]) -> list[Move]:
     """Return the moves that are possible together, but not one after the other.
 
-    ``moves`` is sorted with the oldest Service first. ``users`` has the Services at each address.
+    ``moves`` is sorted with the oldest Service first. ``users`` lists the Services that use each
+    address.
     """
     blockers = {move.service.key: _blockers(move, users) for move in moves}
     # A move that nothing blocks needs no exchange. It is handled later, like any other request.
@@ -48,7 +49,7 @@ def find_exchanges(moves: Sequence[Move], users: Mapping[Address, Sequence[Servi
             if blockers[move.service.key] <= released and move.service.key in awaited
         ]
         if len(remaining) == len(cycle):
-            remaining = _without_rivals(cycle)
+            remaining = _without_competing_moves(cycle)
         if len(remaining) == len(cycle):
             return cycle
         cycle = remaining
@@ -64,7 +65,7 @@ def _blockers(move: Move, users: Mapping[Address, Sequence[Service]]) -> set[tup
     }
 
 
-def _without_rivals(moves: Sequence[Move]) -> list[Move]:
+def _without_competing_moves(moves: Sequence[Move]) -> list[Move]:
     """If two Services request one address and cannot share it, keep only the older one's move."""
     chosen: list[Move] = []
     for move in moves:

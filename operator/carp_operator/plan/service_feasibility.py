@@ -1,7 +1,12 @@
 """Checks whether a CarpGroup generated for Services can serve an address.
 
-Before the group is written, the check simulates it against the current nodes. Afterwards it also
-reads the group's status. This keeps an address from moving to a group that would not run.
+The operator generates such groups from the settings of a CarpPool. The check simulates a group
+against the current nodes, which works even before the group exists. For a group that does exist, it
+also reads the group's status. This keeps an address from moving to a group that would not run.
+
+A ``Refusal`` is a reason code and a message that say why a group cannot run. The methods
+``objection`` (for proposed settings) and ``refusal`` (for an existing group) return only the
+message. A node is *working* if it is ready and its CARP daemon runs.
 """
 
 __all__ = ["FeasibilityCheck", "accepted_condition", "settings_of"]
@@ -30,7 +35,7 @@ _GENERATED_CHECKS = (ENDPOINT_CHECK, KUBE_PROXY_CHECK)
 
 
 class FeasibilityCheck:
-    """Answers these questions for one plan.
+    """Checks which groups can serve which addresses, for one snapshot of the cluster.
 
     Results are cached, so the nodes are evaluated once for all addresses that have the same group
     settings and subnet.
@@ -56,9 +61,10 @@ class FeasibilityCheck:
         self, address: Address, settings: Mapping[str, Any], settings_json: str
     ) -> Refusal | None:
         """Return the refusal that a group with these settings and this address would get."""
-        # Some addresses make a group invalid, so they must not share a cached result with others.
-        # One of them is the router of a route, which the settings name after "via". The text search
-        # finds every address that might be such a router.
+        # Some addresses make a group invalid, so they must not share a cached result with ordinary
+        # addresses. One example is an address that is also the router in one of the group's routes
+        # (``default via ADDRESS``). The text search finds every address that might be such a
+        # router.
         may_be_router = "via" in settings_json and str(address) in settings_json
         is_special = (
             address.is_multicast or address.is_loopback or address.is_unspecified or may_be_router
@@ -67,11 +73,15 @@ class FeasibilityCheck:
         if template_key not in self._templates:
             self._templates[template_key] = _template_group(settings, address)
         template = self._templates[template_key]
-        node_address_need = None
+        # If the group has its own subnets and routes (``spec.network``), it may be able to use an
+        # interface without an address. Whether it can depends on the virtual address.
+        why_node_needs_address = None
         if template.config.network:
-            node_address_need = why_node_address_is_needed(replace(template, addresses=(address,)))
-        # Addresses that agree in these three values have the same members.
-        key = (template_key, self._subnets.holding(address), node_address_need)
+            why_node_needs_address = why_node_address_is_needed(
+                replace(template, addresses=(address,))
+            )
+        # Groups whose addresses agree in these three values would get the same members.
+        key = (template_key, self._subnets.holding(address), why_node_needs_address)
         if key not in self._simulations:
             group = replace(template, addresses=(address,))
             refusal = refuse_invalid(group)
@@ -83,7 +93,7 @@ class FeasibilityCheck:
     def waits_for_nodes(self, settings: Mapping[str, Any]) -> bool:
         """Return whether a refusal of these settings may end without any user action.
 
-        It may if a selected node has not reported yet, or if no selected node is working.
+        That is the case if a selected node has not reported yet, or if no selected node is working.
         """
         world = self._world
         any_address = IPv4Address("192.0.2.1")
@@ -97,7 +107,7 @@ class FeasibilityCheck:
     def refusal(self, group: CarpGroup) -> str:
         """Explain why an existing group cannot take addresses, or return "" if it can.
 
-        An address conflict does not count, because it only means that the former group of a moving
+        An address conflict is ignored, because it only means that the former group of a moving
         address has not released it yet.
         """
         if group.name not in self._errors_by_group:
@@ -111,7 +121,10 @@ class FeasibilityCheck:
         return self._errors_by_group[group.name]
 
     def can_take(self, group: CarpGroup, address: Address) -> bool:
-        """Return whether the group will run with the address as soon as no other group has it."""
+        """Return whether the group lists the address and is ready to serve it.
+
+        The group may still be waiting for another group to release the address.
+        """
         return (
             address in group.addresses
             and bool(accepted_condition(group))
@@ -129,7 +142,7 @@ def accepted_condition(group: CarpGroup) -> Mapping[str, Any]:
 
 def settings_of(group: CarpGroup) -> dict[str, Any]:
     """Return the fields that a generated group has copied from its pool."""
-    assert group.made is not None
+    assert group.made is not None  # Only generated groups have this field.
     settings = dict(group.made.spec)
     settings.pop("addresses", None)
     checks = settings.pop("healthChecks", None) or ()

@@ -1,8 +1,8 @@
 """Distributes the addresses of LoadBalancer Services over generated CarpGroups.
 
 Addresses share groups, so that a thousand Services need only about thirty elections. The exception
-is a Service with ``externalTrafficPolicy: Local``. It gets its own group, because its master has to
-be a node with one of its pods.
+is a Service with ``externalTrafficPolicy: Local``. Its address gets its own group, because the
+master has to be a node with a pod of that Service.
 
 An address stays in its group as long as its pool and its traffic policy stay the same. A new
 address goes to the smallest group. There is about one group for each node, so that every node can
@@ -11,6 +11,10 @@ be a master, and more groups are created when these are full.
 An address moves to another group in two steps. First it is added to the target group. When that
 group has a VHID and a working node, the former group releases the address. Both steps are visible
 in the objects, so the operator may restart between them.
+
+A VHID is the number that identifies a CARP group on its network, and VHIDs can run out. A node is
+*working* if it is ready and its CARP daemon runs. A group is *refused* if it cannot run as its spec
+says. ``CarpGroup.made`` is set for every generated group.
 """
 
 __all__ = [
@@ -42,7 +46,8 @@ from .world import World
 MAX_ADDRESSES = 32
 """The maximum number of addresses in one CarpGroup."""
 _MAX_GROUPS_FOR_BALANCE = 32
-"""Beyond this many groups for one pool and network, another is created only when they are full."""
+"""The number of groups per pool and network that are created just to balance the masters. Further
+groups are created only when these are full."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +56,7 @@ class PoolPlacement:
 
     pool: str
     endpoint_port: int = 0
-    """The healthCheckNodePort of the group's Service if that has the policy Local, or else 0."""
+    """The Service's ``healthCheckNodePort`` if its traffic policy is ``Local``, or else 0."""
 
 
 @dataclass(slots=True)
@@ -64,7 +69,8 @@ class PlannedGroup:
     objection: str = ""
     """Why the group could not serve with the settings of its pool. Empty if it could."""
     is_behind: bool = False
-    """True if the group keeps its former settings for that reason. It then takes no new address."""
+    """True if the group keeps its former settings because of ``objection``. It then takes no new
+    address."""
     addresses: list[Address] = field(default_factory=list)
 
 
@@ -87,8 +93,8 @@ def place_addresses(
 ) -> Layout:
     """Assign each address in ``wanted`` to an existing or a new group.
 
-    ``made`` has the groups that the operator has generated, including deleted ones that it has to
-    create again.
+    ``made`` contains the groups that the operator has generated, including deleted ones that it has
+    to create again. ``trial`` predicts whether a group could serve an address.
     """
     builder = _LayoutBuilder(wanted, made, world, subnets, trial)
     builder.keep()
@@ -120,8 +126,8 @@ class _LayoutBuilder:
         self._subnets = subnets
         self._feasibility = feasibility
         self._groups_by_address: dict[Address, list[CarpGroup]] = {}
-        """The groups that list each address in their spec. If it moves, its former group is
-        first."""
+        """The groups that list each address in their spec. If the address is moving, its former
+        group comes first."""
         for group in self._generated.values():
             for address in filter(desired.__contains__, group.addresses):
                 self._groups_by_address.setdefault(address, []).append(group)
@@ -175,8 +181,8 @@ class _LayoutBuilder:
         if error:
             former_error = self._feasibility.objection(former, addresses)
             if not former_error or group.status.vhid:
-                # If both fail for the same reason, such as dead nodes, the settings are not to
-                # blame.
+                # If the new and the former settings fail for the same reason, such as dead nodes,
+                # the new settings are not to blame.
                 return PlannedGroup(placement, former, error, is_behind=former_error != error)
         return PlannedGroup(placement, settings, error)
 
@@ -205,7 +211,8 @@ class _LayoutBuilder:
     def keep(self) -> None:
         """Leave each address in a group that already has it, if it still fits there.
 
-        A moving address is in two groups. It belongs to the target group, unless that cannot serve.
+        A moving address is in two groups. It belongs to the target group, unless the target cannot
+        serve it.
         """
         for address, (former, *others) in self._groups_by_address.items():
             choices = [*others, former]
@@ -222,13 +229,13 @@ class _LayoutBuilder:
     def merge(self) -> None:
         """Dissolve groups by moving their addresses to other groups of the same kind.
 
-        This applies to each group that cannot start, and to one running group if another group
-        needs its VHID.
+        This applies to each group that cannot start, and to one running group if another group is
+        waiting for a free VHID.
         """
-        scarce = self._scarce_networks()
+        scarce_networks = self._scarce_networks()
         for names in self._open_groups.values():
-            for name in sorted(names, key=self._size):
-                if not self._should_dissolve(name, scarce):
+            for name in sorted(names, key=self._address_count):
+                if not self._should_dissolve(name, scarce_networks):
                     continue
                 addresses = self.groups[name].addresses
                 room_elsewhere = sum(self._room(other) for other in names if other != name)
@@ -239,7 +246,7 @@ class _LayoutBuilder:
                     self._put(addresses.pop(), max(names, key=self._room))
                 # A move interrupts the addresses briefly. So we free only one VHID, and let the
                 # next plan show whether that was enough.
-                scarce = set()
+                scarce_networks = set()
 
     def _scarce_networks(self) -> set[str]:
         """Return the networks on which a group is waiting for a VHID.
@@ -252,17 +259,21 @@ class _LayoutBuilder:
                 return set()
         return {network for group in self._without_vhid for network in self._networks(group)}
 
-    def _should_dissolve(self, name: str, scarce: set[str]) -> bool:
+    def _should_dissolve(self, name: str, scarce_networks: set[str]) -> bool:
         group = self._generated[name]
         if self._is_refused(name) and not group.status.addresses:
             return True
         keeps_all_addresses = len(self.groups[name].addresses) == len(group.addresses)
-        return bool(scarce) and keeps_all_addresses and not scarce.isdisjoint(self._networks(group))
+        return (
+            bool(scarce_networks)
+            and keeps_all_addresses
+            and not scarce_networks.isdisjoint(self._networks(group))
+        )
 
     def _is_refused(self, name: str) -> bool:
         return name in self._generated and bool(self._feasibility.refusal(self._generated[name]))
 
-    def _size(self, name: str) -> int:
+    def _address_count(self, name: str) -> int:
         """Count the group's addresses, including those that it keeps until they have moved."""
         listed = self._generated[name].addresses if name in self._generated else ()
         leaving = sum(
@@ -271,7 +282,7 @@ class _LayoutBuilder:
         return len(self.groups[name].addresses) + leaving
 
     def _room(self, name: str) -> int:
-        return 0 if self._is_refused(name) else MAX_ADDRESSES - self._size(name)
+        return 0 if self._is_refused(name) else MAX_ADDRESSES - self._address_count(name)
 
     def _networks(self, group: CarpGroup) -> frozenset[str]:
         placement = placement_of(group)
@@ -286,7 +297,7 @@ class _LayoutBuilder:
     def add_missing(self) -> None:
         """Put each remaining address into the smallest group of its kind, or into a new group."""
         taken = {*self._world.groups, *self._world.terminating, *self.groups}
-        sizes = {name: self._size(name) for name in self.groups}
+        sizes = {name: self._address_count(name) for name in self.groups}
         for address in sorted(
             self._desired.keys() - self.targets.keys(),
             key=lambda address: (address.version, address),
@@ -300,7 +311,8 @@ class _LayoutBuilder:
             with_room = [
                 name
                 for name in names
-                if sizes[name] < MAX_ADDRESSES and (new.objection or not self._runs_refused(name))
+                if sizes[name] < MAX_ADDRESSES
+                and (new.objection or not self._runs_although_refused(name))
             ]
             if with_room and not self._wants_another_group(new, network, len(names), len(taken)):
                 name = min(with_room, key=lambda name: (self._is_refused(name), sizes[name], name))
@@ -330,7 +342,7 @@ class _LayoutBuilder:
             self._subnets.nodes.get(network, 1), _MAX_GROUPS_FOR_BALANCE
         )
 
-    def _runs_refused(self, name: str) -> bool:
+    def _runs_although_refused(self, name: str) -> bool:
         return self._is_refused(name) and bool(self._generated[name].status.addresses)
 
     def _new_group(self, address: Address) -> PlannedGroup:

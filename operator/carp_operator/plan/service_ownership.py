@@ -1,7 +1,8 @@
 """Determines which CarpGroups and addresses the operator manages for Services.
 
 The operator generates CarpGroups to serve the addresses of LoadBalancer Services. It must never
-change or delete a group that a user wrote, even if that is a copy with the same labels.
+change or delete a group that a user wrote, even if that group is a copy of a generated one and has
+the same labels.
 """
 
 __all__ = ["own_addresses", "own_groups"]
@@ -22,14 +23,14 @@ _UNKNOWN_POOL = "services"
 def own_groups(world: World, needed: Iterable[CarpGroup]) -> dict[str, CarpGroup]:
     """Return the groups that the operator has generated, by name.
 
-    ``needed`` has the groups of the last plan. Those that a user has deleted since are included, so
-    that they are created again.
+    ``needed`` lists the groups of the last plan. Those that a user has deleted since are included,
+    so that they are created again.
     """
     generated = {name: group for name, group in world.groups.items() if group.is_ours}
     listed = {address for group in generated.values() for address in group.addresses}
 
     # If somebody else wrote the operator's labels, the group is either from a backup or a user's
-    # copy. We take it for a backup if a Service depends on it.
+    # copy. We assume that it comes from a backup if a Service depends on it.
     uncertain = [group for group in world.groups.values() if group.made and not group.is_ours]
     # If two such groups have the same address, the original is the one that runs, or else the older
     # one.
@@ -62,13 +63,14 @@ def own_addresses(
 ) -> dict[Address, str]:
     """Map each address that the operator has given to a Service to the name of its pool.
 
-    ``groups`` are the generated groups, and ``in_use`` has the addresses of hosts and routers.
+    ``groups`` are the generated groups, and ``in_use`` contains the addresses of hosts and routers.
     """
     pool_names = {}
     for group in groups.values():
         assert group.made is not None
         for address in group.addresses:
-            # An address that moves is in two groups, and the one that runs with it counts.
+            # A moving address is in two groups. The group that currently serves it determines the
+            # pool.
             if address not in pool_names or str(address) in group.status.addresses:
                 pool_names[address] = group.made.pool
 

@@ -15,7 +15,7 @@ Address = IPv4Address | IPv6Address
 
 @dataclass(slots=True)
 class Pools:
-    """All CarpPools, and what else one plan has to know to assign their addresses."""
+    """All CarpPools, and the other facts that the operator needs to assign their addresses."""
 
     pools: Sequence[CarpPool]
     networks: Sequence[AddressRange]
@@ -36,18 +36,18 @@ class Pools:
     records: AddressRecords = field(default_factory=AddressRecords)
     host_ports: Mapping[Address, Mapping[tuple[str, int], str]] = field(default_factory=dict)
     """For each address of a group with ``hostPorts: Open``, the hostPorts that answer there. Each
-    protocol and port maps to one node that has it."""
+    pair of protocol and port maps to one node where a pod uses that hostPort."""
     control_plane: frozenset[Address] = frozenset()
-    """The reserved addresses that the control plane has or may have."""
+    """The reserved addresses that belong, or may belong, to the control plane."""
     withdrawn: frozenset[Address] = frozenset()
-    """The addresses that the control plane certainly has. A Service loses such an address, and so
-    does its group."""
+    """The addresses that certainly belong to the control plane. Such an address is taken away from
+    its Service and from the Service's CarpGroup."""
 
     def __post_init__(self) -> None:
         self.pools = sorted(self.pools, key=lambda pool: (pool.created, pool.uid, pool.name))
 
     def owner(self, address: Address) -> CarpPool | None:
-        """Return the pool that contains the address. If two do, the older one owns it."""
+        """Return the pool that contains the address. If two pools do, the older one owns it."""
         if address not in self._owners:
             self._owners[address] = next((pool for pool in self.pools if address in pool), None)
         return self._owners[address]
@@ -66,7 +66,8 @@ class Pools:
     def is_ours(self, address: Address) -> bool:
         """Return whether the operator may have given this address to a Service.
 
-        Other programs write addresses too. For example, ServiceLB of k3s writes those of nodes.
+        Other programs write addresses too. For example, ServiceLB of k3s writes the addresses of
+        nodes into a Service's status.
         """
         return address in self.made or (
             self.owner(address) is not None and address not in self.reserved
@@ -108,7 +109,7 @@ class Pools:
             for taken in older.ranges:
                 ranges = [rest for span in ranges for rest in span.without(taken)]
         if pool.group.get("interface"):
-            # If the pool names an interface, the nodes need no address in the pool's subnet.
+            # If the pool specifies an interface, the nodes need no address in the pool's subnet.
             return ranges
         overlaps = (span.overlap(network) for span in ranges for network in self.networks)
         # Nested subnets give the same range twice.

@@ -3,10 +3,13 @@
 Tools such as Velero restore objects one by one, with new UIDs and without their status. So the
 assignment is also stored in two annotations.
 
-A Service lists its own addresses, so it gets them back in whichever order the objects are restored.
-A CarpGroup lists the Services of its addresses, so it can reserve them for Services that are
-restored or reinstalled later. This module handles the group's annotation. It includes the UID of
-the group, so a group whose UID differs must come from a backup.
+The annotation of a Service lists its addresses, so it gets them back in whichever order the objects
+are restored. The annotation of a CarpGroup lists the Services that use its addresses, so the
+addresses can be reserved for Services that are restored or reinstalled later. This module handles
+the group's annotation. That annotation includes the UID of the group, so a group with a different
+UID must come from a backup.
+
+Services with the same *sharing key* (the annotation ``kubecarp.io/share``) may share an address.
 """
 
 __all__ = ["AddressRecord", "AddressRecords", "record_text"]
@@ -35,7 +38,8 @@ class AddressRecord:
     address: Address
     service: str
     share: str = ""
-    """The Service's sharing key when it got the address. A different key means a user edited it."""
+    """The Service's sharing key when it got the address. If the key differs now, a user has edited
+    it."""
     kept_until: float = 0.0
     """The Unix time until which the address is reserved. It is nonzero only in a record from a
     backup, until the Service has the address again."""
@@ -108,7 +112,7 @@ class AddressRecords:
     def after(
         self, given: Iterable[tuple[Service, Iterable[Address]]]
     ) -> dict[Address, list[AddressRecord]]:
-        """Return the records to store, by address, once the Services have these addresses."""
+        """Return the records to store, by address, for the assignments in ``given``."""
         records = {(record.address, record.service): record for record in self.still_kept()}
         for service, addresses in given:
             before = self.of(service)

@@ -36,9 +36,9 @@ def reassign_hint(service: Service) -> str:
 def with_foreign_requests(service: Service, pools: Pools) -> Service:
     """Apply Cilium's annotation for addresses and MetalLB's annotation for a pool.
 
-    They count only when a Service gets its first addresses, or when a user asks to reassign it.
-    Releases up to 0.2.0 ignored both, and an upgrade must not move a Service. The name of a pool
-    that exists only in MetalLB is ignored, so that the Service still gets an address.
+    The two annotations apply only when a Service gets its first addresses, or when a user asks to
+    reassign it. Releases up to 0.2.0 ignored both, and an upgrade must not move a Service. The name
+    of a pool that exists only in MetalLB is ignored, so that the Service still gets an address.
     """
     has_had_address = bool(service.addresses or service.last_addresses)
     if has_had_address and not service.reassigned:

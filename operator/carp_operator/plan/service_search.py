@@ -21,13 +21,15 @@ from .service_requests import AddressProblem
 
 _MAX_ADDRESSES_TO_SCAN = 65_536
 _MAX_SMALL_POOL_SIZE = 512
-"""In a pool up to this size, all free addresses are compared for each new Service."""
+"""The largest number of addresses in a *small* pool. In a small pool, all free addresses are hashed
+for each new Service. A larger pool is scanned from an offset instead."""
 
 
 class AddressSearch:
     """Finds free addresses during one plan. It relies on no address becoming free meanwhile."""
 
     def __init__(self, register: AddressAllocator) -> None:
+        """``register`` is the allocator that tracks which addresses are taken."""
         self._allocator = register
         self._pools = register.pools
         self._full: set[tuple[str, int]] = set()
@@ -39,7 +41,7 @@ class AddressSearch:
     def find(
         self, pools: Sequence[CarpPool], version: int, service: Service
     ) -> Address | AddressProblem:
-        """Return a free address from the first of ``pools`` that has one, or why none has."""
+        """Return a free address from the first of ``pools`` that has one, or else the error."""
         for pool in pools:
             if address := self._find_in(pool, version, service):
                 return address
@@ -137,9 +139,10 @@ class AddressSearch:
         )
 
     def _mention_reservation(self, pools: Sequence[CarpPool]) -> str:
-        """Return a suffix for a message if an address is reserved for a Service of a backup.
+        """Return a suffix for a message if an address is reserved for a Service in a backup.
 
-        No Service shows such an address, so a user could not tell why the pool is full.
+        Such an address appears in the status of no Service, so a user could not tell why the pool
+        is full.
         """
         for address, kept in self._allocator.kept.items():
             if address not in self._allocator.users and any(address in pool for pool in pools):

@@ -1,7 +1,7 @@
 """Decides whether two LoadBalancer Services can have the same address.
 
-They need the same *sharing key* (the annotation kubecarp.io/share), different ports, and the same
-externalTrafficPolicy.
+They need the same *sharing key* (the annotation ``kubecarp.io/share``), different ports, and the
+same externalTrafficPolicy.
 """
 
 __all__ = ["can_share", "common_port", "may_stay_together", "why_not_shared"]
@@ -18,9 +18,10 @@ def can_share(one: Service, other: Service) -> bool:
 def may_stay_together(one: Service, other: Service) -> bool:
     """Return whether two Services that already share an address may both keep it.
 
-    Users edit one object at a time, so the Services keep the address while they differ, as long as
-    both have a sharing key. MetalLB also permits sharing across namespaces, so such Services may
-    stay together too. But then neither may take a port or the master away from the other.
+    Users edit one object at a time, so the Services keep the address even while their settings
+    conflict, as long as both have a sharing key. MetalLB also permits sharing across namespaces, so
+    Services in different namespaces may keep a shared address too, but only if their keys, ports
+    and traffic policies are compatible.
     """
     if one.namespace != other.namespace:
         return not _conflict(one, other)
@@ -45,10 +46,10 @@ def _conflict(first: Service, second: Service) -> str | None:
         return f"their texts in {SHARE_ANNOTATION} differ"
     if port := common_port(first, second):
         return f"both have port {port}"
-    # Only a Service with the policy Local has an endpoint port.
+    # ``endpoint_port``, the healthCheckNodePort, is set only with the traffic policy ``Local``.
     if bool(first.endpoint_port) != bool(second.endpoint_port):
         return "their externalTrafficPolicy differs"
-    # With the policy Local, the node that has the address must have pods of both Services.
+    # With the policy ``Local``, the node that has the address must have pods of both Services.
     if first.endpoint_port and first.selector != second.selector:
         return "they have the externalTrafficPolicy Local and different selectors"
     return None

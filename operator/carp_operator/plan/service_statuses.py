@@ -1,7 +1,8 @@
 """Computes what the operator writes to a LoadBalancer Service about its addresses.
 
-That is the list of addresses in its status, the condition kubecarp.io/AddressAssigned, and an
-annotation that repeats the addresses, so that they survive a restore from a backup.
+The operator writes the list of addresses in the status, the condition
+``kubecarp.io/AddressAssigned``, and an annotation that repeats the addresses, so that they survive
+a restore from a backup.
 """
 
 __all__ = ["ServiceWrite", "release_write", "status_write"]
@@ -24,7 +25,7 @@ _HARMLESS_WARNINGS = (
     ServiceReason.REQUEST_IGNORED,
     ServiceReason.CONTROL_PLANE_ADDRESS,
 )
-"""The Service works despite these warnings, so its condition stays true."""
+"""The warnings that leave the condition true, because the Service works despite them."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,9 +35,11 @@ class ServiceWrite:
     service: Service
     addresses: tuple[Address, ...]
     condition: Json | None
-    """None removes the condition, because we no longer manage the Service."""
+    """The ``AddressAssigned`` condition. None removes it from a Service that we no longer
+    manage."""
     last_text: str = ""
-    """The value of the annotation for a restore. An empty value removes the annotation."""
+    """The value of the annotation that lists the Service's last addresses for a restore. An empty
+    value removes the annotation."""
 
 
 class _ConditionState(NamedTuple):
@@ -54,14 +57,14 @@ def status_write(
 ) -> ServiceWrite | None:
     """Return the write for one Service, or None if there is nothing to write yet.
 
-    ``running`` has the addresses that a CarpGroup runs with, and ``refused`` those whose group
+    ``running`` contains the addresses that a CarpGroup serves, and ``refused`` those whose group
     cannot take them. ``time`` is the current time in RFC 3339 format.
     """
     published = _published_addresses(service, assignment, running, refused)
     refusals = [refused[address] for address in assignment.addresses if address in refused]
     problem = assignment.waiting or next(iter(refusals), None)
     if problem is None and (published != assignment.addresses or not published):
-        # We wait until a group runs with the new address.
+        # We wait until a group serves the new address.
         return None
     if problem:
         state = _state_with_problem(service, published, problem)
@@ -81,8 +84,8 @@ def status_write(
         and last_text == service.last_text
     ):
         return None
-    # In Kubernetes, this time changes only with the status of a condition, and not with its reason
-    # or message.
+    # In Kubernetes, ``lastTransitionTime`` changes only with the status of a condition, and not
+    # with its reason or message.
     since = (
         before.get("lastTransitionTime") if before.get("status") == condition["status"] else None
     )
@@ -102,7 +105,7 @@ def _published_addresses(
 ) -> tuple[Address, ...]:
     """Return the addresses for the status.
 
-    A new address appears only when a group runs with it. Until then, the former address of the same
+    A new address appears only when a group serves it. Until then, the former address of the same
     family stays.
     """
     former = {address.version: address for address in service.addresses if address in running}
@@ -137,7 +140,8 @@ def _state_with_problem(
     if not published:
         return _ConditionState(False, problem.reason, storable_text(problem.message))
     if service.reassigned and len(published) == len(service.addresses):
-        # The request to reassign has failed and ends here. The Service works as before.
+        # The user's ``kubectl carp reassign`` has failed and is not retried. The Service works as
+        # before.
         return _ConditionState(True, ServiceReason.KEPT, _keeps_message(published, problem))
     return _ConditionState(False, problem.reason, _keeps_message(published, problem))
 
@@ -145,7 +149,8 @@ def _state_with_problem(
 def _keeps_message(published: Sequence[Address], problem: AddressProblem) -> str:
     """Build the message for a Service that keeps its addresses despite a problem.
 
-    Agents of 0.2.0 recognize such a Service by the first two words, so these must not change.
+    The node agents of release 0.2.0 recognize such a Service by the words "it keeps", so these must
+    not change.
     """
     return storable_text(f"it keeps {_join(published)}: {problem.message}")
 
@@ -162,7 +167,7 @@ def _restore_annotation(
 ) -> str:
     """Build the annotation for a restore.
 
-    A former address stays while the Service may regain it.
+    A former address stays in the annotation as long as the Service may regain it.
     """
     if problem is None:
         return last_addresses_text(published, waits=False)
@@ -171,7 +176,8 @@ def _restore_annotation(
     former = [address for address in service.last_addresses if address.version in lacking]
     if is_lost:
         former = [address for address in former if address in assignment.addresses]
-    # Waiting for the rest of a backup is not recorded, or the wait would prolong itself.
+    # The annotation also records that the Service is waiting for an address. A wait for the rest of
+    # a backup is not recorded, because the record would itself be a reason to keep waiting.
     waits = service.has_waited or problem.reason is not ServiceReason.RESTORING
     return last_addresses_text([*published, *former], waits=waits)
 

@@ -1,7 +1,7 @@
 """Finds problems of a LoadBalancer Service that already has its addresses.
 
 The operator only warns about them. The remedy may be a different address, and only a user can
-decide on that. A *sharing key* is the value of the annotation kubecarp.io/share.
+decide on that. A *sharing key* is the value of the annotation ``kubecarp.io/share``.
 """
 
 __all__ = ["find_warning"]
@@ -22,7 +22,10 @@ from .service_sharing import why_not_shared
 def find_warning(
     register: AddressAllocator, service: Service, addresses: Sequence[Address]
 ) -> AddressProblem | None:
-    """Return the most serious warning. Call this after all Services have got their addresses."""
+    """Return the most serious warning about the Service, or None if there is none.
+
+    ``register`` is the allocator, in which all Services must already have their addresses.
+    """
     for address in addresses:
         fault = register.find_fault(address, service) or _find_host_port(register, service, address)
         if fault:
@@ -40,8 +43,8 @@ def _find_host_port(
 ) -> AddressProblem | None:
     """Warn if a pod's hostPort collides with a port of the Service.
 
-    Whether portmap or kube-proxy gets the port can depend on which started last. So we warn even
-    while the Service answers.
+    Whether the CNI plugin portmap or kube-proxy gets the port can depend on which of them started
+    last. So we warn even while the Service answers.
     """
     nodes = allocator.pools.host_ports.get(address, {})
     common = service.ports & nodes.keys()
@@ -61,7 +64,7 @@ def _find_host_port(
 def _find_unshared(
     allocator: AddressAllocator, service: Service, address: Address
 ) -> AddressProblem | None:
-    """Warn if the Service is alone at its address, although another has the same sharing key."""
+    """Warn if the Service shares its address with nobody, although another has the same key."""
     is_alone = len(allocator.holders(address)) == 1
     if not service.wants_to_share or service.requests or not is_alone:
         return None
@@ -97,10 +100,10 @@ def _how_to_join(allocator: AddressAllocator, service: Service, address: Address
 def _ignored_requests(
     allocator: AddressAllocator, service: Service, addresses: Sequence[Address]
 ) -> Iterator[str]:
-    """Yield a message for each address or pool that the Service names but is not served at."""
+    """Yield a message for each address or pool that the Service requests in vain."""
     move_or_remove = f"{reassign_hint(service)} to move there, or remove the annotation"
-    # Releases up to 0.2.0 ignored these annotations of Cilium and MetalLB, so they move no Service
-    # that has an address already.
+    # Releases up to 0.2.0 ignored these annotations of Cilium and MetalLB, so the annotations never
+    # move a Service that already has an address.
     for address in read_addresses(service.cilium_requests):
         if address not in addresses:
             yield f"an annotation of Cilium asks for {address}; {move_or_remove}"
@@ -116,7 +119,7 @@ def _ignored_requests(
             yield f"{asks}; {move_or_remove}"
     for address in service.external_ips:
         # An address that is in use, or in no pool, may be served by a host, a group or a router. So
-        # we report only a free one of a pool.
+        # we report only a free address that is in a pool.
         is_unused = address not in allocator.reserved and address not in allocator.users
         if is_unused and allocator.pools.owner(address):
             yield (

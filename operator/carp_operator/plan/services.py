@@ -7,8 +7,12 @@ A plan has three steps:
    planner in ``planner`` then configures the nodes for these groups, like for any other group.
 3. The statuses, conditions and Events of the Services and pools are derived from the groups.
 
-An address appears in the status of a Service only when its group runs with it, so an address that a
-user reads there is being served. This module does no IO.
+An address appears in the status of a Service only when its group is configured with it, so an
+address that a user reads there is being served. This module does no IO.
+
+A *spread* address is served by several nodes at once instead of by the master alone. A Service is
+*unserved* while its clients get no answer. A *lasting state* is a problem that persists, so that
+its Event is repeated as a reminder. ``CarpGroup.made`` is set for every generated group.
 """
 
 __all__ = ["GroupWrite", "ServicePlan", "ServicePlanner", "ServiceWrite"]
@@ -47,7 +51,8 @@ Json = dict[str, Any]
 _MAX_REMEMBERED_SERVICES = 4096
 """The number of deleted Services whose addresses the operator remembers."""
 _REMINDER_INTERVAL_S = 1800.0
-"""How often an Event about a lasting state is repeated. The API server deletes it after an hour."""
+"""How often an Event about a lasting state is repeated. The API server deletes an Event after an
+hour."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,11 +80,14 @@ class ServicePlan:
     """The groups to delete."""
     services: tuple[ServiceWrite, ...] = ()
     spread: tuple[SpreadWrite, ...] = ()
+    """The changes to the ``kubecarp.io/Spread`` conditions of Services."""
     unserved: tuple[UnservedWrite, ...] = ()
+    """The changes to the ``kubecarp.io/Unserved`` conditions of Services."""
     pools: tuple[tuple[str, Json], ...] = ()
     """Pairs of a pool's name and its new status."""
     events: tuple[Event, ...] = ()
     again_in_s: float | None = None
+    """The delay after which to plan again even if nothing changes."""
 
 
 class ServicePlanner:
@@ -118,7 +126,7 @@ class ServicePlanner:
         """Return the writes that bring ``world`` to the desired state. ``now`` is a Unix time."""
         time = format_time(now)
         generated = own_groups(world, self._needed)
-        # ``generated`` also has the groups that a user has deleted, but ``stored`` does not.
+        # ``generated`` includes the groups that a user has deleted, but ``stored`` does not.
         stored = {name: group for name, group in generated.items() if name in world.groups}
         services = [service for service in world.services.values() if service.is_load_balancer]
         subnets = Subnets(world.carp_nodes.values())
@@ -259,8 +267,8 @@ class ServicePlanner:
                 if address not in running or (master := running[address].status.master) is None:
                     continue
                 self._masters[service.key, address] = master
-                # After a start we do not know what the former operator has reported, so only a
-                # Service that we write gets an Event.
+                # In the first plan we do not know which Events the previous operator wrote, so a
+                # Service gets an Event only if this plan also writes its status.
                 if before is None:
                     is_known = service.key not in written
                 else:
@@ -344,8 +352,9 @@ def _desired_placements(
     """Return every address that a group should have, and which kind of group it needs.
 
     A Service that gets a new address keeps the former one until its status shows the new one. If
-    Services with the policy Local share an address, the health check port of any of them will do,
-    because they have the same pods. A Service with the policy Cluster works on every node.
+    Services with the traffic policy ``Local`` share an address, the health check port of any of
+    them will do, because they have the same pods. A Service with the policy ``Cluster`` works on
+    every node.
     """
     former = {
         address: service.endpoint_port
@@ -400,7 +409,8 @@ def _group_write(
 def _addresses_of_user_groups(world: World, generated: Container[str]) -> dict[Address, str]:
     """Describe the addresses that users' groups ask for or run with.
 
-    The two differ after a refused change. If two groups have an address, the running one is named.
+    The requested and the running addresses differ after a refused change. If two groups list an
+    address, the description mentions the group that runs with it.
     """
     others = [group for name, group in world.groups.items() if name not in generated]
     requested = {address: group.name for group in others for address in group.addresses}
@@ -430,8 +440,8 @@ def _open_host_ports(
 ) -> dict[Address, dict[tuple[str, int], str]]:
     """Return the hostPorts that answer at each address of a group with ``hostPorts: Open``.
 
-    Every member counts, because it may become the master. For groups with ``hostPorts: Closed``,
-    the group's own status reports ports that cannot be closed.
+    Every member is included, because any of them may become the master. For groups with
+    ``hostPorts: Closed``, the group's own status reports ports that cannot be closed.
     """
     host_ports: dict[Address, dict[tuple[str, int], str]] = {}
     for group in groups:
@@ -501,8 +511,8 @@ def _why_unmanaged(service: Service, classes: Container[str]) -> str | None:
     )
 
 
-def _join(things: Iterable[object]) -> str:
-    return " and ".join(map(str, things))
+def _join(addresses: Iterable[object]) -> str:
+    return " and ".join(map(str, addresses))
 
 
 def _refused_addresses(
@@ -517,8 +527,8 @@ def _refused_addresses(
     for address, name in layout.targets.items():
         if name not in stored or not (error := feasibility.refusal(stored[name])):
             continue
-        # A refused group goes on with its former version, so an address that it already serves is
-        # not affected.
+        # A refused group keeps running its previous version, so an address that it already serves
+        # is not affected.
         if address not in published or str(address) not in stored[name].status.addresses:
             problems[address] = AddressProblem(
                 ServiceReason.GROUP_REFUSED,

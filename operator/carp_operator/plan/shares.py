@@ -2,7 +2,8 @@
 
 Normally the master of a group serves all clients of an address. If the address is *spread*, the
 master's *detour*, the component that redirects Service traffic, forwards a share of the clients to
-other nodes. It divides the clients into *slots* and reports how many slots each node has.
+other nodes. It divides the clients into *slots* and reports how many slots each node has. A
+*demotion* is a penalty in the election of the master.
 
 This module turns that report into percentages, and gives a reason for each node that has no share.
 Both the operator and ``kubectl carp`` use it.
@@ -87,7 +88,7 @@ def evaluate_spread(
 ) -> SpreadStatus:
     """Evaluate one address of the group named ``group``, whose status is ``status``.
 
-    Only the report of the current master counts, because a former master may have died and left a
+    Only the report of the current master is used, because a former master may have died and left a
     stale report.
     """
     spread = status.get("spread") or {}
@@ -111,9 +112,8 @@ def evaluate_spread(
     if problem := _detour_error(detour, report):
         return SpreadStatus(SpreadReason.DETOUR_PROBLEM, problem)
     # The operator lists the best ready members whose InternalIP is on the group's interface. It
-    # lists none if the group has a
-    # ``network`` of its own, or if the master's InternalIP is elsewhere. There are ready members,
-    # so only the network can be the cause.
+    # lists none if the group sets ``spec.network``, or if the master's InternalIP is on another
+    # interface. There are ready members, so only the network can be the cause.
     if not spread.get("nodes"):
         return SpreadStatus(SpreadReason.OTHER_NETWORK, _NO_NETWORK)
     if report is None:
@@ -122,7 +122,8 @@ def evaluate_spread(
     shares = {share.node: share for share in _inferred_shares(group, status, carp_nodes)}
     shares |= {share.node: share for share in _reported_shares(report)}
     master_serves_alone = not any(report.slots.values())
-    # Every packet arrives at the master, which forwards only the clients of a slot.
+    # Every packet arrives at the master, which serves a client itself unless a slot assigns that
+    # client to another node.
     if master_serves_alone:
         shares[master] = Share(master, 100.0)
     return _summarize(tuple(shares[node] for node in sorted(shares)))
@@ -131,7 +132,8 @@ def evaluate_spread(
 def _detour_error(detour: DetourReport, report: SpreadReport | None) -> str:
     """Return the error that keeps the master from spreading the address, or "" if there is none.
 
-    If the master serves alone while another part of its detour fails, that is the likely cause.
+    If the master serves alone while another part of its detour fails, that failure is the likely
+    cause.
     """
     if report and (report.problem or sum(map(bool, report.slots.values())) > 1):
         return report.problem
@@ -163,7 +165,7 @@ def _inferred_shares(
         elif node in carp_nodes and _lacks_pod(carp_nodes[node], group):
             yield Share(node, 0.0, _NO_POD, _WITHOUT_POD)
         elif node in status["spread"]["nodes"]:
-            # The operator allows this node a share, so the rest is up to the master.
+            # The operator allows this node a share, so the master has yet to give it one.
             yield Share(node, 0.0, SpreadReason.PENDING.value, _CAUSES[SpreadReason.PENDING])
         elif member.get("fitness"):
             # The status has this field only for a member that is not fully healthy.
@@ -217,7 +219,7 @@ def _summarize(shares: tuple[Share, ...]) -> SpreadStatus:
 def _other_causes(shares: tuple[Share, ...]) -> Iterator[str]:
     """Yield a message for each reason that is not a fault.
 
-    Nodes without a pod come last, because that is normal with externalTrafficPolicy Local.
+    Nodes without a pod come last, because that is normal with ``externalTrafficPolicy: Local``.
     """
     idle: dict[str, list[str]] = {reason: [] for reason in _CAUSES}
     for share in shares:

@@ -1,8 +1,10 @@
 """Decides when a host has stopped answering for long enough to mark its pods as not ready.
 
 Each node can run the *detour*, a component that probes the other hosts and lists those that do not
-answer in ``avoidedHosts`` of its CarpNode. Each such entry is a vote. The pods of a host are marked
-when a majority of the other nodes has voted against it for a second, and the votes are recent.
+answer in ``avoidedHosts`` of its CarpNode. Each such entry is a *vote*, and a *host* is a node as
+the target of those probes. The pods of a host are *marked* when a majority of the other nodes has
+voted against the host for a second, and the votes are recent. Marking sets a pod's ``Ready``
+condition to false, which takes the pod out of its Services.
 
 A vote is used for only one decision. So the pods are marked once per outage, and the operator does
 not fight with a live kubelet that sets them to ready again. The votes that exist when an operator
@@ -22,11 +24,11 @@ _MARK_DELAY_S = 1.0
 """How long a majority has to last. Rollouts, disruption budgets and database operators react to
 readiness, so a short stall must not change it."""
 _MAX_VOTE_AGE_S = 60.0
-"""Older votes are ignored, because Kubernetes has noticed the failure itself by then. This is the
-only limit that compares the clocks of two hosts, so it is generous."""
+"""The maximum age of a vote. Older votes are ignored, because Kubernetes has noticed the failure
+itself by then. This is the only limit that compares the clocks of two hosts, so it is generous."""
 _RECOVERY_S = 15.0
-"""How long after an outage a host's pods may still be marked. A live kubelet sets them to ready
-again within ten seconds."""
+"""How long after an outage a host's pods may still carry our mark. A live kubelet sets them to
+ready again within ten seconds."""
 
 
 class Vote(NamedTuple):
@@ -45,8 +47,8 @@ class Quorum(NamedTuple):
 
     ready: Collection[str]
     votes: Mapping[str, Mapping[Vote, bool]]
-    """The votes of each node that runs a detour. A vote maps to False if its host answers again,
-    but is still avoided."""
+    """The votes of each node that runs a detour. A vote maps to True while its host is silent, and
+    to False if the host answers again but is still avoided."""
 
     def silent_hosts(self) -> dict[str, set[Vote]]:
         """Return the ready hosts that a majority finds silent, each with the votes against it.
@@ -63,7 +65,7 @@ class Quorum(NamedTuple):
     def living_hosts(self) -> set[str]:
         """Return the ready hosts that no majority avoids.
 
-        A host that answers again but is still avoided does not count, because it may have lost its
+        A host that answers again but is still avoided is left out, because it may have lost its
         pods in a reboot.
         """
         against: dict[str, set[Vote]] = {}
@@ -123,8 +125,9 @@ class SilenceTracker:
     def judge(self, jury: Quorum | None, now_s: float, unix_s: float) -> dict[str, MarkDecision]:
         """Return the decisions that hold now, by host. Each is repeated until ``close`` is called.
 
-        Pass None as ``jury`` while reports do not arrive. The delay then starts again, so that the
-        nodes have time to withdraw votes that are no longer true.
+        ``jury`` is the current snapshot of the votes. Pass None while the nodes' reports do not
+        arrive. The delay then starts again, so that the nodes have time to withdraw votes that are
+        no longer true.
         """
         candidates = {}
         if jury is not None:
@@ -147,6 +150,7 @@ class SilenceTracker:
     def living_hosts(self, jury: Quorum, now_s: float) -> set[str]:
         """Return the hosts whose pods can take over from marked pods.
 
+        ``jury`` is the current snapshot of the votes. Recently marked hosts are left out.
         EndpointSlices reflect a mark late, and not at all while no controller manager is the
         leader. So they may still list the pods of a host that we have just marked. If we counted
         those pods, a second false alarm would take away the last pods of a Service.
@@ -161,7 +165,7 @@ class SilenceTracker:
         return min((due_s - now_s for due_s in self._due_s.values() if due_s > now_s), default=None)
 
     def settled_pods(self, verdict: MarkDecision) -> set[str]:
-        """Return the UIDs of the pods that need no further write in this outage.
+        """Return the UIDs of the pods that need no further write for the decision ``verdict``.
 
         Marking may take several attempts, so the caller adds to this set as it proceeds.
         """

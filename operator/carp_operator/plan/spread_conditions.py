@@ -1,7 +1,8 @@
-"""Computes the condition kubecarp.io/Spread of Services.
+"""Computes the condition ``kubecarp.io/Spread`` of Services.
 
 A Service can ask for its address to be *spread*, which means that several nodes serve it instead of
-the master alone. The condition says whether that works, and why not.
+the master alone. The condition says whether the address is spread, and if not, why. A *handover* is
+a planned change of the master.
 """
 
 __all__ = ["SpreadConditions", "SpreadWrite"]
@@ -31,12 +32,12 @@ _DEBOUNCE_S = 10.0
 """How long a failure has to last before the condition shows it. In a handover, the reports of the
 two masters arrive seconds apart."""
 _USER_ERRORS = (SpreadReason.INVALID_REQUEST, SpreadReason.SHARED_ADDRESS)
-"""These reasons follow from a user's edit, so they are reported at once."""
+"""The reasons that are reported without delay, because they follow from a user's edit."""
 
 
 @dataclass(frozen=True, slots=True)
 class SpreadWrite:
-    """The desired condition of one Service. A condition of None is removed."""
+    """The desired condition of one Service. None removes the condition."""
 
     service: Service
     condition: dict[str, Any] | None
@@ -59,7 +60,8 @@ class SpreadConditions:
     ) -> list[SpreadWrite]:
         """Return the writes for those of ``services`` whose condition has to change.
 
-        ``running`` maps each address to the group that runs with it.
+        ``wishes`` says which addresses should be spread. ``running`` maps each address to the group
+        that runs with it.
         """
         held_until = self._held_until
         self._held_until = {}
@@ -91,7 +93,8 @@ def _evaluate(
 ) -> SpreadStatus | None:
     """Return the spread status of a Service, or None if it should have no condition.
 
-    If it has two addresses and only one is spread, the other one determines the status.
+    If the Service has two addresses and only one is spread, the address that is not spread
+    determines the status.
     """
     # Either we do not manage the Service, or its AddressAssigned condition has to come first.
     if not service.condition:
@@ -119,7 +122,7 @@ def _evaluate(
     ]
     deciding = (not_spread or requested)[0]
     worst = statuses[deciding]
-    # The message names its address only if it is not true of all addresses of the Service.
+    # The message starts with an address only if it does not apply to all addresses of the Service.
     applies_to_all = len(statuses) == len(service.addresses) and all(
         status.message == worst.message for status in statuses.values()
     )
@@ -154,11 +157,11 @@ def _may_be_transient(spread: SpreadStatus, before: Mapping[str, Any]) -> bool:
 
 def _condition(spread: SpreadStatus, before: Mapping[str, Any], now: float) -> dict[str, Any]:
     status = str(spread.reason is SpreadReason.SPREAD)
-    changed = before.get("lastTransitionTime") if before.get("status") == status else None
+    since = before.get("lastTransitionTime") if before.get("status") == status else None
     return {
         "type": SPREAD_CONDITION,
         "status": status,
         "reason": str(spread.reason),
         "message": storable_text(spread.message),
-        "lastTransitionTime": changed or format_time(now),
+        "lastTransitionTime": since or format_time(now),
     }

@@ -2,7 +2,7 @@
 
 A *spread* address is served by several nodes: the master forwards some of its clients to the
 others. The operator lists the eligible nodes in the group's status. The master then chooses among
-them, because it knows where the pods are.
+those nodes, because it knows where the Service's pods are.
 """
 
 __all__ = ["spread_status"]
@@ -25,8 +25,9 @@ def spread_status(
 ) -> dict[str, Any]:
     """Return ``{"spread": ...}`` for the group's status, or {} if it runs with no spread address.
 
-    ``demotions`` has the demotion of each of the healthiest ready members. The nodes stay listed
-    while there is no master, so that the next master can spread the address without the operator.
+    ``demotions`` holds the demotion, a penalty in the election, of each of the healthiest ready
+    members. The nodes stay listed while there is no master, so that the next master can spread the
+    address without the operator.
     """
     entry = next(iter(decision.entries.values()))
     addresses = group.spread.intersection(read_addresses(entry["addresses"]))
@@ -52,8 +53,10 @@ def _has_internal_ips(interface: Interface | None, node: Node, versions: Iterabl
     the packets of clients.
     """
     internal = read_addresses(node.addresses)
-    firsts = {
+    first_ips = {
         next((address for address in internal if address.version == version), None)
         for version in versions
     } - {None}
-    return bool(interface and firsts and firsts <= {address.ip for address in interface.addresses})
+    return bool(
+        interface and first_ips and first_ips <= {address.ip for address in interface.addresses}
+    )

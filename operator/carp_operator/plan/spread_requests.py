@@ -1,7 +1,7 @@
 """Determines which addresses should be spread, that is, served by several nodes at once.
 
 The annotation of a Service overrides the setting of its pool. An address that Services share is
-spread only if all of them want that.
+spread only if all of those Services ask for spreading.
 """
 
 __all__ = ["SpreadRequests"]
@@ -20,8 +20,8 @@ from .service_groups import PoolPlacement
 class SpreadRequests:
     """The addresses to spread in one plan.
 
-    ``ours`` has the Services that we manage, ``places`` every address that a group should have, and
-    ``made`` the groups that were generated for Services.
+    ``ours`` lists the Services that we manage. ``places`` maps every address that should be served
+    to its pool. ``made`` contains the CarpGroups that the operator has generated for Services.
     """
 
     def __init__(
@@ -39,7 +39,7 @@ class SpreadRequests:
             if (pools[place.pool].spreads if place.pool in pools else address in already_spread)
         }
         self.objectors: dict[Address, str] = {}
-        """For each address, the first Service that has it and does not want it spread."""
+        """For each address, the first Service by name that uses it and does not want it spread."""
         for service, assignment in ours:
             for address in (*assignment.addresses, *service.addresses):
                 if not self.wants(service, address):

@@ -3,6 +3,11 @@
 The status says which node is master, which nodes could take over, and what is wrong. Each node has
 a *sidecar*, the CARP daemon, that runs the group's *entry* from the spec of the node's CarpNode.
 The node reports the result in the status of the same CarpNode.
+
+A member's *rank* is its CARP advskew, and the lowest wins. Its *demotion* is a penalty in the
+election, and its *fitness* says whether it can serve clients at all. A *spread* address is served
+by several nodes at once. The *fence* is a set of nftables rules that silences a master whose
+sidecar hangs. In several functions, the parameter ``given`` is the ``StatusInput``.
 """
 
 __all__ = ["StatusInput", "WarningKey", "build_status", "member_warnings", "outages_of"]
@@ -84,8 +89,8 @@ class _Problem(NamedTuple):
 def build_status(given: StatusInput, time: str, outages: Sequence[Outage] = ()) -> dict[str, Any]:
     """Return the complete status of a group.
 
-    ``time`` is the current time in RFC 3339 format. ``outages`` has those outages that have lasted
-    long enough to report.
+    ``time`` is the current time in RFC 3339 format. ``outages`` lists the reasons why clients get
+    no answer, as far as they have lasted long enough to report.
     """
     group = given.group
     before = group.status
@@ -152,7 +157,7 @@ def _running_settings(inputs: StatusInput) -> dict[str, Any]:
 
 
 def _demotions_of_healthiest(inputs: StatusInput, ready: list[str]) -> dict[str, int]:
-    """Return the demotions of the healthiest ready members. Only these may share an address."""
+    """Return the demotions of the healthiest ready members, the candidates for spreading."""
     reports = {name: inputs.reports[name] for name in ready}
     best_level = min((report.fitness.level for report in reports.values()), default=0)
     return {
@@ -224,7 +229,8 @@ def _member_status(inputs: StatusInput, name: str) -> dict[str, Any]:
             status |= _without_empty({"since": report.since})
         reason = report.reason
         message = "; ".join(_notes(inputs, report))
-    # Why it is not ready matters more to a user than anything that it reports.
+    # The reason why a member is not ready matters more to a user than anything that the member
+    # reports.
     if name in inputs.unready:
         reason, message = inputs.unready[name]
     return status | _without_empty({"reason": reason, "message": message[:512]})
@@ -243,7 +249,7 @@ def _notes(inputs: StatusInput, report: GroupReport) -> list[str]:
 
 
 def _is_alive(inputs: StatusInput, name: str) -> bool:
-    """Return whether the node is alive, so that its report still counts."""
+    """Return whether the node is alive, so that its report can be trusted."""
     if name in inputs.masters.unresponsive:
         return False
     if name == inputs.masters.node:
@@ -315,8 +321,8 @@ def _accepted_condition(inputs: StatusInput) -> Condition:
 def _programmed_condition(inputs: StatusInput) -> Condition:
     """Build the Programmed condition: whether every member runs the newest version.
 
-    If not, it names the first place where that version is stuck: the API server, a node, or the
-    operator.
+    If not, the condition reports the first place where that version is stuck: the API server, a
+    node, or the operator.
     """
     kind = ConditionType.PROGRAMMED
     if not inputs.running:
@@ -354,9 +360,9 @@ def _programmed_condition(inputs: StatusInput) -> Condition:
 
 
 def _why_not_stored(altered: Mapping[str, AlteredWrite]) -> str:
-    if without := sorted(node for node, entry in altered.items() if not entry.stored):
+    if unstored := sorted(node for node, entry in altered.items() if not entry.stored):
         return (
-            f"the API server did not store the group for {_join_nodes(without)}, and the log of "
+            f"the API server did not store the group for {_join_nodes(unstored)}, and the log of "
             "the operator says why; if the CarpNode is full, divide the groups with "
             "nodeSelector, and otherwise apply the CustomResourceDefinitions of this release"
         )
@@ -410,8 +416,8 @@ def _rollout_condition(
         return None
     entries = inputs.decision.entries
     outdated = _outdated_members(inputs)
-    # If no member runs it, we do wait for dead nodes. Otherwise a group without any live member
-    # would count as rolled out.
+    # If no member runs this generation, we do wait for dead nodes. Otherwise a group without any
+    # live member would count as rolled out.
     runs_nowhere = len(outdated) == len(entries)
     if runs_nowhere or any(_is_alive(inputs, name) for name in outdated):
         return reconciling(programmed.reason, programmed.message)
@@ -452,7 +458,7 @@ def _parked_condition(inputs: StatusInput, outages: Sequence[Outage]) -> Conditi
     """Return a true Ready condition if the last master has parked the addresses.
 
     Parked addresses stay in the kernel while the sidecar is replaced. If the group has been without
-    a master for long enough to count as an outage, they have expired.
+    a master for long enough to count as an outage, the parked addresses have expired.
     """
     has_expired = any(outage.reason == Reason.NO_MASTER for outage in outages)
     if inputs.masters.node or inputs.masters.external or has_expired:
@@ -627,7 +633,8 @@ def _used_as_node_address(inputs: StatusInput) -> Iterator[_Problem]:
 def _forbidden_checks(inputs: StatusInput) -> Iterator[_Problem]:
     """Report exec health checks that sidecars skip because the chart does not allow them.
 
-    Such a sidecar runs an entry that has the check, but reports no result for it.
+    Such a sidecar can be recognized because it runs an entry with the check, but reports no result
+    for the check.
     """
     entries = inputs.decision.entries
     reporting = {
@@ -635,9 +642,9 @@ def _forbidden_checks(inputs: StatusInput) -> Iterator[_Problem]:
         for name, entry in entries.items()
         if name in inputs.reports and _is_alive(inputs, name)
     }
-    # A node that runs an older entry may not know the check yet, so it cannot raise this problem.
-    # But it does not clear the problem either. Otherwise every change of the group, and each step
-    # of a key rotation, would make the group look healthy for a moment.
+    # A node that runs an older entry may not have received the check yet, so it cannot raise this
+    # problem. But it does not clear the problem either. Otherwise every change of the group, and
+    # each step of a key rotation, would make the group look healthy for a moment.
     was_forbidden = (
         find_condition(inputs.group.status.raw, ConditionType.DEGRADED).get("reason")
         == Reason.HEALTH_CHECK_NOT_ALLOWED
@@ -688,8 +695,8 @@ def member_warnings(given: StatusInput) -> dict[WarningKey, str]:
             )
         for check, message in report.failing_checks.items():
             if check == ENDPOINT_CHECK and given.group.made:
-                # Most nodes have no pod of a Service. ``unserved`` reports it if the master has
-                # none.
+                # Most nodes have no pod of a Service. If the master has none, the module
+                # ``unserved`` reports an outage.
                 continue
             detail = f": {message}" if message else ""
             warnings[Reason.HEALTH_CHECK_FAILED, name, check] = (

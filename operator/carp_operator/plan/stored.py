@@ -18,10 +18,15 @@ class AlteredWrite:
     sent: Mapping[str, Any]
     stored: Mapping[str, Any]
     again: bool = False
-    """True once it is time to retry, because the definition may have been updated meanwhile."""
+    """True once it is time to retry the write, because the CustomResourceDefinition may have been
+    updated meanwhile."""
 
     def explains(self, wanted: object, held: object) -> bool:
-        """Return whether sending ``wanted`` again would only result in ``held`` again."""
+        """Return whether this alteration explains why ``held`` differs from ``wanted``.
+
+        ``wanted`` is the desired value and ``held`` the stored one. If the result is true, another
+        write would change nothing.
+        """
         return not self.again and self.sent == wanted and self.stored == (held or {})
 
     @property

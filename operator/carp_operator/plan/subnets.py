@@ -27,16 +27,16 @@ class Subnets:
         self._subnet_by_address: dict[Address, str] = {}
         for node in nodes:
             self.nodes[""] += 1
-            interfaces = [
+            addresses = [
                 address for interface in node.interfaces for address in interface.addresses
             ]
             self.reserved |= {
-                address.ip: f"an address of node {node.name}" for address in interfaces
+                address.ip: f"an address of node {node.name}" for address in addresses
             }
             self.reserved |= dict.fromkeys(
                 node.gateways, f"the default gateway of node {node.name}"
             )
-            networks = [address.network for address in interfaces]
+            networks = [address.network for address in addresses]
             # A point-to-point or host network has no room for a virtual IP.
             usable = [network for network in networks if network.num_addresses > 2]
             for network in usable:

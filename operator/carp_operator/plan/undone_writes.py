@@ -16,7 +16,7 @@ _FREE_REPEATS = 2
 _FIRST_PAUSE_S = 10.0
 _LONGEST_PAUSE_S = 300.0
 _FORGET_S = 2 * _LONGEST_PAUSE_S
-"""A write that did not have to be repeated for this long is considered to have stayed."""
+"""How long a write is remembered. If it needs no repetition in this time, nobody is undoing it."""
 
 
 @dataclass(slots=True)
@@ -63,7 +63,7 @@ class UndoneWrites:
 
 
 def undone_note(what: str) -> str:
-    """Build the message of the Event that reports such a conflict."""
+    """Build the message of the Event that reports that another program keeps undoing ``what``."""
     return (
         f"another program keeps undoing {what}, so kubecarp repeats its write after pauses of up "
         f"to {_LONGEST_PAUSE_S / 60:g} minutes; let that program ignore what kubecarp writes"

@@ -1,9 +1,10 @@
 """Finds outages: reasons why clients get no answer, even if the group itself is Ready.
 
 Outages are derived from the reports of the members. During a rolling update, the reports can
-briefly suggest one, because the report about the old pod can arrive before that about the new pod.
-So an outage has to last before it is written to the status of the group. The conditions of
-Services, ``kubectl carp`` and the alert all read that status, so they always agree.
+briefly suggest an outage, because the report that the old pod is gone can arrive before the report
+that the new pod is ready. So an outage has to last for a few seconds before it is written to the
+status of the group. The conditions of Services, ``kubectl carp`` and the Prometheus alert all read
+that status, so they always agree.
 """
 
 __all__ = ["OutageDebouncer", "find_outages", "fitness_of", "unserved_condition"]
@@ -21,12 +22,12 @@ from carp_protocol.fitness import Fitness
 from carp_protocol.timing import PARKED_S
 
 _DEBOUNCE_S = 4.0
-"""Health checks, reports and writes take up to 2 s together, and users should learn of an outage
-within 10 s even on a busy cluster."""
+"""How long an outage has to last before it is reported. Health checks, reports and writes take up
+to 2 s together, and users should learn of an outage within 10 s even on a busy cluster."""
 
 
 class OutageDebouncer:
-    """Delays the outages of one group until they have lasted. Each Service has its own timer."""
+    """Reports the outages of one group only after a delay. Each Service has its own timer."""
 
     def __init__(self) -> None:
         self._due: dict[tuple[str, float], float] = {}
@@ -58,10 +59,10 @@ class OutageDebouncer:
 
 
 def fitness_of(group: CarpGroup, report: GroupReport) -> Fitness:
-    """Return whether a member can serve clients, according to its report.
+    """Return a member's fitness: whether it can serve clients, according to its report.
 
-    Compatible mode and releases before 0.3 report no fitness. But a node without a pod of the
-    Service cannot serve in these cases either.
+    Members that use the authentication mode ``Compatible``, or a release before 0.3, report no
+    fitness. But a node without a pod of the Service cannot serve in these cases either.
     """
     lacks_pod = group.follows_pods and ENDPOINT_CHECK in report.failing_checks
     return Fitness.FAILING if lacks_pod and report.fitness is Fitness.ABLE else report.fitness
@@ -76,7 +77,7 @@ def find_outages(
 ) -> list[Outage]:
     """Return the current outages: first that of the whole group, then those of single Services.
 
-    ``ready`` is the group's Ready condition. ``unready`` has a reason code and a message for each
+    ``ready`` is the group's Ready condition. ``unready`` holds a reason code and a message for each
     member that could not take over.
     """
     outages = []
@@ -114,8 +115,8 @@ def _master_outage(
             Reason.MASTER_CANNOT_SERVE, f"{cannot_serve}: {cause}; repair the network of that node"
         )
     if group.follows_pods and ENDPOINT_CHECK in report.failing_checks:
-        # kube-proxy answers with 503 if the node has no ready pod. An earlier agent reports no
-        # status, and this is the usual cause.
+        # kube-proxy answers with 503 if the node has no ready pod. A node with an earlier release
+        # reports no HTTP status, so we assume this cause, which is the usual one.
         if report.http_statuses.get(ENDPOINT_CHECK) in (HTTPStatus.SERVICE_UNAVAILABLE, None):
             return Outage(
                 Reason.NO_LOCAL_POD, _no_local_pod_message(group, master, reports, unready)

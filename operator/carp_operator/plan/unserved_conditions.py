@@ -1,6 +1,7 @@
-"""Computes the condition kubecarp.io/Unserved of Services.
+"""Computes the condition ``kubecarp.io/Unserved`` of Services.
 
-A Service has this condition while the status of its CarpGroup lists an outage that affects it.
+A Service has this condition while the status of its CarpGroup lists an outage that affects the
+Service. An *outage* is a reason why clients get no answer.
 """
 
 __all__ = ["UnservedWrite", "plan_unserved"]
@@ -22,7 +23,7 @@ from .world import World
 
 @dataclass(frozen=True, slots=True)
 class UnservedWrite:
-    """The desired condition of one Service. A condition of None is removed."""
+    """The desired condition of one Service. None removes the condition."""
 
     service: Service
     condition: dict[str, Any] | None
@@ -51,7 +52,8 @@ def plan_unserved(
 ) -> list[UnservedWrite]:
     """Return the writes for the Services whose condition has to change.
 
-    Services in ``written`` are skipped. ``running`` maps each address to the group that runs it.
+    ``written`` contains the Services that this plan already writes, which are skipped. ``running``
+    maps each address to the group that runs it.
     """
     outages = {group.name: read_outages(group.status.raw) for group in world.groups.values()}
     writes = []

@@ -1,6 +1,9 @@
 """The input of the planners: a snapshot of the cluster, and what has changed in it.
 
 The module also defines the small value types that the other modules of this package share.
+
+An *entry* is the configuration of one group in the spec of a CarpNode. A VHID is the number that
+identifies a CARP group on its network.
 """
 
 __all__ = ["Changes", "KeyRing", "Member", "Refusal", "World", "key_number"]
@@ -39,7 +42,8 @@ class Member:
     advskew: int = 0
     """The member's rank in the CARP election, from 0 to 255. The lowest wins."""
     demotion: int = 0
-    """A penalty that counts before the rank, for example for a cordoned node."""
+    """A penalty, for example for a cordoned node. The election compares the demotions first, and
+    the ranks only if the demotions are equal."""
     interface: Interface | None = None
     """The interface that the group uses on this node, if the node has reported one."""
 
@@ -57,7 +61,8 @@ class KeyRing:
     """The name of the key that signs. The other keys are only accepted."""
     keys: Mapping[str, bytes] = field(repr=False)
     rotated_for: str = ""
-    """The value of the rotate-key annotation that caused the newest key."""
+    """The value of the group's annotation ``kubecarp.io/rotate-key`` when the newest key was
+    created. A user requests a rotation by changing that annotation."""
     owner: str = ""
     """The UID of the group. A ring left by a deleted group of the same name is not used."""
     version: str = field(default="", compare=False)
@@ -99,8 +104,8 @@ class World:
     secrets: dict[str, Mapping[str, bytes]] = field(default_factory=dict)
     """The other Secrets in the operator's namespace. A group may take its key from one of them."""
     unreadable_nodes: set[str] = field(default_factory=set)
-    """The nodes whose CarpNode cannot be parsed. The operator does not write to those, so that
-    their groups keep running."""
+    """The nodes whose CarpNode cannot be parsed. The operator does not write to those CarpNodes, so
+    that their groups keep running."""
     altered_entries: dict[str, dict[str, AlteredWrite]] = field(default_factory=dict)
     """By node and group: entries that the API server did not store as they were sent."""
     altered_statuses: dict[str, AlteredWrite] = field(default_factory=dict)
@@ -111,28 +116,29 @@ class World:
     """The labels of each namespace."""
     pools: dict[str, CarpPool] = field(default_factory=dict)
     api_servers: tuple[str, ...] = ()
-    """The addresses of the API servers. A Service that got one of them would stop the cluster, and
-    this operator with it."""
+    """The addresses of the API servers. Giving one of them to a Service would cut off the API
+    server, and so stop this operator too."""
     first_vhid: int = 1
     last_vhid: int = 255
     unserved: dict[str, Mapping[str, Any]] = field(default_factory=dict)
-    """The condition kubecarp.io/Unserved of each Service that has it, by namespace/name."""
+    """The stored condition ``kubecarp.io/Unserved`` of each Service, by namespace/name. A Service
+    has that condition only while its clients get no answer."""
     control_plane: ControlPlane = field(default_factory=ControlPlane)
     node_ports: NodePortUsage = field(default_factory=NodePortUsage)
     """Derived from ``services``, once for all groups."""
 
     def entry(self, group: CarpGroup, node: str) -> Mapping[str, Any] | None:
-        """Return the group's entry, its configuration in the spec of the node's CarpNode.
+        """Return the group's entry in the CarpNode of this node, or None if there is none.
 
-        An entry that is left over from a deleted group of the same name does not count.
+        An entry that is left over from a deleted group of the same name is ignored.
         """
         carp_node = self.carp_nodes.get(node)
         entry = carp_node.spec_groups.get(group.name) if carp_node else None
-        return entry if entry is not None and self._has_run(group) else None
+        return entry if entry is not None and self._owns_entries(group) else None
 
     def entries(self, group: CarpGroup) -> dict[str, Mapping[str, Any]]:
         """Return the group's entries on all existing nodes, by node."""
-        if not self._has_run(group):
+        if not self._owns_entries(group):
             return {}
         return {
             name: carp_node.spec_groups[group.name]
@@ -140,12 +146,13 @@ class World:
             if group.name in carp_node.spec_groups and name in self.nodes
         }
 
-    def _has_run(self, group: CarpGroup) -> bool:
+    def _owns_entries(self, group: CarpGroup) -> bool:
         """Return whether existing entries with the group's name belong to this group.
 
         They do if the group has a VHID in its status, or a key ring, which is written before any
-        entry. A generated group that the operator has recreated continues with the VHID and the
-        members of the one that a user deleted.
+        entry. They also do if the operator has generated the group for Services (``is_ours``). If a
+        user deletes such a group, the operator recreates it, and the new group continues with the
+        same VHID and members.
         """
         ring = self.rings.get(group.name)
         return (
@@ -160,7 +167,7 @@ class Changes:
     """What has changed in the ``World`` since the last plan."""
 
     groups: set[str] = field(default_factory=set)
-    """Groups whose spec or whose user's Secret has changed, or that were deleted."""
+    """Groups that were deleted, or whose spec or user-supplied Secret has changed."""
     reports: set[str] = field(default_factory=set)
     """Groups about which a node has reported something new, or whose key ring was written."""
     statuses: set[str] = field(default_factory=set)
@@ -168,7 +175,7 @@ class Changes:
     nodes: set[str] = field(default_factory=set)
     """Nodes that were added or removed, or changed in a way that can affect membership."""
     written: set[str] = field(default_factory=set)
-    """CarpNodes whose spec was changed, by this operator or another writer."""
+    """The names of the CarpNodes whose spec was written, by this operator or another writer."""
     services: bool = False
     """True if a Service, a namespace or a pool has changed."""
 
