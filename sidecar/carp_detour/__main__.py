@@ -1,4 +1,10 @@
-"""The command line of ``carp-detour`` and ``python -m carp_detour``."""
+"""The command line of ``carp-detour`` and ``python -m carp_detour``.
+
+The detour runs on each Kubernetes node. It pings the other nodes, and installs nftables rules that
+keep the connections of Services working when a node dies or a virtual IP moves. The agent
+(``carp-agent``), another container of the same pod, describes the cluster to it through files in a
+shared folder.
+"""
 
 __all__ = ["build_parser", "main"]
 
@@ -28,16 +34,20 @@ _DESCRIPTION = (
     "the capabilities NET_ADMIN and NET_RAW."
 )
 _MIN_RESET_AFTER_S = 1.0
-"""It takes this long to tell an idle client from one that waits for an answer."""
+"""The minimum of ``--reset-after``.
+
+It takes this long to tell an idle client from one that waits for an answer.
+"""
 _THREAD_SWITCH_S = 0.0005
 """How long the prober thread waits for the interpreter lock while the main thread computes.
 
-It waits once per packet, so Python's default of 5 ms is too long.
+The prober thread pings the other nodes. It waits once per packet, so Python's default of 5 ms is
+too long.
 """
 
 
 def _parts(folder: Path) -> list[Part]:
-    """Create the parts of the detour, the most urgent one first."""
+    """Create the objects that each implement one feature, the most urgent one first."""
     translator = Translator()
     return [translator, Spreader(), Drainer(folder), Resetter(translator)]
 
@@ -56,12 +66,16 @@ def build_parser() -> argparse.ArgumentParser:
         type=_folder,
         help="the folder that `carp-agent run --detour-folder` names",
     )
-    text = (
+    reset_after_help = (
         "reset the clients that wait for a host which has been silent for so long (default: "
         f"{RESET_AFTER_S:g}s)"
     )
     run.add_argument(
-        "--reset-after", metavar="DURATION", type=_reset_after_s, default=RESET_AFTER_S, help=text
+        "--reset-after",
+        metavar="DURATION",
+        type=_reset_after_s,
+        default=RESET_AFTER_S,
+        help=reset_after_help,
     )
     run.add_argument("--log-level", choices=tuple(LEVELS), default="info", help="(default: info)")
     return parser

@@ -1,9 +1,10 @@
 """Keeps the detour's Python names of versions 0.2 and 0.3 working.
 
-Those versions described the other hosts with three records: ``Findings``, ``Verdicts`` and
-``Silences``. Today there is one, ``HostSnapshot``. The old records here forward unknown attributes
-to an equivalent snapshot, so today's functions accept them. The subclasses hand out old records
-where the released classes did.
+The detour is the program on each node that pings the other hosts and routes connections around dead
+ones. Versions 0.2 and 0.3 described the other hosts with three records: ``Findings``, ``Verdicts``
+and ``Silences``. Today there is one, ``HostSnapshot``. The old records here forward unknown
+attributes to an equivalent snapshot, so today's functions accept them. The subclasses here return
+or pass an old record wherever the class of the same name did in those versions.
 
 The detour itself never imports this module. It is reached only through the table in
 ``carp_compat/old_imports.py``.
@@ -22,7 +23,11 @@ from carp_detour.prober import HostProber
 
 
 class Silences(NamedTuple):
-    """The names of the hosts in each stage of ``Silence``. A stage includes the later ones."""
+    """The names of the hosts in each stage of ``Silence``.
+
+    ``missing`` includes the hosts in
+    ``overdue``, and ``overdue`` includes those in ``expired``.
+    """
 
     missing: frozenset[str] = frozenset()
     overdue: frozenset[str] = frozenset()
@@ -34,17 +39,20 @@ class Verdicts(NamedTuple):
     """The names of the hosts by state, as overlapping sets."""
 
     alive: frozenset[str] = frozenset()
-    """ALIVE or RETURNING."""
+    """The hosts whose ``HostState`` is ``ALIVE`` or ``RETURNING``."""
     dead: frozenset[str] = frozenset()
-    """SILENT or DEAD."""
+    """The hosts whose ``HostState`` is ``SILENT`` or ``DEAD``."""
     certain: frozenset[str] = frozenset()
-    """DEAD."""
+    """The hosts whose ``HostState`` is ``DEAD``."""
     returning: frozenset[str] = frozenset()
     answers: ProbeResults = ProbeResults()
+    """The results of the probes, as in ``HostSnapshot.probes``."""
     silences: Silences = Silences()
     booted: frozenset[str] = frozenset()
+    """The hosts for which ``HostStatus.has_rebooted`` is true."""
     out_of_reach: frozenset[str] = frozenset()
     given_up: frozenset[str] = frozenset()
+    """The hosts for which ``HostStatus.is_given_up`` is true."""
 
     @property
     def avoided(self) -> frozenset[str]:

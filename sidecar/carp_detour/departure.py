@@ -1,7 +1,8 @@
 """Finds out at shutdown whether this pod is being replaced or removed for good.
 
 The agent, which is the other container of the pod, asks the API server and writes the answer to a
-file. The detour leaves its forwarding rules in the kernel only if another pod will follow.
+file. This program, the detour, has nftables rules that forward open connections between nodes. It
+leaves those rules in the kernel only if another pod will follow.
 """
 
 __all__ = ["DEPARTURE_FILE", "REMOVED", "REPLACED", "is_replaced"]
@@ -12,7 +13,10 @@ from pathlib import Path
 from carp_common.departure import DEPARTURE_FILE, REMOVED, REPLACED
 
 _WAIT_S = 8.0
-"""Both containers get SIGTERM at about the same time, and the agent reports within 5 s."""
+"""How long to wait for the agent's file.
+
+Both containers get SIGTERM at about the same time, and the agent reports within 5 s.
+"""
 
 
 def is_replaced(folder: Path) -> bool:

@@ -1,9 +1,13 @@
 """The part of the detour that keeps open connections alive after their virtual IP has moved.
 
-Only the node that accepted a connection has its conntrack entry. After a move, the new master
-therefore forwards the packets of such *draining* connections to the nodes that may know them. Those
-nodes form the *ring*, and each reports the addresses of which it has connections as its *claims*.
-``plan/ring.py`` computes the ring, and ``kernel/ring_rules.py`` explains the forwarding.
+The detour is the program on each node that keeps the connections of Services working. Its inputs
+are the *view*, which lists the nodes and Services, and a snapshot of which hosts answer pings.
+
+Only the node that accepted a connection has its conntrack entry. After a move, the new master (the
+node that now has the address) therefore forwards the packets of such *draining* connections to the
+nodes that may know them. Those nodes form the *ring*, and each reports its *claims*: the addresses
+to which it still has connections. ``plan/ring.py`` computes the ring, and ``kernel/ring_rules.py``
+explains the forwarding.
 """
 
 __all__ = ["Drainer"]
@@ -31,7 +35,7 @@ from carp_detour.plan.slots import spread_candidates
 from carp_detour.plan.snapshot import HostSnapshot
 
 _LISTEN_S = 0.9
-"""The first rules wait this long for the claims and path probes of all nodes.
+"""How long the first rules wait until all nodes have reported their claims and been probed.
 
 Rules that skipped a node would reset the connections that it is draining.
 """
@@ -48,22 +52,27 @@ class Drainer:
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._netfilter = Netfilter()
-        self._tables = {size: _RingTable(self._netfilter, size) for size in ring_rules.TABLES}
+        self._tables = {
+            address_length: _RingTable(self._netfilter, address_length)
+            for address_length in ring_rules.TABLES
+        }
         self._counter = DrainingCounter(self._netfilter)
         self._inputs = View(""), HostSnapshot()
         self._planned = self._inputs
         self._rings: dict[int, Ring] = {}
         self._services = frozenset[bytes]()
-        self._with_slots = set[bytes]()
+        self._shared_addresses = set[bytes]()
+        """The addresses that several nodes serve, and of whose clients this node may get a share.
+        """
         self._status: dict[str, Any] = {}
         self._warnings: list[str] = []
-        self._warned_for: tuple[object, ...] = ()
+        self._warning_inputs: tuple[object, ...] = ()
         self._is_closed = self._has_counted = False
         self._wakeup = threading.Event()
         self._thread = threading.Thread(target=self._run, name="drainer", daemon=True)
 
     def update(self, view: View, verdicts: HostSnapshot) -> None:
-        """Pass a new view or new states of the hosts to the thread, and start it the first time."""
+        """Pass a new view or new states of the hosts to the thread, starting it if necessary."""
         self._inputs = view, verdicts
         if self._thread.ident is None:
             self._thread.start()
@@ -91,7 +100,7 @@ class Drainer:
             self._thread.join(_JOIN_TIMEOUT_S)
         self._netfilter.close()
         with contextlib.closing(Netfilter()) as netfilter:
-            tables = [_RingTable(netfilter, size) for size in ring_rules.TABLES]
+            tables = [_RingTable(netfilter, address_length) for address_length in ring_rules.TABLES]
             if any(table.exists() for table in tables) and not is_replaced(self._folder):
                 for table in tables:
                     table.remove()
@@ -113,7 +122,7 @@ class Drainer:
 
         The other nodes need the claim of a new master before that master can hand over or die.
         """
-        # If this fails, the renewal in every second still finds the addresses.
+        # If this fails, the periodic ``renew`` still notices the change within a second.
         with contextlib.suppress(OSError):
             for _ in address_changes():
                 self._wakeup.set()
@@ -122,14 +131,14 @@ class Drainer:
         """Update the rules and the count of connections, and return the status."""
         self._plan(view, snapshot)
         addresses = local_addresses() if self._rings else []
-        held = self._services.intersection(address for _, address in addresses)
+        local_vips = self._services.intersection(address for _, address in addresses)
         # The rules are written before the count, because clients are waiting and a count can take
         # long. Until it has finished, this node keeps its previous claims.
         if self._has_counted:
-            self._reconcile_tables(addresses, held, now)
-        self._counter.refresh(self._services, held, self._with_slots)
+            self._reconcile_tables(addresses, local_vips, now)
+        self._counter.refresh(self._services, local_vips, self._shared_addresses)
         self._has_counted = bool(self._services)
-        problems = self._reconcile_tables(addresses, held, now)
+        problems = self._reconcile_tables(addresses, local_vips, now)
         rings = [table.ring for table in self._tables.values() if table.ring]
         status = {
             "olderConnections": self._counter.left,
@@ -137,26 +146,27 @@ class Drainer:
             "neighbors": [str(ip_address(ring.neighbor)) for ring in rings if ring.neighbor],
             "problems": problems,
         }
-        # The commands that move an address read only the warnings.
-        warnings = problems + self._handover_warnings(view, snapshot, rings, held)
+        # The commands that move an address read only ``handoverWarnings``, so it repeats the
+        # problems.
+        warnings = problems + self._handover_warnings(view, snapshot, rings, local_vips)
         return status | ({"handoverWarnings": warnings} if warnings else {})
 
     def _handover_warnings(
-        self, view: View, snapshot: HostSnapshot, rings: list[Ring], held: frozenset[bytes]
+        self, view: View, snapshot: HostSnapshot, rings: list[Ring], local_vips: frozenset[bytes]
     ) -> list[str]:
-        """Return the warnings.
+        """Return the reasons why moving an address would reset open connections.
 
         They are cached, because computing them visits every address and node.
         """
-        inputs = view, snapshot, rings, held
-        if inputs != self._warned_for:
+        inputs = view, snapshot, rings, local_vips
+        if inputs != self._warning_inputs:
             warnings = (
                 warning
                 for ring in rings
-                for warning in handover_warnings(view, snapshot, ring, held)
+                for warning in handover_warnings(view, snapshot, ring, local_vips)
             )
             self._warnings = list(dict.fromkeys(warnings))
-            self._warned_for = inputs
+            self._warning_inputs = inputs
         return self._warnings
 
     def _plan(self, view: View, snapshot: HostSnapshot) -> None:
@@ -164,49 +174,56 @@ class Drainer:
             return
         self._rings = _rings_of(view, snapshot)
         self._services = frozenset().union(*(ring.services for ring in self._rings.values()))
-        self._with_slots = _may_get_slots(view)
+        self._shared_addresses = _addresses_shared_with_this_node(view)
         self._planned = view, snapshot
 
     def _reconcile_tables(
-        self, addresses: list[tuple[int, bytes]], held: frozenset[bytes], now: float
+        self, addresses: list[tuple[int, bytes]], local_vips: frozenset[bytes], now: float
     ) -> list[str]:
         """Update the table of each address family, and return the error messages."""
         problems = []
-        for size, table in self._tables.items():
-            in_use = (address for address in self._counter.in_use | held if len(address) == size)
+        for address_length, table in self._tables.items():
+            in_use = (
+                address
+                for address in self._counter.in_use | local_vips
+                if len(address) == address_length
+            )
             claimed = claims.of_addresses(
-                in_use, (address for address in held if len(address) == size)
+                in_use, (address for address in local_vips if len(address) == address_length)
             )
             try:
-                table.reconcile(self._rings.get(size), claimed, addresses, now)
+                table.reconcile(self._rings.get(address_length), claimed, addresses, now)
             except OSError as error:
                 cause = table.features.explain(error, Feature.DUP, Feature.FIB)
-                version = 4 if size == 4 else 6
+                version = 4 if address_length == 4 else 6
                 problems.append(
                     f"open connections over IPv{version} are reset in a move, because {cause}"
                 )
         return problems
 
     def _write_final_rules(self) -> None:
-        """Write rules that also cover claims that begin while no detour runs here."""
+        """Write the rules that stay in the kernel after this process has exited.
+
+        They forward to all nodes, because any node may claim an address in the meantime.
+        """
         view, snapshot = self._inputs
         self._rings = _rings_of(view, snapshot, is_last=True)
         addresses = local_addresses()
-        held = self._services.intersection(address for _, address in addresses)
-        self._reconcile_tables(addresses, held, time.monotonic())
+        local_vips = self._services.intersection(address for _, address in addresses)
+        self._reconcile_tables(addresses, local_vips, time.monotonic())
 
 
 def _rings_of(view: View, snapshot: HostSnapshot, *, is_last: bool = False) -> dict[int, Ring]:
     return {
-        size: ring
-        for size in view.sizes()
-        if (ring := ring_of(view, snapshot, size, is_last=is_last))
+        address_length: ring
+        for address_length in view.sizes()
+        if (ring := ring_of(view, snapshot, address_length, is_last=is_last))
     }
 
 
-def _may_get_slots(view: View) -> set[bytes]:
-    """Return the spread addresses (``plan/slots.py``) that this node may serve as a backup."""
-    if view.problem:  # Without the pods, this node cannot know whether the master gives it slots.
+def _addresses_shared_with_this_node(view: View) -> set[bytes]:
+    """Return the addresses for which the master may give this node a share of the clients."""
+    if view.problem:  # Without the pods, this node cannot know whether it gets a share.
         return {packed(address) for spread in view.spread for address in spread.addresses}
     return {
         packed(candidates.address)
@@ -218,14 +235,14 @@ def _may_get_slots(view: View) -> set[bytes]:
 class _RingTable:
     """The nftables table of one address family. All methods can raise OSError."""
 
-    def __init__(self, netfilter: Netfilter, size: int) -> None:
+    def __init__(self, netfilter: Netfilter, address_length: int) -> None:
         self.ring: Ring | None = None
         """The ring that is in the kernel."""
-        self.features = Features(netfilter, size)
+        self.features = Features(netfilter, address_length)
         self._written: tuple[Ring, Uplink, claims.Claims] | None = None
         self._netfilter = netfilter
-        self._address_length = size
-        self._table = ring_rules.TABLES[size]
+        self._address_length = address_length
+        self._table = ring_rules.TABLES[address_length]
         self._fingerprint: list[bytes] = []
         self._begin_at = math.inf
         self._test_firewall_at = 0.0
@@ -247,7 +264,7 @@ class _RingTable:
         addresses: list[tuple[int, bytes]],
         now: float,
     ) -> None:
-        """Write the rules if they differ or are gone, and otherwise renew their leases.
+        """Write the rules if they differ or are gone, and otherwise renew their timeouts.
 
         If ``ring`` is None, the rules are removed.
         """
@@ -292,12 +309,12 @@ class _RingTable:
         Only the master of an address does this. If another node did, the master would mistake the
         client's reply for a sign that the client has got its answer.
         """
-        held = addresses_to_wake.intersection(address for _, address in addresses)
-        if held:
+        local_vips = addresses_to_wake.intersection(address for _, address in addresses)
+        if local_vips:
             waiting = tickles.waiting_clients(self._netfilter, self._address_length)
             tickles.wake(
                 self._address_length,
-                [tickle for tickle in waiting.values() if tickle.source in held],
+                [tickle for tickle in waiting.values() if tickle.source in local_vips],
             )
 
     def _test_firewall(self, ring: Ring, neighbor: bytes, now: float) -> None:

@@ -10,7 +10,7 @@ installs nftables rules that run before those of kube-proxy.
     agent  ──► view.json ─┐                ┌─► parts ────────► nftables rules
     prober ──► snapshot  ─┴─► this loop ───┴─► status.json ──► agent
 
-The loop has two inputs. The *view* lists the nodes, Services and pods of the cluster. The agent,
+The loop has two inputs. The *view* lists the nodes, Services and pods of the cluster. The *agent*,
 another container of the same pod, watches the API server and writes the view to a file. The
 *snapshot* says which hosts answer pings, and comes from the prober thread. The detour never talks
 to the API server itself, so it keeps working with the last view while the control plane is down.
@@ -56,18 +56,19 @@ _POLL_S = 0.1
 _WATCHDOG_S = 120
 """If the loop hangs for this long, the process exits, and Kubernetes restarts the container."""
 _STALE_S = 4 * REWRITE_S
-"""A view that the agent has not rewritten for this long is no longer used for pods.
+"""The age at which the pods in a view are no longer used, if the agent has not rewritten it.
 
 Other pods may have their addresses by now, and the allowed source ranges may have changed.
 """
 _PROXY_CHECK_S = 5.0
-"""How often a working kube-proxy is checked.
+"""How often the mode of kube-proxy is checked again once it has been found to be supported.
 
 With iptables-legacy, each check copies all its rules.
 """
 _MAX_PROBLEMS = 8
 _MAX_MESSAGE_LENGTH = 1024
-"""The limits in the schema of CarpNode."""
+"""The limits for the status in the schema of CarpNode, the resource to which the agent copies it.
+"""
 _NO_VIEW = "the agent has not listed the Services; if this lasts, look at its log"
 
 
@@ -221,7 +222,7 @@ class DetourLoop:
         if self._full_view is None:
             return False
         # Only the rules need kube-proxy. The prober always runs, because the operator uses its
-        # results to mark the pods of dead hosts, which works with any proxy.
+        # results to mark the pods of dead hosts as not ready, which works with any proxy.
         self._prober.view = self._full_view
         view = View(self._full_view.node) if self._unsupported_reason else self._full_view
         snapshot = self._prober.snapshot

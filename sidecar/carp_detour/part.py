@@ -1,6 +1,8 @@
 """The interface between the detour's main loop and its parts.
 
-A part implements one feature of the detour, and owns the nftables rules for it.
+The detour is the program on each node that keeps the connections of Services working when a node
+dies or a virtual IP moves. A part implements one feature of the detour, and owns the nftables rules
+for it.
 """
 
 __all__ = ["RENEW_S", "Part"]
@@ -24,17 +26,21 @@ class Part(Protocol):
     def update(self, view: View, verdicts: HostSnapshot) -> None:
         """Apply a change of the cluster's Services and nodes (``view``) or of the hosts' states.
 
-        If the view has not changed, it is the same object as in the last call.
+        ``verdicts`` is the snapshot of which hosts answer pings. If the view has not changed, it is
+        the same object as in the last call.
         """
 
     def renew(self) -> None:
-        """Extend the lease without which the rules stop working.
+        """Restart the timeout (the lease) after which the kernel stops applying the rules.
 
         This is called every ``RENEW_S`` once ``update`` has succeeded.
         """
 
     def status(self) -> dict[str, Any]:
-        """Return fields for ``status.detour`` of the CarpNode. Each change costs an API request."""
+        """Return fields for ``status.detour`` of this node's CarpNode resource.
+
+        Avoid values that change often, because each change costs a request to the API server.
+        """
 
     def close(self, view: View | None) -> None:
-        """Clean up before the process ends. ``view`` is the latest view, if there is one."""
+        """Clean up before the process exits. ``view`` is the latest view, if there is one."""

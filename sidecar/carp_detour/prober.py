@@ -2,7 +2,11 @@
 
 It connects the sockets in ``kernel/probes.py`` to the logic in ``plan/hosts.py`` and
 ``plan/probe_tracker.py``. It is separate from the main loop because a change of nftables rules may
-have to wait for kube-proxy, and pings must not wait.
+be blocked by a transaction of kube-proxy, and pings must not be delayed.
+
+The *view* is the list of the cluster's nodes and Services. ``HostMonitor`` decides which hosts are
+dead, and ``ProbeTracker`` decides to which hosts packets can be forwarded. Each of them requests
+probes of its own.
 """
 
 __all__ = ["HostProber"]
@@ -17,9 +21,9 @@ from carp_detour.plan.probe_tracker import RING_PROBE, Probe, ProbeTracker
 from carp_detour.plan.snapshot import HostSnapshot, HostState, Silence
 
 _REPLY_WAIT_S = 0.005
-"""All replies are read together after this time.
+"""How long the thread sleeps after sending pings, before it reads all replies together.
 
-Waking up for each would cost more than pinging.
+Waking up for each reply would take more processor time than sending the pings.
 """
 
 
@@ -46,7 +50,7 @@ class HostProber:
         return self._pings.problem
 
     def run(self) -> None:
-        """Probe until the process ends."""
+        """Probe until the process exits."""
         monitor = self._monitor
         tracker = self._tracker
         current_view = None
@@ -60,11 +64,11 @@ class HostProber:
             now = time.monotonic()
             self._receive(now)
             host_probes = monitor.step(now)
-            other_probes = tracker.step(now, monitor.snapshot.silent_at_least(Silence.MISSING))
+            tracker_probes = tracker.step(now, monitor.snapshot.silent_at_least(Silence.MISSING))
             if current_view is not None:
                 self._publish(monitor.snapshot._replace(probes=tracker.answers))
-            self._send(host_probes, other_probes)
-            expects_replies = host_probes.pings or other_probes
+            self._send(host_probes, tracker_probes)
+            expects_replies = host_probes.pings or tracker_probes
             pause_s = _REPLY_WAIT_S if expects_replies else monitor.next_step - time.monotonic()
             time.sleep(max(0.0, pause_s))
 
@@ -74,9 +78,9 @@ class HostProber:
         self._monitor.follow(view, time.monotonic())
         self._tracker.follow(view)
 
-    def _send(self, host_probes: DueProbes, other_probes: list[Probe]) -> None:
+    def _send(self, host_probes: DueProbes, tracker_probes: list[Probe]) -> None:
         self._pings.send(host_probes.pings)
-        for address, probe_type, source in other_probes:
+        for address, probe_type, source in tracker_probes:
             self._pings.send([address], probe_type, source)
         for address in host_probes.neighbors:
             if self._neighbors.ask(address):

@@ -3,6 +3,11 @@
 Without a reset, such a client would wait for its own timeout. Idle connections are left alone until
 their client sends something. ``kernel/waiting_rules.py`` explains how the kernel tells the two
 apart.
+
+The detour is the program on each node that keeps the connections of Services working. Its *view*
+lists the cluster's Services and pods. A *target* identifies the connections through one Service
+port to one pod. A *tickle* is an empty TCP segment that provokes a packet from a waiting client,
+which the rules answer with the reset.
 """
 
 __all__ = ["Resetter"]
@@ -26,14 +31,16 @@ from carp_detour.translator import Translator, connections_to, target_of
 _RESCAN_S = 60.0
 """How often conntrack is scanned again while a host stays dead, which can be for days.
 
-Once the last of its connections has expired, the lease of the rules need not be renewed.
+The scan notices when the host's last connection has expired. From then on, the timeout of the rules
+(their lease) no longer has to be renewed.
 """
 
 
 class Resetter:
     """The ``Part`` that resets waiting clients.
 
-    It runs after ``translator`` and uses its plan, so a client that reconnects gets a living pod.
+    ``translator`` is the part that routes new connections around dead pods. This part runs after it
+    and uses its plan, so a client that reconnects gets a living pod.
     """
 
     def __init__(self, translator: Translator) -> None:
@@ -111,11 +118,12 @@ class _ResetTable:
         self,
         watched: frozenset[bytes],
         dead: frozenset[Target],
-        watches: frozenset[Target] = frozenset(),
+        api_servers: frozenset[Target] = frozenset(),
     ) -> None:
         """Make the table track the clients of ``watched``, and reset those of the ``dead`` targets.
 
-        Clients of the targets in ``watches`` are reset even if they seem idle.
+        ``watched`` are Service addresses. ``api_servers`` are the targets whose clients are reset
+        even if they seem idle, because a watch of the Kubernetes API only listens.
         """
         current_fingerprint = fingerprint(self._netfilter, self._table)
         if current_fingerprint != self._fingerprint:
@@ -130,14 +138,14 @@ class _ResetTable:
             self._fingerprint = fingerprint(self._netfilter, self._table)
             self._watched = watched
         if dead != self._dead or (self._to_reset and time.monotonic() > self._rescan_at):
-            self._mark_for_reset(dead, watches)
+            self._mark_for_reset(dead, api_servers)
         elif self._to_reset:
             rules.LEASES[self._address_length].renew(self._netfilter, [self._address_length])
             self._delete_connections(
                 tickles.elements(self._netfilter, self._address_length, rules.ENDED)
             )
 
-    def _mark_for_reset(self, dead: frozenset[Target], watches: frozenset[Target]) -> None:
+    def _mark_for_reset(self, dead: frozenset[Target], api_servers: frozenset[Target]) -> None:
         connections = connections_to(self._netfilter, dead) if dead else []
         to_reset = {rules.key_of(connection): connection for connection in connections}
         if dead != self._dead or not to_reset.keys() <= self._to_reset.keys():
@@ -152,7 +160,11 @@ class _ResetTable:
         self._rescan_at = time.monotonic() + _RESCAN_S
         if to_reset:
             self._count_as_waiting(
-                [key for key, connection in to_reset.items() if target_of(connection) in watches]
+                [
+                    key
+                    for key, connection in to_reset.items()
+                    if target_of(connection) in api_servers
+                ]
             )
             waiting = {
                 key: tickle

@@ -1,8 +1,12 @@
 """The part of the detour that lets several nodes serve one virtual IP, which is called *spread*.
 
-The master of the address divides the clients into *slots* by a hash, and forwards each packet to
-the node that owns its slot. ``plan/slots.py`` assigns the slots, and ``kernel/slot_rules.py``
-builds the rules. While no address is spread, the part has no rules in the kernel.
+The detour is the program on each node that steers the connections of Services. Its *view* lists the
+cluster's nodes and Services, and ``verdicts`` is its snapshot of which hosts answer pings.
+
+The master (the node that has the address) divides the clients into *slots* by a hash, and forwards
+each packet to the node that owns its slot. ``plan/slots.py`` assigns the slots, and
+``kernel/slot_rules.py`` builds the rules. While no address is spread, the part has no rules in the
+kernel.
 """
 
 __all__ = ["Spreader"]
@@ -31,7 +35,8 @@ from carp_detour.plan.snapshot import HostSnapshot
 
 _MAX_REPORTS = 256
 _MAX_ADDRESSES = 1024
-"""The limits in the schema of CarpNode."""
+"""The limits for the status in the schema of CarpNode, the resource that shows this node's status.
+"""
 
 _BRIDGE_ERROR = (
     "the master has its InternalIP on a bridge, where the rules cannot tell clients from pods; "
@@ -78,7 +83,7 @@ class Spreader:
         self.renew()
 
     def renew(self) -> None:
-        """Bring the rules of both address families up to date, and renew their lease."""
+        """Bring the rules of both address families up to date, and restart their timeout."""
         assignments = dict(self._assignments)
         addresses = local_addresses() if assignments else []
         for length, table in self._tables.items():
@@ -88,12 +93,12 @@ class Spreader:
                 for address in assignments:
                     if address_length(address) == length:
                         assignments[address] = SlotAssignment(problem=str(error))
-        held = {address for _, address in addresses}
+        local_ips = {address for _, address in addresses}
         self._reports = _reports(
             {
                 address: assignment
                 for address, assignment in assignments.items()
-                if packed(address) in held
+                if packed(address) in local_ips
             }
         )
 
@@ -124,11 +129,13 @@ def _apply(table: "_SlotTable", addresses: list[tuple[int, bytes]]) -> None:
 
 
 def _plan_route(
-    own: str, addresses: dict[str, str], snapshot: HostSnapshot, candidates: SpreadCandidates
+    own_name: str, addresses: dict[str, str], snapshot: HostSnapshot, candidates: SpreadCandidates
 ) -> tuple[SlotAssignment, rules.Route | None]:
     """Assign the slots of one address. The route is None if this node would forward nothing."""
-    assignment = assign_slots(candidates, own, addresses, snapshot)
-    nodes = tuple(None if node == own else packed(addresses[node]) for node in assignment.nodes)
+    assignment = assign_slots(candidates, own_name, addresses, snapshot)
+    nodes = tuple(
+        None if node == own_name else packed(addresses[node]) for node in assignment.nodes
+    )
     if not any(nodes):
         return assignment, None
     return assignment, rules.Route(
@@ -177,11 +184,11 @@ class _SlotTable:
         self._fingerprint: list[bytes] = []
         self._chains: dict[rules.Route, str] = {}
         self._gateways = set[bytes]()
-        """The nodes that already have a chain for the ``TEE`` target."""
+        """The nodes that already have their own chain, which kernels without ``dup`` need."""
         self._chain_numbers = count(1)
 
     def reconcile(self, routes: _Routes) -> None:
-        """Write the routes that differ from those in the kernel, and renew the lease.
+        """Write the routes that differ from those in the kernel, and restart their timeout.
 
         Raises OSError.
         """

@@ -1,9 +1,15 @@
 """The part of the detour that routes new connections to living pods.
 
-While a host does not answer pings, this part translates the affected Service ports before
-kube-proxy can choose a pod on that host. ``plan/translation.py`` decides what to translate, and
+The detour is the program on each node that keeps the connections of Services working. While a host
+does not answer pings, this part translates (DNAT) the affected Service ports before kube-proxy can
+choose a pod on that host. ``plan/translation.py`` decides what to translate, and
 ``kernel/translation_rules.py`` builds the rules. While all hosts answer, the part has no rules in
 the kernel.
+
+A *frontend* is one port at one address of a Service, and a *target* identifies the connections
+through one frontend to one pod. The *view* lists the cluster's Services and pods, and ``verdicts``
+is the snapshot of which hosts answer pings. The *lease* is a timeout that switches the rules off
+unless it is renewed.
 """
 
 __all__ = ["Translator", "connections_to", "target_of"]
@@ -32,7 +38,8 @@ _NO_FIB = (
 _READ_PROXY_S = PROXY_LAG_S / 3
 """How often the rules of kube-proxy are searched.
 
-This leaves time for a search to fail or be slow.
+The translation ends ``PROXY_LAG_S`` after a dead pod was last seen in those rules. Searching three
+times within that period allows for a search that fails or is slow.
 """
 
 
@@ -166,7 +173,7 @@ class _ProxyReader:
     def poll(self, pods: frozenset[bytes], now: float) -> frozenset[bytes]:
         """Start a search for these pods if one is due.
 
-        Return the result of a finished search, once.
+        Return the pods that a finished search has found. Each result is returned only once.
         """
         if self._thread and self._thread.is_alive():
             return frozenset()
@@ -183,7 +190,7 @@ class _ProxyReader:
         return found
 
     def _search(self, pods: frozenset[bytes]) -> None:
-        # If the rules cannot be read, the translation ends after its usual time.
+        # If the rules cannot be read, the translation ends after ``PROXY_LAG_S``.
         with contextlib.closing(Netfilter()) as netfilter, contextlib.suppress(OSError):
             self._found = pods_in_rules(netfilter, pods)
 

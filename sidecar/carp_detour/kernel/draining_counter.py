@@ -1,8 +1,8 @@
 """Counts the draining connections: those that still need this node after their address has moved.
 
-The same happens when this node loses its share of an address that several nodes serve (its
-*slots*). The status shows the count, and the node asks for forwarded packets as long as it has such
-connections.
+Several nodes can also serve one virtual IP, each with a share of the clients (its *slots*). A node
+that loses its slots has draining connections too. The node's status shows the count. As long as a
+node has draining connections, it asks the other nodes to forward their packets to it.
 
 Each count also deletes the conntrack entries of closed connections. A client behind a NAT may reuse
 the same ports for a new connection through another node. If a packet of that connection were
@@ -19,16 +19,20 @@ from carp_common.kernel.netfilter import Netfilter
 
 _MIN_PAUSE_S = 1.5
 _PAUSE_FACTOR = 50
-"""A count reads all translated connections of the node.
+"""The pause after a count, as a multiple of the processor time that the count took.
 
-The pause after it is this many times as long as the count, which limits the cost to 2 % of a core.
+A count reads all NAT connections of the node. This factor limits the cost to 2 % of a core.
 """
 _OPEN_STATES = conntrack.ESTABLISHED, conntrack.FIN_WAIT, conntrack.CLOSE_WAIT
 _MAX_DELETED = 5000
-"""The limit for one count, because updates of the forwarding rules wait in the meantime."""
+"""How many closed connections one count deletes at most.
+
+Updates of the forwarding rules have to wait until the deletions are done.
+"""
 _LINGER_S = 2.0
-"""For this long after this node has lost its slots, the master may not know yet, and may still send
-it new connections.
+"""How long an address still counts as served here after this node has lost its slots.
+
+The master, which distributes the clients, may not know yet, and may still send new connections.
 """
 
 
@@ -37,7 +41,7 @@ class DrainingCounter:
 
     def __init__(self, netfilter: Netfilter) -> None:
         self._netfilter = netfilter
-        self._held: frozenset[bytes] | None = None
+        self._served: frozenset[bytes] | None = None
         self._draining: dict[int, bytes] = {}
         """The Service address of each connection, by the hash of the connection's identity."""
         self._leaving = frozenset[bytes]()
@@ -56,14 +60,14 @@ class DrainingCounter:
     def has_addresses(self) -> bool:
         """Whether the node served any address at the last refresh.
 
-        Those connections are not in ``left``.
+        The connections to those addresses are not draining, so ``left`` does not count them.
         """
-        return bool(self._held)
+        return bool(self._served)
 
     @property
     def in_use(self) -> frozenset[bytes]:
-        """The addresses of which this node has connections, or accepts new ones."""
-        return self._leaving.union(self._held or (), self._draining.values())
+        """The addresses at which this node has open connections, or accepts new ones."""
+        return self._leaving.union(self._served or (), self._draining.values())
 
     def refresh(
         self, services: frozenset[bytes], local: Iterable[bytes], with_slots: set[bytes]
@@ -71,10 +75,11 @@ class DrainingCounter:
         """Count again if an address has left or a count is due. Raises OSError.
 
         ``services`` are the addresses of all Services, and ``local`` are the addresses of this
-        node. ``with_slots`` are the addresses that this node may serve without having them.
+        node. ``with_slots`` are the addresses in which this node may have slots, although they are
+        assigned to another node.
         """
         if not services:
-            self._held = None
+            self._served = None
             self._draining = {}
             self._leaving = frozenset()
             return
@@ -83,17 +88,18 @@ class DrainingCounter:
             address: until for address, until in self._slots_until.items() if now < until
         }
         self._slots_until |= dict.fromkeys(with_slots, now + _LINGER_S)
-        held = services.intersection([*self._slots_until, *local])
-        # At the first refresh, the previous pod may have served any of the addresses.
-        moved = (services if self._held is None else services & self._held) - held
+        served = services.intersection([*self._slots_until, *local])
+        # At the first refresh, it is unknown which addresses this node served before this process
+        # started.
+        moved = (services if self._served is None else services & self._served) - served
         if moved or ((self._draining or self._leaving) and now >= self._count_at):
-            self._count(services - held, moved | self._leaving)
-            self._leaving = moved & (self._held or frozenset())
-        self._held = held
+            self._count(services - served, moved | self._leaving)
+            self._leaving = moved & (self._served or frozenset())
+        self._served = served
 
     def _count(self, elsewhere: frozenset[bytes], moved: frozenset[bytes]) -> None:
-        # The pods of this node connect to these addresses too. Connections that begin after the
-        # move are theirs, and must not keep the count going.
+        # The pods of this node connect to these addresses too. A connection that begins after the
+        # move comes from such a pod, and must not keep the count going.
         began = time.thread_time()
         draining: dict[int, bytes] = {}
         closed: list[conntrack.Connection] = []

@@ -1,7 +1,8 @@
 """Finds out which optional nftables features this kernel has.
 
-The kernel refuses a whole transaction with one error code, whichever feature is missing. Each
-feature is therefore tested alone, in a table that the same transaction removes again. An error
+The rules of the detour, the program that redirects the connections of Services, need these
+features. The kernel refuses a whole transaction with one error code, whichever feature is missing.
+Each feature is therefore tested alone, in a table that the same transaction removes again. An error
 message can then name exactly what is missing.
 """
 
@@ -15,9 +16,9 @@ from carp_common.kernel.netfilter import Netfilter
 from carp_detour.kernel import ip_rules as ip
 
 _RETEST_S = 30.0
-"""A missing feature is tested again after this time, because the user may install a module.
+"""How long the result "missing" is cached, because the user may install a module.
 
-It is not tested more often, because the kernel runs modprobe for each failed test.
+The test is not repeated more often, because the kernel runs modprobe for each failed test.
 """
 
 
@@ -25,8 +26,11 @@ class Feature(Enum):
     """The optional expressions and targets that the detour's rules use."""
 
     DUP = auto()
+    """Copies a packet to another host."""
     TEE = auto()
+    """The iptables target that does the same as ``DUP``."""
     FIB = auto()
+    """Looks up an address in the routing table."""
     HASH = auto()
     REJECT = auto()
 
@@ -36,7 +40,7 @@ class Features:
 
     def __init__(self, netfilter: Netfilter, size: int) -> None:
         self._netfilter = netfilter
-        self._size = size
+        self._address_length = size
         self._table = nft.Table(ip.VERSIONS[size].family, "kubecarp-trial")
         self._available = set[Feature]()
         self._missing_until: dict[Feature, float] = {}
@@ -94,12 +98,13 @@ class Features:
 
     def _test_rule(self, feature: Feature) -> bytes:
         """Return a rule that needs only this feature. No packet ever reaches it."""
-        any_gateway = bytes([1]) * self._size
+        any_gateway = bytes([1]) * self._address_length
         samples = {
             Feature.DUP: ip.copy_to(any_gateway, ip.Copier.DUP),
             Feature.TEE: ip.copy_to(any_gateway, ip.Copier.TEE),
             Feature.FIB: ip.is_local(),
-            Feature.HASH: ip.constant(any_gateway) + ip.hashed(self._size, modulus=2, seed=0),
+            Feature.HASH: ip.constant(any_gateway)
+            + ip.hashed(self._address_length, modulus=2, seed=0),
             Feature.REJECT: ip.RESET,
         }
         return samples[feature]
@@ -109,7 +114,7 @@ class Features:
 
         Module names would mislead where the kernel was built without the modules.
         """
-        version = "IPV4" if self._size == 4 else "IPV6"
+        version = "IPV4" if self._address_length == 4 else "IPV6"
         options = {
             Feature.DUP: (
                 f"CONFIG_NFT_DUP_{version} (or CONFIG_NFT_COMPAT with "

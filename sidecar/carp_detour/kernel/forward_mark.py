@@ -1,8 +1,8 @@
 """Finds the packet mark with which kube-proxy gets its connections through the FORWARD chain.
 
-Docker and ufw make that chain drop all other packets, so connections that the detour translates
-need the same mark. This concerns only kube-proxy's iptables mode. An administrator can change the
-mark, so it is read from kube-proxy's rule.
+Docker and ufw make that chain drop all other packets, so the detour, which does the DNAT in place
+of kube-proxy while a node is dead, has to set the same mark. This concerns only kube-proxy's
+iptables mode. An administrator can change the mark, so it is read from kube-proxy's rule.
 """
 
 __all__ = ["forward_mark"]
@@ -19,8 +19,8 @@ _COMMENT = b"kubernetes forwarding rules\0"
 _LEGACY_RULE = re.compile(_COMMENT + rb".{230}mark\0.{25}(.{4})", re.DOTALL)
 """Finds the mark in a table of iptables-legacy.
 
-The comment has 256 bytes. The match after it has 2 bytes for its size, 29 for its name and 1 for
-its revision, and then comes the mark.
+The rule's comment is padded to 256 bytes. The ``mark`` match follows, with 2 bytes for its size, 29
+for its name, 1 for its revision, and then the value of the mark.
 """
 _GETRULE = 7
 # linux/netfilter/nf_tables_compat.h

@@ -1,5 +1,7 @@
 """Building blocks for the detour's nftables rules, for tables of the families ``ip`` and ``ip6``.
 
+The detour is the program on each node that redirects the connections of Services.
+
 Each function returns encoded nftables expressions as bytes, and a rule is their concatenation.
 Expressions pass values to each other in a register: one loads a value, and the next compares or
 stores it. This module does no input or output.
@@ -149,7 +151,10 @@ class Copier(Enum):
     It takes its gateway from the register, so one rule serves many gateways.
     """
     TEE = auto()
-    """The iptables target, which Talos has instead. Its gateway is fixed in the rule."""
+    """The iptables target, for kernels without ``dup``, such as that of Talos Linux.
+
+    Its gateway is fixed in the rule.
+    """
 
 
 class Version(NamedTuple):
@@ -160,7 +165,7 @@ class Version(NamedTuple):
     source_at: int
     ttl_at: int
     checksum_at: int
-    """0 if the header has no checksum."""
+    """The offset of the header checksum, or 0 for IPv6, which has none."""
     icmp: int
     echo_request: int
     echo_reply: int
@@ -242,9 +247,9 @@ VERSIONS = {
         errors=(1, 2, 3, 4),
     ),
 }
-"""By the length of an address in bytes.
+"""The ``Version`` of IPv4 and IPv6, by the length of an address in bytes.
 
-Each needs its own table, because the family ``inet`` cannot copy packets.
+Each IP version needs its own table, because tables of the family ``inet`` cannot copy packets.
 """
 
 
@@ -299,9 +304,9 @@ def add_to_set(name: str, lasts_s: float, *, value_in: int | None = None) -> byt
 
     For a map, ``value_in`` is the register with the value. An existing key keeps its first value.
     """
-    lasts = nft.attribute(_DYNSET_TIMEOUT, struct.pack("!Q", round(1000 * lasts_s)))
+    timeout = nft.attribute(_DYNSET_TIMEOUT, struct.pack("!Q", round(1000 * lasts_s)))
     value = b"" if value_in is None else nft.number(_DYNSET_SREG_DATA, value_in)
-    return _change_set(name, _DYNSET_UPDATE, value, lasts)
+    return _change_set(name, _DYNSET_UPDATE, value, timeout)
 
 
 def delete_from_set(name: str) -> bytes:
@@ -317,7 +322,11 @@ def _change_set(name: str, operation: int, *more: bytes) -> bytes:
 
 
 def is_confirmed() -> bytes:
-    """Match connections that are in the conntrack table. A new one of these is still unanswered."""
+    """Match connections that are in the conntrack table.
+
+    A connection that is both confirmed and
+    in the state ``new`` has had no reply yet.
+    """
     return _has_bit(_CT_STATUS, _CONFIRMED)
 
 
@@ -345,7 +354,7 @@ def has_route(flags: int, *, exists: bool = True) -> bytes:
 def is_local(flags: int = 0) -> bytes:
     """Match if this host has the destination address.
 
-    With ``FIB_IIF``, the input device must have it.
+    With ``FIB_IIF``, the address must be on the device on which the packet has arrived.
     """
     return nft.match(_fib(_FIB_ADDRESS_TYPE, FIB_DESTINATION | flags), _LOCAL)
 

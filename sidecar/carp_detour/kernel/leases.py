@@ -1,7 +1,8 @@
 """Leases, which switch the detour's nftables rules off if the process hangs or is killed.
 
-A lease is a set element with a timeout. A rule that depends on the lease looks the element up, and
-stops matching when it has expired.
+The detour is the program on each node that redirects the connections of Services. A lease is a set
+element with a timeout. A rule that depends on the lease looks the element up, and stops matching
+when it has expired.
 
 An nftables transaction could renew the element. But iptables-nft restarts reading the ruleset after
 every transaction of any program, so in a large cluster kube-proxy would never finish reading its
@@ -21,8 +22,10 @@ from carp_common.kernel.netfilter import Netfilter
 from carp_detour.kernel import ip_rules as ip
 
 RENEWAL_PORT = 9
+"""The UDP port of the renewal datagram, which is that of the discard service."""
 _CHAIN = "renewing"
 _BEFORE_FIREWALLS = -500
+"""The priority of the chain with the renewal rule."""
 _UDP_DATA_AT = 8
 _MAX_ELEMENTS = 16
 """The size of the set. An expired element takes up room until the kernel collects it."""
@@ -36,13 +39,15 @@ _GETRULE = 7
 class Lease(NamedTuple):
     """One lease in a table.
 
-    It is granted separately for IPv4 and IPv6, which ``sizes`` selects by the length of their
-    addresses, 4 and 16.
+    It is granted separately for IPv4 and IPv6, and the parameter ``sizes`` lists these families by
+    the length of their addresses in bytes, 4 and 16.
     """
 
     table: nft.Table
     name: str
+    """The name of the set."""
     lasts_s: float
+    """How long the lease lasts without a renewal."""
     payload: bytes
     """The content of the renewal datagram: eight bytes that no other lease uses."""
 
@@ -62,8 +67,8 @@ class Lease(NamedTuple):
                 self.name, ip.ETHER_TYPE, flags=nft.TIMEOUT | nft.DYNAMIC, size=_MAX_ELEMENTS
             ),
             self.table.base_chain(_CHAIN, nft.LOCAL_OUT, _BEFORE_FIREWALLS),
-            # nft: oif "lo" udp dport 9 @th,64,64 WORD update @NAME { meta protocol timeout TIME }
-            #      drop
+            # nft: oif "lo" udp dport 9 @th,64,64 PAYLOAD update @NAME
+            #      { meta protocol timeout TIME } drop
             self.table.rule(_CHAIN, is_renewal, extend, ip.DROP),
         ]
 
@@ -74,7 +79,9 @@ class Lease(NamedTuple):
     def grant(self, sizes: Iterable[int]) -> list[bytes]:
         """Return the messages that start the lease for these families and end it for others."""
         lasts_ms = round(1000 * self.lasts_s)
-        elements = [nft.element(_ETHER_TYPES[size], lasts_ms=lasts_ms) for size in sizes]
+        elements = [
+            nft.element(_ETHER_TYPES[address_length], lasts_ms=lasts_ms) for address_length in sizes
+        ]
         return [self.table.flush_set(self.name), *self.table.elements(self.name, elements)]
 
     def renew(self, netfilter: Netfilter, sizes: Iterable[int]) -> None:
@@ -86,14 +93,14 @@ class Lease(NamedTuple):
         if not all(map(self._send, sizes)):
             netfilter.commit(self.grant(sizes))
 
-    def _send(self, size: int) -> bool:
+    def _send(self, address_length: int) -> bool:
         """Send the datagram, and return whether a rule dropped it, which shows as EPERM."""
-        family = socket.AF_INET if size == 4 else socket.AF_INET6
+        family = socket.AF_INET if address_length == 4 else socket.AF_INET6
         try:
             with socket.socket(family, socket.SOCK_DGRAM) as sender:
                 # Without binding to the loopback address, the datagram might leave the node.
-                sender.bind((_LOOPBACK[size], 0))
-                sender.sendto(self.payload, (_LOOPBACK[size], RENEWAL_PORT))
+                sender.bind((_LOOPBACK[address_length], 0))
+                sender.sendto(self.payload, (_LOOPBACK[address_length], RENEWAL_PORT))
         except OSError as error:
             return isinstance(error, PermissionError)
         return False

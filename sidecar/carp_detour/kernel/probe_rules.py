@@ -1,8 +1,14 @@
 """Builds the nftables rules that send and answer the detour's probes.
 
-A probe is a ping with extra data, and ``plan/probe_tracker.py`` explains its two types. The rules
-are in the same table as those that forward packets between nodes (``ring_rules.py``), so an
-acknowledged probe proves that the forwarding is in place. This module only builds netlink messages.
+The detour is the program on each node that forwards the packets of open connections to the node
+that knows them. A probe is a ping with extra data. The ordinary type, the *ring probe*, asks
+whether a node takes part in that forwarding. The node's rules acknowledge the probe by rewriting
+its data before the kernel echoes it, and add the node's *claims*: the addresses at which it has
+connections.
+
+The probe rules are in the same table as those that forward packets between nodes
+(``ring_rules.py``), so an acknowledged probe proves that the forwarding is in place. This module
+only builds netlink messages.
 
 The data of a probe is at these byte offsets from the start of the ICMP header:
 
@@ -19,14 +25,17 @@ A *path probe* tests whether the network delivers packets that have a client's s
 leaves this node with a foreign source address, and carries the real one in its data. The receiver
 restores the real source before conntrack sees the packet. Both firewalls therefore see an ordinary
 ping, and only the network in between sees what it will see of a client. The reply is treated in the
-same way. It travels through the network of the clients, because the probe was sent from this node's
-address there.
+same way. The reply travels through the clients' network, because the probe's real source is this
+node's address in that network.
 
-That does not test the firewall of this node, which may drop forwarded packets. Once a second, the
-node therefore sends itself through that firewall a TCP segment that looks like a forwarded packet
-(``firewall_test_segment``). Our first chain adds an entry to the set ``stuck``, and our last chain
-removes it. If the firewall drops the segment in between, the entry stays, and all path probes are
-made to fail.
+A path probe does not test the firewall of this node, which may drop forwarded packets. Once a
+second, the node therefore passes a TCP segment that looks like a forwarded packet through its own
+firewall (``firewall_test_segment``). Our first chain adds an entry to the set ``stuck``, and our
+last chain removes it. If the firewall drops the segment in between, the entry stays, and all path
+probes are made to fail.
+
+In the parameters, ``own`` is the packed InternalIP of this node, and ``sources`` are the addresses
+from which it sends path probes. The sets of the same names hold the same addresses.
 """
 
 __all__ = [
@@ -55,11 +64,13 @@ from carp_detour.plan.probe_tracker import PATH_PROBE, PROBE_ACK, RING_PROBE
 ON_LINK_TTL = 255
 """The TTL of a probe.
 
-One that arrives with less has passed a router and is not acknowledged, because packets cannot be
-forwarded through a router.
+A probe that arrives with a lower TTL has passed a router. It is not acknowledged, because the
+detour can forward packets only to a node on the same link.
 """
 BOTH_WAYS = b"both"
+"""The tag of a path probe. It asks for a reply that has a foreign source address too."""
 HAS_CLAIMS = b"mine"
+"""The tag of a reply into which the receiver has written its claims."""
 _FOREIGN = {4: ip_address("192.0.0.8").packed, 16: ip_address("100::1").packed}
 """The foreign source addresses. No host has them (RFC 7600, RFC 6666)."""
 _SOURCE_AT = 8
@@ -69,6 +80,7 @@ _CLAIMS_AT = 40
 _CHECKSUM_AT = 2
 _REGISTER_BYTES = 16
 _AFTER_TRANSLATION = 200
+"""A chain priority that comes after source NAT."""
 _STUCK_S = 3.0
 _MAX_HEARD = 16_384
 _DISCARD_PORT = 9
@@ -93,16 +105,19 @@ def send_probes(
     The table needs the ``hooks`` and the sets ``own`` and ``sources``. A node that acknowledges a
     probe stays in the set ``heard`` for ``heard_s``.
     """
-    size = len(own)
+    address_length = len(own)
     sources = sorted(sources)
     yield table.set(
-        "heard", ip.VERSIONS[size].address, flags=nft.TIMEOUT | nft.DYNAMIC, size=_MAX_HEARD
+        "heard",
+        ip.VERSIONS[address_length].address,
+        flags=nft.TIMEOUT | nft.DYNAMIC,
+        size=_MAX_HEARD,
     )
     yield table.set("stuck", ip.ETHER_TYPE, flags=nft.TIMEOUT | nft.DYNAMIC, size=16)
     yield from map(table.flush_chain, ("replied", "rehearsing", "calling"))
     yield from _firewall_test_rules(table)
     yield from _sending_rules(table, own, sources)
-    yield from _receiving_rules(table, size, sources, heard_s)
+    yield from _receiving_rules(table, address_length, sources, heard_s)
 
 
 def _firewall_test_rules(table: nft.Table) -> Iterator[bytes]:
@@ -152,17 +167,18 @@ def _sending_rules(table: nft.Table, own: bytes, sources: Iterable[bytes]) -> It
         nft.match(nft.meta(nft.META_L4PROTO), bytes([version.icmp]), nft.NOT_EQUAL),
         ip.ACCEPT,
     )
-    # nft: icmp type echo-request @th,192,32 RING ip saddr @own meta priority set 0:7 accept
+    # nft: icmp type echo-request @th,192,32 RING_PROBE ip saddr @own
+    #      meta priority set 0:7 accept
     yield table.rule(
         "calling", is_request, _has(_TYPE_AT, RING_PROBE), is_from_us, set_high_priority, ip.ACCEPT
     )
-    # nft: icmp type echo-request @th,192,32 TRIAL ip saddr @sources meta protocol @stuck drop
+    # nft: icmp type echo-request @th,192,32 PATH_PROBE ip saddr @sources meta protocol @stuck drop
     yield table.rule("calling", is_path_probe, is_stuck, ip.DROP)
-    # nft: icmp type echo-reply @th,192,32 ANSWER @th,288,32 BOTH_WAYS ip saddr @own meta protocol
-    #      @stuck drop
+    # nft: icmp type echo-reply @th,192,32 PROBE_ACK @th,288,32 BOTH_WAYS ip saddr @own
+    #      meta protocol @stuck drop
     yield table.rule("calling", is_path_probe_reply, is_stuck, ip.DROP)
     for source in sources:
-        # nft: icmp type echo-request @th,192,32 TRIAL ip saddr @sources ip saddr SOURCE
+        # nft: icmp type echo-request @th,192,32 PATH_PROBE ip saddr @sources ip saddr SOURCE
         #      meta priority set 0:7 @th,64,32 set SOURCE ip saddr set 192.0.0.8 accept
         yield table.rule(
             "calling",
@@ -172,20 +188,20 @@ def _sending_rules(table: nft.Table, own: bytes, sources: Iterable[bytes]) -> It
             _hide_source(source),
             ip.ACCEPT,
         )
-    # nft: icmp type echo-reply @th,192,32 ANSWER @th,288,32 BOTH_WAYS ip saddr @own
+    # nft: icmp type echo-reply @th,192,32 PROBE_ACK @th,288,32 BOTH_WAYS ip saddr @own
     #      meta priority set 0:7 @th,64,32 set OWN ip saddr set 192.0.0.8 accept
     yield table.rule(
         "calling", is_path_probe_reply, set_high_priority, _hide_source(own), ip.ACCEPT
     )
-    # nft: icmp type echo-reply @th,192,32 ANSWER ip saddr @own meta priority set 0:7
+    # nft: icmp type echo-reply @th,192,32 PROBE_ACK ip saddr @own meta priority set 0:7
     yield table.rule("calling", is_reply, _has(_TYPE_AT, PROBE_ACK), is_from_us, set_high_priority)
 
 
 def _receiving_rules(
-    table: nft.Table, size: int, sources: Iterable[bytes], heard_s: float
+    table: nft.Table, address_length: int, sources: Iterable[bytes], heard_s: float
 ) -> Iterator[bytes]:
-    version = ip.VERSIONS[size]
-    is_foreign_reply = version.is_icmp(version.echo_reply) + _is_foreign(size)
+    version = ip.VERSIONS[address_length]
+    is_foreign_reply = version.is_icmp(version.echo_reply) + _is_foreign(address_length)
     for source in sources:
         # nft: icmp type echo-reply ip saddr 192.0.0.8 ip daddr SOURCE @nh,96,64 set @th,64,64 ip
         #      daddr set SOURCE
@@ -203,7 +219,8 @@ def _receiving_rules(
         + version.destination()
         + nft.lookup("own")
     )
-    # nft: meta l4proto icmp @th,192,32 ANSWER ip daddr @own update @heard { ip saddr timeout TIME }
+    # nft: meta l4proto icmp @th,192,32 PROBE_ACK ip daddr @own
+    #      update @heard { ip saddr timeout TIME }
     yield table.rule("replied", is_acknowledged, version.source(), ip.add_to_set("heard", heard_s))
 
 
@@ -226,21 +243,21 @@ def answer_probes(
     The table needs the ``hooks``, and a set ``own`` with the address of this node. ``is_strict``
     says whether the uplink has a strict ``rp_filter``.
     """
-    size = len(own)
-    version = ip.VERSIONS[size]
+    address_length = len(own)
+    version = ip.VERSIONS[address_length]
     is_probe = (
         version.is_icmp(version.echo_request)
         + version.has_ttl(ON_LINK_TTL)
         + version.destination()
         + nft.lookup("own")
     )
-    is_path_probe = is_probe + _has(_TYPE_AT, PATH_PROBE) + _is_foreign(size)
+    is_path_probe = is_probe + _has(_TYPE_AT, PATH_PROBE) + _is_foreign(address_length)
     acknowledge = _write(_TYPE_AT, PROBE_ACK)
 
     # The acknowledgement is written first, because the rule stops at the end of a shorter probe of
     # version 0.2.0.
-    # nft: icmp type echo-request ip ttl 255 ip daddr @own @th,192,32 RING
-    #      @th,192,32 set ANSWER @th,288,32 set HAS_CLAIMS @th,PLACE,128 set CLAIMS ...
+    # nft: icmp type echo-request ip ttl 255 ip daddr @own @th,192,32 RING_PROBE
+    #      @th,192,32 set PROBE_ACK @th,288,32 set HAS_CLAIMS @th,PLACE,128 set CLAIMS ...
     yield table.rule(
         "called",
         is_probe,
@@ -250,10 +267,11 @@ def answer_probes(
         _write(_CLAIMS_AT, encode(claims)),
     )
     if is_strict:
-        # The kernel would check only the restored source of the probe, but would drop the packets
-        # of all remote clients. This rule makes the probe fail as they would.
-        # nft: icmp type echo-request ip ttl 255 ip daddr @own @th,192,32 TRIAL ip saddr 192.0.0.8
-        #      fib saddr oif != 0 fib saddr . iif oif 0 drop
+        # A strict rp_filter may drop the forwarded packets of remote clients. It would pass the
+        # probe, because it sees only the restored source. This rule applies the same check to the
+        # foreign source, so that the probe fails too.
+        # nft: icmp type echo-request ip ttl 255 ip daddr @own @th,192,32 PATH_PROBE
+        #      ip saddr 192.0.0.8 fib saddr oif != 0 fib saddr . iif oif 0 drop
         yield table.rule(
             "called",
             is_path_probe,
@@ -261,8 +279,8 @@ def answer_probes(
             ip.has_route(ip.FIB_SOURCE | ip.FIB_IIF, exists=False),
             ip.DROP,
         )
-    # nft: icmp type echo-request ip ttl 255 ip daddr @own @th,192,32 TRIAL ip saddr 192.0.0.8
-    #      @nh,96,64 set @th,64,64 ip daddr set OWN @th,192,32 set ANSWER
+    # nft: icmp type echo-request ip ttl 255 ip daddr @own @th,192,32 PATH_PROBE
+    #      ip saddr 192.0.0.8 @nh,96,64 set @th,64,64 ip daddr set OWN @th,192,32 set PROBE_ACK
     yield table.rule("called", is_path_probe, _restore_source(own), acknowledge)
 
 
@@ -270,17 +288,17 @@ def _has(offset: int, data: bytes) -> bytes:
     return nft.match(nft.payload(nft.TRANSPORT_HEADER, offset, len(data)), data)
 
 
-def _is_foreign(size: int) -> bytes:
-    return nft.match(ip.VERSIONS[size].source(), _FOREIGN[size])
+def _is_foreign(address_length: int) -> bytes:
+    return nft.match(ip.VERSIONS[address_length].source(), _FOREIGN[address_length])
 
 
 def _hide_source(source: bytes) -> bytes:
-    size = len(source)
+    address_length = len(source)
     return (
         ip.constant(source)
-        + _store(_SOURCE_AT, size)
-        + ip.constant(_FOREIGN[size])
-        + ip.VERSIONS[size].store_source()
+        + _store(_SOURCE_AT, address_length)
+        + ip.constant(_FOREIGN[address_length])
+        + ip.VERSIONS[address_length].store_source()
     )
 
 
@@ -291,15 +309,17 @@ def _restore_source(destination: bytes) -> bytes:
     do not write half of an address. The copy is therefore four bytes too long, and the
     ``destination`` that follows in the header is written again.
     """
-    size = len(destination)
-    version = ip.VERSIONS[size]
+    address_length = len(destination)
+    version = ip.VERSIONS[address_length]
     store = partial(
         ip.store, nft.NETWORK_HEADER, checksum_at=version.checksum_at, in_pseudo_header=True
     )
-    copy = nft.payload(nft.TRANSPORT_HEADER, _SOURCE_AT, size + 4) + store(
-        version.source_at, size + 4
+    copy = nft.payload(nft.TRANSPORT_HEADER, _SOURCE_AT, address_length + 4) + store(
+        version.source_at, address_length + 4
     )
-    return copy + ip.constant(destination) + store(version.source_at + size, size)
+    return (
+        copy + ip.constant(destination) + store(version.source_at + address_length, address_length)
+    )
 
 
 def _write(offset: int, data: bytes) -> bytes:
@@ -318,5 +338,5 @@ def _write(offset: int, data: bytes) -> bytes:
     )
 
 
-def _store(offset: int, size: int) -> bytes:
-    return ip.store(nft.TRANSPORT_HEADER, offset, size, checksum_at=_CHECKSUM_AT)
+def _store(offset: int, address_length: int) -> bytes:
+    return ip.store(nft.TRANSPORT_HEADER, offset, address_length, checksum_at=_CHECKSUM_AT)

@@ -1,7 +1,20 @@
 """The sockets with which the detour probes other hosts. No call in this module blocks.
 
-``Pings`` sends the regular pings. ``NeighborProbes`` checks by other means whether a host that
+The detour is the program on each node that routes connections around dead hosts, and forwards open
+connections to the node that knows them. Its pings serve both purposes. Any reply shows that the
+host is alive. If the host runs a detour too, its nftables rules also rewrite the data of the ping
+before the kernel echoes it: they *acknowledge* the probe, and add the host's *claims*, the virtual
+IPs at which it has connections.
+
+There are two probe types. ``RING_PROBE`` is the ordinary ping. ``PATH_PROBE`` leaves with a foreign
+source address, to test whether the network would deliver a client's forwarded packet. Its tag
+``BOTH_WAYS`` asks for the same test on the way back.
+
+``Pings`` sends both types. ``NeighborProbes`` checks by other means whether a host that
 ignores pings is still alive.
+
+Functions whose names end in ``_untrusted`` parse bytes from the network, and skip malformed
+packets.
 """
 
 __all__ = ["NeighborProbes", "Pings", "Reply"]
@@ -41,7 +54,11 @@ _SOL_RAW = 255
 _ICMP_FILTER = 1
 _ETH_P_ARP = 0x0806
 _BUFFER_BYTES = 4 << 20
-"""Pings to a dead host stay in the send buffer for 3 s, and must leave room for the others."""
+"""The size of each socket buffer.
+
+A ping to a dead host stays in the send buffer for 3 s, while the kernel tries to resolve the host's
+MAC. The buffer must still have room for the pings to all other hosts.
+"""
 _MAX_PACKETS_PER_READ = 8192
 
 
@@ -49,10 +66,11 @@ class Reply(NamedTuple):
     """The reply to a ping."""
 
     call: Probe
-    """The probe that it answers."""
+    """The probe to which this is the reply."""
     is_answered: bool
-    """Whether the nftables rules of a detour have acknowledged the probe."""
+    """Whether the other host has acknowledged the probe, which shows that it runs a detour."""
     claims: claims.Claims
+    """The claims in the reply, or ``EVERYTHING`` (all addresses) if the reply has none."""
 
 
 class Pings:
@@ -60,7 +78,7 @@ class Pings:
 
     def __init__(self) -> None:
         self._sockets: dict[tuple[socket.AddressFamily, str], socket.socket] = {}
-        """By address family and source address."""
+        """The open sockets, by address family and source address."""
         self._requests: dict[Probe, tuple[socket.socket, bytes]] = {}
         self._probes_by_token: dict[bytes, Probe] = {}
         self._sources: list[str] = []
@@ -68,7 +86,8 @@ class Pings:
         """Why some host cannot be pinged. It is empty if all can."""
 
     def send_from(self, sources: list[str]) -> None:
-        """Use these source addresses, by which the rules of all detours know this node.
+        """Send from these addresses, the InternalIPs by which the nftables rules identify this
+        node.
 
         The kernel might otherwise choose a temporary address.
         """
@@ -130,20 +149,20 @@ class Pings:
 
     def _prepare(self, probe: Probe) -> tuple[socket.socket, bytes]:
         family = _family(probe.address)
-        # This validates the address. A Node may have any text there, and sendto would look it up in
-        # DNS.
+        # This validates the address. A Node object may list any text as its address, and sendto
+        # would look that text up in DNS.
         socket.inet_pton(family, probe.address)
         if (family, probe.source) not in self._sockets:
             self._sockets[family, probe.source] = self._open(family, probe.source)
-        kind = _ECHO_REQUEST6 if family == socket.AF_INET6 else _ECHO_REQUEST4
+        icmp_type = _ECHO_REQUEST6 if family == socket.AF_INET6 else _ECHO_REQUEST4
         token = os.urandom(_TOKEN_BYTES)
         data = token, probe.word, token, BOTH_WAYS if probe.word == PATH_PROBE else b"", b""
         # For IPv6, the kernel replaces this checksum with one that covers the pseudo header.
-        echo_checksum = checksum(_ECHO.pack(kind, 0, *data))
+        echo_checksum = checksum(_ECHO.pack(icmp_type, 0, *data))
         self._probes_by_token[token] = probe
         self._requests[probe] = (
             self._sockets[family, probe.source],
-            _ECHO.pack(kind, echo_checksum, *data),
+            _ECHO.pack(icmp_type, echo_checksum, *data),
         )
         return self._requests[probe]
 
@@ -154,12 +173,12 @@ class Pings:
             )
             if source:
                 sock.bind((source, 0))
-            for own in () if source else self._sources:
-                # This fails for an address of the other family, and for one that only a NAT router
-                # has.
+            for own_address in () if source else self._sources:
+                # This fails for an address of the other family. It also fails if the Node lists an
+                # address that belongs to a NAT router and not to this host.
                 with contextlib.suppress(OSError):
-                    socket.inet_pton(family, own)
-                    sock.bind((own, 0))
+                    socket.inet_pton(family, own_address)
+                    sock.bind((own_address, 0))
             on_error.pop_all()
         return sock
 
@@ -167,9 +186,10 @@ class Pings:
 class NeighborProbes:
     """Checks whether hosts that ignore pings are alive.
 
-    ARP and neighbor discovery pass every firewall, but no router. A host behind a router gets a TCP
-    connection attempt at the port of its kubelet instead. Some switches shut down a port that sends
-    many ARP requests, so these probes are not sent to hosts that answer pings.
+    Firewalls do not block ARP and neighbor discovery, but these protocols do not cross routers. A
+    host behind a router gets a TCP connection attempt at the port of its kubelet instead. Some
+    switches shut down a port that sends many ARP requests, so these probes are not sent to hosts
+    that answer pings.
     """
 
     def __init__(self) -> None:
@@ -247,7 +267,10 @@ class NeighborProbes:
         """Send a neighbor solicitation, and return whether the host is in a local subnet."""
         target = socket.inet_pton(socket.AF_INET6, address)
         subnets = ((int(row[0], 16), int(row[2], 16)) for row in _read_table("/proc/net/if_inet6"))
-        if all((own ^ int.from_bytes(target)) >> (128 - length) for own, length in subnets):
+        if all(
+            (own_address ^ int.from_bytes(target)) >> (128 - length)
+            for own_address, length in subnets
+        ):
             return False
         if self._discovery_socket is None:
             self._discovery_socket = _icmp_socket(socket.AF_INET6, _NEIGHBOR_ADVERTISEMENT)
@@ -290,15 +313,15 @@ def _icmp_socket(family: socket.AddressFamily, received: int) -> socket.socket:
 
     The socket's filter has a bit set for each type that it blocks.
     """
-    words = [0xFFFFFFFF] * 8
-    words[received // 32] ^= 1 << received % 32
+    filter_words = [0xFFFFFFFF] * 8
+    filter_words[received // 32] ^= 1 << received % 32
     if family == socket.AF_INET:
         sock = socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_ICMP)
-        sock.setsockopt(_SOL_RAW, _ICMP_FILTER, struct.pack("=I", words[0]))
+        sock.setsockopt(_SOL_RAW, _ICMP_FILTER, struct.pack("=I", filter_words[0]))
         sock.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, ON_LINK_TTL)
     else:
         sock = socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_ICMPV6)
-        sock.setsockopt(socket.IPPROTO_ICMPV6, _ICMP_FILTER, struct.pack("=8I", *words))
+        sock.setsockopt(socket.IPPROTO_ICMPV6, _ICMP_FILTER, struct.pack("=8I", *filter_words))
         # Neighbor discovery requires this hop limit too.
         sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_UNICAST_HOPS, ON_LINK_TTL)
     enlarge_buffers(sock, receive=_BUFFER_BYTES, send=_BUFFER_BYTES)

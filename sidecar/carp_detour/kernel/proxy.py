@@ -1,7 +1,8 @@
 """Checks whether kube-proxy runs on this node in a mode that the detour supports.
 
-All rules of the detour rely on Services being translated by NAT with conntrack, which kube-proxy
-does in its modes nftables and iptables.
+The detour is the program that routes the connections of Services around dead hosts. All its rules
+rely on Services being translated by NAT with conntrack, which kube-proxy does in its modes
+``nftables`` and ``iptables``.
 """
 
 __all__ = ["unsupported_reason"]
@@ -24,7 +25,7 @@ def unsupported_reason(netfilter: Netfilter) -> str:
     """
     if _exists(netfilter, _GETTABLE, text(TABLE_NAME, "kube-proxy")):
         return ""
-    # The mode IPVS also has the chain KUBE-SERVICES, so it is checked first.
+    # IPVS mode also creates the chain KUBE-SERVICES, so IPVS has to be ruled out first.
     if _has_device("kube-ipvs0"):
         return f"kube-proxy uses IPVS on this node; {_NEEDED}"
     if (

@@ -1,9 +1,12 @@
 """Finds out whether the rules of kube-proxy still send connections to certain pods.
 
+While kube-proxy may choose a pod on a dead host, the detour (this program) does the DNAT for that
+pod's Service itself. It uses this module to learn when it can stop.
+
 The layout of the rules depends on the mode and the version of kube-proxy. But in every layout, the
 address of a pod appears as raw bytes at an offset that is a multiple of four. This module therefore
-searches for those bytes and parses nothing. An accidental match only makes the detour translate for
-longer than necessary.
+searches for those bytes and parses nothing. An accidental match only makes the detour do the DNAT
+for longer than necessary.
 """
 
 __all__ = ["pods_in_rules"]
@@ -21,7 +24,10 @@ _GETSET = 10
 _TABLES = ("kube-proxy", "nat")
 """The tables of kube-proxy's modes nftables and iptables."""
 _CHUNK_BYTES = 1 << 16
-"""The prober thread cannot run while Python searches one chunk, so chunks are kept small."""
+"""How much of an iptables-legacy table is searched at once.
+
+The thread that pings the other nodes cannot run during a search, so chunks are kept small.
+"""
 
 
 def pods_in_rules(netfilter: Netfilter, pods: frozenset[bytes]) -> frozenset[bytes]:
@@ -30,11 +36,13 @@ def pods_in_rules(netfilter: Netfilter, pods: frozenset[bytes]) -> frozenset[byt
     This can take seconds in a large cluster. Raises OSError.
     """
     found = set[bytes]()
-    for size, family in ((4, nft.IPV4), (16, nft.IPV6)):
-        endings = {int.from_bytes(pod[-4:], sys.byteorder) for pod in pods if len(pod) == size}
-        for chunk in _rule_chunks(netfilter, family) if endings else ():
-            if not endings.isdisjoint(memoryview(chunk).cast("I")):
-                found.update(pod for pod in pods if len(pod) == size and pod in chunk)
+    for address_length, family in ((4, nft.IPV4), (16, nft.IPV6)):
+        last_words = {
+            int.from_bytes(pod[-4:], sys.byteorder) for pod in pods if len(pod) == address_length
+        }
+        for chunk in _rule_chunks(netfilter, family) if last_words else ():
+            if not last_words.isdisjoint(memoryview(chunk).cast("I")):
+                found.update(pod for pod in pods if len(pod) == address_length and pod in chunk)
     return frozenset(found)
 
 

@@ -1,12 +1,13 @@
 """Builds the nftables rules that forward a packet to the node that knows its connection.
 
 Only the node that received the SYN of a connection knows its pod. After a virtual IP has moved,
-another node receives the later packets, and has no conntrack entry for them. It then starts a
-*round*: the packet visits the *claimants* of its address, the nodes that report connections of it
-(``plan/ring.py``), from the lowest InternalIP to the highest. The node with the entry treats the
-packet as if it still had the address, and answers the client directly. If no node has an entry, the
-packet returns to the master, which does what it would have done without these rules. The rules are
-in place before any move, so a handover needs no preparation.
+another node receives the later packets, and has no conntrack entry for them. That node, the new
+*master*, then starts a *round*: the packet visits the *claimants* of its address, the nodes that
+report open connections at that address (``plan/ring.py``), from the lowest InternalIP to the
+highest. The node with the entry treats the packet as if it still had the address, and answers the
+client directly. If no node has an entry, the packet returns to the master, which does what it would
+have done without these rules. The rules are in place before any move, so a handover needs no
+preparation.
 
 Each node forwards a packet only to a higher address. A round therefore always ends, and it misses
 no claimant that all nodes agree on, even while they disagree about others.
@@ -15,10 +16,10 @@ The TTL records how far a packet has got. Clients start with 64, 128 or 255, so 
 outside the ranges that are used here:
 
     234 and more, 33 to 128   from a client
-    233                       forwarded by ``slot_rules.py``; a round may begin here
+    233                       load-balanced by the master (``slot_rules.py``); a round may begin
     232                       in a round
-    129 to 231                in a round that has met version 0.2.0; it wraps around, and
-                              counts down to 132
+    129 to 231                in a round that has passed a node with version 0.2.0;
+                              it wraps around, and counts down to 132
     25 to 32                  unknown to all nodes, and on its way back to the master
     24 and less               sent by version 0.2.0 in case we know it; never reset
 
@@ -27,6 +28,12 @@ through its NIC, so it passes every filter there. A SYN is never forwarded. Nor 
 local pod, because its copy would bypass the pod's NetworkPolicies.
 
 This module only builds netlink messages.
+
+Terms: The *ring* is the set of nodes that take part in this forwarding. The *detour* is the program
+that writes these rules on each node, and probes the other nodes with pings. A *lease* is a timeout
+that switches rules off unless the detour renews it. The *uplink* is the device with the node's
+InternalIP. ``TABLES``, ``LEASES`` and ``AWAITING`` are indexed by the length of an address in
+bytes.
 """
 
 __all__ = ["AWAITING", "LEASES", "LEASE_S", "RETURN_TTL", "ROUND_TTLS", "TABLES", "build", "listen"]
@@ -49,14 +56,17 @@ TABLES = {
     size: nft.Table(version.family, "kubecarp-older") for size, version in ip.VERSIONS.items()
 }
 LEASE_S = 600
-"""How long the rules work without the process. The next pod may have to pull its image."""
+"""How long the rules keep working after the detour has exited.
+
+This is long, because the pod that replaces it may have to pull its image.
+"""
 LEASES = {size: Lease(table, "lease", LEASE_S, b"carp-rng") for size, table in TABLES.items()}
 _MIN_HEARD_S = 2.0
 _HEARD_S_PER_NODE = 0.1
-"""The kernel skips a claimant that has not acknowledged a probe for this long, even while no detour
-runs here.
+"""How long the rules keep forwarding to a claimant after its last acknowledged probe, per node.
 
-The time grows with the cluster, because each node is then probed less often.
+The time is at least ``_MIN_HEARD_S``. It grows with the cluster, because each node is then probed
+less often. The kernel enforces it even while no detour runs here.
 """
 _MAX_SKIPPED_CLAIMANTS = 3
 """How many claimants in each direction the rules try."""
@@ -69,11 +79,19 @@ It is short, so that packets are not dropped for long if the process hangs.
 _ROUND_TTL = 232
 _LAST_COUNTED_TTL = 132
 ROUND_TTLS = range(_LAST_COUNTED_TTL - 3, _ROUND_TTL + 1)
-"""The low end leaves room for a neighbor that has just lost its rules, and routes the packet."""
+"""The TTLs that a packet can have during a round.
+
+The range extends three below the end of the countdown, because a node that has just lost its rules
+routes the packet normally, which lowers the TTL further.
+"""
 _OWNER_TTL = _ROUND_TTL + 1
+"""The TTL of a packet that the master has load-balanced to this node."""
 _CLIENT_TTL = _ROUND_TTL + 2
+"""The lowest of the high TTLs that identify a packet as coming straight from a client."""
 RETURN_TTL = 32
+"""The TTL of a packet that no node knows, on its way back to the master."""
 _QUIET_TTL = 24
+"""The highest TTL of a packet that version 0.2.0 has sent in case this node knows it."""
 _AFTER_CONNTRACK = -160  # This is still before all NAT chains.
 
 # linux/netfilter/nf_tables.h
@@ -94,11 +112,11 @@ def listen(ring: Ring) -> list[bytes]:
 
     All other rules, such as those of the previous pod, stay as they are.
     """
-    size = len(ring.own)
-    table = TABLES[size]
+    address_length = len(ring.own)
+    table = TABLES[address_length]
     messages = [table.create(), *probe_rules.hooks(table)]
-    messages += _address_set(table, size, "own", [ring.own])
-    messages += _address_set(table, size, "sources", ring.sources)
+    messages += _address_set(table, address_length, "own", [ring.own])
+    messages += _address_set(table, address_length, "sources", ring.sources)
     messages += probe_rules.send_probes(
         table, ring.own, ring.sources, max(_MIN_HEARD_S, _HEARD_S_PER_NODE * ring.nodes)
     )
@@ -113,9 +131,9 @@ def build(
     The base chain is flushed and not deleted, so that no packet can slip through between the old
     rules and the new ones.
     """
-    size = len(ring.own)
-    table = TABLES[size]
-    version = ip.VERSIONS[size]
+    address_length = len(ring.own)
+    table = TABLES[address_length]
+    version = ip.VERSIONS[address_length]
     messages = [
         table.create(),
         table.flush_rules(),
@@ -123,13 +141,13 @@ def build(
         table.base_chain("received", nft.PRE_ROUTING, _AFTER_CONNTRACK),
     ]
     messages += map(table.chain, ("service", "unknown", "virtual", "nowhere", "given-up"))
-    messages += _address_set(table, size, "services", ring.services)
-    messages += _address_set(table, size, "routed", ring.routed)
-    messages += _address_set(table, size, "awaited", ring.awaited)
-    for lease in (LEASES[size], AWAITING[size]):
-        messages += lease.create() + lease.grant([size])
+    messages += _address_set(table, address_length, "services", ring.services)
+    messages += _address_set(table, address_length, "routed", ring.routed)
+    messages += _address_set(table, address_length, "awaited", ring.awaited)
+    for lease in (LEASES[address_length], AWAITING[address_length]):
+        messages += lease.create() + lease.grant([address_length])
     # nft: meta protocol != @lease accept
-    messages.append(table.rule("called", LEASES[size].holds(inverted=True), ip.ACCEPT))
+    messages.append(table.rule("called", LEASES[address_length].holds(inverted=True), ip.ACCEPT))
     messages += probe_rules.answer_probes(
         table, ring.own, is_strict=uplink.is_strict, claims=claims
     )
@@ -142,11 +160,11 @@ def build(
 
 
 def _address_set(
-    table: nft.Table, size: int, name: str, addresses: Iterable[bytes]
+    table: nft.Table, address_length: int, name: str, addresses: Iterable[bytes]
 ) -> Iterator[bytes]:
     # No element has a timeout. But the set survives upgrades and rollbacks, so its flags cannot
     # change.
-    yield table.set(name, ip.VERSIONS[size].address, flags=nft.TIMEOUT)
+    yield table.set(name, ip.VERSIONS[address_length].address, flags=nft.TIMEOUT)
     yield table.flush_set(name)
     yield from table.elements(name, [nft.element(address) for address in sorted(addresses)])
 
@@ -222,7 +240,8 @@ def _continue_round(table: nft.Table, version: ip.Version, *, picks_up: bool) ->
     yield table.rule("unknown", version.has_ttl(RETURN_TTL, ip.AT_MOST), nft.goto("given-up"))
     if picks_up:
         # With ``nf_conntrack_tcp_loose``, a data packet of an unknown connection counts as new. An
-        # invalid one is therefore a bad packet of a known connection, which the master would reset.
+        # invalid data packet is therefore a bad packet of a known connection, which the master
+        # would reset.
         is_data = ip.is_protocol(socket.IPPROTO_TCP) + ip.has_tcp_flags(
             ip.FIN | ip.RST, any_of_them=False
         )
@@ -334,7 +353,7 @@ def _try_hops(
     for node in path.following:
         # nft: jump hop-N
         yield table.rule(chain, ip.jump(hops[node]))
-    # A round that has met version 0.2.0 may have begun anywhere, so it wraps around.
+    # A round that has passed a node with version 0.2.0 may have begun anywhere, so it wraps around.
     for node in path.lowest:
         # nft: ip ttl < 232 jump hop-N
         yield table.rule(chain, version.has_ttl(_ROUND_TTL, ip.LESS), ip.jump(hops[node]))

@@ -1,7 +1,8 @@
 """Sends single TCP segments through a raw socket, outside of any connection of this node.
 
-The detour uses them to wake waiting clients (``tickles.py``) and to test the node's firewall
-(``probe_rules.py``).
+The detour, the program that keeps the connections of Services working, uses them to provoke a
+packet from a waiting client so that it can be reset (``tickles.py``) and to test the node's
+firewall (``probe_rules.py``).
 """
 
 __all__ = ["BEFORE_CONNTRACK", "Segment", "is_ours", "send", "untrack"]
@@ -19,13 +20,17 @@ from carp_detour.kernel import ip_rules as ip
 from carp_protocol.packet import checksum
 
 BEFORE_CONNTRACK = -310
+"""A chain priority that comes before connection tracking."""
 _PRIORITY = struct.pack("=I", 0xCA7B0000)
-"""Our rules recognize the segments by this socket priority.
+"""The socket priority by which our nftables rules recognize the segments.
 
-Unlike a mark, it does not affect routing.
+Unlike a packet mark, it does not affect routing.
 """
 _BUFFER_BYTES = 16 << 20
-"""Thousands of segments may be queued for the NIC at once."""
+"""The size of the send buffer.
+
+Thousands of segments may be queued for the NIC at once.
+"""
 _TCP = struct.Struct("!HHIIBBHH2x")  # ports, sequence numbers, length, flags, window, checksum
 _IPV4 = struct.Struct("!B7xBB2x4s4s")  # The kernel fills in the length and the checksum.
 _IPV6 = struct.Struct("!B3xHBB16s16s")

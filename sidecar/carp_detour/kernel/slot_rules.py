@@ -1,25 +1,34 @@
 """Builds the nftables rules with which a master distributes its clients over several nodes.
 
-The rules hash each client to a *slot*, and forward its packets to the node that owns the slot
-(``plan/slots.py``). The owner receives a packet with unchanged addresses, so its kube-proxy, its
-NetworkPolicies and its firewall treat the packet as if that node were master. It answers the client
-directly.
+The master is the node that has a virtual IP, and so receives all its packets. The rules hash each
+client to a *slot*, and forward its packets to the node that owns the slot (``plan/slots.py``). The
+owner receives a packet with unchanged addresses, so its kube-proxy, its NetworkPolicies and its
+firewall treat the packet as if that node were master. The owner answers the client directly.
+nftables forwards a packet by sending a copy to the owner and dropping the original.
 
-Every member has the rules, but they match only if the device on which a packet arrives has the
-destination address. A failover therefore needs no change of rules, and packets from pods or from
-the node itself are never forwarded.
+Every member of the CARP group has the rules, but they take effect only on the master: they match
+only if the destination address is assigned to the device on which the packet arrives. A failover
+therefore needs no change of rules, and packets from pods or from the node itself are never
+forwarded.
 
-The rules run after conntrack, which solves three problems. Fragments have been reassembled, so
-every packet has a port. A connection that the master knows stays on the master. And if a slot has
-moved, so that its owner does not know a connection, the packet goes on to the rules in
-``ring_rules.py``, which find the right node. The same happens to ICMP errors. A forwarded packet
-has a special TTL, so a second master never forwards it back, whatever its own table says.
+The rules run after conntrack. Fragments have therefore been reassembled, so every packet has a
+port, and a connection that the master already tracks stays on the master.
+
+After a slot has moved, its new owner receives packets of connections that it does not know. The
+rules in ``ring_rules.py`` then pass such a packet from node to node (around the *ring*) until one
+node recognizes it. ICMP errors find their node in the same way. Packets that are forwarded between
+nodes have reserved TTLs, so a second master never forwards them back.
 
 All addresses with the same owners share a chain. The chain has a map from slots to nodes, without
-the slots of this node. If the kernel has to copy with ``TEE``, the map leads to one chain for each
-owner instead.
+the slots of this node. A kernel without the ``dup`` expression copies packets with the iptables
+target ``TEE``, whose destination is fixed in the rule. There the map leads to one *gateway chain*
+for each owner instead.
 
 This module only builds netlink messages.
+
+A *frontend* is the address, protocol and port of a Service. The *lease* is a timeout that switches
+the rules off unless this process renews it. The parameter ``size`` and the keys of ``TABLES`` and
+``LEASES`` select IPv4 or IPv6 by the length of an address in bytes, 4 or 16.
 """
 
 __all__ = [
@@ -51,15 +60,18 @@ TABLES = {
     size: nft.Table(version.family, "kubecarp-slots") for size, version in ip.VERSIONS.items()
 }
 LEASE_S = 5.0
-"""If the process hung, a dead node would keep its slots.
+"""How long the rules keep working after the last renewal. After that, the master serves alone.
 
-After this time the master serves alone.
+Without this limit, the master would keep forwarding to a dead node while this process hangs.
 """
 RENEWAL = b"kubecarp"
+"""The payload of the local UDP datagram that renews the lease (``leases.py``)."""
 LEASES = {size: Lease(table, "lease", LEASE_S, RENEWAL) for size, table in TABLES.items()}
 
 _FORWARDED_TTL = ROUND_TTLS.stop
+"""The TTL with which a forwarded packet arrives at the owner of its slot."""
 _BEFORE_RING = -165
+"""The priority of our chain: after conntrack, and just before the chain of ``ring_rules.py``."""
 _SEED = 0xCA7B
 """A fixed seed, so that all nodes hash a client to the same slot."""
 
@@ -98,6 +110,7 @@ def _received(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
     )
     # nft: ct status confirmed accept
     yield table.rule("unknown", ip.is_confirmed(), ip.ACCEPT)
+    # The next two rules skip packets that another node has forwarded, as their TTL shows.
     # nft: ip ttl <= 32 accept
     yield table.rule("unknown", version.has_ttl(RETURN_TTL, ip.AT_MOST), ip.ACCEPT)
     # nft: ip ttl > 128 ip ttl <= 233 accept
@@ -124,7 +137,7 @@ def add_chain(
     table = TABLES[size]
     version = ip.VERSIONS[size]
     yield table.chain(chain)
-    # The copy lowers the TTL by one.
+    # Sending the copy lowers its TTL by one, so the TTL is set one higher.
     # nft: ip ttl set 234
     yield table.rule(chain, version.set_ttl(_FORWARDED_TTL + 1))
     forwarded = {
@@ -167,22 +180,25 @@ def _element_to_gateway(slot: int, node: bytes) -> bytes:
 
 
 @cache
-def _element_starts(size: int) -> list[bytes]:
+def _element_starts(address_length: int) -> list[bytes]:
     """Return the encoded element of each slot, without the node's address at its end.
 
     This is cached, because the death of one node can change hundreds of maps.
     """
-    return [nft.element(struct.pack("=I", slot), bytes(size))[:-size] for slot in range(SLOTS)]
+    return [
+        nft.element(struct.pack("=I", slot), bytes(address_length))[:-address_length]
+        for slot in range(SLOTS)
+    ]
 
 
 def _hash_to_slot(version: ip.Version, *, by_address: bool) -> bytes:
     client = version.source()
-    size = version.address.size
+    key_length = version.address.size
     if not by_address:
         _, port = nft.registers(version.address, nft.PORT)
         client += ip.load_port(ip.SOURCE_PORT_AT, port)
-        size = version.address.then(nft.PORT).size
-    return client + ip.hashed(size, modulus=SLOTS, seed=_SEED)
+        key_length = version.address.then(nft.PORT).size
+    return client + ip.hashed(key_length, modulus=SLOTS, seed=_SEED)
 
 
 def set_frontends(size: int, chains: Mapping[FrontendKey, str]) -> list[bytes]:

@@ -1,9 +1,12 @@
-"""Wakes TCP clients that are waiting for an answer which will never come.
+"""Wakes TCP clients that are waiting for an answer which will never come, as their pod is dead.
 
 A client gets a reset only in reply to a packet of its own. A client that has sent its request
 retransmits it after ever longer pauses, or not at all if the request was acknowledged. We therefore
 send it a *tickle*: an empty segment with an old sequence number, like a keep-alive. TCP replies to
 that at once, and the reply gets the reset. A tickle does no harm to a healthy connection.
+
+nftables rules (``waiting_rules.py``) record which clients are waiting, and send the reset. The
+parameter ``size`` selects IPv4 or IPv6 by the length of an address in bytes, 4 or 16.
 """
 
 __all__ = ["elements", "waiting_clients", "wake"]
@@ -21,8 +24,8 @@ from carp_detour.kernel.segments import Segment
 _REPEAT_S = 0.6
 """Each tickle is repeated after this time.
 
-The first one may be lost, or come before another node is ready to reset. Linux replies to only one
-such segment in half a second.
+The first tickle may be lost, or come before another node is ready to reset the client. An earlier
+repetition would be useless, because Linux replies to only one such segment in half a second.
 """
 
 _PORTS = struct.Struct("!H2xH2x")
@@ -59,10 +62,10 @@ def wake(size: int, tickles: list[Segment]) -> None:
     repetition.start()
 
 
-def _repeat(size: int, tickles: list[Segment]) -> None:
-    # The first tickles have been sent, so a lasting error has been reported already.
+def _repeat(address_length: int, tickles: list[Segment]) -> None:
+    # Errors are ignored, because a permanent one would have been raised by the first attempt.
     with contextlib.suppress(OSError):
-        segments.send(size, tickles)
+        segments.send(address_length, tickles)
 
 
 def elements(netfilter: Netfilter, size: int, name: str) -> dict[bytes, bytes]:

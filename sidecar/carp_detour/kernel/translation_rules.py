@@ -1,10 +1,12 @@
 """Builds the nftables table that translates (DNAT) new connections of Services to living pods.
 
-The table's nat chains run just before those of kube-proxy. The kernel stops at the first chain that
-translates, so kube-proxy gets whatever we do not match, such as a client outside the allowed source
-ranges. In both cases the packet then passes the same filters, so NetworkPolicies still apply. Only
-the first packet of a connection traverses a nat chain. The others follow conntrack, so open
-connections need neither the table nor its lease (``leases.py``).
+The table exists while kube-proxy may still choose pods on a dead host. Its nat chains run just
+before those of kube-proxy. The kernel stops at the first chain that translates, so kube-proxy gets
+whatever we do not match, such as a client outside the allowed source ranges. In both cases the
+packet then passes the same filters, so NetworkPolicies still apply. Only the first packet of a
+connection traverses a nat chain. The others follow conntrack, so open connections need neither the
+table nor its *lease*, the timeout that switches the rules off unless this process renews it
+(``leases.py``).
 
 A *frontend* is one port at one address of a Service, and its key is ``address . protocol . port``.
 IPv4 has these sets and maps of keys, and IPv6 has their counterparts:
@@ -37,8 +39,11 @@ from carp_detour.kernel.leases import Lease
 TABLE = nft.Table(nft.INET, "kubecarp-pods")
 LEASE_S = 5.0
 _BEFORE_PROXY = -110
+"""The priority of our DNAT chains, just before those of kube-proxy."""
 _AFTER_PROXY = 110
+"""The priority of our masquerading chain, just after that of kube-proxy."""
 POD_LINKS = (b"veth", b"bridge", b"netkit", b"openvswitch")
+"""The kinds of network device on which the packets of local pods arrive."""
 _PORT = struct.Struct("!H2x")
 _NUMBER = struct.Struct("=I")
 
@@ -188,7 +193,7 @@ def _hooks(*, cluster_ips: bool) -> Iterator[bytes]:
         yield TABLE.rule("sent", goto("internal"))
         # Only kube-proxy knows whether to masquerade a client that another host has routed to a
         # ClusterIP. We therefore translate only the packets of local pods, which arrive on a
-        # virtual link other than the uplink.
+        # virtual device other than the one with the route to the ClusterIP.
         # nft: fib daddr . iif oif != 0 accept
         yield TABLE.rule("received", ip.has_route(ip.FIB_DESTINATION | ip.FIB_IIF), ip.ACCEPT)
         for kind in POD_LINKS:
@@ -213,13 +218,15 @@ def _pod_selection(family: _Family, frontends: Sequence[Frontend]) -> Iterator[b
     pod_count = 0
     while remaining:
         elements = [
-            start + pods[pod_count].address + _PORT.pack(pods[pod_count].port)
-            for start, pods in remaining
+            element_prefix + pods[pod_count].address + _PORT.pack(pods[pod_count].port)
+            for element_prefix, pods in remaining
         ]
         pod_count += 1
         yield TABLE.set(f"pod{family.version}-{pod_count}", family.key, value, size=len(elements))
         yield from TABLE.elements(f"pod{family.version}-{pod_count}", elements)
-        remaining = [(start, pods) for start, pods in remaining if len(pods) > pod_count]
+        remaining = [
+            (element_prefix, pods) for element_prefix, pods in remaining if len(pods) > pod_count
+        ]
     load_key = family.load_key()
     dnat = _dnat(family)
     yield TABLE.chain(chain)
@@ -231,13 +238,13 @@ def _pod_selection(family: _Family, frontends: Sequence[Frontend]) -> Iterator[b
 
 def _once_in(times: int) -> bytes:
     """Return a match that succeeds with the probability 1 / ``times``."""
-    draw = expression(
+    random_number = expression(
         "numgen",
         number(_NG_DREG, nft.REGISTER),
         number(_NG_MODULUS, times),
         number(_NG_TYPE, _NG_RANDOM),
     )
-    return match(draw, bytes(4))
+    return match(random_number, bytes(4))
 
 
 def _dnat(family: _Family) -> bytes:

@@ -1,6 +1,7 @@
 """Reads the addresses of this node, and the properties of its *uplink* from the kernel.
 
-The uplink is the network device that has the node's InternalIP.
+The uplink is the network device that has the node's InternalIP. The nftables rules of the detour,
+which forward the packets of clients between nodes, depend on its properties.
 """
 
 __all__ = ["Uplink", "address_changes", "find_uplink", "local_addresses", "own_subnets"]
@@ -43,7 +44,10 @@ class Uplink(NamedTuple):
     is_strict: bool = False
     """Whether ``rp_filter`` drops a packet whose reply would leave through another device."""
     picks_up: bool = False
-    """Whether conntrack treats a packet from the middle of an unknown connection as new."""
+    """Whether conntrack treats a packet from the middle of an unknown connection as new.
+
+    This is the sysctl ``nf_conntrack_tcp_loose``.
+    """
 
 
 def local_addresses() -> list[tuple[int, bytes]]:
@@ -52,7 +56,7 @@ def local_addresses() -> list[tuple[int, bytes]]:
 
 
 def own_subnets(services: frozenset[bytes]) -> tuple[Subnet, ...]:
-    """Return the subnets in which this node has an address that is not in ``services``.
+    """Return the subnets in which this node has an address other than the virtual IPs ``services``.
 
     Raises OSError.
     """
@@ -77,7 +81,8 @@ def address_changes() -> Iterator[None]:
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as notifications:
         notifications.bind((0, _ADDRESS_GROUPS))
         while True:
-            # An error means that notifications were lost, so something has changed too.
+            # An error means that notifications were lost, which also shows that something has
+            # changed.
             with contextlib.suppress(OSError):
                 notifications.recv(1)
             yield

@@ -1,9 +1,11 @@
 """Encodes a node's *claims*: the Service addresses for which it wants to get forwarded packets.
 
-A node claims an address while it has connections of it. It reports its claims in the reply to each
-ping. A reply has no room for a list, so each address is represented by one of 512 bits. The
-addresses of a pool are consecutive, and therefore get different bits. If two addresses do share a
-bit, a packet may visit a node needlessly, and no node counts as the master of either address.
+After a virtual IP has moved, its new master (the node that now has it) forwards the packets of
+older connections to the nodes that claim the address. A node claims an address while it has open
+connections at that address. The nodes ping each other, and each reports its claims in its replies.
+A reply has no room for a list, so each address is represented by one of 512 bits. The addresses of
+a pool are consecutive, and therefore get different bits. If two addresses do share a bit, a packet
+may visit a node needlessly, and no node counts as the master of either address.
 """
 
 __all__ = [
@@ -27,16 +29,19 @@ CLAIMS_BYTES = 2 * _FIELD_BYTES
 
 
 class Claims(NamedTuple):
-    """The claims of one node. Both fields are bit masks, with ``bit_of`` each address."""
+    """The claims of one node. Both fields are bit masks, made of ``bit_of(address)``."""
 
     connections: int = 0
-    """The addresses of which the node has connections, or accepts new ones."""
+    """The addresses at which the node has open connections, or accepts new ones."""
     master: int = 0
     """The addresses of which the node is the CARP master."""
 
 
 EVERYTHING = Claims(connections=(1 << _BITS) - 1)
-"""Stands in for version 0.2.0, which reports no claims and may have connections of any address."""
+"""The claims that are assumed for a node with version 0.2.0.
+
+That version reports no claims, so the node may have connections at any address.
+"""
 
 
 def bit_of(address: bytes) -> int:
@@ -64,7 +69,7 @@ def encode(claims: Claims) -> bytes:
 
 
 def decode_untrusted(data: bytes) -> Claims:
-    """Decode claims. This cannot fail, because all bytes are valid."""
+    """Decode claims. This cannot fail, because any bytes from the network are valid."""
     return Claims(
         int.from_bytes(data[:_FIELD_BYTES]), int.from_bytes(data[_FIELD_BYTES:CLAIMS_BYTES])
     )

@@ -2,13 +2,19 @@
 
 This module does no input or output. ``prober.py`` sends the probes that it requests, and passes in
 the replies. The kernel of a host answers pings, so a host whose kubelet or kubecarp pod has died
-still counts as alive. Each reply is fed to the failure detector of the CARP election as if it were
-an advert. When a reply is missing, the detector requests four more pings in quick succession.
+still counts as alive. The module reuses the failure detector of the CARP election, and feeds it
+each reply as if the reply were an advert (the heartbeat of a CARP master). When a reply is missing,
+the detector requests four more pings in quick succession.
 
 A host is declared dead in two steps. It becomes SILENT at once, and new connections then avoid its
 pods, which does no harm if the host is in fact alive. It becomes DEAD, and its connections are
 reset, only if it stays silent for the setting ``resetAfter`` and also ignores a *neighbor probe*.
 That is an ARP request or a similar packet that firewalls let through (``kernel/probes.py``).
+
+If most hosts fall silent together, the fault is probably on this node, so they become
+``OUT_OF_REACH`` instead. A host that answers again is ``RETURNING`` until its pods can be trusted.
+The *view* is the list of the cluster's nodes and pods, and the *detour* is this program, which runs
+on every node.
 """
 
 __all__ = ["RESET_AFTER_S", "DueProbes", "HostMonitor"]
@@ -25,30 +31,39 @@ RESET_AFTER_S = 3.0
 """The default of ``resetAfter``."""
 _MIN_INTERVAL_S = 0.1
 _MAX_PINGS_PER_S = 400
-"""This limits the processor time. With more than 40 hosts, each is pinged less often."""
-_STALL_S = 0.5
-"""A shorter silence, counted from the fifth missed ping, may be only a stall.
+"""The limit on all pings together, which saves processor time.
 
-A virtual machine pauses for less during a snapshot, and TCP retransmits its SYN only after a
-second.
+With more than 40 hosts, each is pinged less often.
+"""
+_STALL_S = 0.5
+"""The longest silence that may be only a brief pause, counted from the fifth missed ping.
+
+A virtual machine pauses for less than this during a snapshot. Waiting costs clients little, because
+TCP retransmits its SYN only after a second.
 """
 _RETURN_NOTICED_S = 2.0
-"""After this time, all nodes have noticed that an overdue host is back.
+"""How long all nodes need to notice that a host is back after more than a brief pause.
 
 Linux repeats an ARP request only once a second.
 """
 _MIN_NEIGHBOR_PROBES = 3
 """A silent host gets at least this many neighbor probes within ``resetAfter``."""
 _OUT_OF_REACH_PROBE_GAP_S = 0.5
-"""Hosts that are out of reach share one neighbor probe in this time, as each is a broadcast."""
+"""The time between two neighbor probes to any of the hosts that are out of reach.
+
+The hosts share this limit, because each probe is a broadcast.
+"""
 _MIN_REBOOT_S = 1.0
-"""No host reboots faster, so after a shorter silence it still has its pods."""
+"""The shortest time in which a host can reboot. After a shorter silence it still has its pods."""
 _STABLE_S = 0.3
 """A host that still has its pods is used again after it has answered for this long."""
 _PROXY_SYNC_S = 1.0
-"""kube-proxy writes its rules at most once a second."""
+"""The time allowed for kube-proxy to catch up. It writes its rules at most once a second."""
 _MAX_RETURNING_S = 60.0
-"""By then the kubelet has reported its pods, or Kubernetes has given up on the node."""
+"""How long a rebooted host is avoided at most.
+
+By then the kubelet has reported its pods, or Kubernetes has given up on the node.
+"""
 
 # Some firewalls rate-limit pings, so a host that flaps gets a longer timeout.
 _FLAP_THRESHOLD = 3
@@ -60,8 +75,9 @@ class DueProbes(NamedTuple):
     """The IP addresses to probe now."""
 
     pings: list[str]
+    """The addresses that get a ping."""
     neighbors: list[str]
-    """These get a neighbor probe."""
+    """The addresses that get a neighbor probe."""
 
 
 class _Outage:
@@ -94,7 +110,7 @@ class _MonitoredHost:
         self.outage = _Outage(0.0, frozenset())
         self.false_alarms: list[float] = []
         self.had_rules = False
-        """Whether its last reply came from the nftables rules of a detour."""
+        """Whether its last reply showed that it has the nftables rules of a detour."""
         self.missing_s: float | None = None
         """The time since its fifth missed ping, or None while it answers."""
         self.return_noticed_at = 0.0
@@ -125,7 +141,7 @@ class HostMonitor:
         self._reset_after_s = reset_after_s
         self._view = View("")
         self._hosts: dict[str, _MonitoredHost] = {}
-        """By IP address."""
+        """The monitored hosts, by IP address."""
         self._interval_s = _MIN_INTERVAL_S
         self._ping_at = 0.0
         self._stepped_at = 0.0
@@ -133,7 +149,10 @@ class HostMonitor:
         self._has_changed = False
         self.next_step = 0.0
         self.snapshot = HostSnapshot()
-        """Its field ``probes`` stays empty. The prober fills that in from ``ProbeTracker``."""
+        """The current result.
+
+        Its field ``probes`` stays empty, and is filled in by ``prober.py``.
+        """
 
     def follow(self, view: View, now: float) -> None:
         """Monitor the hosts of this view from now on."""
@@ -158,7 +177,7 @@ class HostMonitor:
         self._interval_s = max(_MIN_INTERVAL_S, len(self._hosts) / _MAX_PINGS_PER_S)
 
     def receive_echo(self, address: str, now: float, *, has_rules: bool = False) -> None:
-        """Record a reply to a ping. ``has_rules`` says whether a detour's rules have marked it."""
+        """Record a reply to a ping. ``has_rules`` says whether the host has the detour's rules."""
         host = self._hosts.get(address)
         if host is None:
             return
@@ -285,7 +304,8 @@ class HostMonitor:
     def _evaluate_expired(self, host: _MonitoredHost) -> None:
         """Decide whether a host that has been silent for ``resetAfter`` is dead.
 
-        If no neighbor probe could be sent, only Kubernetes can confirm that.
+        If no neighbor probe could be sent, the host counts as dead only if its Node is not ready
+        either.
         """
         if host.outage.neighbor_answered:
             self._set_state(host, HostState.UNKNOWN)
@@ -299,8 +319,8 @@ class HostMonitor:
             for host in self._hosts.values()
             if host.state is HostState.OUT_OF_REACH and not host.outage.is_given_up
         ]
-        # One answer clears all hosts. If they were cleared one by one, the first ones would get the
-        # connections of the whole cluster.
+        # One answer ends the avoidance of all these hosts. If it ended for one host after another,
+        # the first hosts would get the connections of the whole cluster.
         only_pings_are_lost = any(
             host.outage.neighbor_answered and host.silence is Silence.EXPIRED for host in hosts
         )
@@ -336,7 +356,7 @@ class HostMonitor:
         self._has_changed = False
         hosts = self._hosts.values()
         responsive = sum(host.state in (HostState.ALIVE, HostState.RETURNING) for host in hosts)
-        # If Kubernetes has lost a host too, its silence is no sign of a fault here.
+        # If Kubernetes reports a host as not ready too, its silence is no sign of a fault here.
         silent = [
             host
             for host in hosts

@@ -1,19 +1,23 @@
 """Tracks to which hosts this node can forward the packets of clients.
 
-Each ping of the detour carries a four-byte probe type. If the receiving host runs a detour, its
-nftables rules replace the type with ``PROBE_ACK`` before the kernel replies
+The *detour*, which runs on every node, forwards the packets of open connections after their virtual
+IP has moved. Each ping of the detour carries a four-byte probe type. If the receiving host runs a
+detour, its nftables rules replace the type with ``PROBE_ACK`` before the kernel replies
 (``kernel/probe_rules.py``). An acknowledged reply therefore proves that the forwarding rules are in
 place. A host that has just booted, or runs no detour, returns the type unchanged.
 
 There are two types of probe:
 
 - A *ring probe* asks whether the host takes part in the forwarding between nodes (the *ring*, see
-  ``ring.py``), and which addresses it *claims*, that is, has connections of. Every ordinary ping is
-  one.
+  ``ring.py``), and which addresses it *claims*, meaning that it has open connections there.
+  Every ordinary ping is a ring probe.
 - A *path probe* tests whether a packet with a client's source address reaches the host, and whether
   the host can reply in the network of the clients. It goes only to hosts that may get such packets.
 
 This module only decides which probes to send, and evaluates the replies.
+
+The *view* is the list of the cluster's nodes and Services. A *spread* address is served by several
+nodes, each of which gets a share of the clients (its *slots*).
 """
 
 __all__ = ["PATH_PROBE", "PROBE_ACK", "RING_PROBE", "Probe", "ProbeTracker"]
@@ -39,9 +43,13 @@ The ordinary pings notice a lost link there, so a path probe only has to find fi
 packets must not cost a node its connections.
 """
 _ATTEMPTS_ON_OTHER_NIC = 3
-"""On another NIC, only the path probe notices a lost link, and clients are waiting meanwhile."""
+"""How many path probes may be lost if the clients are on another NIC.
+
+This is low, because only the path probe notices a lost link there, and clients are waiting.
+"""
 _FAILED_RETRY_ROUNDS = 10
-"""Switches log what they filter, so a failed probe is repeated only in every tenth round."""
+"""A failed probe is repeated only once in this many rounds, because switches log what they filter.
+"""
 
 
 class Probe(NamedTuple):
@@ -70,6 +78,7 @@ class ProbeTracker:
         A network is identified by the length of its addresses and this node's address in it.
         """
         self._spread_lengths: set[int] = set()
+        """The address families of the spread addresses, as address lengths in bytes."""
         self._claims: dict[str, Claims] = {}
         """The claims of each host that is in the ring, by IP address."""
         self._reached: set[Probe] = set()
@@ -115,8 +124,8 @@ class ProbeTracker:
     def receive(self, call: Probe, *, is_answered: bool, claims: Claims = EVERYTHING) -> None:
         """Record the reply to the probe ``call``. ``is_answered`` says whether it was acknowledged.
 
-        A path probe without an acknowledgement proves nothing. It has left with its real source
-        address, because this node's own rules are missing.
+        A path probe without an acknowledgement proves nothing. Such a probe was sent with its real
+        source address instead of a foreign one, because this node's own rules are missing.
         """
         self._missed.pop(call, None)
         if call.word == PATH_PROBE:

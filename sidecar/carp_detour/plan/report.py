@@ -1,4 +1,9 @@
-"""Turns changes in the state of the other hosts into log messages and status fields."""
+"""Turns changes in the state of the other hosts into log messages and status fields.
+
+The detour, the program that this module belongs to, pings the other hosts and *avoids* those that
+fail: it sends no new connections to their pods. Its status appears in the CarpNode resource of this
+node.
+"""
 
 __all__ = ["HostReport"]
 
@@ -45,7 +50,7 @@ class HostReport:
     def follow(
         self, findings: HostSnapshot, time: str, *, has_rules: bool = True
     ) -> dict[str, str]:
-        """Record a new snapshot, and return a log message for each host that has changed.
+        """Record the snapshot ``findings``, and return a log message for each host that changed.
 
         ``time`` is the current time as the status shows it. Pass ``has_rules=False`` if the detour
         cannot redirect connections on this node, so that the messages do not claim that it does.

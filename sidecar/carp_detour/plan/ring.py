@@ -1,14 +1,16 @@
 """Decides to which nodes this node forwards a packet whose connection it does not know.
 
-After a virtual IP has moved, the packets of open connections arrive at the new master, but only the
-old node has their conntrack entries. Such a packet is therefore forwarded from node to node until
-one recognizes it. The nodes that do this form the *ring*, and each address family has its own. This
-module computes the ring, and ``kernel/ring_rules.py`` turns it into nftables rules.
+After a virtual IP has moved, the packets of open connections arrive at the new master (the node
+that now has the address), but only the old node has their conntrack entries. Such a packet is
+therefore forwarded from node to node until one recognizes it. The nodes that do this form the
+*ring*, and each address family has its own. This module computes the ring, and
+``kernel/ring_rules.py`` turns it into nftables rules.
 
-A packet visits only the *claimants* of its address. A node is a claimant if it reports connections
-of the address (``claims.py``), has passed the path probe (``probe_tracker.py``), and answers pings.
-If there is no claimant, the packet stays here and its client is reset, as it would be without the
-ring. Uncertainty about a node therefore costs clients no time, with two limited exceptions:
+A packet visits only the *claimants* of its address. A node is a claimant if it reports open
+connections at the address (``claims.py``), answers pings, and has passed the *path probe*, which
+tests whether packets with a client's source address reach it (``probe_tracker.py``). If there is no
+claimant, the packet stays here and its client is reset, as it would be without the ring.
+Uncertainty about a node therefore costs clients no time, with two limited exceptions:
 
 - A silent node that is not the master stays a claimant for half a second, in case it has only
   stalled.
@@ -16,6 +18,10 @@ ring. Uncertainty about a node therefore costs clients no time, with two limited
   feature, their connections would not depend on those nodes. While one of the nodes is silent, for
   at most ``resetAfter``, the address is therefore *awaited*: unknown packets are dropped instead of
   reset, and the clients retransmit them.
+
+The *detour* is this program, which runs on every node. The *view* lists the cluster's nodes and
+Services. The parameter ``verdicts`` is the snapshot of which hosts answer pings. ``resetAfter`` is
+the setting for how long a host may be silent before it counts as dead.
 """
 
 __all__ = ["Ring", "addresses_with_lost_connections", "handover_warnings", "ring_of"]
@@ -149,20 +155,20 @@ def _tcp_ports(view: View, services: frozenset[bytes]) -> frozenset[FrontendKey]
     )
 
 
-def _ring_nodes(view: View, snapshot: HostSnapshot, size: int) -> list[_RingNode]:
+def _ring_nodes(view: View, snapshot: HostSnapshot, length: int) -> list[_RingNode]:
     """Return the other nodes in the ring, in ascending order of their addresses."""
     claims = snapshot.probes.claims
-    unambiguous = unambiguous_bits(
-        packed(address) for address in view.addresses if address_length(address) == size
+    unambiguous_mask = unambiguous_bits(
+        packed(address) for address in view.addresses if address_length(address) == length
     )
     others = {
         address: name
-        for name, address in view.node_addresses(size).items()
+        for name, address in view.node_addresses(length).items()
         if name != view.node and address in claims
     }
     nodes = []
     for address, name in others.items():
-        trusted = claims[address]._replace(master=claims[address].master & unambiguous)
+        trusted = claims[address]._replace(master=claims[address].master & unambiguous_mask)
         nodes.append(_RingNode(packed(address), address, name, trusted))
     return sorted(nodes)
 
@@ -170,7 +176,8 @@ def _ring_nodes(view: View, snapshot: HostSnapshot, size: int) -> list[_RingNode
 def _has_lapsed(node: _RingNode, bit: int, snapshot: HostSnapshot) -> bool:
     """Return whether the node has been silent for too long to stay a claimant.
 
-    A silent master is replaced at once, so its clients should reconnect at once too.
+    The limit is shorter for a master. Another node takes over from a silent master at once, so the
+    master's clients should reconnect at once too.
     """
     limit = Silence.MISSING if node.claims.master & bit else Silence.OVERDUE
     return snapshot.status_of(node.name).silence >= limit
@@ -219,7 +226,8 @@ def _neighbor(own: bytes, nodes: list[_RingNode], snapshot: HostSnapshot) -> byt
 def addresses_with_lost_connections(before: Ring, now: Ring) -> frozenset[bytes]:
     """Return the addresses whose clients may have lost their connection between two rings.
 
-    Those clients do not know yet, and have to be woken.
+    ``before`` is the previous ring and ``now`` the current one. The clients do not know of the loss
+    yet, so the caller has to provoke a packet from them, which then gets a reset.
     """
     abandoned = {
         address
@@ -240,7 +248,7 @@ def handover_warnings(
     held &= ring.services
     filtered = {source: verdicts.probes.trials(source).filtered for source in set(sources.values())}
     nodes = {node.packed: node for node in _ring_nodes(view, verdicts, len(ring.own))}
-    # A claim is also lost while its node is silent. That is temporary, so only a failed path probe
+    # ``ring.lost`` also lists nodes that are silent. That is temporary, so only a failed path probe
     # is worth a warning.
     unreached = {
         nodes[node].name

@@ -1,11 +1,17 @@
 """Decides which node serves which clients of a *spread* address, one that several nodes serve.
 
-The master of the address receives all packets. Its kernel hashes each client to one of 512 *slots*,
-and forwards the packet to the node that owns that slot (``kernel/slot_rules.py``).
+The master, the node that has the address, receives all packets. Its kernel hashes each client to
+one of 512 *slots*, and forwards the packet to the node that owns that slot
+(``kernel/slot_rules.py``).
 
 The owners are chosen by rendezvous hashing: each node has a pseudo-random score for each slot,
 which depends only on the node's name, and the highest score wins. All nodes therefore compute the
 same table without communicating, and a node that joins or leaves moves only its own slots.
+
+The *view* lists the cluster's nodes and Services. A *frontend* is one port at one address of a
+Service. The *detour* is this program, which runs on every node, and the nodes on which it forwards
+packets form the *ring*. A *path probe* tests whether packets with a client's source address reach a
+node.
 """
 
 __all__ = [
@@ -51,8 +57,11 @@ class ExclusionReason(StrEnum):
     """Why a candidate node has no slots. The values appear in the status."""
 
     AVOIDED = "Avoided"
+    """The node does not answer pings, or has only just begun to answer again."""
     NO_DETOUR = "NoDetour"
+    """The node does not have the detour's forwarding rules."""
     FILTERED = "Filtered"
+    """The node has failed the path probe."""
 
 
 class SpreadCandidates(NamedTuple):
@@ -124,10 +133,13 @@ def _candidates_of(
 
 
 def _nodes_with_pods(nodes: tuple[str, ...], frontends: list[Frontend]) -> tuple[str, ...]:
-    """Return the nodes that may serve. With the traffic policy Local, they need a ready pod.
+    """Return the nodes that may serve.
 
-    A terminating pod does not count. It still serves, so its node gives up its slots in time. A
-    port that no pod offers excludes no node.
+    With ``externalTrafficPolicy: Local``, a node needs a
+    ready pod.
+
+    A terminating pod does not count, so that its node gives up its slots while the pod still
+    serves. A port that no pod offers excludes no node.
     """
     if not any(frontend.policy_local for frontend in frontends):
         return nodes
@@ -144,7 +156,8 @@ def assign_slots(
 ) -> SlotAssignment:
     """Choose the candidates that get slots, from the point of view of ``node``.
 
-    ``addresses`` maps the name of each node to its InternalIP in the family of the spread address.
+    ``offer`` has the candidates, and ``verdicts`` says which hosts answer pings. ``addresses`` maps
+    the name of each node to its InternalIP in the family of the spread address.
     """
     probes = verdicts.probes
     if offer.problem:
@@ -153,8 +166,8 @@ def assign_slots(
         return SlotAssignment(
             problem=f"{node} has no InternalIP in the IP version of the address; give the nodes one"
         )
-    # Only nodes that forward packets count. The first test spares small clusters the work of the
-    # second.
+    # The limit applies only to the nodes in the ring. The first condition is a shortcut that saves
+    # small clusters from computing the intersection.
     if (
         len(addresses) > MAX_HOPS
         and len(probes.in_ring.intersection(addresses.values())) > MAX_HOPS
@@ -170,8 +183,8 @@ def assign_slots(
     for name in offer.nodes:
         address = addresses.get(name)
         host = verdicts.status_of(name)
-        # A host can stop answering without being avoided, because it may ignore pings, or this node
-        # may be cut off. It gets no slots either way.
+        # A host that stops answering is not always considered faulty (``is_avoided``), because it
+        # may ignore pings, or this node may be cut off. It gets no slots either way.
         has_stopped_answering = address in probes.in_ring and not host.is_responsive
         if name == node:
             serving.append(name)

@@ -1,8 +1,11 @@
 """The snapshot of what this node knows about the other hosts of the cluster.
 
 The prober thread pings all hosts and publishes a ``HostSnapshot`` whenever something changes. The
-snapshot has one ``HostStatus`` for each host. All decisions of the detour, such as which pods to
-avoid, are made from it.
+snapshot has one ``HostStatus`` for each host. The detour, the program that routes the connections
+of Services around dead hosts, makes all its decisions from the snapshot, such as which pods to
+avoid.
+
+``resetAfter`` is the setting for how long a host may be silent before it counts as dead.
 """
 
 __all__ = ["HostSnapshot", "HostState", "HostStatus", "PathResults", "ProbeResults", "Silence"]
@@ -43,7 +46,7 @@ class Silence(IntEnum):
     MISSING = 2
     """The host has missed five pings in a row."""
     OVERDUE = 3
-    """The silence is longer than a brief stall, such as a snapshot of a virtual machine."""
+    """The silence is longer than a brief stall, such as the pause of a virtual machine."""
     EXPIRED = 4
     """The silence has lasted for the setting ``resetAfter``."""
 
@@ -93,18 +96,18 @@ class PathResults(NamedTuple):
 class ProbeResults(NamedTuple):
     """What the detours of other hosts have reported in their replies (``probe_tracker.py``).
 
-    Hosts are identified by IP address. The results of a host stay while it is silent.
+    Hosts are identified by IP address. The results of a host are kept while it is silent.
     """
 
     in_ring: frozenset[str] = frozenset()
-    """The hosts whose last reply shows that they run the detour's forwarding rules."""
+    """The hosts whose last reply shows that they take part in forwarding packets between nodes."""
     reached: frozenset[str] = frozenset()
     filtered: frozenset[str] = frozenset()
     """``reached`` and ``filtered`` are the ``PathResults`` in the network of the InternalIPs."""
     other_networks: Mapping[str, PathResults] = MappingProxyType({})
     """The results in other client networks, by the address that this node has there."""
     claims: Mapping[str, Claims] = MappingProxyType({})
-    """For each host, the Service addresses of which it has connections or is master."""
+    """For each host, the Service addresses at which it has connections or is the CARP master."""
 
     def trials(self, source: str) -> PathResults:
         """Return the results of the path probes that were sent from this node's address ``source``.
@@ -119,7 +122,7 @@ class ProbeResults(NamedTuple):
 class HostSnapshot(NamedTuple):
     """What this node knows about all other hosts at one moment.
 
-    Functions whose signatures have been released call this parameter ``verdicts``.
+    Some public functions call a parameter of this type ``verdicts``.
     """
 
     hosts: Mapping[str, HostStatus] = MappingProxyType({})

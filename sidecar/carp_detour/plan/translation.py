@@ -1,9 +1,15 @@
 """Decides which Service ports the detour translates to living pods in place of kube-proxy.
 
 A *frontend* is one port at one address of a Service. While a host is avoided because it does not
-answer pings, kube-proxy may still choose the pods on that host. The detour then does the
-destination NAT for the affected frontends itself. This module plans that, and also decides which
-existing connections are retried or reset. ``translator.py`` and ``resetter.py`` carry out the plan.
+answer pings, kube-proxy may still choose the pods on that host. The *detour*, this program, then
+does the destination NAT for the affected frontends itself. This module plans that, and also decides
+which existing connections are retried or reset. ``translator.py`` and ``resetter.py`` carry out the
+plan.
+
+The *view* is the detour's list of the cluster's nodes, Services and pods. The parameter
+``verdicts`` is the snapshot of which hosts answer pings. A silent host is *overdue* after more than
+a brief pause, and dead after the setting ``resetAfter``. Hosts are *out of reach* if most of them
+are silent at once.
 """
 
 __all__ = ["PROXY_LAG_S", "Plan", "Planner", "Target", "stale_flows"]
@@ -92,7 +98,7 @@ class Planner:
     def plan(
         self, view: View, verdicts: HostSnapshot, now: float, held: frozenset[bytes] = frozenset()
     ) -> Plan:
-        """Return the plan for now. ``held`` are the IP addresses that this node has."""
+        """Return the current plan. ``held`` are the IP addresses that this node has."""
         # Hosts that are out of reach are avoided too. If most nodes are really gone, Kubernetes has
         # no quorum and will never drop their pods.
         avoided = verdicts.hosts_where(
@@ -116,8 +122,10 @@ class Planner:
         # entry. After that, only TCP is retried: it repeats its SYN, whereas a datagram would be
         # lost.
         overdue = _on_hosts(replaceable, verdicts.silent_at_least(Silence.OVERDUE))
-        gone = verdicts.hosts_where(lambda host: host.state is HostState.DEAD or host.is_given_up)
-        reset = _on_hosts(replaceable, gone)
+        dead_hosts = verdicts.hosts_where(
+            lambda host: host.state is HostState.DEAD or host.is_given_up
+        )
+        reset = _on_hosts(replaceable, dead_hosts)
         if overdue and view.spread:
             replaced = _replaced_masters(view, verdicts, held)
             reset |= {
@@ -212,38 +220,42 @@ def _replaced_masters(
 ) -> set[tuple[str, bytes]]:
     """Return each overdue host with each spread address that was taken over from it.
 
-    A spread address is served by several nodes. If it were not, the takeover would have reset all
-    its connections. The connections that reach a pod on the former master through another node
-    therefore need not wait for ``resetAfter``. The takeover is required as proof, because the
-    master may only have begun to ignore pings.
+    A spread address is served by several nodes. An address that is not spread loses all its
+    connections when its master (the node that has it) dies. So the connections of a spread address
+    that reach a pod on the former master through another node may be reset at once too, without
+    waiting for ``resetAfter``. The takeover is required as proof of death, because a silent master
+    may merely be ignoring pings.
     """
     replaced = set[tuple[str, bytes]]()
     answering = snapshot.hosts_where(
         lambda host: host.is_responsive and host.silence < Silence.MISSING
     )
-    if not answering:  # A node that is cut off takes over too, while the real master lives.
+    # This node may be cut off. It then takes over although the real master is alive.
+    if not answering:
         return replaced
     claims = snapshot.probes.claims
-    for size in view.sizes():
+    for length in view.sizes():
         unambiguous = unambiguous_bits(
-            packed(address) for address in view.addresses if address_length(address) == size
+            packed(address) for address in view.addresses if address_length(address) == length
         )
-        nodes = view.node_addresses(size)
+        nodes = view.node_addresses(length)
         masters = {
             name: claims[address].master & unambiguous
             for name, address in nodes.items()
             if address in claims
         }
-        taken = 0
+        taken_over_mask = 0
         for name in answering.intersection(masters):
-            taken |= masters[name]
+            taken_over_mask |= masters[name]
         spread = (
             packed(address)
             for group in view.spread
             for address in group.addresses
-            if address_length(address) == size
+            if address_length(address) == length
         )
-        moved = [address for address in spread if address in held or taken & bit_of(address)]
+        moved = [
+            address for address in spread if address in held or taken_over_mask & bit_of(address)
+        ]
         for name in snapshot.silent_at_least(Silence.OVERDUE).intersection(masters):
             replaced.update((name, address) for address in moved if masters[name] & bit_of(address))
     return replaced
@@ -255,12 +267,12 @@ def stale_flows(translated: Iterable[Frontend], view: View) -> frozenset[Target]
     kube-proxy deletes such flows too. But if it is faster than we are, our rules can choose that
     pod again, and a busy flow never expires.
     """
-    offered = {
+    udp_frontends = {
         frontend.key: frontend for frontend in translated if frontend.protocol == PROTOCOLS["UDP"]
     }
     stale: set[Target] = set()
     for frontend in view.frontends:
-        if before := offered.get(frontend.key):
+        if before := udp_frontends.get(frontend.key):
             listed = {(pod.address, pod.port) for pod in frontend.endpoints}
             stale.update(
                 Target(frontend.key, address, port)
