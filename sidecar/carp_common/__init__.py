@@ -1,4 +1,6 @@
 """Utilities and file formats that several kubecarp programs share.
 
-This package imports none of the programs (the sidecar, the agent, the detour and the operator).
+This package imports none of the programs that use it: the CARP daemon (``carp_sidecar``), its link
+to Kubernetes (``carp_agent``), the program that routes connections around dead nodes
+(``carp_detour``), and the operator.
 """

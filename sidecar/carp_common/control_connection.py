@@ -1,7 +1,8 @@
 """A blocking client for the control socket of the sidecar, which is the CARP daemon of a host.
 
 The protocol is one JSON object per line over a Unix socket. The command line and the node agent
-both use this client, so it needs only the standard library.
+(which connects the sidecar to Kubernetes) both use this client, so it may import only the standard
+library.
 """
 
 __all__ = ["Connection"]
@@ -73,8 +74,8 @@ class Connection(ABC):
     def ask(self, timeout_s: float | None = None, **fields: Any) -> dict[str, Any]:
         """Send a request and return the whole response, even if it reports an error.
 
-        Do not call this after a ``watch`` request, because an event would be taken for the
-        response.
+        Do not call this after a ``watch`` request, which subscribes to events, because an event
+        would be mistaken for the response.
         """
         if timeout_s is None:
             timeout_s = self._send_s

@@ -1,7 +1,8 @@
-"""The file in which the node agent tells the other containers of its pod why the pod is ending.
+"""The file in which the node agent tells the other containers of its pod why the pod stops.
 
-They need to know whether another pod will replace this one on the node, as in an upgrade, or
-whether kubecarp is being removed from the node. The file contains one of the constants below.
+The agent is the container that talks to the Kubernetes API. The other containers need to know
+whether another pod will replace this one on the node, as in an upgrade, or whether kubecarp is
+being removed from the node. The file contains one of the constants below.
 """
 
 __all__ = ["DEPARTURE_FILE", "REMOVED", "REPLACED", "RUNNING"]
@@ -9,8 +10,8 @@ __all__ = ["DEPARTURE_FILE", "REMOVED", "REPLACED", "RUNNING"]
 DEPARTURE_FILE = "departure"
 """The name of the file, in a directory that the containers share."""
 REPLACED = b"replaced\n"
-"""The pod is ending, and another pod will take its place."""
+"""The pod is terminating, and another pod will take its place."""
 REMOVED = b"removed\n"
-"""The pod is ending, and no other pod will take its place."""
+"""The pod is terminating, and no other pod will take its place."""
 RUNNING = b"running\n"
-"""The pod is not ending yet. The agent will update the file when it is."""
+"""The pod is not terminating. The agent updates the file when that changes."""

@@ -6,8 +6,8 @@ the API, and knows the cluster only from this file.
 
 The file is in JSON Lines format: a header line, followed by one line for each frontend (a port at
 an address of a Service). A pod that starts changes only a few lines, and both programs process only
-the changed lines. The file lives only as long as their own pod, so the writer and the reader always
-have the same version.
+the changed lines. The file exists only as long as the pod in which both programs run, so the writer
+and the reader always have the same version.
 """
 
 __all__ = [
@@ -43,7 +43,10 @@ from typing import Any, NamedTuple
 
 VIEW_FILE = "view.json"
 STATUS_FILE = "status.json"
-"""The file in which the detour reports its status. The agent copies that to the CarpNode."""
+"""The file in which the detour reports its status.
+
+The agent copies the status to the CarpNode, the Kubernetes resource for this node.
+"""
 SLOTS = 512
 """The number of hash buckets ("slots") into which the clients of a spread address are divided.
 
@@ -72,12 +75,16 @@ class SkipReason(StrEnum):
     """Why the detour does not handle a frontend, and leaves it to kube-proxy."""
 
     POLICY_LOCAL = "PolicyLocal"
+    """The Service has the traffic policy ``Local``."""
     SESSION_AFFINITY = "SessionAffinity"
     UNKNOWN_ZONE = "UnknownZone"
     PROTOCOL = "Protocol"
     SHARED_PORT = "SharedPort"
+    """Several Services use the same address and port."""
     TOO_LARGE = "TooLarge"
+    """The view omits the Service's endpoints, because there are too many."""
     NO_OTHER_POD = "NoOtherPod"
+    """No endpoint is on a host that answers."""
 
 
 class Host(NamedTuple):
@@ -116,7 +123,9 @@ class Frontend(NamedTuple):
     obstacle: SkipReason | None = None
     """Why this frontend is left to kube-proxy, or None if the detour handles it."""
     policy_local: bool = False
+    """Whether the traffic policy is ``Local``, so that a node uses only its own pods."""
     has_affinity: bool = False
+    """Whether the Service has ``sessionAffinity: ClientIP``."""
 
     @property
     def key(self) -> FrontendKey:
@@ -129,7 +138,7 @@ class Spread(NamedTuple):
 
     addresses: tuple[str, ...]
     nodes: tuple[str, ...]
-    """The members of the group to which the operator allows slots to be assigned."""
+    """The members of the group that the operator allows to serve a share of the clients."""
 
 
 class Subnet(NamedTuple):
@@ -169,8 +178,9 @@ class View(NamedTuple):
     def sources(self) -> dict[bytes, str]:
         """Map each virtual IP to the address that this node has in the network of its clients.
 
-        The value is empty if that is the network of the InternalIP, to which spread addresses
-        always belong. A virtual IP that is in no subnet of this node is omitted.
+        The value is empty if the clients are in the network of the node's InternalIP. That is
+        always assumed for spread addresses. A virtual IP that is in no subnet of this node is
+        omitted.
         """
         internal_by_family = (self.node_addresses(length).get(self.node) for length in self.sizes())
         internal = {packed(own) for own in internal_by_family if own}
@@ -178,8 +188,8 @@ class View(NamedTuple):
         sources = {}
         for address in map(packed, self.addresses):
             own_in_subnet = [subnet.address for subnet in self.subnets if subnet.has(address)]
-            is_beside_internal_ip = not internal.isdisjoint(own_in_subnet)
-            if address in spread or is_beside_internal_ip:
+            shares_subnet_with_internal_ip = not internal.isdisjoint(own_in_subnet)
+            if address in spread or shares_subnet_with_internal_ip:
                 sources[address] = ""
             elif own_in_subnet:
                 sources[address] = str(ip_address(own_in_subnet[0]))  # Any of them would do.
@@ -223,7 +233,7 @@ def packed(address: str) -> bytes:
     """Convert an IP address from text to bytes.
 
     IPv4 bypasses the slow ``ipaddress`` module. A thread may convert thousands of addresses, and
-    the detection of a failed node has to wait for the interpreter meanwhile.
+    meanwhile holds the interpreter lock, which delays the thread that detects failed nodes.
     """
     return ip_address(address).packed if ":" in address else bytes(map(int, address.split(".")))
 

@@ -1,7 +1,11 @@
 """Encodes and decodes Ethernet frames with CARP adverts, ARP or IPv6 neighbor discovery.
 
-This module does no I/O. For an advert, it validates only the Ethernet and IP headers, and
-``carp_protocol`` validates the TTL and the payload.
+This module does no I/O. An advert is the periodic packet of a CARP master. For an advert, the
+module validates only the Ethernet and IP headers, and ``carp_protocol`` validates the TTL and the
+payload.
+
+Functions whose names end in ``_untrusted`` parse bytes from the network, and raise only
+``BadPacket`` for malformed input. The ``GROUP_`` constants are CARP's multicast destinations.
 """
 
 __all__ = [
@@ -337,7 +341,8 @@ class _Ipv4Header(NamedTuple):
 def _ipv4_header_untrusted(header: bytes) -> _Ipv4Header:
     """Validate and decode an IPv4 header, including its options.
 
-    Caching pays, because all adverts of one sender have the same header (see ``AdvertHeader``).
+    The result is cached, because all adverts of one sender have the same header (see
+    ``AdvertHeader``).
     """
     first, _, total_length, _, fragment, ttl, protocol, _, source, destination = _IPV4.unpack_from(
         header

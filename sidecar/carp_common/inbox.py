@@ -59,7 +59,10 @@ class Worker:
         self._jobs: list[tuple[str, Callable[[], object]]] = []
         self._wake = threading.Semaphore(0)
         self.busy = False
-        """Whether a job is outstanding. ``do`` sets it, and the caller clears it on the result."""
+        """Whether a job is outstanding.
+
+        ``do`` sets it, and the caller must clear it when the result arrives.
+        """
 
     def start(self) -> None:
         """Start the thread."""
@@ -89,8 +92,8 @@ class Worker:
 def start_thread(name: str, run: Callable[[], object], inbox: Inbox, log: Log) -> None:
     """Start a daemon thread that reports an unexpected exception to the main thread.
 
-    The exception is logged, and a "crashed" message is put into the inbox. The main thread then
-    ends the process, which is restarted.
+    The exception is logged, and a message of the kind ``crashed`` is put into the inbox. The main
+    thread should then exit, so that the process is restarted.
     """
 
     def guarded() -> None:

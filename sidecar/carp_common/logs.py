@@ -26,7 +26,10 @@ _MAX_QUEUED_LINES = 1000
 _FLUSH_S = 1.0
 """Seconds that ``flush`` and ``close`` wait for the last lines to be written."""
 _MAX_MESSAGE_CHARS = 1000
-"""Longer messages are truncated. One message of the agent may list the problems of all groups."""
+"""The length at which ``Log`` truncates a message.
+
+A single message could otherwise list the problems of all CARP groups of a node.
+"""
 
 
 def log_event(logger: logging.Logger, level: int, sentence: str, /, **fields: Any) -> None:
@@ -129,7 +132,7 @@ class BackgroundLogHandler(logging.Handler):
         try:
             self._lines.put(None, timeout=_FLUSH_S)
         except Full:
-            pass  # The reader hangs, and the process must end all the same.
+            pass  # The reader hangs, and the process must exit anyway.
         else:
             self._writer.join(_FLUSH_S)
         super().close()
@@ -175,9 +178,11 @@ class BackgroundLogHandler(logging.Handler):
 
 
 class Log:
-    """A thread-safe JSON logger that writes to a file descriptor, for the agent and the detour.
+    """A thread-safe JSON logger for the programs ``carp-agent`` and ``carp-detour``.
 
-    Every line has ``name`` as its ``logger``. Keyword arguments of the methods become JSON fields.
+    It writes to the file descriptor ``fd``. Every line has ``name`` as its ``logger`` field. The
+    parameter ``sentence`` of the methods is the message. Keyword arguments of the methods become
+    JSON fields.
     """
 
     def __init__(self, level: str = "info", *, fd: int = 1, name: str = "carp_agent") -> None:
@@ -202,7 +207,10 @@ class Log:
         self._log(logging.ERROR, sentence, fields)
 
     def crash(self, what: str, error: BaseException) -> None:
-        """Log an unexpected exception, which is a bug, with its traceback."""
+        """Log an unexpected exception (a bug) with its traceback.
+
+        ``what`` is the failed activity.
+        """
         self._logger.error(
             "%s failed because of an internal error; please report it", what, exc_info=error
         )

@@ -39,7 +39,7 @@ def json_text(document: object, *, indent: int | None = None) -> str:
     """Return JSON in which non-ASCII letters stay readable, and that is safe to print.
 
     With ``ensure_ascii=False``, ``json.dumps`` lets some control characters through, such as
-    U+009B. If the result has one, we fall back to pure ASCII.
+    U+009B. If the result contains such a character, we fall back to pure ASCII.
     """
     import json  # Every command imports this module, and not all need JSON.
 

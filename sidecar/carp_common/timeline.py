@@ -1,8 +1,10 @@
 """Reconstructs the last failover of a CARP group from the logs of its members.
 
-The daemon on each member logs one JSON object per line. Only the records about the group are used.
-Lines that are not JSON are skipped, because other programs may write to the same log. Each time
-comes from the clock of the member that logged it.
+In a failover, a backup takes over the virtual addresses because the periodic packets (*adverts*) of
+the master have stopped, or the master leaves. The daemon on each member logs one JSON object per
+line. Only the records about the group are used. Lines that are not JSON are skipped, because other
+programs may write to the same log. Each timestamp comes from the clock of the member that logged
+it.
 """
 
 __all__ = ["Failover", "TimelineEvent", "groups_in", "last_failover"]
@@ -55,6 +57,7 @@ class Failover:
     began: datetime
     """When the new master decided to take over, in UTC."""
     master: str
+    """The member that took over."""
     reason: str
     moments: tuple[TimelineEvent, ...]
     """The events in chronological order."""
@@ -97,7 +100,7 @@ def last_failover(group: str, logs: Mapping[str, Iterable[str]]) -> Failover | N
             text = str(fields.get("msg", fields["event"]))
             events.append(TimelineEvent(after_s, member, text, state))
     events.sort(key=lambda event: event.after_s)
-    # The message has the form "BACKUP -> MASTER: reason". The reason is only used for display.
+    # The message has the form "BACKUP -> MASTER: reason". The reason is used only for display.
     reason = str(takeover.fields.get("msg", "")).partition(": ")[2]
     began = datetime.fromtimestamp(takeover.time, UTC)
     return Failover(group, began, takeover.member, reason, tuple(events), states)
@@ -114,7 +117,7 @@ def groups_in(lines: Iterable[str]) -> set[str]:
 
 
 def _parse(group: str, member: str, lines: Iterable[str]) -> Iterator[_Record]:
-    """Yield the records about the group, and those about hosts that traffic is steered around."""
+    """Yield the records about the group, and those that report a host as dead or back."""
     for line in lines:
         _, brace, rest = line.partition("{")  # A container runtime may have prefixed a timestamp.
         try:

@@ -17,6 +17,6 @@ def read_time(text: object) -> float | None:
 def write_time(at: float, precision: str = "milliseconds") -> str:
     """Format seconds since the epoch in UTC, such as ``2026-03-01T12:00:00.123Z``.
 
-    ``precision`` may also be "seconds" or "microseconds".
+    ``precision`` may also be ``"seconds"`` or ``"microseconds"``.
     """
     return datetime.fromtimestamp(at, UTC).isoformat(timespec=precision).replace("+00:00", "Z")

@@ -2,7 +2,7 @@
 
 This module handles everything that a path can turn out to be: a pipe, a device, a huge file or a
 file without permission. ``carp_protocol.user_text`` decodes the content. Reading may block, so the
-code of the election never imports this module.
+time-critical code of the CARP election never imports this module.
 """
 
 __all__ = ["MB", "BadFile", "UnreadableFile", "read_bytes", "read_text"]
@@ -39,7 +39,10 @@ _UNSUPPORTED_TYPES = {
 
 
 class BadFile(ConfigError):
-    """A file cannot be used. ``sentence`` says why, and is worded to follow the path."""
+    """A file cannot be used.
+
+    ``sentence`` is the error message without the path, such as "is larger than 1 MB".
+    """
 
     def __init__(self, path: str, sentence: str) -> None:
         super().__init__([Problem(path, sentence)])
@@ -141,10 +144,11 @@ def _readable(descriptor: int, timeout_s: float) -> bool:
 
 
 def _mode(descriptor: int) -> int:
-    """Return the permission bits of an open file, without group and others on a read-only mount.
+    """Return the permission bits of an open file, as callers should check them.
 
-    Docker, Compose and Kubernetes mount secrets read-only with mode 0444 or 0440. Nobody in the
-    container could change that mode, so callers should not reject the file for it.
+    On a read-only mount, the bits for group and others are cleared. Docker, Compose and Kubernetes
+    mount secrets read-only with mode 0444 or 0440. Nobody in the container could change that mode,
+    so callers should not reject the file for it.
     """
     mode = stat.S_IMODE(os.fstat(descriptor).st_mode)
     if mode & 0o077 and os.name == "posix" and os.fstatvfs(descriptor).f_flag & os.ST_RDONLY:
@@ -167,7 +171,8 @@ def _permission_advice(path: str) -> str:
         return f"run this command with sudo, or {advice}" if user else advice
     if owner == user:
         return f"run: chmod u+r {shell_quote(path)}"
-    # Changing the owner would help this command, but keep the service from reading the file.
+    # We do not suggest chown for a file of root. It would help this command, but could keep the
+    # kubecarp service from reading the file.
     if owner == 0:
         return "it belongs to root, so run this command with sudo"
     return (

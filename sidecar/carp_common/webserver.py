@@ -1,12 +1,13 @@
 """A small threaded HTTP server for metrics and health checks, which resists floods of clients.
 
-Any host may open connections, so the number of connections, threads and seconds is limited. One
-thread accepts connections and reads their requests. A client gets a thread of its own only when its
-request is complete. When too many clients wait, the oldest one with an incomplete request is
-disconnected.
+Any host may open connections, so the server limits the number of connections and threads, and the
+time that a client may take. One thread accepts connections and reads their requests. A client gets
+a thread of its own only when its request is complete. When too many clients wait, the oldest one
+with an incomplete request is disconnected.
 
 The kubelet kills a container that does not answer its probes. So a server that listens on all
-addresses has a second socket for the loopback address, with limits of its own.
+addresses has a second socket for the loopback address, with limits of its own. A flood from the
+network then cannot block the kubelet's probes.
 """
 
 __all__ = ["HttpResponse", "WebServer", "listen_when_possible"]
@@ -24,21 +25,21 @@ from functools import partial
 from http.server import BaseHTTPRequestHandler
 from typing import Any
 
-_CLIENTS = 8
+_MAX_ACTIVE_CLIENTS = 8
 """How many requests one socket serves at a time. A scraper and two kubelet probes need three.
 
-A rate-limited socket also starts no more than this many requests in ``_TURN_S``.
+A rate-limited socket also starts no more than this many requests in ``_CLIENT_TURN_S``.
 """
-_TURN_S = 1.0
+_CLIENT_TURN_S = 1.0
 """Seconds after which a client that does not read its response must make room for a waiting one."""
-_WAITING = 64
+_MAX_WAITING_CLIENTS = 64
 """How many connections of one socket may wait to be served."""
-_READ_S = 5.0
+_RESPONSE_TIMEOUT_S = 5.0
 """Seconds that a client may take to read its response."""
-_CONNECTION_S = 10.0
+_REQUEST_TIMEOUT_S = 10.0
 """Seconds that a client may take to send its request."""
 _REQUEST_BYTES = 65_536
-"""We stop reading after this many bytes. http.server rejects a longer line."""
+"""The size at which we stop reading a request. ``http.server`` rejects a longer line."""
 _PAUSE_S = 0.01
 """Seconds between two rounds of accepting and reading.
 
@@ -66,8 +67,8 @@ class WebServer:
     """Answers GET, HEAD and OPTIONS requests with the result of ``page(path, accept)``.
 
     An empty ``host`` means all addresses. With ``dual_stack``, "::" includes those of IPv4.
-    ``rationed`` limits the requests per second, which protects the elections in the same process.
-    The price is that one busy client can delay all other clients of its socket.
+    ``rationed`` limits the requests per second, which protects the time-critical CARP elections in
+    the same process. The price is that one busy client can delay all other clients of its socket.
 
     The constructor raises OSError if it cannot bind.
     """
@@ -103,10 +104,10 @@ class WebServer:
                 for listener in self._listeners:
                     for connection in (listener.socket, *listener.incomplete):
                         poll.register(connection, select.POLLIN)
-                # No socket becomes readable when a waiting request may start, so we poll again
-                # soon.
+                # A queued request starts when a thread or the rate limit allows it. No socket
+                # signals that moment, so we poll again soon.
                 has_waiting_requests = any(listener.ready for listener in self._listeners)
-                timeout_s = _PAUSE_S if has_waiting_requests else _TURN_S
+                timeout_s = _PAUSE_S if has_waiting_requests else _CLIENT_TURN_S
                 readable = {descriptor for descriptor, _ in poll.poll(timeout_s * 1000)}
                 if stop in readable:
                     return
@@ -177,13 +178,13 @@ def _listen(host: str, port: int, *, dual_stack: bool) -> list[socket.socket]:
 class _Handler(BaseHTTPRequestHandler):
     """Answers a request that has been read already."""
 
-    timeout = _READ_S
+    timeout = _RESPONSE_TIMEOUT_S
     server_version = "kubecarp"
     sys_version = ""
 
-    def __init__(self, connection: socket.socket, request: bytes, page: _Responder) -> None:
+    def __init__(self, connection: socket.socket, request: bytes, responder: _Responder) -> None:
         self._request = request
-        self._page = page
+        self._responder = responder
         super().__init__(connection, ("", 0), None)  # type: ignore[arg-type]
 
     def setup(self) -> None:
@@ -192,7 +193,7 @@ class _Handler(BaseHTTPRequestHandler):
         self.rfile = io.BytesIO(self._request)
 
     def do_GET(self) -> None:
-        response = self._page(self.path.partition("?")[0], self.headers.get("Accept", ""))
+        response = self._responder(self.path.partition("?")[0], self.headers.get("Accept", ""))
         self.send_response(response.status)
         self.send_header("Content-Type", response.content_type)
         self.send_header("Content-Length", str(len(response.body)))
@@ -216,7 +217,7 @@ class _Listener:
     ``_served`` while a thread sends the response.
     """
 
-    def __init__(self, listening: socket.socket, page: _Responder, *, rationed: bool) -> None:
+    def __init__(self, listening: socket.socket, responder: _Responder, *, rationed: bool) -> None:
         listening.setblocking(False)
         self.socket = listening
         self.bound: tuple[str, int] = listening.getsockname()[:2]
@@ -226,15 +227,15 @@ class _Listener:
         self._served: dict[socket.socket, float] = {}
         self._lock = threading.Lock()
         """Protects ``_served``, from which each thread removes its own client."""
-        self._start_times = deque([-_TURN_S] * _CLIENTS, _CLIENTS)
+        self._start_times = deque([-_CLIENT_TURN_S] * _MAX_ACTIVE_CLIENTS, _MAX_ACTIVE_CLIENTS)
         self._rationed = rationed
-        self._page = page
+        self._responder = responder
 
     def step(self, readable: set[int]) -> None:
         """Read, accept and start serving as much as is possible without blocking."""
         now = time.monotonic()
         for connection, (opened, _) in list(self.incomplete.items()):
-            if now - opened > _CONNECTION_S:
+            if now - opened > _REQUEST_TIMEOUT_S:
                 self._drop(connection)
             elif connection.fileno() in readable:
                 self._read_untrusted(connection)
@@ -255,17 +256,17 @@ class _Listener:
             connection.close()
 
     def _may_start(self, now: float) -> bool:
-        return not self._rationed or now - self._start_times[0] >= _TURN_S
+        return not self._rationed or now - self._start_times[0] >= _CLIENT_TURN_S
 
     def _accept(self, now: float) -> None:
-        for _ in range(_CLIENTS):
+        for _ in range(_MAX_ACTIVE_CLIENTS):
             try:
                 connection = self.socket.accept()[0]
             except OSError:
                 return
             connection.setblocking(False)
             self.incomplete[connection] = (now, bytearray())
-            if len(self.incomplete) + len(self.ready) > _WAITING:
+            if len(self.incomplete) + len(self.ready) > _MAX_WAITING_CLIENTS:
                 self._drop(next(iter(self.incomplete)))
 
     def _read_untrusted(self, connection: socket.socket) -> None:
@@ -293,15 +294,15 @@ class _Listener:
     def _reserve_thread(self, connection: socket.socket, now: float) -> bool:
         """Reserve one of the limited threads for a client, and return whether one was free.
 
-        If none is free and the oldest client has had its time, we disconnect that client. Its
-        thread then ends, and a later call succeeds.
+        If none is free and the oldest client has been served for ``_CLIENT_TURN_S``, we disconnect
+        that client. Its thread then ends, and a later call succeeds.
         """
         with self._lock:
-            if len(self._served) < _CLIENTS:
+            if len(self._served) < _MAX_ACTIVE_CLIENTS:
                 self._served[connection] = now
                 return True
             slowest, since = next(iter(self._served.items()))
-            if now - since >= _TURN_S:
+            if now - since >= _CLIENT_TURN_S:
                 with contextlib.suppress(OSError):
                     slowest.shutdown(socket.SHUT_RDWR)
             return False
@@ -310,7 +311,7 @@ class _Listener:
         try:
             # A client that disconnects early is not worth a log line.
             with contextlib.suppress(OSError):
-                _Handler(connection, request, self._page)
+                _Handler(connection, request, self._responder)
                 connection.shutdown(socket.SHUT_WR)
         finally:
             self._release(connection)

@@ -162,7 +162,7 @@ async def test_idle_remote_clients_do_not_block_local_ones(everywhere: str, near
             assert await get((address, port), "/healthz") == (200, "ok\n")
         remote_clients += [
             await asyncio.to_thread(socket.create_connection, (far, port), DEADLINE_S)
-            for _ in range(2 * webserver._CLIENTS)
+            for _ in range(2 * webserver._MAX_ACTIVE_CLIENTS)
         ]
         assert await get((near, port), "/healthz") == (200, "ok\n")
         assert await get((far, port), "/healthz") == (200, "ok\n")
@@ -185,7 +185,7 @@ async def test_the_port_is_shared_with_no_other_program() -> None:
 
 
 async def test_a_client_that_sends_too_slowly_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(webserver, "_CONNECTION_S", 0.3)
+    monkeypatch.setattr(webserver, "_REQUEST_TIMEOUT_S", 0.3)
 
     def drip(address: tuple[str, int]) -> float:
         started = time.monotonic()
@@ -203,7 +203,7 @@ async def test_a_client_that_sends_too_slowly_is_disconnected(monkeypatch: pytes
         return time.monotonic() - started
 
     async with served(FakeDaemon()) as address:
-        assert await asyncio.to_thread(drip, address) < webserver._READ_S
+        assert await asyncio.to_thread(drip, address) < webserver._RESPONSE_TIMEOUT_S
 
 
 async def test_a_taken_address_is_a_warning_and_tried_again(caplog: pytest.LogCaptureFixture) -> None:

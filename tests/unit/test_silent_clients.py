@@ -43,7 +43,7 @@ def sidecar():
 @pytest.fixture
 def crowd(monkeypatch):
     """Opens connections. No deadline of a server ends them, so only making room can help a good client."""
-    monkeypatch.setattr(webserver, "_CONNECTION_S", 600)
+    monkeypatch.setattr(webserver, "_REQUEST_TIMEOUT_S", 600)
     monkeypatch.setattr(webserver._Handler, "timeout", 600)
     with contextlib.ExitStack() as stack:
 
@@ -61,7 +61,7 @@ def crowd(monkeypatch):
 @pytest.mark.parametrize("sent", [b"", b"GET /healthz HTTP/1.1\r\nHo"])
 @pytest.mark.parametrize("server", [operator, agent, sidecar])
 async def test_silent_clients_make_room(crowd, caplog, server, sent):
-    limit = webserver._WAITING
+    limit = webserver._MAX_WAITING_CLIENTS
     async with server() as address:
         still_open = await crowd(address, limit + 30, sent)
         assert await get(address, "/healthz") == (200, "ok\n")
@@ -73,7 +73,7 @@ async def test_clients_that_do_not_read_make_room(crowd, monkeypatch):
     page = bytes(16_000_000)  # more than the kernel buffers
     monkeypatch.setattr(sidecar_endpoints, "render", lambda *_: (page, "text/plain"))
     async with sidecar() as address:
-        await crowd(address, webserver._CLIENTS, b"GET /metrics HTTP/1.1\r\n\r\n")
+        await crowd(address, webserver._MAX_ACTIVE_CLIENTS, b"GET /metrics HTTP/1.1\r\n\r\n")
         assert await get(address, "/healthz") == (200, "ok\n")
 
 
@@ -97,7 +97,7 @@ async def test_only_the_sidecar_rations_its_answers(monkeypatch, server):
 
     The turn never ends here, so a ration would hold up the ninth request.
     """
-    monkeypatch.setattr(webserver, "_TURN_S", 600)
+    monkeypatch.setattr(webserver, "_CLIENT_TURN_S", 600)
     async with server() as address:
-        for _ in range(webserver._CLIENTS + 1):
+        for _ in range(webserver._MAX_ACTIVE_CLIENTS + 1):
             assert await get(address, "/healthz") == (200, "ok\n")

@@ -1,7 +1,7 @@
 """Lists the TCP and UDP connections in the kernel's conntrack table, and deletes single entries.
 
-A deletion always names exactly one connection. New kernels can delete by a filter, but a kernel
-that does not support the filter may delete all connections of the host instead.
+A deletion always identifies exactly one connection. New kernels can delete by a filter, but a
+kernel that does not support the filter may delete all connections of the host instead.
 """
 
 __all__ = [
@@ -96,8 +96,8 @@ def connections(
 ) -> Iterator[Connection]:
     """Yield the IPv4 and IPv6 connections whose status bits under ``mask`` equal ``status``.
 
-    ``hints`` are packed addresses. Connections that involve none of them may be skipped, which is
-    much faster than parsing them. Raises OSError.
+    ``hints`` are IP addresses as bytes. Connections that involve none of them may be skipped, which
+    is much faster than parsing them. Raises OSError.
     """
     # Netlink aligns everything to 4 bytes. So if an entry contains one of the addresses, the last
     # 4 bytes of that address are among the 32-bit words of the entry.
@@ -120,7 +120,7 @@ def connections(
 
 
 def delete_connections(netfilter: Netfilter, unwanted: Iterable[Connection]) -> int:
-    """Delete conntrack entries, and return how many were given. Raises OSError.
+    """Delete conntrack entries, and return how many were requested. Raises OSError.
 
     The kernel treats the next packet of each as the first packet of a new connection.
     """

@@ -39,7 +39,7 @@ def legacy_table(family: int, name: str, largest: int | None = None) -> bytes:
     Raises OSError.
     """
     if name not in legacy_table_names(family):
-        return b""  # Asking for the table would create it.
+        return b""  # Requesting a missing table would make the kernel create it.
     _, level = _FAMILIES[family]
     try:
         with socket.socket(family, socket.SOCK_DGRAM) as sock:

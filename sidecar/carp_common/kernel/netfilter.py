@@ -22,7 +22,8 @@ _DEFAULT_SEND_BUFFER_BYTES = 65_536
 class Netfilter:
     """A netlink socket that is opened on demand. It is not thread-safe.
 
-    ``protocol`` selects another netlink family, such as NETLINK_ROUTE. All requests raise OSError.
+    ``protocol`` selects another netlink family, such as ``NETLINK_ROUTE``. Any request can raise
+    OSError.
     """
 
     def __init__(self, protocol: int = _NETLINK_NETFILTER) -> None:
@@ -52,7 +53,7 @@ class Netfilter:
         return True
 
     def dump(self, request: bytes, *, skip: int = 4) -> Iterator[bytes]:
-        """Send a request and yield the body of each reply. Read them all before the next request.
+        """Send a request and yield the body of each reply. Consume all before the next request.
 
         The first ``skip`` bytes of each body are omitted. The default skips the netfilter header,
         so that only the attributes remain.

@@ -1,8 +1,9 @@
 """Encodes and decodes the framing of netlink messages and attributes. It does no I/O.
 
-A datagram contains messages, each with a header and a body. A body ends in attributes, which may be
-nested. Each message and each attribute begins with its own length, and is padded to 4 bytes. What
-netlink(7) calls the type is called ``kind`` here. The constants are from linux/netlink.h.
+A datagram contains messages, each with a header and a body. The last part of a body is a list of
+attributes, which may be nested. Each message and each attribute begins with its own length, and is
+padded to 4 bytes. What netlink(7) calls the type is called ``kind`` here. The constants are from
+linux/netlink.h.
 """
 
 __all__ = [

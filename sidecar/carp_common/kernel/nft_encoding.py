@@ -87,7 +87,7 @@ DYNAMIC = 0x20
 
 
 # Attribute types. The kernel's names have the prefix NFTA_.
-TABLE_NAME = 1  # Chains, rules, sets and lists of elements name their table with the same number.
+TABLE_NAME = 1  # Chains, rules, sets and lists of elements use this type for their table too.
 CHAIN_NAME = 3
 CHAIN_HOOK = 4
 CHAIN_TYPE = 7
@@ -173,8 +173,12 @@ _DELELEMENT = 14
 # User data of a set, which tells the ``nft`` command the byte order of the keys.
 _KEYS_IN_HOST_ORDER = struct.pack("=BBI", 0, 4, 1)  # NFTNL_UDATA_SET_KEYBYTEORDER
 _FIRST_SMALL_REGISTER = 8
+"""The number of the first 4-byte register (``NFT_REG32_00``), which overlaps ``REGISTER``."""
 _ELEMENTS_PER_MESSAGE = 500
-"""An element has at most 128 bytes, and their list is one attribute, which is limited to 64 KiB."""
+"""How many set elements are sent in one message.
+
+An element has at most 128 bytes, and their list is one attribute, which is limited to 64 KiB.
+"""
 
 
 class Type(NamedTuple):
