@@ -25,8 +25,7 @@ from carp_detour.prober import HostProber
 class Silences(NamedTuple):
     """The names of the hosts in each stage of ``Silence``.
 
-    ``missing`` includes the hosts in
-    ``overdue``, and ``overdue`` includes those in ``expired``.
+    ``missing`` includes the hosts in ``overdue``, and ``overdue`` includes those in ``expired``.
     """
 
     missing: frozenset[str] = frozenset()

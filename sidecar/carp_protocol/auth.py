@@ -1,7 +1,7 @@
 """Computes the digests that authenticate CARP packets.
 
-Compatible mode uses HMAC-SHA1 as carp(4) of the BSDs does (CARP.md 2). Strict mode uses
-HMAC-SHA-256 over the whole packet.
+Compatible mode uses HMAC-SHA1 as carp(4) of the BSDs does (CARP.md 2). Strict mode, kubecarp's own
+variant of CARP, uses HMAC-SHA-256 over the whole packet.
 """
 
 __all__ = ["PASSWORD_LENGTH", "STRICT_KEY_LENGTH", "CompatibleDigest", "StrictDigest"]
@@ -26,7 +26,7 @@ _NEVER_HASHED = (IPv4Address(0), IPv4Address(0xFFFFFFFF), IPv6Address(0), IPv6Ad
 
 
 class CompatibleDigest:
-    """Computes the carp(4) digest for one password, VHID and set of addresses.
+    """Computes the carp(4) digest for one password, VHID (group number) and set of addresses.
 
     There are two forms (CARP.md 2.1). FreeBSD and NetBSD include link-local addresses, and OpenBSD
     leaves them out. ``verify`` accepts both.
@@ -44,13 +44,14 @@ class CompatibleDigest:
         without_scope = {
             IPv6Address(int(a)) if isinstance(a, IPv6Address) else a for a in addresses
         }
-        # Their sort looks only between all zeros and all ones, so it skips these two addresses.
+        # Their sorting loop finds only addresses strictly between all zeros and all ones, so those
+        # two addresses are never hashed.
         hashed = without_scope - set(_NEVER_HASHED)
         ipv4 = sorted(address for address in hashed if isinstance(address, IPv4Address))
         ipv6 = sorted(address for address in hashed if isinstance(address, IPv6Address))
-        start = _VERSION_AND_TYPE + bytes([vhid]) + b"".join(address.packed for address in ipv4)
-        with_link_local = start + b"".join(address.packed for address in ipv6)
-        without_link_local = start + b"".join(
+        prefix = _VERSION_AND_TYPE + bytes([vhid]) + b"".join(address.packed for address in ipv4)
+        with_link_local = prefix + b"".join(address.packed for address in ipv6)
+        without_link_local = prefix + b"".join(
             address.packed for address in ipv6 if not address.is_link_local
         )
         # ``sign`` uses the first form. Most groups have no link-local address, so both are equal
@@ -83,7 +84,7 @@ class StrictDigest:
     """Computes HMAC-SHA-256 (RFC 2104), truncated to the 160 bits that fit into the header.
 
     The class builds the HMAC itself, so that the key is hashed only once. ``hmac.digest`` takes 2.3
-    times as long, which was a seventh of the processor time of a backup.
+    times as long, and took up a seventh of the processor time of a backup.
     """
 
     def __init__(self, key: bytes) -> None:

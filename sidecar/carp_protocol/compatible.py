@@ -1,7 +1,7 @@
 """Signs and verifies the adverts of Compatible mode, the CARP of the BSDs and ucarp.
 
-See CARP.md 1.4, 2 and 7. As in carp(4), there is no protection against replays, and the advskew is
-not signed.
+See CARP.md 1.4, 2 and 7. As in carp(4), there is no protection against replays, and the advskew
+(CARP's inverted priority) is not signed.
 
 The digest covers the list of virtual addresses, so members with different lists reject each other.
 To let the list be changed on one member after another, the codec keeps sending and accepting the
@@ -26,6 +26,7 @@ ROLLOUT_S = 600.0
 _FORMER_LISTS = 3
 """How many former address lists stay in use at most."""
 _ECHOES_KEPT = 16
+"""How many sent packets are remembered, to recognize them if the network echoes them back."""
 _MOST_DEMOTED = 255
 _UNSPECIFIED_SOURCES = ("0.0.0.0", "::")
 
@@ -41,7 +42,7 @@ class CompatibleCodec:
     def __init__(self, config: GroupConfig, random_bits: Callable[[int], int]) -> None:
         self._random_bits = random_bits
         self._counter: int | None = None
-        """None until a peer's packet arrives.
+        """The last counter that was sent or received. It is None until a peer's packet arrives.
 
         Until then, each packet gets a random counter, as in carp(4).
         """
@@ -55,8 +56,9 @@ class CompatibleCodec:
         keys = dict.fromkeys([config.authentication.key, *config.authentication.accept])
         self._vhid = config.vhid
         self._is_openbsd = config.authentication.dialect is Dialect.OPENBSD
-        # OpenBSD accepts both forms of the digest. But its form with link-local addresses includes
-        # the automatic address of its interface, which we do not know.
+        # OpenBSD accepts both forms of the digest. We send the form without link-local addresses,
+        # because OpenBSD's other form includes the automatic address of its interface, which we do
+        # not know.
         signs_link_local = not self._is_openbsd
         self._digests, *former = (
             [
@@ -85,9 +87,9 @@ class CompatibleCodec:
 
     def bow_out(self, rank: Rank, successor_id: int = 0) -> bytes:  # noqa: ARG002
         """Return a bow-out, the last advert of a master that leaves. It cannot name a successor."""
-        # An OpenBSD master steps down for every packet with a lower demotion. The bow-out is sent
-        # over IPv4 and IPv6, and the second copy must not depose the host that took over after the
-        # first.
+        # An OpenBSD master steps down for every packet with a lower demotion (a penalty in the
+        # election). The bow-out is sent over IPv4 and IPv6, and the second copy must not depose the
+        # host that took over after the first.
         return self._encode(BOW_OUT, BOW_OUT, _MOST_DEMOTED if self._is_openbsd else rank.demotion)
 
     def presigned_bow_out(self, rank: Rank) -> bytes:
@@ -124,11 +126,11 @@ class CompatibleCodec:
 
         Raises BadPacket if the header is invalid, and with these reasons:
 
-        - vhid or bad-digest, if the advert is not for this group.
-        - echo, if we sent this packet, and its source is our own address or unspecified. The same
+        - ``vhid`` or ``bad-digest``, if the advert is not for this group.
+        - ``echo``, if we sent this packet, and its source is our address or unspecified. The same
           bytes from another host come from an equal peer that has adopted our counter, and are
           accepted (CARP.md 7, rule 5).
-        - twin, if another host sends from our address.
+        - ``twin``, if another host sends from our address.
         """
         if (origin.own_address or origin.source in _UNSPECIFIED_SOURCES) and data in self._sent:
             raise BadPacket("echo", origin.source)

@@ -8,6 +8,10 @@ Durations are in seconds, and their names end in ``_s``. Keys never appear in ``
 
 Each field of a group has a row in ``config_table.py``. Before you add one, read
 ``config_agent.py``, which explains how to stay compatible with older and newer releases.
+
+Terms: The *members* of a group are its hosts. The *master* has the virtual addresses and sends
+periodic *adverts*, and the others are *backups*. A *demotion* is a penalty in the election that is
+compared before the priority. A *hook* is a program that runs at each change of state.
 """
 
 __all__ = [
@@ -71,7 +75,9 @@ class Mode(Enum):
 
 
 DEFAULT_INTERVAL_S = {Mode.STRICT: 0.2, Mode.COMPATIBLE: 1.0}
-"""In Strict mode, five packets a second limit an outage to a quarter of a second. carp(4) has no
+"""The default time between two adverts.
+
+In Strict mode, five packets a second limit an outage to a quarter of a second. carp(4) has no
 intervals below a second.
 """
 
@@ -109,7 +115,10 @@ class Detection(Enum):
 
 
 DEFAULT_DETECTION = {Mode.STRICT: Detection.PROBE, Mode.COMPATIBLE: Detection.DEAD_TIME}
-"""A Compatible group may have members that do not run kubecarp, and so cannot answer all probes."""
+"""The default ``Detection`` of each mode.
+
+A Compatible group may have members that do not run kubecarp, and so cannot answer all probes.
+"""
 
 
 class HostPorts(Enum):
@@ -117,7 +126,7 @@ class HostPorts(Enum):
 
     OPEN = "Open"
     CLOSED = "Closed"
-    """Only ping works, and ports that a program such as kube-proxy redirects."""
+    """Only ping and the ports that a program such as kube-proxy redirects can be reached."""
 
 
 class NodePorts(Enum):
@@ -130,12 +139,13 @@ class NodePorts(Enum):
 class Fence(Enum):
     """How a master whose daemon hangs is kept from answering for its addresses.
 
-    An nftables rule with a short lease does this before the next master takes over. Without it, the
+    The *fence* is an nftables rule that blocks the addresses unless the daemon keeps renewing a
+    short timeout. It takes effect before the next master takes over. Without the fence, the
     addresses only disappear when their lifetime in the kernel ends.
     """
 
     AUTO = "Auto"
-    """Use nftables if the kernel has it, and otherwise the lifetime."""
+    """Use nftables if the kernel supports it, and otherwise rely on the addresses' lifetime."""
     LIFETIME = "Lifetime"
     REQUIRED = "Required"
     """Use nftables. A member that cannot do so does not become master."""
@@ -144,14 +154,17 @@ class Fence(Enum):
 SHORTEST_FENCED_S = 0.05
 """The shortest advertisement interval with which the nftables fence works.
 
-Below it, two ticks of a slow kernel clock (20 ms at HZ=100) would use up half of the delay that a
-master is allowed.
+With a shorter interval, two ticks of a slow kernel clock (20 ms at HZ=100) would use up half of the
+time by which a master may be late.
 """
 
 
 _DEFAULT_RESET_AFTER_S = 3.0
 SHORTEST_RESET_AFTER_S = 0.6
-"""Within this time, a new master checks three times whether the former master still serves."""
+"""The minimum of the setting ``reset_after``.
+
+Within this time, a new master checks three times whether the former master still serves.
+"""
 
 
 class PeerMode(Enum):
@@ -340,22 +353,22 @@ class GroupConfig:
     """
     detection: Detection = Detection.PROBE
     demotion: int = 0
-    """A permanent penalty in the election, for example during maintenance."""
+    """A penalty in the election that always applies, for example during maintenance."""
     hook: tuple[str, ...] = ()
     """A program and its arguments, started at every change of state and never waited for."""
     prepare: tuple[str, ...] = ()
     """A program that the successor runs before a planned handover.
 
-    The master serves until it has ended.
+    The old master keeps serving until the program has exited.
     """
     fence: Fence = Fence.AUTO
     host_ports: HostPorts = HostPorts.OPEN
     node_ports: NodePorts = NodePorts.OPEN
     node_port_ranges: tuple[PortRange, ...] = (DEFAULT_NODE_PORTS,)
     service_ports: tuple[ServicePorts, ...] = ()
-    """The ports within ``node_port_ranges`` that stay open, because a Service has them."""
+    """The ports within ``node_port_ranges`` that stay open, because a Service uses them."""
     reset_after_s: float | None = None
-    """The value in the document: None if it is left out, and infinite for ``Never``.
+    """The setting ``reset_after`` as written: None if it is left out, and infinite for ``Never``.
 
     Use ``silence_limit_s``, which applies the default.
     """
@@ -392,7 +405,7 @@ class GroupConfig:
     def has_virtual_mac(self) -> bool:
         """Whether the virtual MAC is used.
 
-        ``Auto`` counts as yes until the daemon finds that it fails.
+        This is also true for ``Auto``, until the daemon finds that the virtual MAC does not work.
         """
         return self.mac_address is not MacAddress.INTERFACE
 
@@ -419,8 +432,8 @@ class SidecarConfig:
     metrics_address: str = "127.0.0.1:10112"
     """The HOST:PORT of /metrics, /healthz and /readyz. Empty switches them off."""
     probe_port: int = 9112
-    """The UDP port on which backups probe this daemon, and the TCP port on which it shares its list
-    of clients. 0 switches both off.
+    """The UDP port on which backups probe this daemon, and the TCP port on which it tells the other
+    members its TCP clients. 0 switches both off.
     """
     log_format: str = "auto"
     """"text", "json", or "auto" for text on a terminal and JSON otherwise."""
@@ -428,4 +441,4 @@ class SidecarConfig:
     written: frozenset[str] = field(default=frozenset(), compare=False, repr=False)
     """The keys that the document sets explicitly, in their current spelling."""
     notices: tuple[Problem, ...] = field(default=(), compare=False, repr=False)
-    """A notice for each old spelling in the document. They still work, but the user should know."""
+    """A notice for each old spelling in the document. Old spellings still work."""

@@ -1,8 +1,9 @@
 """Reads the configuration that the node agent passes to the CARP daemon in Kubernetes.
 
-Unlike a file that a person wrote, this document may come from another release, and is never refused
-as a whole. Unknown fields are ignored. If the entry of a group is invalid, the group keeps running
-with its previous settings.
+The operator writes an *entry* with the settings of each group into the node's CarpNode resource,
+and the agent passes the entries on as one document. Unlike a file that a person wrote, this
+document may come from another release, and is never refused as a whole. Unknown fields are ignored.
+If the entry of a group is invalid, the group keeps running with its previous settings.
 
 The operator, the agent and the daemon may be one minor version apart, in either direction. If you
 add a field, or a new value of a field, follow these rules:
@@ -56,8 +57,8 @@ def read_agent_document(
 ) -> AgentConfigResult:
     """Read the document. This never fails.
 
-    ``running`` are the groups that run now. A group whose entry is refused keeps its settings from
-    there. Without ``allow_exec``, all settings that run programs are left out.
+    ``running`` are the groups that run now. A group whose entry is refused keeps its running
+    settings. Without ``allow_exec``, all settings that run programs are left out.
     """
     running_by_name = {group.name: group for group in running}
     problems = Problems(ignore_unknown=True)
@@ -72,7 +73,8 @@ def read_agent_document(
         group = _read_entry(table, index, entry_problems, load_key, allow_exec=allow_exec)
         previous = running_by_name.get(group.name)
         order[group.name] = None
-        # A new group had better start without a dispensable setting than not at all. But a running
+        # A setting is "dispensable" if the members agree on the master even without it. It is
+        # better to start a new group without such a setting than not to start it. But a running
         # group is never changed by an entry that can be read only in part.
         changes_no_running_group = previous in (None, group)
         if not entry_problems.found or (
@@ -88,7 +90,7 @@ def read_agent_document(
                 consequence = _effect_of_refusal(previous)
             problems.add(problem.place, f"{problem.message}; the group {consequence}")
         problems.ignored += entry_problems.ignored
-    if not _names_all_groups(document):
+    if not _has_readable_group_list(document):
         problems.add(
             "group",
             "this release cannot read which groups should run, so the groups that run now keep "
@@ -104,8 +106,8 @@ def read_agent_document(
     )
 
 
-def _names_all_groups(document: Mapping[str, Any]) -> bool:
-    """Return whether the list of groups is readable, so that a group that it lacks should stop."""
+def _has_readable_group_list(document: Mapping[str, Any]) -> bool:
+    """Return whether the list of groups is readable, so that unlisted groups should stop."""
     entries = document.get("group")
     return isinstance(entries, list) and all(
         isinstance(entry, Mapping) and is_name(entry.get("name")) for entry in entries
@@ -130,8 +132,8 @@ def _read_entry(
         forbidden_checks = [check.name for check in checks if isinstance(check.action, Exec)]
         forbidden_fields = [f"health_checks[{check}]" for check in forbidden_checks]
         forbidden_fields += [field for field in ("hook", "prepare") if getattr(group, field)]
-        # These are not errors, which could get the whole entry refused. The group should run
-        # without its programs.
+        # These are not recorded as errors, because an error could get the whole entry refused. The
+        # group should run without its programs.
         problems.ignored += [Problem(f"{place}.{field}", _NO_EXEC) for field in forbidden_fields]
         checks = tuple(check for check in checks if check.name not in forbidden_checks)
         group = replace(group, hook=(), prepare=())
@@ -172,8 +174,9 @@ def _resolve_clashes(
     """
     while True:
         groups = [*filter(None, refused.values()), *accepted.values()]
-        # The groups of a sync group may differ in priority while the operator keeps an old version
-        # of one of them.
+        # The groups of a sync group (groups that stay on one host) normally need equal priorities.
+        # That is not enforced here, because the operator may be keeping an old entry for one of
+        # them.
         clashes = (clash for clash in find_clashes(groups) if clash[1] != "priority")
         first_clash = next(clashes, None)
         if first_clash is None:

@@ -28,9 +28,10 @@ from .key_case import camel_key
 
 
 class Scope(IntEnum):
-    """Where a setting can be written. Each scope includes those before it.
+    """Where a setting can be written: in a file, or also in these Kubernetes resources.
 
-    A setting with the scope CARP_GROUP, for example, also exists in a CarpNode and in a file.
+    Each scope includes those before it. A setting with the scope ``CARP_GROUP``, for example, also
+    exists in a CarpNode and in a file.
     """
 
     FILE = 1
@@ -68,6 +69,7 @@ class Text:
     """
 
     longest: int = 253
+    """The maximum number of characters."""
     pattern: str = ""
     complaint: str = ""
     """The error message for an invalid value in a file. It is appended to the value."""
@@ -89,7 +91,9 @@ class ListOf:
 
     item: "Text | Number | Table"
     most: int = 32
+    """The maximum number of items."""
     least: int = 0
+    """The minimum number of items."""
 
 
 class Table:
@@ -111,7 +115,7 @@ class Table:
         return self.default(setting) is MISSING and not setting.part_of
 
     def within(self, reach: Scope) -> "list[Setting]":
-        """Return the settings that can be written in this scope."""
+        """Return the settings that can be written in the scope ``reach``."""
         return [setting for setting in self.settings if setting.reach >= reach]
 
 
@@ -143,6 +147,7 @@ class Setting:
     The manual for hosts shows its first sentence, and ``kubectl explain`` all of it.
     """
     reach: Scope = Scope.CARP_GROUP
+    """The widest scope in which the setting can be written."""
     _: KW_ONLY
     left_out: str = ""
     """A description of the default, if the default value does not explain itself."""
@@ -152,13 +157,14 @@ class Setting:
     Never combine this with ``old``, because the stored default would override the old field.
     """
     dispensable: bool = False
-    """Whether a new group starts without this setting if the agent sends an unreadable value.
+    """Whether a new group starts without this setting if the operator sends an unreadable value.
 
     Set this only if the members still agree on the master without the setting.
     """
     part_of: str = ""
     """The attribute that is built from this key and others, if the key has none of its own."""
     old: OldSpelling | None = None
+    """How an earlier release spelled the setting, if it has been renamed."""
 
     @cached_property
     def field(self) -> str:

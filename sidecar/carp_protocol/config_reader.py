@@ -1,8 +1,13 @@
 """Validates a parsed TOML or JSON document, and builds a ``SidecarConfig`` from it.
 
 All errors are collected, each with its place in the document. ``config_table.py`` describes the
-single settings, and this module adds the rules that involve several of them. It reads no files: the
-caller supplies the content of key files through ``load_key``.
+individual settings, and this module adds the rules that involve several of them. It reads no files:
+the caller supplies the content of key files through ``load_key``.
+
+Terms: *Strict* mode is kubecarp's own variant of CARP, and *Compatible* mode is that of the BSDs. A
+*demotion* is a penalty in the election, and the *advskew* is 255 minus the priority. The groups of
+a *sync group* stay on one host. The *fence* is an nftables rule that blocks the addresses of a
+master that hangs.
 """
 
 __all__ = [
@@ -84,8 +89,8 @@ _STRICT_INTERVAL_S = (0.01, 60.0)
 _MAX_CHOICES = 8
 """The most repetitions and alternatives that an interface pattern may have.
 
-Measured with a name of 15 characters, the worst such pattern takes 25 ms. Nested repetitions take
-minutes.
+Measured with a name of 15 characters, the slowest pattern within this limit takes 25 ms. Nested
+repetitions take minutes.
 """
 _NOT_SYNTAX = re.compile(r"\\.|\[\^?\]?(?:\\.|[^]\\])*\]")
 """Matches escapes and character classes, in which special characters are only literals."""
@@ -147,7 +152,7 @@ def read_settings(top: Fields, groups: tuple[GroupConfig, ...]) -> SidecarConfig
 
 def read_group(fields: Fields, load_key: LoadKey) -> GroupConfig:
     """Read one group. An invalid value is recorded as an error, and replaced by its default."""
-    _respell(fields, GROUP)
+    _replace_old_spellings(fields, GROUP)
     addresses = _read_addresses(fields)
     authentication = _read_authentication(fields.table("authentication"), load_key)
     node_port_ranges = _parse_each(fields, "node_port_ranges", parse_port_range)
@@ -223,7 +228,7 @@ def _read_table(
     ``values`` are attributes that the caller has already read. ``defaults`` overrides the defaults
     of the dataclass.
     """
-    _respell(fields, table)
+    _replace_old_spellings(fields, table)
     for setting in table.settings:
         fields.ignore(setting.key)
         if setting.attribute in values:
@@ -238,7 +243,7 @@ def _read_table(
     return table.shape(**values)
 
 
-def _respell(fields: Fields, table: Table) -> None:
+def _replace_old_spellings(fields: Fields, table: Table) -> None:
     """Replace the old spellings in the document with the current ones."""
     for setting in table.settings:
         old = setting.old
@@ -299,12 +304,12 @@ def _read_addresses(
             "addresses",
             f'{len(texts)} addresses; a group has 1 to {MAX_ADDRESSES}, such as ["192.0.2.10"]',
         )
-    found: dict[IPv4Address | IPv6Address, IPv4Interface | IPv6Interface | None] = {}
+    parsed: dict[IPv4Address | IPv6Address, IPv4Interface | IPv6Interface | None] = {}
     for index, text in enumerate(texts):
         place = f"addresses[{index}]"
         try:
-            # ``ip_interface`` is slow and there may be thousands of addresses, so plain ones do
-            # without it.
+            # ``ip_interface`` is slow and there may be thousands of addresses, so it is used only
+            # where it is needed.
             has_prefix_or_scope = "/" in text or "%" in text
             interface = ip_interface(text) if has_prefix_or_scope else None
             address = interface.ip if interface else ip_address(text)
@@ -321,11 +326,11 @@ def _read_addresses(
                 f"{text} cannot be a virtual address: it is a multicast, loopback or unspecified "
                 "one",
             )
-        elif address in found:
+        elif address in parsed:
             fields.problem(place, f"{address} is listed twice; remove one")
         else:
-            found[address] = interface
-    return found
+            parsed[address] = interface
+    return parsed
 
 
 _Parsed = TypeVar("_Parsed")
@@ -333,13 +338,13 @@ _Parsed = TypeVar("_Parsed")
 
 def _parse_each(fields: Fields, key: str, parse: Callable[[str], _Parsed]) -> tuple[_Parsed, ...]:
     """Parse each string of a list, and record an error for each one that ``parse`` refuses."""
-    found = []
+    parsed = []
     for index, text in enumerate(fields.texts(key)):
         try:
-            found.append(parse(text))
+            parsed.append(parse(text))
         except ValueError as error:
             fields.problem(f"{key}[{index}]", str(error))
-    return tuple(found)
+    return tuple(parsed)
 
 
 def _read_network(fields: Fields, addresses: list[IPv4Address | IPv6Address]) -> Network:
@@ -518,7 +523,8 @@ def _checked_key(fields: Fields, place: str, data: bytes, mode: Mode) -> bytes:
 def how_to_get_a_key(file: str = "FILE") -> str:
     """Return advice for a key that is missing or invalid.
 
-    Copying the existing key comes first, because members with different keys all become master.
+    The advice begins with copying the existing key, because members with different keys all become
+    master.
     """
     return (
         'copy the key of the other members; only if none has one, make one with "(umask 077; '
@@ -644,8 +650,8 @@ def find_clashes(groups: Iterable[GroupConfig]) -> Iterator[tuple[int, str, str]
                 f"{group.name!r} is the name of another group too; names must differ",
             )
         names.add(group.name)
-        # An interface that is chosen at run time is checked only then, because groups in different
-        # subnets may have the same VHID.
+        # An interface that is chosen at run time is checked for a duplicate VHID only at run time,
+        # because groups in different subnets may have the same VHID.
         uses = {"adverts": group.advert_interface or group.interface, "addresses": group.interface}
         interface_by_group = {}
         for use, interface in uses.items():

@@ -3,6 +3,11 @@
 The reader and the writer of configurations, the schemas for Kubernetes and the reference manual are
 derived from this table. ``config_kinds.py`` explains the columns. A new setting needs a row here,
 and an attribute with its default in ``config.py``.
+
+The third argument of each ``Setting`` is its description for users. ``left_out`` describes the
+default, ``filled_in`` makes the API server store the default, and ``part_of`` names the attribute
+that the key contributes to. A new group starts without a ``dispensable`` setting if its value is
+unreadable. ``Scope`` says in which Kubernetes resources the setting exists.
 """
 
 __all__ = [
@@ -35,6 +40,7 @@ from .config_kinds import (
 
 MAX_ADDRESSES = 32
 MAX_PATTERN = 64
+"""The maximum length of ``interface_pattern`` in characters."""
 MAX_SERVICE_PORTS = 1024
 NEVER = "Never"
 """The word for an infinite duration. It is not "Off", which YAML would read as false."""
@@ -97,7 +103,7 @@ HTTP_GET = Table(
 _TCP_SOCKET = Table(config.TcpSocket, _PORT, _HOST)
 _PING = Table(
     config.Ping,
-    Setting("host", Text(shortest=1), 'The address to ask, such as "192.0.2.1".'),
+    Setting("host", Text(shortest=1), 'The address to ping, such as "192.0.2.1".'),
     Setting(
         "interface",
         _INTERFACE,
@@ -177,7 +183,7 @@ HEALTH_CHECK = Table(
     Setting(
         "exec",
         _EXEC,
-        "Passes when a program, run without a shell, ends with 0. It runs inside the sidecar's "
+        "Passes when a program, run without a shell, exits with 0. It runs inside the sidecar's "
         "container. Nodes leave such a check out, and the group is Degraded, unless the "
         "administrator has set sidecar.allowExecChecks in the values of the chart.",
         part_of="action",

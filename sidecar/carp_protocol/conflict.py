@@ -1,10 +1,10 @@
 """Detects hosts outside the group that claim one of its virtual addresses (RFC 5227, 2.4).
 
 A host *claims* an address when it announces it, or answers for it, by ARP or neighbor discovery. A
-member that takes over does that too, a moment before its advert arrives, and the election then
-settles which master stays. A claim is therefore evaluated only after its sender has had time to
-advertise. If this member is still master by then and has seen no other master, the sender is not a
-member of the group.
+member that takes over claims the addresses too, a moment before its first advert (CARP packet)
+arrives, and the election then settles which master stays. A claim is therefore evaluated only after
+its sender has had time to advertise. If this member is still master by then and has seen no other
+master, the sender is not a member of the group.
 """
 
 __all__ = ["DEFEND_INTERVAL_S", "ConflictDetector"]
@@ -18,7 +18,10 @@ DEFEND_INTERVAL_S = 10.0
 """A host defends its address at most this often, to avoid a loop (RFC 5227)."""
 _MIN_WAIT_S = 0.5
 _WAIT_INTERVALS = 2
-"""Another master advertises within two intervals, even if one advert is lost."""
+"""How many advertisement intervals to wait before a claim is evaluated.
+
+Another master advertises within two intervals, even if one advert is lost.
+"""
 
 
 class _Claim(NamedTuple):
@@ -46,7 +49,7 @@ class ConflictDetector:
         return self._claim.at + self._claim.wait_s if self._claim else None
 
     def evaluate(self, now: float) -> str | None:
-        """Return the MAC of a host that claims an address but is no member, if there is one."""
+        """Return the MAC of a host that claims an address but is not a member, or None."""
         claim = self._claim
         if claim is None or now < claim.at + claim.wait_s:
             return None
@@ -62,5 +65,5 @@ class ConflictDetector:
         return claim.mac
 
     def judge(self, now: float) -> str:
-        """Like ``evaluate``, but with an empty string for None, as earlier releases had it."""
+        """Like ``evaluate``, but return an empty string for None. Kept for existing callers."""
         return self.evaluate(now) or ""

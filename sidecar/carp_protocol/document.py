@@ -35,7 +35,7 @@ class Problems:
         self.found: list[Problem] = []
         """The errors."""
         self.ignored: list[Problem] = []
-        """What is left out without being an error, such as unknown keys with ``ignore_unknown``."""
+        """Warnings about what was skipped, such as unknown keys with ``ignore_unknown``."""
         self.notices: list[Problem] = []
         """Old spellings, which still work."""
 
@@ -68,7 +68,7 @@ class Fields:
 
     @property
     def written(self) -> frozenset[str]:
-        """The keys that the table has."""
+        """The keys that are present in the table."""
         return frozenset(self._table)
 
     def respell(self, old: str, new: str, value: str) -> None:

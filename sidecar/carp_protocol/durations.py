@@ -9,7 +9,10 @@ import re
 _DURATION = re.compile(r"((?:\d+(?:\.\d+)?|\.\d+)(?:ms|s|m|h))+")
 _DURATION_PART = re.compile(r"(\d+(?:\.\d+)?|\.\d+)(ms|s|m|h)")
 _SECONDS_PER_UNIT = {"ms": (1, 1000), "s": (1, 1), "m": (60, 1), "h": (3600, 1)}
-"""Each unit as a fraction, because in floating point 9 / 1000 is 0.009, but 9 * 0.001 is not."""
+"""The seconds in each unit, as numerator and denominator.
+
+A plain factor would be inexact, because in floating point 9 / 1000 is 0.009, but 9 * 0.001 is not.
+"""
 
 
 def parse_duration_s(text: str) -> float:
@@ -31,7 +34,7 @@ def format_duration_s(seconds: float) -> str:
 
 
 def _with_units(seconds: float) -> str | None:
-    """Return milliseconds for less than a second, and hours to seconds for a whole number."""
+    """Format less than a second as ``500ms`` and whole seconds as ``1m30s``, else return None."""
     if seconds < 1:
         return f"{seconds * 1000:g}ms" if seconds else "0s"
     if seconds != int(seconds):

@@ -5,6 +5,10 @@ them out in order. Packets are not effects, but come from ``Engine.packets_to_se
 
 ``TakeAddresses`` and ``ReleaseAddresses`` are decisions of the election. ``ownership.py`` turns
 them into requests to the kernel, such as ``AddAddresses``.
+
+Terms: The *master* is the member of a CARP group that has the virtual addresses and sends periodic
+*adverts*. Its *successor* is the member that takes over in a planned handover. A *demotion* is a
+penalty in the election. The *sender ID* is a random number that identifies a member.
 """
 
 __all__ = [
@@ -120,7 +124,7 @@ class ReportProblem:
     """Log a problem for the administrator."""
 
     sentence: str
-    """The message."""
+    """The message to log."""
     severe: bool = False
     """Whether the member stops serving because of the problem."""
 
@@ -202,7 +206,7 @@ class Prepare:
 
 @dataclass(frozen=True, slots=True)
 class SuccessorReady:
-    """The preparation of a planned handover has ended."""
+    """The successor has finished preparing for a planned handover, or has failed to."""
 
     successor_id: int
     """The sender ID of the member to hand over to, or 0 for the best backup."""
@@ -216,7 +220,8 @@ class IdentityChanged:
 
     epoch: int
     twin: bool
-    """Whether the sender ID changed, because a cloned machine uses the old one."""
+    """Whether the sender ID has changed too, which happens when a cloned machine uses the old one.
+    """
 
 
 Effect = (

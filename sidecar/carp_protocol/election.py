@@ -8,7 +8,9 @@ Theory of operation
 
 A member is BACKUP as long as a master advertises. A MASTER has the virtual addresses and sends
 adverts. Members never negotiate. Each one compares the rank in an advert with its own rank by the
-same rule, so two masters come to the same conclusion: the worse one steps down.
+same rule, so two masters come to the same conclusion: the worse one steps down. A *demotion* is a
+penalty, for example for a failing health check, and the *sender ID* is a random number that
+identifies a member.
 
 In Strict mode, which is kubecarp's own, ranks have a total order: first fitness (whether the member
 can serve), then demotion, then advskew (CARP's inverted priority), and then the sender ID.
@@ -18,8 +20,8 @@ Compatible mode follows carp(4) of the BSDs, which has no tie-break (CARP.md 3.4
 A Strict master is *provisional* for five minutes if it found no other master when it started, or if
 that master fell silent soon afterwards. Such a member may have booted behind a switch port that did
 not forward yet, or before the hosts that should have the addresses. An established master therefore
-beats a provisional one with the same demotion, whatever their advskews are. Earlier versions do not
-know this rule, so it applies only if both masters send the field.
+beats a provisional one with the same demotion, whatever their advskews are. Earlier versions of
+kubecarp lack this rule, so it applies only if both masters report whether they are provisional.
 
 HANDOVER is the state of a master that has sent a *bow-out*, an advert with advbase and advskew 255
 that means "I am leaving". The member keeps serving, so that clients lose nothing while the
@@ -56,7 +58,10 @@ from .sync_group import MAX_ORDINARY_DEMOTION, SHARED_DEMOTION_NAME
 DEMOTED_ADVSKEW = 240
 """The advskew that FreeBSD, NetBSD and ucarp send at most when demoted (CARP.md 3.6)."""
 _MAX_DEMOTION = 254
-"""The demotion has one byte in the header, and other programs use 255 for "out of the election"."""
+"""The largest demotion.
+
+The demotion has one byte in the header, and other programs use 255 for "out of the election".
+"""
 
 TRANSITIONS: dict[State, dict[Reason, State]] = {
     State.INIT: {
@@ -162,23 +167,23 @@ class Demotions:
             self._amounts.pop(name, None)
         else:
             self._amounts[name] = amount
-        own = sum(
+        own_total = sum(
             amount or 0 for cause, amount in self._amounts.items() if cause != SHARED_DEMOTION_NAME
         )
         if self.is_in_sync_group:
-            own = min(own, MAX_ORDINARY_DEMOTION)
-        self.total = min(_MAX_DEMOTION, own + (self._amounts.get(SHARED_DEMOTION_NAME) or 0))
+            own_total = min(own_total, MAX_ORDINARY_DEMOTION)
+        self.total = min(_MAX_DEMOTION, own_total + (self._amounts.get(SHARED_DEMOTION_NAME) or 0))
         self.excluded = None in self._amounts.values()
         return (self.total, self.excluded, self.ranked_fitness) != before
 
     @property
     def fitness(self) -> Fitness:
-        """The fitness to show in the status, which reports LIMITED as UNREACHABLE."""
+        """The fitness to show in the status, which reports ``LIMITED`` as ``UNREACHABLE``."""
         return Fitness.UNREACHABLE if self.ranked_fitness.is_about_host else self.ranked_fitness
 
     @property
     def own_fitness(self) -> Fitness:
-        """The fitness without the demotion that comes from the other groups of a sync group."""
+        """The fitness without what it inherits from groups that must stay on the same host."""
         return worst(
             fitness for cause, fitness in self._fitness.items() if cause != SHARED_DEMOTION_NAME
         )
@@ -200,7 +205,7 @@ class Takeover:
     reason: Reason
     noticed_at: float
     held: bool = False
-    """Whether it has been postponed once already, for a sender to prove that it is alive."""
+    """Whether the takeover was already postponed once, for an unverified master to prove itself."""
 
 
 def own_rank(
@@ -215,15 +220,16 @@ def own_rank(
     authentication = config.authentication
     if authentication.mode is Mode.STRICT:
         return Rank(advbase, config.advskew, demotion, sender_id, fitness=fitness)
-    # A member that some clients can reach stays one step ahead of a member that serves no client.
-    head_start = int(fitness is Fitness.LIMITED)
+    # A member that some clients can reach ranks one step better than a member that serves no
+    # client.
+    advantage = int(fitness is Fitness.LIMITED)
     if fitness and fitness.is_unable:
         # carp(4) has no field for the fitness. With a smaller demotion, this member could still
         # beat a healthy member of low priority.
-        demotion = _MAX_DEMOTION - head_start
+        demotion = _MAX_DEMOTION - advantage
     if authentication.dialect is Dialect.OPENBSD:
         return Rank(advbase, config.advskew, demotion, sender_id)
-    demoted = min(DEMOTED_ADVSKEW - head_start, config.advskew + demotion) if demotion else 0
+    demoted = min(DEMOTED_ADVSKEW - advantage, config.advskew + demotion) if demotion else 0
     return Rank(advbase, max(config.advskew, demoted))
 
 
@@ -277,7 +283,7 @@ def takeover_reason(
     if is_fitter(theirs.fitness, mine.fitness):
         return None
     # A master that is less fit or more demoted loses the addresses even without preemption, because
-    # that setting only concerns priorities.
+    # the setting ``preemption`` concerns only priorities.
     if is_fitter(mine.fitness, theirs.fitness) or theirs.demotion > max(mine.demotion, tolerated):
         return Reason.MASTER_DEMOTED
     if mode is Mode.STRICT:

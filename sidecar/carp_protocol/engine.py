@@ -29,6 +29,17 @@ There are two modes. *Compatible* mode is the CARP of the BSDs, as described in 
 mode is kubecarp's own: it protects against replayed packets, and adds packets with which members
 can query each other. The codecs in ``compatible.py`` and ``strict.py`` sign and verify the packets,
 ``timing.py`` has the durations, and ``tie.py`` decides between two equal masters.
+
+Further terms:
+
+- A *demotion* is a penalty in the rank, for example for a failing health check.
+- The *fitness* says whether a member can serve at all, and is compared before the demotion.
+- The *advskew* is CARP's inverted priority, so a lower one wins.
+- A backup *preempts* when it replaces a working master that is worse than itself.
+- A master is *provisional* if it found no other master at its start, and may have been cut off.
+- A *bid* announces that a backup is about to take over, so that worse backups wait.
+- A *vacancy* records when the master left, so that a backup can tell whether it missed its turn.
+- The groups of a *sync group* have to stay on one host.
 """
 
 __all__ = ["Engine"]
@@ -104,7 +115,9 @@ _REASONS_WITHOUT_PREEMPTION = (Reason.MASTER_BOWED_OUT, Reason.MASTER_DEMOTED)
 _MISSED_TIMER_S = 0.01
 """A timer that fires more than this late shows that the process was paused."""
 _MAX_PENDING_EFFECTS = 1024
-"""The limit protects against a caller that does not fetch the effects after every input."""
+"""The limit on queued effects, in case of a caller that does not fetch the effects after every
+input.
+"""
 _PEER_RECORD_MAX_AGE_S = 30.0
 """How long the last packet of a peer counts as a sign that the peer still exists.
 
@@ -152,7 +165,8 @@ class Engine:
         self._vacancy: Vacancy | None = None
         self.demotions = Demotions()
         self.demotions.is_in_sync_group = bool(config.sync_group)
-        self._fitness_counts = True
+        self._is_fitness_ranked = True
+        """Whether the fitness is part of this member's rank."""
         self.demotions.set(_CONFIGURED_DEMOTION_NAME, config.demotion)
         self._random_bits = random_bits
         self.strict: StrictCodec | None = None
@@ -186,7 +200,7 @@ class Engine:
         self._is_dead_time_extended = False
         self._foreign_mac: str | None = None
         """The MAC of a host that answers for a virtual address although it sends no adverts."""
-        self._has_overruled_owner = False
+        self._took_over_despite_conflict = False
         """Whether this member took over although another host answered for the addresses."""
         self._preparation: Preparation | None = None
         self._successor_progress: SuccessorProgress | None = None
@@ -196,8 +210,8 @@ class Engine:
         """Enter the election as a backup.
 
         A Strict member asks whether there is a master. A Compatible member listens for one dead
-        time. If the host has been on the network for longer than this group has existed, pass that
-        time as ``up_since``.
+        time. If the host joined the network before this group was created, pass the time at which
+        it joined as ``up_since``.
         """
         self._enter_backup(Reason.STARTED, now, now if up_since is None else up_since)
         self._search_for_master(now)
@@ -246,7 +260,8 @@ class Engine:
                     # The sender had not verified this member yet, so it ignored the first bid.
                     self._packets.append(self.strict.bid(self._rank))
             if not is_fresh:
-                # This comes after the reply, which may be enough to prove that the sender is alive.
+                # Our own challenge is sent after the reply, because the reply may already be enough
+                # to get the sender verified.
                 self._challenge_sender(self.strict, message, origin, now)
         if not is_fresh:
             return
@@ -263,9 +278,9 @@ class Engine:
     def packets_sent(self, now: float) -> None:
         """Tell the engine that the packets of a master have been sent.
 
-        If the process was paused between signing and sending, an outdated advert has just left. A
-        successor may step down because of that advert, so a bow-out follows, which makes the
-        successor take over again.
+        If the process was paused between signing and sending, an outdated advert has just been
+        sent. A successor may step down because of that advert, so a bow-out follows, which makes
+        the successor take over again.
         """
         if self.state is State.MASTER and self._is_stalled(now):
             self._send_bow_out(now, 0)
@@ -289,7 +304,7 @@ class Engine:
             self._act_on_detection(self._detector, self._detector.receive_probe_answer(answer), now)
 
     def questions_changed(self) -> None:
-        """Forget which probes the master answers, because their source address or port changed."""
+        """Forget which probes the master answers. Call this if their source or port has changed."""
         if self._detector:
             self._detector.forget_answers()
 
@@ -322,14 +337,19 @@ class Engine:
     def would_yield(self) -> bool:
         """Whether this master would leave the addresses to a host that answers without adverts.
 
-        That host may have *parked* them: it keeps serving while its CARP process is replaced. It
-        then serves better than a master that cannot serve. Parking has a time limit, so a host that
-        has already outlasted that limit counts as an address conflict instead.
+        That host may have *parked* them: it keeps serving while its CARP process is replaced. Such
+        a host serves clients better than a master that cannot serve. Parking has a time limit, so a
+        host that has already outlasted that limit counts as an address conflict instead.
         """
         is_strict_master = self.state is State.MASTER and self.strict is not None
         is_unable = self.demotions.fitness.is_unable
         may_move_alone = not self.config.sync_group
-        return is_strict_master and is_unable and may_move_alone and not self._has_overruled_owner
+        return (
+            is_strict_master
+            and is_unable
+            and may_move_alone
+            and not self._took_over_despite_conflict
+        )
 
     def yield_to(self, owner: str, now: float) -> None:
         """Step down for the host with the MAC ``owner``, for as long as a parking can last.
@@ -422,8 +442,8 @@ class Engine:
         Compatible groups compare only demotions. A Strict group in the same sync group has to do
         the same, or the two groups could end up on different hosts.
         """
-        if counts != self._fitness_counts:
-            self._fitness_counts = counts
+        if counts != self._is_fitness_ranked:
+            self._is_fitness_ranked = counts
             self._update_derived_settings()
 
     def set_demotion(
@@ -451,7 +471,7 @@ class Engine:
         self._step_down_if_stalled(now)
         could_be_master = self._may_be_master
         self.config = config
-        self._fitness_counts |= not config.sync_group
+        self._is_fitness_ranked |= not config.sync_group
         self.demotions.is_in_sync_group = bool(config.sync_group)
         self.demotions.set(_CONFIGURED_DEMOTION_NAME, config.demotion)
         self._update_derived_settings()
@@ -664,10 +684,10 @@ class Engine:
             self._reassert(now)
             return
         rank = self._current_rank(now)
-        rules = self.config.authentication.mode, self.config.authentication.dialect
-        loses = should_step_down(rank, message.rank, *rules)
+        mode_and_dialect = self.config.authentication.mode, self.config.authentication.dialect
+        loses = should_step_down(rank, message.rank, *mode_and_dialect)
         action = TieAction.STEP_DOWN if loses else TieAction.STAY
-        if loses and should_step_down(message.rank, rank, *rules):
+        if loses and should_step_down(message.rank, rank, *mode_and_dialect):
             rival = _sender_of_advert(self.rival, message, origin, now)
             action = self._tie.receive_advert(rival, self.sources, self._own_dead_time_s, now)
         self._report_overlap(message, origin, now, won=action is not TieAction.STEP_DOWN)
@@ -755,8 +775,9 @@ class Engine:
         preempt = self.hold_off.may_preempt(self.config.preemption, is_displaceable, healthy_s, now)
         reason = self._reason_to_take_over(message.rank, now, preempt=preempt or was_overtaken)
         if reason:
-            # A demoted BSD host may have been quicker than a healthy backup. A member that has just
-            # handed over lets that backup go first.
+            # After a handover, a demoted BSD host may have taken over before a healthy backup
+            # could. The member that handed over waits longer than usual, so that the healthy backup
+            # can go first.
             is_last_resort = self.hold_off.handed_over and self.strict is None
             delay_s = 2 * widest_rank_delay_s(self._timing.interval_s) if is_last_resort else None
             self._plan_takeover(reason, now, delay_s)
@@ -778,8 +799,8 @@ class Engine:
     def _note_missed_timer(self, now: float) -> None:
         """Record a vacancy if this process was paused, as it may have missed an election.
 
-        Lost adverts do not count, because one of them may have been a bow-out that named the
-        successor.
+        Adverts that were lost on the network create no vacancy, because one of them may have been a
+        bow-out that named the successor.
         """
         due = self.next_timer() if self.master and self._vacancy is None else None
         if due is not None and now - due > _MISSED_TIMER_S:
@@ -816,7 +837,7 @@ class Engine:
 
     def _reason_to_take_over(self, master: Rank, now: float, *, preempt: bool) -> Reason | None:
         """Return why this backup takes over from a master of this rank, or None if it does not."""
-        if master.fitness is None and not master.is_bow_out and self._knows_fitter_member(now):
+        if master.fitness is None and not master.is_bow_out and self._has_fitter_peer(now):
             # The master runs an earlier version, which does not report its fitness. The fitter
             # member would take the addresses from this one, and could lose them to that master
             # again because of a demotion. The addresses would move in a circle for ever.
@@ -828,7 +849,7 @@ class Engine:
             self._rank, master, self.config.authentication.mode, preempt, tolerated
         )
 
-    def _knows_fitter_member(self, now: float) -> bool:
+    def _has_fitter_peer(self, now: float) -> bool:
         if self.strict is None or self._rank.fitness is Fitness.ABLE:
             return False
         recent = (
@@ -950,8 +971,8 @@ class Engine:
 
     def _solicit(self, now: float) -> None:
         """Send the next request for a master, or plan the takeover if no master has answered."""
-        # If this process was paused, answers may be waiting to be read. The attempt then does not
-        # count.
+        # If this process was paused, answers may be waiting to be read. The attempt therefore does
+        # not count towards ``SOLICIT_COUNT``.
         is_late = self._solicit_at is not None and now - self._solicit_at > SOLICIT_SPACING_S
         if self.strict and (self._solicits_left or is_late):
             if not is_late:
@@ -1066,7 +1087,7 @@ class Engine:
         if not self._may_be_master:
             self._dead_at = self.master = None
             return
-        self._has_overruled_owner = bool(self._foreign_mac)
+        self._took_over_despite_conflict = bool(self._foreign_mac)
         if self._foreign_mac:
             self._effects.append(AddressConflict(self._foreign_mac))
         self.predecessor = self.master
@@ -1216,7 +1237,7 @@ class Engine:
         They are needed for every packet, but change rarely.
         """
         self._may_be_master = self.config.priority > 0 and not self.demotions.excluded
-        fitness = self.demotions.ranked_fitness if self._fitness_counts else None
+        fitness = self.demotions.ranked_fitness if self._is_fitness_ranked else None
         self._rank = own_rank(
             self.config, self.demotions.total, self.strict.sender_id if self.strict else 0, fitness
         )

@@ -12,8 +12,8 @@ class CarpError(Exception):
 class BadPacket(CarpError):
     """A received packet is invalid or not meant for this group.
 
-    ``reason`` is a code from a fixed set, and becomes a metric label. ``detail`` is free text for
-    the debug log.
+    ``reason`` is a code from a fixed set, such as ``bad-digest``, and becomes a metric label.
+    ``detail`` is free text for the debug log.
     """
 
     def __init__(self, reason: str, detail: str = "") -> None:

@@ -1,15 +1,15 @@
 """Detects a dead master quickly, by probing it as soon as an advert is late.
 
-Plain CARP waits for three missed adverts. This detector instead sends two kinds of probe: one that
-the master's kernel answers (ARP or neighbor discovery), and one that its CARP process answers
-(UDP). The module only decides when to probe and what the answers mean. The caller sends the
-packets.
+The master is the host that has the virtual addresses, and an advert is its periodic packet. Plain
+CARP waits for three missed adverts. This detector instead sends two kinds of probe: one that the
+master's kernel answers (ARP or neighbor discovery), and one that its CARP process answers (UDP).
+The module only decides when to probe and what the answers mean. The caller sends the packets.
 
-A missing answer counts only if the same kind of probe was answered while the master was
-healthy. Otherwise a packet filter would look like a dead host, and a firewall that rejects packets
-would look like a dead process. The detector therefore *calibrates*: it probes each new master when
-the first adverts arrive. A kind of probe that goes unanswered then, or during a false alarm, is not
-used as evidence.
+A missing answer counts only if the same kind of probe was answered while the master was healthy.
+Otherwise a packet filter would look like a dead host, and a firewall that rejects packets would
+look like a dead process. The detector therefore *calibrates*: it probes each new master when the
+first adverts arrive. A kind of probe that goes unanswered then, or while an advert turns out to
+have been merely late, is not used as evidence.
 """
 
 __all__ = ["FailureDetector", "ProbeAnswer"]
@@ -21,7 +21,7 @@ from .reason import Reason
 _MAX_PROBES = 4
 """A host that leaves four probes unanswered is dead.
 
-Even if a third of all packets are lost, this is wrong in fewer than 1 of 10 cases.
+Even if a third of all packets are lost, that conclusion is wrong in fewer than 1 of 10 cases.
 """
 _MIN_SPACING_S = 0.002
 _MAX_SPACING_S = 0.010
@@ -86,7 +86,7 @@ class FailureDetector:
         self.host_answers = False
         """Whether the host is known to answer probes, so that its silence is evidence."""
         self.process_answers = False
-        """The same for the CARP process on that host."""
+        """Whether the CARP process on that host is known to answer probes."""
         self._expected_at: float | None = None
         self._received_at = 0.0
         self._interval_s = 0.0
@@ -111,7 +111,7 @@ class FailureDetector:
         """Return whether a failure that another group has detected on this host applies here too.
 
         It does if no advert has arrived since ``silent_since``, and the master is known to answer
-        that kind of probe.
+        the kind of probe that detected the failure ``verdict``.
         """
         is_evidence = (
             self.host_answers if verdict is Reason.MASTER_HOST_DEAD else self.process_answers
@@ -191,8 +191,8 @@ class FailureDetector:
             return Reason.MASTER_PROCESS_DEAD if is_process_dead else None
         if answer is ProbeAnswer.PROCESS_ANSWERED and not self._round.process_answered:
             self._round.process_answered = True
-            # The master is alive, so only the dead time can end its term. If its last advert was
-            # long ago, the requests for a new one begin now.
+            # The master is alive, so a backup takes over only after the usual three missed adverts.
+            # If its last advert was long ago, the requests for a new one begin now.
             self._timer = max(
                 self._received_at + _FIRST_REQUEST_INTERVALS * self._interval_s,
                 self._round.began_at,

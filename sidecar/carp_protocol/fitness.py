@@ -3,17 +3,18 @@
 Theory of operation
 ===================
 
-A member that can serve beats one that is recovering, and that beats one that cannot serve.
+There are three levels. From best to worst, a member can serve, is recovering, or cannot serve.
 Demotions (numeric penalties), priorities and earlier handovers only order the members of one level.
 Demotions alone could not express this order, because an administrator who demotes a healthy host
 chooses from the same numbers as a failing health check.
 
 A host that only some clients can reach is on the same level as one that is recovering. It therefore
-never loses the addresses to a host whose service is down, where no client would be served.
+never loses the addresses to a host whose service is down, because then no client would be served.
 
 Each source of problems, such as the health checks or the host's network, reports a ``Fitness``, and
-the member has the worst of them. The packets of Strict mode carry it. carp(4) and earlier versions
-of kubecarp do not send it, so only demotions are compared with such a member.
+the member has the worst of them. The packets of Strict mode, kubecarp's own variant of CARP, carry
+the fitness. The CARP of the BSDs and earlier versions of kubecarp do not send it, so only demotions
+are compared with such a member.
 """
 
 __all__ = [
@@ -49,14 +50,14 @@ class Fitness(Enum):
     UNREACHABLE = 4
     """It cannot serve, because clients would not reach its host."""
     LIMITED = 5
-    """Only some clients would reach its host. The status reports this as UNREACHABLE."""
+    """Only some clients would reach its host. The status reports this as ``UNREACHABLE``."""
 
     @classmethod
     def named(cls, name: object) -> "Fitness":
         """Return the fitness with this name from a status.
 
-        The status of a member that can serve, or of an earlier version, has no name. That gives
-        ABLE.
+        The status of a member that can serve, or of an earlier version, reports no fitness, so a
+        missing or unknown name gives ``ABLE``.
         """
         return cls.__members__.get(str(name).upper(), cls.ABLE)
 
@@ -64,7 +65,7 @@ class Fitness(Enum):
     def level(self) -> int:
         """The level in the election, where 0 is the best.
 
-        FAILING and UNREACHABLE are equally bad.
+        ``FAILING`` and ``UNREACHABLE`` are equally bad.
         """
         return _LEVELS[self]
 
@@ -75,7 +76,7 @@ class Fitness(Enum):
 
     @property
     def is_about_host(self) -> bool:
-        """Whether the cause is the host's network, which a ``prepare`` program cannot repair."""
+        """Whether the cause is the host's network, so starting a service would not help."""
         return self in (Fitness.UNREACHABLE, Fitness.LIMITED)
 
     def describe(self, member: str) -> str:
@@ -126,7 +127,7 @@ def handover_error(
     """Return why a planned handover must not go to this successor, or an empty string if it may.
 
     ``demotion`` and ``name`` are those of the successor. Pass ``prepares`` if the successor starts
-    its service only for the handover, so that its health checks cannot pass before.
+    its service only for the handover, in which case its health checks cannot pass beforehand.
     """
     if prepares and not (successor and successor.is_about_host):
         return ""

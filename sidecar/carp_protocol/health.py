@@ -5,9 +5,9 @@ checks.
 
 A check that fails again soon after it has recovered is *flapping*. It then has to pass for a
 *probation* time before it counts as passing, and that time doubles with each further failure.
-Without this, a check of something that all members share would fail now on one host and now on
-another, and the virtual address would follow it. Each move breaks connections. If the checks of all
-members are equally bad, the master keeps the address.
+Without this, a check of something that all members share would fail on one host after another, and
+the virtual address would follow it. Each move breaks connections. If the checks of all members are
+equally bad, the master keeps the address.
 """
 
 __all__ = ["HealthStatus", "Thresholds", "health_demotions", "health_fitness"]
@@ -21,8 +21,10 @@ from .fitness import FAILING_DEMOTION, Fitness, fitness_of_checks
 _FLAP_WINDOW_S = 600.0
 """A check that fails more than this long after its recovery is not flapping."""
 _MIN_PROBATION_S = 1.0
-"""This is short, because no other host may be passing in the meantime, as when the only pod of a
-Service moves back and forth.
+"""The first probation time.
+
+It is short because the check may be failing on all other hosts in the meantime, for example when
+the only pod of a Service moves back and forth.
 """
 _MAX_PROBATION_S = 300.0
 
@@ -40,7 +42,7 @@ class HealthStatus(Enum):
 
 
 class Thresholds:
-    """Turns the single results of a check into passing or failing."""
+    """Turns the individual results of a check into passing or failing."""
 
     def __init__(self, success_threshold: int, failure_threshold: int) -> None:
         self._needed = {True: success_threshold, False: failure_threshold}
@@ -96,10 +98,12 @@ def health_demotions(
     """Return the demotion that each check causes, by the name of the check.
 
     0 means no demotion, and None takes the member out of the election. ``standings`` has the status
-    of each check. If ``required`` checks pass, the others do not count, and 0 requires all of them.
+    of each check. If ``required`` checks pass, the others cause no demotion. A ``required`` of 0
+    means all checks.
 
     A check without a result changes nothing: it neither demotes a healthy member, nor makes up for
-    a failing check. For that, ``demoted`` says whether the checks demote the member at the moment.
+    a failing check. To achieve this, ``demoted`` says whether the checks demote the member at the
+    moment.
     """
     counts_as_passing = (
         {HealthStatus.PASSING} if demoted else {HealthStatus.PASSING, HealthStatus.UNKNOWN}
@@ -116,7 +120,7 @@ def health_fitness(
 ) -> Fitness:
     """Return whether the checks let the member serve.
 
-    ``demotions`` comes from ``health_demotions``.
+    ``standings`` has the status of each check, and ``demotions`` comes from ``health_demotions``.
     """
     sums = dict.fromkeys(HealthStatus, 0)
     for check, status in standings:

@@ -1,7 +1,11 @@
 """Warns about settings that are valid, but work badly if another member of the group is a BSD.
 
 This concerns only Compatible mode, in which kubecarp speaks the CARP of the BSDs. Each warning
-names the cause and the remedy.
+states the cause and the remedy.
+
+The *advbase* is the advertisement interval in seconds, and the *advskew* is 255 minus the priority.
+Together they are a member's *rank* in the election. A *demotion* is a penalty for a host that has a
+fault.
 """
 
 __all__ = ["interop_warnings", "rank_warnings"]
@@ -14,7 +18,7 @@ from .messages import MasterSeen
 
 
 def interop_warnings(config: GroupConfig) -> Iterator[tuple[str, str]]:
-    """Yield the key of each questionable setting, and a warning about it.
+    """Yield the name of each questionable setting, and a warning about it.
 
     These are not errors, because all other members may run kubecarp.
     """
@@ -30,8 +34,8 @@ def interop_warnings(config: GroupConfig) -> Iterator[tuple[str, str]]:
         yield (
             "interface",
             (
-                f"every interface is in the subnet of {config.addresses[0]}, so the group may run "
-                "on the wrong one; name it"
+                f"{config.addresses[0]} is link-local and fits every interface, so the group may "
+                "run on the wrong one; name the interface"
             ),
         )
 
@@ -46,24 +50,24 @@ def _freebsd_network_warnings(config: GroupConfig) -> Iterator[tuple[str, str]]:
     if config.peers.mode is not PeerMode.UNICAST:
         if 6 in versions and config.mac_address is not MacAddress.VIRTUAL:
             cause = (
-                "FreeBSD announces no IPv6 address, so clients would keep the MAC of this host "
-                "for half a minute after it has died"
+                "FreeBSD announces no IPv6 address when it takes over, so clients would keep the "
+                "MAC of this host for half a minute after it has died"
             )
-            yield "mac_address", f'{cause}; beside FreeBSD, OPNsense or pfSense, write "Virtual"'
+            yield "mac_address", f'{cause}; with FreeBSD, OPNsense or pfSense, write "Virtual"'
         return
     if config.has_virtual_mac:
         cause = (
             "FreeBSD with a unicast peer never sends from the virtual MAC, so switches would "
             "keep sending its clients here"
         )
-        yield "mac_address", f'{cause}; beside FreeBSD or OPNsense, write "Interface"'
+        yield "mac_address", f'{cause}; with FreeBSD or OPNsense, write "Interface"'
     peer_versions = {6 if ":" in peer else 4 for peer in config.peers.addresses}
     if versions - peer_versions:
         cause = (
-            "FreeBSD waits for adverts in each IP version of the addresses, so it would take "
+            "FreeBSD expects adverts over each IP version that the group uses, so it would take "
             "over again and again"
         )
-        yield "peers", f"{cause}; list its address in each version"
+        yield "peers", f"{cause}; list an address of the peer for each of these IP versions"
 
 
 def _freebsd_election_warnings(config: GroupConfig) -> Iterator[tuple[str, str]]:
@@ -75,8 +79,8 @@ def _freebsd_election_warnings(config: GroupConfig) -> Iterator[tuple[str, str]]
     may_be_master = config.priority > 0
     if may_be_master and config.advskew >= DEMOTED_ADVSKEW:
         cause = (
-            f"a demoted FreeBSD sends the advskew {DEMOTED_ADVSKEW}, so it would keep the "
-            "addresses from this host"
+            f"a demoted FreeBSD sends the advskew {DEMOTED_ADVSKEW}, so this host could not "
+            "take over from it"
         )
         yield "advskew", f"{cause}; choose an advskew below {DEMOTED_ADVSKEW}"
     if config.health_checks and not config.preemption.enabled:
@@ -124,6 +128,6 @@ def rank_warnings(config: GroupConfig, master: MasterSeen) -> Iterator[str]:
             "so the source address or chance decides which of the two is master after a split"
         )
         yield (
-            f"{master.source} sends the advskew {master_rank.advskew} of this host, "
+            f"{master.source} sends the same advskew as this host ({master_rank.advskew}), "
             f"{consequence}: give each member its own"
         )

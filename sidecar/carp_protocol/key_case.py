@@ -1,7 +1,7 @@
 """Converts the keys of a document between snake_case (files) and camelCase (Kubernetes).
 
-The node agent (``carp_agent``) imports this module and has to stay small, so the module avoids
-importing ``typing`` at run time.
+The node agent (``carp_agent``) imports this module and has to use little memory, so the module
+avoids importing ``typing`` at run time.
 """
 
 from __future__ import annotations

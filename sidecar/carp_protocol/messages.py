@@ -2,6 +2,11 @@
 
 Both codecs (``strict.py`` and ``compatible.py``) produce these types, so the election engine need
 not know the wire formats.
+
+*Strict* mode is kubecarp's own variant of CARP, and *Compatible* mode is that of the BSDs. An
+*advert* is the periodic packet of a master, and its *rank* says how good a candidate the sender is.
+A *challenge* is a random number that a member has to send back, to prove that its packets are not
+replays.
 """
 
 __all__ = ["Kind", "MasterSeen", "Message", "Origin", "Trust"]
@@ -30,7 +35,7 @@ class Kind(Enum):
     NOTICE = 3
     """The answer of a member that is not master.
 
-    If it names no peer, it is a bid (``turns.py``).
+    If it names no peer, it is a *bid*: the sender is about to take over (``turns.py``).
     """
     PREPARE = 4
     """Asks which members would take over in a handover.
@@ -48,7 +53,8 @@ class Kind(Enum):
 class Trust(Enum):
     """Whether a correctly signed packet is new or may be a replay.
 
-    The values of UNKNOWN and STALE are the reasons with which such a packet is rejected.
+    The values of ``UNKNOWN`` and ``STALE`` are the reason codes with which such a packet is
+    rejected.
     """
 
     FRESH = "fresh"
@@ -67,7 +73,7 @@ class Origin(NamedTuple):
     own_address: bool = False
     """Whether the source is an address of this host.
 
-    Then our own packet came back, or another host uses our address.
+    If so, either our own packet came back, or another host uses our address.
     """
     mac: str = ""
     """The source MAC, or an empty string if it is not known."""

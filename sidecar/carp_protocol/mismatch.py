@@ -1,8 +1,12 @@
 """Diagnoses why another host and this member reject each other's adverts.
 
-A digest cannot be reversed, but it can be recomputed with guessed settings. If our password yields
-the received digest for a different list of addresses, then the password is right, and that list
-shows what has to be changed.
+An advert (CARP packet) has a digest over the password and the group's addresses. A digest cannot be
+reversed, but it can be recomputed with guessed settings. If our password yields the received digest
+for a different list of addresses, then the password is right, and that list shows what has to be
+changed.
+
+*Compatible* mode is the CARP of the BSDs, and *Strict* mode is kubecarp's own variant. The VHID is
+the number of a group.
 """
 
 __all__ = ["has_two_digests", "search_untrusted"]
@@ -20,7 +24,10 @@ from .packet import HEADER_LENGTH, Header, decode_untrusted
 _Address = IPv4Address | IPv6Address
 
 _NEARBY_BITS = 8
-"""A forgotten address usually differs from one of ours only in the last byte."""
+"""How many low bits of an address the search varies.
+
+A forgotten address usually differs from one of ours only in the last byte.
+"""
 _MAX_SUBNETS = 8
 _USUAL_LINK_LOCAL = IPv6Address("fe80::1")
 _NO_RESULT = ""
@@ -41,9 +48,9 @@ def search_untrusted(
 ) -> Iterator[str]:
     """Search for the difference between our settings and those of an advert's sender.
 
-    The search can take many digests, so it yields an empty string after each wrong guess, at which
-    the caller can pause. The first item that is not empty is a message with the cause. There is no
-    message if the advert is signed as we would sign it, or if it reveals nothing.
+    The search can take many digests, so it yields an empty string after each wrong guess, which
+    lets the caller pause the search. The first item that is not empty is a message with the cause.
+    There is no message if the advert is signed as we would sign it, or if it reveals nothing.
 
     Pass ``is_accepted`` if the advert matches our current or a former address list, so that its
     password is known to be right.
@@ -73,16 +80,16 @@ def _search_settings(
     config: GroupConfig, header: Header, host: str, *, is_accepted: bool
 ) -> Iterator[str]:
     """Try the cheap guesses first, and blame the password only if all other guesses fail."""
-    ours = config.addresses
-    if _digest_matches(config, header, ours):
+    own_addresses = config.addresses
+    if _digest_matches(config, header, own_addresses):
         # Password and addresses are right, so only the form of the digest can differ.
         yield _dialect_mismatch(config, header, host) or _NO_RESULT
         return
-    if CompatibleDigest(b"", config.vhid, ours).verify(header.counter, header.digest):
+    if CompatibleDigest(b"", config.vhid, own_addresses).verify(header.counter, header.digest):
         yield f"{host} has the same addresses, but no password: give it the password of this group"
         return
-    for missing in ours:
-        remaining = [address for address in ours if address != missing]
+    for missing in own_addresses:
+        remaining = [address for address in own_addresses if address != missing]
         if _digest_matches(config, header, remaining):
             yield (
                 f"{host} has the same password, but lacks {missing}: add that address there, or "
@@ -90,20 +97,20 @@ def _search_settings(
             )
         else:
             yield _NO_RESULT
-    for extra in _nearby(ours, host):
-        if _digest_matches(config, header, [*ours, extra]):
+    for extra in _nearby(own_addresses, host):
+        if _digest_matches(config, header, [*own_addresses, extra]):
             yield (
                 f"{host} has the same password, but also has {extra}: add that address here, or "
                 "remove it there"
             )
-        elif len(ours) == 1 and _digest_matches(config, header, [extra]):
+        elif len(own_addresses) == 1 and _digest_matches(config, header, [extra]):
             yield (
-                f"{host} has the same password, but the address {extra} instead of {ours[0]}: "
-                "correct one, or use another VHID"
+                f"{host} has the same password, but the address {extra} instead of "
+                f"{own_addresses[0]}: correct one, or use another VHID"
             )
         else:
             yield _NO_RESULT
-    if is_accepted:  # The advert fits a former list of addresses, so its password is right.
+    if is_accepted:  # It matches a former address list, so its password is right.
         yield f"{host} still has a former list of addresses: change it there within ten minutes"
         return
     yield (
@@ -153,9 +160,9 @@ def _link_local(config: GroupConfig) -> list[_Address]:
     ]
 
 
-def _nearby(ours: Sequence[_Address], host: str) -> Iterator[_Address]:
+def _nearby(own_addresses: Sequence[_Address], host: str) -> Iterator[_Address]:
     """Yield the addresses close to the sender's and to ours, and common link-local addresses."""
-    anchors: list[_Address] = [_USUAL_LINK_LOCAL, *ours]
+    anchors: list[_Address] = [_USUAL_LINK_LOCAL, *own_addresses]
     with suppress(ValueError):
         anchors.insert(0, ip_address(host))
     subnets = dict.fromkeys(
@@ -163,4 +170,4 @@ def _nearby(ours: Sequence[_Address], host: str) -> Iterator[_Address]:
         for anchor in anchors
     )
     for subnet in list(subnets)[:_MAX_SUBNETS]:
-        yield from (address for address in subnet if address not in ours)
+        yield from (address for address in subnet if address not in own_addresses)

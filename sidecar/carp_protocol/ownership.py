@@ -9,7 +9,8 @@ Theory of operation
 
 A member that becomes master asks the kernel to add the addresses, and a member that steps down asks
 it to remove them. The kernel usually needs a millisecond. It can need seconds while another program
-holds its lock, and it can refuse. Every state that waits for the kernel therefore has a deadline:
+holds the kernel's network lock, and it can refuse. Every state that waits for the kernel therefore
+has a deadline:
 
 - TAKING: The kernel has been asked to add the addresses. If it refuses or misses the deadline, the
   member steps down, so that a backup can serve.
@@ -23,6 +24,11 @@ holds its lock, and it can refuse. Every state that waits for the kernel therefo
 A previous master that is still serving stops when it receives the first advert of its successor.
 The successor therefore holds back its adverts until its own kernel answers for the addresses.
 Otherwise no host would answer clients for a moment.
+
+Terms: An *advert* is the periodic packet of a master. A *demotion* is a penalty in the election,
+and one without an amount excludes the member. The fence has a *lease*: it blocks the addresses by
+itself if the master has not advertised for a while. An *effect* is an action that the caller has to
+carry out.
 """
 
 __all__ = ["KERNEL_DEMOTION_NAME", "TRANSITIONS", "AddressState", "Ownership"]
@@ -58,7 +64,7 @@ _KERNEL_TIMEOUT_INTERVALS = 2
 _MIN_KERNEL_TIMEOUT_S = 0.5
 """The kernel gets two intervals, and at least this long, to add the addresses.
 
-It needs less than a millisecond, unless a program or a driver holds its lock.
+It needs less than a millisecond, unless a program or a driver holds the network lock.
 """
 YIELDING_S = 0.04
 """How long the state YIELDING lasts.
@@ -83,8 +89,9 @@ The first failures may be due to a brief lack of memory.
 """
 _MAX_BACKOFF_S = 60.0
 _REPEATED_FAILURE_S = 60.0
-"""After a failure, a member becomes master again within this time only if no other member can
-serve.
+"""Two failures within this time count as a repeated failure.
+
+A member that has failed becomes master again this soon only if no other member can serve.
 """
 
 
@@ -175,7 +182,7 @@ class Ownership:
         """When this member became master. None once the kernel has added the addresses."""
         self._reason = Reason.STARTED
         self._loss_limit = KeyedTokenBucket(rate_per_s=1, burst=10)
-        """Counts per address, so that removing all addresses at once counts once for each."""
+        """Limits how often lost addresses are restored. Each address has its own limit."""
         self._failures = 0
         self._failed_at = 0.0
         self._serves_partially = False
@@ -186,7 +193,10 @@ class Ownership:
         """When the kernel is asked again after several refusals."""
         self._conflicts = ConflictDetector(engine)
         self._advertised_at = 0.0
-        self._received_at_step_down: int | None = None
+        self._packet_count_at_step_down: int | None = None
+        """How many packets had been received when this member stepped down because it could not
+        send.
+        """
 
     # ---- outputs ---------------------------------------------------------------------------------
 
@@ -279,9 +289,9 @@ class Ownership:
     def answers(self, address: str, now: float) -> None:
         """Note that the kernel now answers for an address.
 
-        For IPv6, that begins a moment after the address was added. If the kernel has refused an
-        address before, the request is repeated at once, because the kernel may have accepted a
-        renewal since.
+        For IPv6, that begins a moment after the address was added. If this member serves only some
+        addresses because the kernel refused the others, the request is repeated at once, because
+        the kernel may have accepted one of them since.
         """
         if self._serves_partially and self._retry_at is not None:
             self._retry_at = now
@@ -359,10 +369,10 @@ class Ownership:
         its adverts fail.
         """
         remedy = "look for a firewall or tc rule on this host that drops IP protocol 112"
-        if not error and self._received_at_step_down is not None:
-            self._received_at_step_down = None
+        if not error and self._packet_count_at_step_down is not None:
+            self._packet_count_at_step_down = None
             self.refusal = ""
-        if not error or received == self._received_at_step_down:
+        if not error or received == self._packet_count_at_step_down:
             self._advertised_at = now
             if error:
                 self.refusal = (
@@ -371,7 +381,7 @@ class Ownership:
             return True
         silent_s = now - self._advertised_at
         if silent_s > timing_of(self._engine.config).lease_s():
-            self._received_at_step_down = received
+            self._packet_count_at_step_down = received
             self._handle_failure(
                 f"no advert could be sent for {silent_s:.1f} s ({error}); {remedy}", now
             )

@@ -1,5 +1,9 @@
 """Encodes and decodes the 36-byte CARP header (CARP.md 1.1).
 
+The VHID is the number of the group. ``advbase`` is the advertisement interval in seconds,
+``advskew`` the inverted priority, and ``demotion`` a penalty in the election. *Strict* mode is
+kubecarp's own variant, which appends an extension to the header.
+
 This module knows nothing about keys, clocks or states. ``auth.py`` computes the digest.
 """
 
@@ -88,7 +92,7 @@ def decode_untrusted(data: bytes, *, source: str = "", destination: str = "") ->
     may cover the 36 bytes, or the whole payload as in Strict mode. Over IPv6 it may also cover the
     pseudo header, as on NetBSD, which can only be checked with ``source`` and ``destination``.
 
-    Raises BadPacket with the reason short, version, vrrp, checksum or vhid.
+    Raises BadPacket with the reason ``short``, ``version``, ``vrrp``, ``checksum`` or ``vhid``.
     """
     if len(data) < HEADER_LENGTH:
         reason = "vrrp" if looks_like_vrrp_untrusted(data) else "short"

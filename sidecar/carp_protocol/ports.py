@@ -1,4 +1,8 @@
-"""Port ranges in the configuration of a group, for the setting that closes NodePorts."""
+"""Parses the port ranges in the configuration of a CARP group.
+
+With ``node_ports = "Closed"``, the NodePorts of Kubernetes are blocked at the virtual IPs. A
+``PortRange`` says which ports are blocked, and ``ServicePorts`` are the exceptions.
+"""
 
 __all__ = [
     "DEFAULT_NODE_PORTS",

@@ -2,6 +2,11 @@
 
 ``election.py`` decides whether the backup is the better member. This module tracks the reasons why
 a better member should still wait, such as a handover that the user has just requested.
+
+Terms: In a *handover*, the master passes the addresses to a *successor* on request. A *demotion* is
+a penalty in the election, and the *advskew* is the inverted priority. The *fitness* says whether a
+member can serve at all. The groups of a *sync group* have to stay on one host, and follow the first
+of them. "carp(4)" stands for the CARP of the BSDs.
 """
 
 __all__ = ["FORCED_S", "PROVISIONAL_S", "PreemptionHoldOff", "Suspension"]
@@ -28,7 +33,7 @@ That is three default periods of a health check.
 _UNSETTLED_S = 30.0
 """If the master falls silent this soon after our link came up, our own network may be the cause.
 
-Bonds and some switches pause at that time.
+Bonded interfaces and some switches briefly stop forwarding after a link comes up.
 """
 _SILENT_MASTER_REASONS = (Reason.MASTER_TIMED_OUT, Reason.MASTER_HOST_DEAD)
 _HEALTHY_S = 30.0
@@ -83,8 +88,9 @@ class PreemptionHoldOff:
     _refused_s: float = 0.0
     """The length of the last back-off."""
     patient_until: float = 0.0
-    """Until this time the master may still change its MAC, which this member has to know before it
-    takes over.
+    """Until this time the member does not preempt, because the master may still change its MAC.
+
+    This member has to know the final MAC before it takes over.
     """
     forced_until: float = 0.0
     """Until this time the successor keeps the addresses even if it cannot serve yet."""
@@ -101,7 +107,8 @@ class PreemptionHoldOff:
     def succeeded_by(self, demotion: int, *, is_synced: bool) -> None:
         """Record the demotion of the member that has taken over.
 
-        A successor that cannot serve all groups of a sync group is not accepted.
+        That demotion is tolerated from now on, unless it shows that the successor cannot serve all
+        groups of its sync group. ``is_synced`` says whether the group belongs to a sync group.
         """
         is_accepted = self.handed_over and not (is_synced and demotion >= UNABLE_DEMOTION)
         self.successor_demotion = demotion if is_accepted else 0
@@ -124,7 +131,8 @@ class PreemptionHoldOff:
         A carp(4) backup cannot be asked before the handover whether it can serve.
         """
         self.successor_demotion = 0
-        # Most dialects show a demotion only as a higher advskew, and only preemption acts on that.
+        # Most CARP implementations show a demotion only as a higher advskew, and only preemption
+        # acts on that.
         successor, advskew = self._successor or (source, rank.advskew)
         has_risen = successor == source and rank.advskew > advskew
         self._is_successor_demoted = rank.advskew == DEMOTED_ADVSKEW
@@ -169,7 +177,7 @@ class PreemptionHoldOff:
     ) -> bool:
         """Return whether this member may replace a worse master now.
 
-        ``healthy_s`` is for how long the member has been a backup without a demotion. A provisional
+        ``healthy_s`` is how long the member has been a backup without a demotion. A provisional
         master may be replaced even if preemption is switched off.
         """
         if self.waits_for_first or now < self.patient_until or self.suspension(config.delay_s, now):
@@ -181,8 +189,9 @@ class PreemptionHoldOff:
     def may_correct(self, vacant_since: float, now: float) -> bool:
         """Return whether this member may take over from a worse one that was quicker.
 
-        It would have won had it been on time, so handovers and the preemption settings do not
-        count. A member that has started or changed since then would not have won.
+        This member would have won had it been on time, so earlier handovers and the preemption
+        settings are ignored. That does not apply if the member has started or changed its rank
+        since ``vacant_since``, the time at which the old master left.
         """
         if self.waits_for_first or now < max(self.patient_until, self.refused_until):
             return False
@@ -191,8 +200,8 @@ class PreemptionHoldOff:
     def overlooks_fitness(self, now: float) -> bool:
         """Return whether a master that is less able to serve keeps the addresses for now.
 
-        That is so after a forced handover, and while this member's kernel refuses the addresses,
-        since this member would serve no better.
+        This is the case after a forced handover, and while this member's kernel refuses the
+        addresses, since this member would serve no better.
         """
         return now < max(self.forced_until, self.refused_until)
 

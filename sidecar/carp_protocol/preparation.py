@@ -1,19 +1,19 @@
 """Delays a planned handover until the successor has run its ``prepare`` program.
 
-The user configures that program, for example to start a service. The master keeps serving while it
-runs.
+In a handover, the master passes the virtual addresses to another member, the successor. The user
+configures the program, for example to start a service. The master keeps serving while it runs.
 
 Theory of operation
 ===================
 
 A master that is about to leave first asks all members whether they would take over. It chooses the
 best member that answers, and polls it five times a second. The first poll makes the successor start
-its program. When the program has ended, the master hands over to this successor as in any other
+its program. When the program has exited, the master hands over to this successor as in any other
 handover.
 
 None of this affects the election. If the master dies in the meantime, the best backup takes over at
-once. Earlier versions do not know these packets, so a successor that never answers counts as ready
-after one second.
+once. Earlier versions of kubecarp ignore these packets, so a successor that never answers counts as
+ready after one second.
 """
 
 __all__ = ["PREPARE_LIMIT_S", "Preparation", "SuccessorProgress"]
@@ -31,7 +31,7 @@ _ANSWER_TIMEOUT_S = 1.0
 """After five unanswered polls, the successor is gone or runs an earlier version."""
 
 _MASTER_AGE_MODULUS_S = 2**22
-"""About 48 days, so that the value fits into the packet's 32 bits of milliseconds."""
+"""``master_for_s`` wraps around after about 48 days, so that it fits 32 bits of milliseconds."""
 
 
 class Preparation:
@@ -43,13 +43,13 @@ class Preparation:
     def __init__(self, rank: Rank, master_for_s: float, successor_id: int, now: float) -> None:
         """Begin to prepare ``successor_id``, or the best backup if that is 0.
 
-        ``rank`` is the rank that the master will have when it hands over.
+        ``rank`` is the standing in the election that the master will have when it hands over.
         """
         self.rank = rank
         self.master_for_s = round(master_for_s % _MASTER_AGE_MODULUS_S, 3)
         """For how long the master had been master at the start.
 
-        Answers repeat this value, which tells them from the answers in another handover.
+        Answers repeat this value, which distinguishes them from the answers in another handover.
         """
         self.successor_id = successor_id
         self._source: str | None = None
@@ -97,7 +97,7 @@ class Preparation:
 def _preference(rank: Rank) -> tuple[int, ...]:
     """Return a sort key that orders members as the election does.
 
-    No reported fitness counts as fit.
+    A member that does not report its fitness (whether it can serve) is treated as able to serve.
     """
     return rank.fitness.level if rank.fitness else 0, rank.demotion, rank.advskew, rank.sender_id
 

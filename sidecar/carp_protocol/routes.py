@@ -23,7 +23,8 @@ MAIN_TABLE = 254
 RULE_PRIORITY = 32000
 """The default priority of a rule.
 
-The kernel tries lower numbers first, and the main table at 32766.
+The kernel tries rules with lower numbers first. The rule for the main table has the priority 32766,
+so our rules come before it.
 """
 _TABLES = {"local": 255, "main": MAIN_TABLE, "default": 253}
 _MAX_U32 = 2**32 - 1
@@ -46,7 +47,8 @@ class Route:
     """Whether ``via`` is directly reachable although it is in no subnet of the interface."""
 
     def __str__(self) -> str:
-        # The word "default" needs another address in the route, which shows the address family.
+        # "default" does not show the address family, so it is written only if ``via`` or ``src``
+        # does.
         is_default = not self.to.prefixlen and (self.via or self.source)
         options = {
             "via": self.via,
@@ -109,7 +111,7 @@ def parse_route(text: str) -> Route:
     via = ip_address(values["via"]) if "via" in values else None
     source = ip_address(values["src"]) if "src" in values else None
     if first == "default":
-        # Both families have this word, so the other addresses of the route decide.
+        # "default" exists in IPv4 and IPv6, so ``via`` or ``src`` decides the family.
         other_address = via or source
         to = _DEFAULT_ROUTES[other_address.version if other_address else 4]
     else:
@@ -130,8 +132,9 @@ def parse_route(text: str) -> Route:
 def parse_reply_route(text: str) -> Route:
     """Parse a route for replies to clients, such as ``default via 198.51.100.9``.
 
-    Other options are refused, because they could affect other interfaces or tables. Raises
-    ValueError.
+    Such a route comes from the setting ``network.routes``, and applies only to packets from the
+    group's virtual addresses. Options other than ``via`` are refused, because they could affect
+    other interfaces or tables. Raises ValueError.
     """
     words = text.split()
     if len(words) != 3 or words[1] != "via" or "%" in text:
@@ -191,11 +194,11 @@ def _format_options(options: Mapping[str, object]) -> list[str]:
     return [f"{name} {value}" for name, value in options.items() if value is not None]
 
 
-def _parse_pairs(words: Sequence[str], known: Sequence[str], program: str) -> dict[str, str]:
-    if unknown := [word for word in words[::2] if word not in known]:
+def _parse_pairs(words: Sequence[str], supported: Sequence[str], program: str) -> dict[str, str]:
+    if unknown := [word for word in words[::2] if word not in supported]:
         raise ValueError(
-            f"{unknown[0]!r} is not understood here; of the words of {program}, a group knows "
-            f"{', '.join(known)}"
+            f"{unknown[0]!r} is not understood here; the supported options of {program} are "
+            f"{', '.join(supported)}"
         )
     if len(words) % 2:
         raise ValueError(f"{words[-1]!r} needs a value after it")
@@ -207,7 +210,7 @@ def _parse_network(text: str) -> IPv4Network | IPv6Network:
         return ip_network(text)
     except ValueError:
         raise ValueError(
-            f"{text!r} is not a network; write it as 10.9.0.0/16, with zeros behind the prefix"
+            f"{text!r} is not a network; write it as 10.9.0.0/16, with all host bits zero"
         ) from None
 
 

@@ -1,7 +1,7 @@
 """Signs and verifies the packets of Strict mode, kubecarp's replay-protected variant of CARP.
 
-A packet consists of the CARP header, a 56-byte extension, an optional option and a filler. One
-digest covers all of it. ``docs/reference/protocol.md`` describes the format.
+A packet consists of the CARP header, a 56-byte extension, at most one option, and two filler bytes.
+One digest covers all of it. ``docs/reference/protocol.md`` describes the format.
 
 Every packet has a counter, which must be higher than the last one from the same sender. A sender is
 unknown after it or this member has restarted. Its packets are then ignored until it has answered a
@@ -10,6 +10,11 @@ effect even after all members have restarted, and no member has to store its pee
 
 An answer also contains the last counter that was seen from the challenger. If the challenger's
 counter has fallen behind, for example because its state file was lost, it jumps past that value.
+
+Terms: An *advert* is the periodic packet of the master, and the *rank* in it says how good a
+candidate the sender is. The rank includes the *fitness* (whether the member can serve), the
+*demotion* (a penalty) and the *advskew* (the inverted priority). A master is *provisional* if it
+found no other master at its start, and so may have been cut off.
 """
 
 __all__ = ["Extension", "Peer", "StrictCodec"]
@@ -74,14 +79,14 @@ A packet with another interval is rejected, because it would make the backups wa
 _MAX_U32 = 2**32 - 1
 _KNOWS_PROVISIONAL = 0x8000
 _PROVISIONAL_SECONDS = 0x0FFF
-"""In the 16 flag bits, the top bit says that the sender knows about provisional masters, and the
+"""In the 16 flag bits, the top bit says that the sender supports provisional masters, and the
 low twelve bits hold the seconds.
 
 Earlier versions send zeros and ignore both.
 """
 _FITNESS_SHIFT = 12
 _FITNESS_MASK = 0x7
-"""The three bits in between hold the fitness of the sender.
+"""Bits 12 to 14 of the flags hold the fitness of the sender.
 
 Earlier versions send 0 and ignore them.
 """
@@ -98,11 +103,12 @@ _LIMITED_OPTION = bytes([2, 2, 0, Fitness.LIMITED.value])
 """The option that changes the fitness in the flags from RECOVERING to LIMITED.
 
 Version 0.3 ignores the option, and so ranks the members in the same order as we do. If the flags
-had a value that it does not know, it would compare only demotions.
+had a fitness value that version 0.3 does not support, that version would compare only demotions.
 """
 _DELAYED_INTERVALS = 1.5
-"""An advert that was delayed by fewer intervals than this is still true, because its sender cannot
-have stepped down for being late.
+"""An advert counts as delayed if it arrives this many intervals late.
+
+After a shorter delay, its sender cannot yet have stepped down for being late.
 """
 
 
@@ -152,7 +158,7 @@ class Extension(NamedTuple):
     def decode_untrusted(cls, data: bytes) -> "Extension":
         """Decode an extension, and ignore unknown bytes after it, which later versions may add.
 
-        Raises BadPacket with the reason short, version, kind or interval.
+        Raises BadPacket with the reason ``short``, ``version``, ``kind`` or ``interval``.
         """
         if len(data) < _LAYOUT.size:
             raise BadPacket("short", f"extension of {len(data)} bytes")
@@ -228,8 +234,8 @@ class StrictCodec:
         self.own_address: IPv4Address | IPv6Address | None = None
         """A virtual address of the group that is also a permanent address of this host.
 
-        That is a configuration error. Every packet names the address, so that no other member takes
-        it.
+        That is a configuration error. Every packet reports the address, so that no other member
+        adds it.
         """
         self.objections: dict[int, tuple[IPv4Address | IPv6Address, float]] = {}
         """For each peer that reports such an ``own_address``, the address and the time."""
@@ -265,7 +271,7 @@ class StrictCodec:
         """
         fields = self._answer_fields(answer_to) if answer_to else {}
         if answer_to and answer_to.trust is Trust.UNKNOWN:
-            fields["challenge"] = self._open_challenge(now)
+            fields["challenge"] = self._current_challenge(now)
         return self._encode(Kind.ADVERT, rank, master_for_ms=int(master_for_s * 1000), **fields)
 
     def question(self, rank: Rank, now: float, peer: Message | MasterSeen | None = None) -> bytes:
@@ -277,7 +283,7 @@ class StrictCodec:
         return self._encode(
             Kind.SOLICIT,
             rank,
-            challenge=self._open_challenge(now),
+            challenge=self._current_challenge(now),
             peer_id=peer_id,
             peer_counter=self._last_counter(peer_id),
         )
@@ -285,8 +291,8 @@ class StrictCodec:
     def notice(self, rank: Rank, answer_to: Message, was_master_for_s: float = 0.0) -> bytes:
         """Return the answer of a member that is not master.
 
-        After a split brain, the loser uses ``was_master_for_s`` to tell the winner how long it was
-        master.
+        After two members were master at once, the loser uses ``was_master_for_s`` to tell the
+        winner how long it was master.
         """
         return self._encode(
             Kind.NOTICE,
@@ -298,7 +304,7 @@ class StrictCodec:
     def bid(self, rank: Rank) -> bytes:
         """Return a bid, which announces that this backup is about to take over.
 
-        Version 0.3 does not know bids, and only records the sender.
+        Version 0.3 does not support bids, and only records the sender.
         """
         return self._encode(Kind.NOTICE, rank)
 
@@ -359,7 +365,7 @@ class StrictCodec:
             Kind.PREPARE,
             rank,
             master_for_ms=round(master_for_s * 1000),
-            challenge=self._open_challenge(now),
+            challenge=self._current_challenge(now),
             **fields,
         )
 
@@ -387,7 +393,7 @@ class StrictCodec:
     def presigned_bow_out(self, rank: Rank) -> bytes:
         """Return a bow-out that stays valid for this whole run, because it has the highest counter.
 
-        A watchdog process (the guardian) sends it if this process is killed.
+        A watchdog process sends it if this process is killed.
         """
         header = Header(
             self._vhid, BOW_OUT, BOW_OUT, rank.demotion, self.counter.presigned_bow_out()
@@ -442,8 +448,8 @@ class StrictCodec:
         """Verify and decode a packet. ``Message.trust`` says whether it may be a replay.
 
         A fresh packet updates ``peers``. Raises BadPacket if the header or the extension is
-        invalid, and with the reasons vhid, bad-digest, echo (our own packet came back) and twin
-        (another member uses our sender ID).
+        invalid, and with the reasons ``vhid``, ``bad-digest``, ``echo`` (our own packet came back)
+        and ``twin`` (another member uses our sender ID).
         """
         header = decode_untrusted(data)
         if header.vhid != self._vhid:
@@ -456,8 +462,8 @@ class StrictCodec:
             raise BadPacket("vrrp" if looks_like_vrrp_untrusted(data) else "bad-digest")
         extension = Extension.decode_untrusted(data[HEADER_LENGTH:])
         if extension.sender_id == self.sender_id:
-            # Only a counter that this member cannot have signed proves that another one uses its
-            # id.
+            # Only a counter that this member cannot have signed proves that another member uses the
+            # same sender ID.
             may_be_ours = (
                 header.counter <= self.counter.value
                 or header.counter == self.counter.presigned_bow_out()
@@ -550,7 +556,7 @@ class StrictCodec:
             self.counter.jump_past(counter_seen_by_peer)
             self._on_identity(self.counter.epoch, False)
 
-    def _open_challenge(self, now: float) -> int:
+    def _current_challenge(self, now: float) -> int:
         """Return the current challenge.
 
         It changes only once a second, as answers may be in flight.
@@ -565,6 +571,6 @@ class StrictCodec:
         return peer.counter if peer else 0
 
     def _change_identity(self) -> None:
-        """Take a new sender id, because another member uses this one."""
+        """Take a new sender ID, because another member uses this one."""
         self.sender_id = self._random_bits(64) or 1
         self._on_identity(self.counter.epoch, True)

@@ -1,16 +1,16 @@
 """Keeps the groups of a *sync group* on one host, by sharing their demotions.
 
-A demotion is a penalty that a member sends in its adverts. It counts before the priority, so a
+A demotion is a penalty that a member sends in its adverts. It is compared before the priority, so a
 demoted master loses its addresses to a host that is demoted less.
 
 Theory of operation
 ===================
 
 Suppose that two routers have one virtual address in each of two networks. If one router loses a
-link, both addresses have to move. Like carp(4), we use demotions for this: whatever keeps a host
-from serving one group also demotes it in the other groups. The other host then takes over each
-group by the ordinary election. Nothing is negotiated, and if no other host is better, each address
-stays where it still works.
+link, both addresses have to move. Like the CARP of the BSDs, we use demotions for this: whatever
+keeps a host from serving one group also demotes it in the other groups. The other host then takes
+over each group by the ordinary election. Nothing is negotiated, and if no other host is better,
+each address stays where it still works.
 
 Groups can also come *apart* although no host has a fault, for example because a single group was
 restarted or lost some adverts. A host that is master of some groups but not of the first one then
@@ -42,7 +42,7 @@ It is the maximum, because any host that can serve all groups is better.
 APART_DEMOTION = 1
 """The demotion of a host that is master of some groups, but not of the first one."""
 MAX_ORDINARY_DEMOTION = UNABLE_DEMOTION - APART_DEMOTION - 1
-"""The cap on the sum of all other demotions, so that the two above always make a difference."""
+"""The cap on the sum of all other demotions, so that the two above still raise the total."""
 SHARED_DEMOTION_NAME = "sync-group"
 """The name of the demotion that a group gets from the others."""
 _GRACE_INTERVALS = 5
@@ -66,7 +66,7 @@ class SyncedGroupState(NamedTuple):
     follows: bool
     """Whether another host is master."""
     fitness: Fitness = Fitness.ABLE
-    """The group's own fitness, without the effect of the other groups."""
+    """Whether this host can serve the group, without the effect of the other groups."""
 
 
 class SyncGroup:
@@ -80,9 +80,10 @@ class SyncGroup:
     ) -> list[int]:
         """Return for each group in ``situations`` the demotion that it gets from the others.
 
-        The groups have to be in the same order on all hosts. ``interval_s`` is their longest
-        advertisement interval, and ``now`` is a reading of a monotonic clock. Demotions with the
-        same name have the same cause, such as maintenance of the host, so they count once.
+        ``situations`` has the state of each group, and has to be in the same order on all hosts.
+        ``interval_s`` is their longest advertisement interval, and ``now`` is a reading of a
+        monotonic clock. Demotions with the same name have the same cause, such as maintenance of
+        the host, so they count once.
         """
         largest_by_name: dict[str, int] = {}
         for group in situations:

@@ -1,9 +1,11 @@
 """Decides which of two masters with the same rank steps down in Compatible mode (CARP.md 3.4).
 
-A BSD master steps down when it receives the advert of an equal master. If this member did the same,
-two adverts that cross would leave the group without a master for a whole dead time. This member
-therefore steps down only for a rival that has received our advert and is still master, which is
-never true of a BSD. If both members stay, the lower source address wins, as it does in ucarp.
+Compatible mode is the CARP of the BSDs, and the rank is the priority that a master sends in its
+periodic adverts. A BSD master steps down when it receives the advert of an equal master. If this
+member did the same, two adverts that cross would leave the group without a master until a backup
+times out (the *dead time*). This member therefore steps down only for a rival that has received our
+advert and is still master, which is never true of a BSD. If both members stay, the lower source
+address wins, as it does in ucarp.
 """
 
 __all__ = ["TIE_WAIT_S", "Tie", "TieAction"]
@@ -15,7 +17,7 @@ from ipaddress import ip_address
 from .messages import MasterSeen
 
 TIE_WAIT_S = 0.25
-"""A rival's adverts within this time may have been sent before it received ours."""
+"""How long a rival's adverts are ignored, as it may have sent them before it received ours."""
 
 
 class TieAction(Enum):
@@ -54,7 +56,7 @@ class Tie:
 
 
 def _has_lower_address(sources: Sequence[str], rival: MasterSeen) -> bool:
-    """Compare as ucarp does on x86, where the last byte counts most.
+    """Compare as ucarp does on x86, where the last byte is the most significant.
 
     IPv4 decides if both members use it, because the order in IPv6 may be the opposite.
     """

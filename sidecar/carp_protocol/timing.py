@@ -3,6 +3,12 @@
 They are functions of the advertisement interval and the advskew, which is 255 minus the priority
 (CARP.md 3.2). Strict mode is kubecarp's own protocol, and Compatible mode follows carp(4) of the
 BSDs. This module reads no clock.
+
+Terms: The *advbase* is the interval in whole seconds. The *dead time* is how long a backup waits
+without an advert. Once it knows that the master is gone, it waits for its *rank delay*, so that
+better backups go first. A *demotion* is a penalty in the election, and the *fitness level* says
+whether a member can serve at all. The *lease* is the time after which a firewall rule, the *fence*,
+blocks the addresses of a master that has stopped advertising.
 """
 
 __all__ = [
@@ -51,13 +57,14 @@ FOLLOW_UP_S = 0.01
 RACE_S = 0.25
 """Two masters that notice each other within this time took over simultaneously.
 
-A longer overlap is a split brain.
+A longer overlap of two masters is reported as a split brain.
 """
 
 _RANK_SPREAD_S = 0.128
 """How long the backup with the worst advskew waits for better backups.
 
-The operator spaces the best nodes 16 advskew steps apart, which makes 8 ms.
+The Kubernetes operator spaces the best nodes 16 advskew steps apart, so their delays differ by 8
+ms.
 """
 _DEMOTED_TURNS = ((1.0, 0.5), (1.5, 0.25), (1.75, 0.25))
 """For each fitness level, the start and the length of the window in which demoted backups take
@@ -97,8 +104,9 @@ still answers probes. The factor allows an advert to be 1.5 intervals late. A ca
 the worst advskew advertises only in every second interval, so it has a margin of half an interval.
 """
 _HANDOVER_LEASE_S = 1.25 * HANDOVER_LIMIT_S
-"""A leaving master sends no adverts while it waits for its successor, so it needs a longer
-lease.
+"""The minimum lease of a master that is handing over.
+
+It is longer than usual, because such a master sends no adverts while it waits for its successor.
 """
 
 
@@ -139,8 +147,8 @@ class Timing:
         """Return when a master sends its next advert.
 
         A Strict master moves towards the ``phase`` of its group by sending early, never late. If a
-        host with eight groups dies, one of them then misses an advert after an eighth of the
-        interval instead of a whole one. The backups use that finding for all groups of the host
+        host with eight groups dies, the first of their adverts is then overdue after an eighth of
+        the interval instead of a whole one. The backups use that finding for all groups of the host
         (``effects.MasterDead``).
         """
         due = now + self.advert_interval_s(sent_advskew)

@@ -18,10 +18,14 @@ to prove that it is alive.
 Second, the best backup may miss its turn because its process was not scheduled. Each backup
 therefore remembers the *vacancy*, the moment at which the master left, and checks a second later
 which member has filled it. If that member is worse, the backup preempts it. A member that was not a
-backup at the time knows of no vacancy.
+backup when the master left records no vacancy, and so does not preempt.
 
 Both mechanisms are optimizations. If a bid is lost, or a member runs version 0.3 and sends none,
 two backups take over and the worse one steps down again.
+
+Terms: *Strict* mode is kubecarp's own variant of CARP. An *advert* is the periodic packet of a
+master. A member's *rank* consists mainly of its *demotion* (a penalty) and its *advskew* (255 minus
+the priority), and lower values win. To *preempt* is to replace a working master.
 """
 
 __all__ = ["Bidding", "Vacancy", "bid_lead_s", "is_close", "may_collide"]
@@ -40,10 +44,15 @@ _SAFE_ADVSKEW_STEP = 16
 Their turns are 8 ms apart. The operator spaces the best nodes by this step.
 """
 _BID_LEAD_S = 0.048
-"""A bid leaves this long before the turn, if there is time. Most members of a large group never
-send theirs, because a better one has taken over by then."""
+"""A bid is sent this long before the turn, if there is time.
+
+Most members of a large group never send their bid, because a better member has taken over by then.
+"""
 _BID_WAIT_S = 0.012
-"""The minimum time between a bid and the takeover. It delays only priorities above 231."""
+"""The minimum time between a bid and the takeover.
+
+It delays only members with a priority above 231, whose turn would come sooner.
+"""
 _SETTLE_S = 1.0
 """After this time, a backup has read the packets that were waiting, and races are decided."""
 _LATE_LIMIT_S = 10.0
@@ -108,7 +117,7 @@ class Vacancy:
     """The successor that the former master named, or 0."""
 
     def is_settled(self, now: float) -> bool:
-        """Return whether the current master is the result of the election."""
+        """Return whether the election has had time to finish."""
         return now >= self.noticed_at + _SETTLE_S
 
     def was_filled_by_worse(self, mine: Rank, advert: Message, now: float) -> bool:

@@ -1,8 +1,8 @@
 """Decodes text that users have written, and finds characters that editors or web pages slipped in.
 
-Whatever has only one possible meaning is repaired silently: the encoding, byte order marks and line
-endings. A typographic quote or an invisible character may be intended, so it is kept and reported.
-This module does no input or output.
+Differences that cannot change the meaning are normalized silently: the encoding, byte order marks
+and line endings. A typographic quote or an invisible character may be intended, so it is kept and
+reported. This module does no input or output.
 """
 
 __all__ = ["MAX_DEPTH", "odd_characters", "secret_bytes", "secret_warning", "to_text"]
@@ -18,8 +18,8 @@ MAX_DEPTH = 100
 A configuration has 6 levels, and a large CustomResourceDefinition a few dozen.
 """
 
-# An encoding is recognized by its byte order mark, or else by the zero bytes in the first letters.
-# UTF-32 comes first, because it begins like UTF-16.
+# An encoding is recognized by its byte order mark, or else by the zero bytes in the first
+# characters. UTF-32 comes first, because it begins like UTF-16.
 _WIDE_ENCODINGS = {
     "utf-32-le": rb"\xff\xfe\0\0|([^\0]\0\0\0){2}",
     "utf-32-be": rb"\0\0\xfe\xff|(\0\0\0[^\0]){2}",
@@ -81,7 +81,8 @@ def _wide_encoding(data: bytes) -> str | None:
 def _decode_narrow(data: bytes) -> str:
     """Decode UTF-8, and read each invalid byte as Windows-1252.
 
-    One pasted comment thus does not change how the rest of the file is read.
+    A single comment that was pasted in the old encoding thus does not change how the rest of the
+    file is read.
     """
     with contextlib.suppress(UnicodeDecodeError):
         return data.decode()
@@ -114,11 +115,11 @@ def odd_characters(text: str, *, comments: str = "#") -> list[tuple[int, str]]:
         warnings.append(
             (1, "has the backticks of a code block in Markdown; remove them here and at the end")
         )
-    for rest in islice(re.finditer(_ODD_CHARACTER + ".*", text), _MAX_EXAMINED_LINES):
-        line = text[text.rfind("\n", 0, rest.start()) + 1 : rest.end()]
+    for from_odd_character in islice(re.finditer(_ODD_CHARACTER + ".*", text), _MAX_EXAMINED_LINES):
+        line = text[text.rfind("\n", 0, from_odd_character.start()) + 1 : from_odd_character.end()]
         code = re.sub(string_or_comment, without_prose, line[:_LONGEST_LINE])
         if warning := _line_warning(code):
-            warnings.append((text.count("\n", 0, rest.start()) + 1, warning))
+            warnings.append((text.count("\n", 0, from_odd_character.start()) + 1, warning))
         if len(warnings) == _MAX_WARNINGS:
             break
     return warnings

@@ -152,7 +152,7 @@ def test_check_warns_of_unicast_with_the_virtual_mac(lab):
     member = beside_freebsd(lab, mac_address="Virtual", peers={"mode": "Unicast", "addresses": ["10.77.0.1"]})
     done = member.cli("check", str(member.config_path))
     assert done.returncode == 0
-    assert 'beside FreeBSD or OPNsense, write "Interface"' in done.stderr
+    assert 'with FreeBSD or OPNsense, write "Interface"' in done.stderr
 
 
 def test_the_examples_of_the_manual_do_not_tie():

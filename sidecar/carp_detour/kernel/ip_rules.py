@@ -324,8 +324,7 @@ def _change_set(name: str, operation: int, *more: bytes) -> bytes:
 def is_confirmed() -> bytes:
     """Match connections that are in the conntrack table.
 
-    A connection that is both confirmed and
-    in the state ``new`` has had no reply yet.
+    A connection that is both confirmed and in the state ``new`` has had no reply yet.
     """
     return _has_bit(_CT_STATUS, _CONFIRMED)
 

@@ -135,8 +135,7 @@ def _candidates_of(
 def _nodes_with_pods(nodes: tuple[str, ...], frontends: list[Frontend]) -> tuple[str, ...]:
     """Return the nodes that may serve.
 
-    With ``externalTrafficPolicy: Local``, a node needs a
-    ready pod.
+    With ``externalTrafficPolicy: Local``, a node needs a ready pod.
 
     A terminating pod does not count, so that its node gives up its slots while the pod still
     serves. A port that no pod offers excludes no node.

@@ -33,14 +33,14 @@ def test_a_rule_is_written_as_it_was_read(text: str) -> None:
 @pytest.mark.parametrize(
     "parse, text, message",
     [
-        (parse_route, "", "'' is not a network; write it as 10.9.0.0/16, with zeros behind the prefix"),
+        (parse_route, "", "'' is not a network; write it as 10.9.0.0/16, with all host bits zero"),
         (
             parse_route,
             "10.9.0.1/16 via 10.0.0.1",
-            "'10.9.0.1/16' is not a network; write it as 10.9.0.0/16, with zeros behind the prefix",
+            "'10.9.0.1/16' is not a network; write it as 10.9.0.0/16, with all host bits zero",
         ),
         (parse_route, "default via", "'via' needs a value after it"),
-        (parse_route, "default gw 10.0.0.1", "'gw' is not understood here; of the words of ip route, a group knows"),
+        (parse_route, "default gw 10.0.0.1", "'gw' is not understood here; the supported options of ip route are"),
         (parse_route, "default via x", "'x' does not appear to be an IPv4 or IPv6 address"),
         (parse_route, "10.0.0.0/8 via fe80::1", "mixes IPv4 and IPv6; write a route for each"),
         (parse_route, "default via 10.0.0.1 table lan", "table 'lan' is not a number from 0 to 4294967295"),

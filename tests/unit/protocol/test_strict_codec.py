@@ -176,7 +176,7 @@ def test_an_unknown_sender_is_trusted_after_it_answered() -> None:
 
 def test_an_answer_to_somebody_else_proves_nothing() -> None:
     codec, third, other = make_codec(1), make_codec(3), make_codec(2)
-    third._challenge = codec._open_challenge(0.0)
+    third._challenge = codec._current_challenge(0.0)
     question = receive(other, third.question(MINE, 0.0), source=3)
     assert receive(codec, other.notice(MINE, question)).trust is Trust.UNKNOWN
 

@@ -411,7 +411,7 @@ spec:
                         host:
                           type: string
                           maxLength: 253
-                          description: The address to ask, such as "192.0.2.1".
+                          description: The address to ping, such as "192.0.2.1".
                           minLength: 1
                         interface:
                           type: string
@@ -432,9 +432,9 @@ spec:
                           pattern: ^[^\s/]{1,15}$
                     exec:
                       type: object
-                      description: Passes when a program, run without a shell, ends with 0. It runs inside the sidecar's container.
-                        Nodes leave such a check out, and the group is Degraded, unless the administrator has set sidecar.allowExecChecks
-                        in the values of the chart.
+                      description: Passes when a program, run without a shell, exits with 0. It runs inside the sidecar's
+                        container. Nodes leave such a check out, and the group is Degraded, unless the administrator has set
+                        sidecar.allowExecChecks in the values of the chart.
                       required:
                       - command
                       properties:

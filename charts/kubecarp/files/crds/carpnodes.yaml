@@ -330,7 +330,7 @@ spec:
                               host:
                                 type: string
                                 maxLength: 253
-                                description: The address to ask, such as "192.0.2.1".
+                                description: The address to ping, such as "192.0.2.1".
                               interface:
                                 type: string
                                 maxLength: 15
@@ -348,7 +348,7 @@ spec:
                                 description: The name of an interface, such as "eth1".
                           exec:
                             type: object
-                            description: Passes when a program, run without a shell, ends with 0. It runs inside the sidecar's
+                            description: Passes when a program, run without a shell, exits with 0. It runs inside the sidecar's
                               container. Nodes leave such a check out, and the group is Degraded, unless the administrator
                               has set sidecar.allowExecChecks in the values of the chart.
                             required:
