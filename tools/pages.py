@@ -1,4 +1,7 @@
-"""Writes the pages of docs/ that are made from code: `make pages`. A unit test says when one of them is out of date."""
+"""Writes the pages of docs/ that are generated from code.
+
+`make pages` runs this module. A unit test fails when one of the pages is out of date.
+"""
 
 __all__ = ["PAGES", "markdown_pages"]
 
@@ -36,19 +39,23 @@ def reference() -> str:
     lines = [
         "# Kubernetes API",
         "",
-        "Group `kubecarp.io`, version `v1alpha1`. `kubectl explain carp.spec` also shows the [old names](../../CHANGELOG.md#old-names).",
-        "Selectors and conditions have the usual fields of Kubernetes. CarpNode is internal, and `kubectl explain carpnode` describes it.",
+        "Group `kubecarp.io`, version `v1alpha1`. `kubectl explain carp.spec` also shows the "
+        "[old names](../../CHANGELOG.md#old-names).",
+        "Selectors and conditions have the usual fields of Kubernetes. "
+        "CarpNode is internal, and `kubectl explain carpnode` describes it.",
     ]
     for crd in CRDS:
-        names, version = crd["spec"]["names"], crd["spec"]["versions"][0]
+        names = crd["spec"]["names"]
+        version = crd["spec"]["versions"][0]
         if names["kind"] == "CarpNode":
             continue
         schema = version["schema"]["openAPIV3Schema"]
+        short_name = names.get("shortNames", [names["singular"]])[0]
         lines += [
             "",
             f"## {names['kind']}",
             "",
-            f"`kubectl get {names.get('shortNames', [names['singular']])[0]}`. {schema['description']}",
+            f"`kubectl get {short_name}`. {schema['description']}",
         ]
         for part in ("spec", "status"):
             lines += [

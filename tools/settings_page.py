@@ -38,7 +38,8 @@ def _rows(table, prefix, page):
         if isinstance(setting.kind, Number):
             meaning += f" {setting.kind.lowest} to {setting.kind.highest}."
         if (old := setting.old) and old.key:
-            meaning += f" The old `{old.key} = true` means `{old.translate(True)}`, and `false` means `{old.translate(False)}`."
+            meaning += f" The old `{old.key} = true` means `{old.translate(True)}`,"
+            meaning += f" and `false` means `{old.translate(False)}`."
         yield f"| {key} | {_default(table, setting)} | {meaning} |"
 
 

@@ -63,7 +63,7 @@ def to_text(data: bytes, *, damaged: bool = False) -> str:
                 "as UTF-8"
             ) from None
     else:
-        text = _decode_narrow(data)
+        text = _text_of_narrow_bytes(data)
     if "\0" in text and not damaged:
         raise ValueError("is not plain text, because it has zero bytes; save it as UTF-8 text")
     text = text.replace("\r\n", "\n").replace("\r", "\n")
@@ -78,7 +78,7 @@ def _wide_encoding(data: bytes) -> str | None:
     )
 
 
-def _decode_narrow(data: bytes) -> str:
+def _text_of_narrow_bytes(data: bytes) -> str:
     """Decode UTF-8, and read each invalid byte as Windows-1252.
 
     A single comment that was pasted in the old encoding thus does not change how the rest of the
@@ -149,7 +149,7 @@ def secret_warning(secret: bytes) -> str:
     Returns an empty string if there is none. The text names only the kind of character, so that it
     reveals nothing of the secret.
     """
-    text = _decode_narrow(secret)
+    text = _text_of_narrow_bytes(secret)
     for characters, name, _ in _ODD_CHARACTER_KINDS:
         if re.search(f"[{characters}]", text):
             return name

@@ -1,4 +1,7 @@
-"""What `helm test` runs in a pod: the API takes a good CarpGroup and refuses a bad one, and every node reports.
+"""The program that `helm test` runs in a pod.
+
+It checks that the API accepts a valid CarpGroup and refuses an invalid one, and that every node
+reports.
 
 Writes nothing. Knows only the standard library, and Kubernetes as a pod sees it.
 """
@@ -49,14 +52,15 @@ def ask(path: str, body: dict[str, Any] | None = None) -> tuple[int, dict[str, A
 
 
 def refused_groups() -> list[str]:
-    """What is wrong with the CRDs: a good CarpGroup must pass, a bad one must not. Neither is stored."""
+    """Return the errors of a dry run with a valid and with an invalid CarpGroup."""
     code, message = try_group("192.0.2.1")
     if code != 201:
         return [f"the API server does not take a CarpGroup: {message}"]
     code, message = try_group("nonsense")
     if code != 422:
         return [
-            f"the API server takes an address that is none ({code} {message}): are the CRDs those of this version?"
+            f"the API server takes an address that is none ({code} {message}): "
+            "are the CRDs those of this version?"
         ]
     return []
 
