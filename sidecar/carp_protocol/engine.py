@@ -333,23 +333,19 @@ class Engine:
             self._foreign_mac = owner
             self._stop_soliciting()
 
-    @property
-    def would_yield(self) -> bool:
-        """Whether this master would leave the addresses to a host that answers without adverts.
+    def would_yield(self, now: float) -> bool:
+        """Return whether this master would give way to a host that answers without adverts.
 
         That host may have *parked* them: it keeps serving while its CARP process is replaced. Such
-        a host serves clients better than a master that cannot serve. Parking has a time limit, so a
-        host that has already outlasted that limit counts as an address conflict instead.
+        a host serves clients better than a master that cannot serve. Parking has a time limit. So a
+        claim counts as an address conflict instead if this member has been master for longer than
+        that, or if the other host has already outlasted the limit.
         """
         is_strict_master = self.state is State.MASTER and self.strict is not None
         is_unable = self.demotions.fitness.is_unable
         may_move_alone = not self.config.sync_group
-        return (
-            is_strict_master
-            and is_unable
-            and may_move_alone
-            and not self._took_over_despite_conflict
-        )
+        may_be_parked = now - self.since < PARKED_S and not self._took_over_despite_conflict
+        return is_strict_master and is_unable and may_move_alone and may_be_parked
 
     def yield_to(self, owner: str, now: float) -> None:
         """Step down for the host with the MAC ``owner``, for as long as a parking can last.

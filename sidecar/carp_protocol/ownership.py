@@ -257,7 +257,7 @@ class Ownership:
         if self._retry_at is not None and now >= self._retry_at:
             self._retry(now)
         if mac := self._conflicts.evaluate(now):
-            if self._engine.would_yield:
+            if self._engine.would_yield(now):
                 self._engine.yield_to(mac, now)
             else:
                 self._effects += [AddressConflict(mac), Announce()]

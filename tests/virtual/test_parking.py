@@ -3,6 +3,7 @@
 import pytest
 
 from carp_common.departure import REMOVED, REPLACED, RUNNING
+from carp_common.frames import gratuitous_arp_request
 from lab.sidecar import VIP4, VIP6, group
 from virtual.host import CHECK
 
@@ -142,3 +143,13 @@ def test_a_master_that_has_given_way_takes_over_again_when_it_can_serve(world):
     world.until(lambda: b.state == "BACKUP", 3)
     b.service().exit_code = 0
     world.until(lambda: b.state == "MASTER", 3)
+
+
+def test_a_master_that_is_older_than_any_parking_defends_its_address_although_its_check_fails(world):
+    a, _ = start_pods(world)
+    a.service().exit_code = 1
+    world.run(60)
+    stranger = world.add_hosts(1)[0].port()
+    stranger.send(gratuitous_arp_request(stranger.mac, VIP4))
+    assert world.watch(2) == ["a", "", "a"]
+    assert (a.state, a.group()["address_conflicts"]) == ("MASTER", 1)

@@ -29,7 +29,6 @@ from carp_protocol.fitness import Fitness
 from carp_protocol.health import HealthStatus, health_demotions, health_fitness
 from carp_protocol.messages import Origin
 from carp_protocol.ownership import AddressState, Ownership
-from carp_protocol.timing import PARKED_S
 from carp_sidecar.group.addresses import Addresses
 from carp_sidecar.group.breaker import Breaker, contained
 from carp_sidecar.group.desired import DesiredState
@@ -333,7 +332,7 @@ class GroupRunner:
             self.ownership.claimed(mac, self._now())
         elif self.sender.interface and self.sender.interface.sockets.is_reflected:
             return  # This host answers its own reflected probes, and would look like a rival.
-        elif self.engine.would_yield:
+        elif self.engine.would_yield(self._now()):
             self.ownership.claimed(mac, self._now())  # A parked host has our virtual MAC too.
         self.placement.address_claimed(mac)
         self._process()
@@ -474,9 +473,7 @@ class GroupRunner:
 
         Its switch port may not have forwarded yet when it probed for the addresses at its start.
         """
-        engine = self.engine
-        is_new = self._now() - engine.since < PARKED_S
-        return engine.would_yield and engine.predecessor is None and is_new
+        return self.engine.would_yield(self._now()) and self.engine.predecessor is None
 
     def _poll_host(self) -> None:
         self.addresses.verify()
