@@ -169,8 +169,12 @@ class Reporter:
             without_pods=self.view.without_pods,
             outdated_view=self.view.outdated,
         )
+        # The last status of a sidecar that hangs may say Master. So we answer a roll call only when
+        # the sidecar runs this generation, or when we can report why it does not.
+        may_answer = generation == node.generation or self.absent or rollout.problems
+        roll_call = (node.spec if may_answer else self._latest).get("rollCall", 0)
         self._latest = build_untrusted(inputs, self._latest)
-        self._latest["rollCall"] = node.spec.get("rollCall", 0)
+        self._latest["rollCall"] = roll_call
         if self.kube_proxy_port:
             self._latest["kubeProxyPort"] = self.kube_proxy_port
         if self.detour:

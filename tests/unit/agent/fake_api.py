@@ -83,7 +83,7 @@ class FakeApi:
     # ---- what happens to the object ---------------------------------------------------------------------------
 
     def set_node(
-        self, *groups: Mapping[str, Any], uid: str = "uid-1", status: Mapping[str, Any] | None = None
+        self, *groups: Mapping[str, Any], uid: str = "uid-1", status: Mapping[str, Any] | None = None, **spec: Any
     ) -> dict[str, Any]:
         """Create the CarpNode, or change its spec."""
         with self._lock:
@@ -93,7 +93,7 @@ class FakeApi:
             kept = status if status is not None else before["status"] if before else {}
             self.node = {
                 "metadata": metadata,
-                "spec": {"groups": list(groups), "keys": seal_keys(NODE, self.keys)},
+                "spec": {"groups": list(groups), "keys": seal_keys(NODE, self.keys)} | spec,
                 "status": dict(kept),
             }
             self._publish("MODIFIED" if before else "ADDED")

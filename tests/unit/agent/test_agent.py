@@ -15,6 +15,7 @@ import pytest
 from carp_agent.agent import Agent, Options
 from carp_agent.document import Settings
 from carp_agent.kubeapi import Server
+from carp_agent.sidecar import reload
 from carp_common.logs import Log
 from carp_common.times import write_time
 from lab.sealing import PUBLIC_KEY, write_private_key
@@ -537,3 +538,32 @@ def test_kube_proxy_is_reported_once_it_has_answered(world):
         kube_proxy.handle_request()
     report = world.api.wait_report(lambda report: "kubeProxyPort" in report)
     assert (report["kubeProxyPort"], report["rollCall"]) == (kube_proxy.server_port, 0)
+
+
+def test_a_roll_call_is_not_answered_for_a_sidecar_that_hangs(world, monkeypatch):
+    """Its last status may say Master, and the operator would take that for a split brain."""
+    world.api.set_node(group())
+    world.start_agent()
+    world.wait_running(1)
+    is_asked = threading.Event()
+    may_respond = threading.Event()
+
+    def slow_reload(path):
+        is_asked.set()
+        may_respond.wait(DEADLINE_S)
+        return reload(path)
+
+    monkeypatch.setattr("carp_agent.sidecar.reload", slow_reload)
+    world.api.set_node(group(), rollCall=7)
+    assert is_asked.wait(DEADLINE_S)
+    world.sidecar.become(state="MASTER", since="2026-03-01T12:05:00Z", reason="nobody-there")
+    meanwhile = world.api.wait_report(lambda report: entry(report).get("state") == "Master")
+    may_respond.set()
+    assert (meanwhile["rollCall"], world.wait_running(2)["rollCall"]) == (0, 7)
+
+
+def test_a_roll_call_is_answered_if_the_configuration_cannot_run(world):
+    world.api.keys.clear()
+    world.api.set_node(group(), rollCall=7)
+    world.start_agent()
+    assert world.api.wait_report(lambda report: report["rollCall"] == 7 and "problems" in report)
