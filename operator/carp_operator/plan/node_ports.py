@@ -10,9 +10,11 @@ default, and add ranges for any NodePorts that we find outside it.
 
 __all__ = ["NodePortUsage", "exposure_warning", "has_closed_node_ports"]
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
-from typing import Self
+from ipaddress import IPv4Address, IPv6Address
+from itertools import islice
+from typing import NamedTuple, Self
 
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.service import Service
@@ -21,12 +23,21 @@ from carp_protocol.config_table import MAX_SERVICE_PORTS
 from carp_protocol.ports import DEFAULT_NODE_PORTS, PortRange, ServicePorts
 
 
+class _OpenPorts(NamedTuple):
+    """The ports of one Service that lie within the NodePort ranges, and its addresses."""
+
+    addresses: frozenset[IPv4Address | IPv6Address]
+    ports: tuple[tuple[str, PortRange], ...]
+
+
 @dataclass(frozen=True, slots=True)
 class NodePortUsage:
     """The NodePort ranges of the cluster, and the ports of Services that lie within them."""
 
     ranges: tuple[PortRange, ...] = (DEFAULT_NODE_PORTS,)
-    service_ports: tuple[ServicePorts, ...] = ()
+    open_ports: tuple[_OpenPorts, ...] = ()
+    """A group has room for a limited number of ports. The Services that need the least room come
+    first, so that a Service with too many ports closes only its own."""
 
     @classmethod
     def of(cls, services: Collection[Service]) -> Self:
@@ -36,17 +47,27 @@ class NodePortUsage:
         above = [port for port in allocated if port > DEFAULT_NODE_PORTS.last]
         outside = [PortRange(min(ports), max(ports)) for ports in (below, above) if ports]
         ranges = (DEFAULT_NODE_PORTS, *outside)
-        inside = {ports for service in services for ports in _ports_within(service, ranges)}
-        return cls(ranges, tuple(sorted(inside, key=str)))
+        inside = [
+            _OpenPorts(frozenset((*service.addresses, *service.external_ips)), ports)
+            for service in sorted(services, key=lambda service: service.key)
+            if (ports := _ports_within(service, ranges))
+        ]
+        inside.sort(key=lambda service: len(service.addresses) * len(service.ports))
+        return cls(ranges, tuple(inside))
 
     def complete(self, config: GroupConfig) -> GroupConfig:
         """Add the port lists that the CARP daemon needs to close the NodePorts."""
         if config.node_ports is NodePorts.OPEN:
             return config
-        own_ports = [ports for ports in self.service_ports if ports.address in config.addresses]
-        return replace(
-            config, node_port_ranges=self.ranges, service_ports=tuple(own_ports[:MAX_SERVICE_PORTS])
+        addresses = frozenset(config.addresses)
+        own_ports = (
+            ServicePorts(address, protocol, ports)
+            for service in self.open_ports
+            for address in sorted(service.addresses & addresses, key=str)
+            for protocol, ports in service.ports
         )
+        admitted = sorted(set(islice(own_ports, MAX_SERVICE_PORTS)), key=str)
+        return replace(config, node_port_ranges=self.ranges, service_ports=tuple(admitted))
 
 
 def has_closed_node_ports(group: CarpGroup) -> bool:
@@ -75,15 +96,15 @@ def exposure_warning(service: Service, open_groups: Sequence[tuple[str, str]]) -
     )
 
 
-def _ports_within(service: Service, ranges: Sequence[PortRange]) -> Iterator[ServicePorts]:
+def _ports_within(
+    service: Service, ranges: Sequence[PortRange]
+) -> tuple[tuple[str, PortRange], ...]:
     inside = [
         (protocol, port)
         for protocol, port in service.ports
         if any(ports.includes(port) for ports in ranges)
     ]
-    for protocol, ports in _merge_neighbors(inside):
-        for address in (*service.addresses, *service.external_ips):
-            yield ServicePorts(address, protocol, ports)
+    return tuple(_merge_neighbors(inside))
 
 
 def _merge_neighbors(ports: Iterable[tuple[str, int]]) -> list[tuple[str, PortRange]]:

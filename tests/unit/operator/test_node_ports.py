@@ -1,7 +1,13 @@
 """``nodePorts: Closed``: the ports that the nodes are told to close, and the warnings without it."""
 
+import tracemalloc
+from ipaddress import IPv4Address
+
 import pytest
 
+from carp_operator.api.service import read_service
+from carp_operator.plan.node_ports import NodePortUsage
+from carp_protocol.config_table import MAX_SERVICE_PORTS
 from carp_protocol.ports import parse_port_range, parse_service_ports
 from lab.service_world import ServiceWorld
 from unit.operator.test_unserved import carp, words
@@ -14,6 +20,10 @@ def with_pool(**group):
     world = ServiceWorld()
     world.pool("lan", f"{FIRST}-{SECOND}", group=group)
     return world
+
+
+def every_other_port(count):
+    return [{"port": 30000 + 2 * number} for number in range(count)]
 
 
 def entry(world, name="lan-1"):
@@ -55,6 +65,31 @@ def test_the_ports_of_a_service_stay_open_at_its_own_address_only():
     world.service("web")
     (address,) = world.addresses("media")
     assert entry(world)["servicePorts"] == [f"{address} TCP 32400-32400", f"{address} UDP 31000-31001"]
+
+
+def test_a_service_with_too_many_ports_does_not_close_the_ports_of_its_neighbor():
+    world = ServiceWorld()
+    world.apply_group("front", "10.77.0.100", "10.77.0.101", nodePorts="Closed")
+    world.service("many", type="ClusterIP", externalIPs=["10.77.0.100"], ports=every_other_port(1300))
+    world.service("media", type="ClusterIP", externalIPs=["10.77.0.101"], ports=[{"port": 32400}])
+    open_ports = entry(world, "front")["servicePorts"]
+    assert len(open_ports) == MAX_SERVICE_PORTS
+    assert "10.77.0.101 TCP 32400-32400" in open_ports
+
+
+def test_the_ports_of_a_service_are_not_multiplied_by_its_addresses():
+    def peak_bytes(count):
+        addresses = [str(IPv4Address("10.9.0.1") + number) for number in range(count)]
+        spec = {"externalIPs": addresses, "ports": every_other_port(count)}
+        service = read_service({"metadata": {"namespace": "default", "name": "many"}, "spec": spec})
+        tracemalloc.start()
+        try:
+            NodePortUsage.of([service])
+            return tracemalloc.get_traced_memory()[1]
+        finally:
+            tracemalloc.stop()
+
+    assert peak_bytes(200) < 20 * peak_bytes(20)
 
 
 def test_a_users_group_keeps_the_ports_of_a_service_with_external_ips_open():
