@@ -10,11 +10,11 @@ moves no address.
 __all__ = ["ServiceChecks"]
 
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from typing import Any
 
 from carp_operator.api.names import ENDPOINT_CHECK, KUBE_PROXY_CHECK
-from carp_operator.api.node import CarpNode
+from carp_operator.api.node import CarpNode, Node
 
 Json = dict[str, Any]
 
@@ -29,10 +29,14 @@ maintenance, even in the authentication mode ``Compatible``."""
 class ServiceChecks:
     """Chooses the check of each group, given what the nodes have reported."""
 
-    def __init__(self, carp_nodes: Collection[CarpNode]) -> None:
+    def __init__(self, carp_nodes: Collection[CarpNode], nodes: Mapping[str, Node]) -> None:
+        # The last report of a dead node must not keep the check after the user has switched it off.
+        ready = [node for node in carp_nodes if node.name in nodes and nodes[node.name].ready]
         # One node is enough to show that the cluster uses kube-proxy. The purpose of the check is
         # to find the nodes where kube-proxy is missing.
-        ports = Counter(node.kube_proxy_port for node in carp_nodes if node.kube_proxy_port)
+        ports = Counter(
+            node.kube_proxy_port for node in ready or carp_nodes if node.kube_proxy_port
+        )
         self._kube_proxy_port = max(sorted(ports), key=ports.__getitem__, default=0)
         # The CARP daemon of release 0.3.0 refuses a check with ``restartGrace``. Only nodes of
         # later releases report ``answered_roll_call``, so that field identifies them.

@@ -153,7 +153,7 @@ class ServicePlanner:
         self._needed = [group for name, group in generated.items() if name in layout.groups]
         spread_requests = SpreadRequests(managed, placements, world.pools, generated)
         recorded = records.after((service, assignment.addresses) for service, assignment in managed)
-        checks = ServiceChecks(world.carp_nodes.values())
+        checks = ServiceChecks(world.carp_nodes.values(), world.nodes)
         groups = self._group_writes(layout, stored, spread_requests.spread, recorded, checks)
         statuses = pool_statuses(
             pools, assignments, layout, stored, [write.name for write in groups], feasibility, time

@@ -85,3 +85,23 @@ def test_the_address_stays_and_is_unserved_if_kube_proxy_fails_everywhere():
     assert (reason, world.status("lan-1")["master"]["node"]) == ("MasterCannotServe", "a")
     assert "kube-proxy fails its health check: Connection refused; start kube-proxy" in message
     assert carp(world, "status", "--check")[0] == 1
+
+
+def test_the_last_report_of_a_dead_node_does_not_keep_the_check_after_kube_proxy_was_removed():
+    world = with_kube_proxy()
+    world.agents["a"].kube_proxy_port = 10256
+    world.agents["b"].reporting = False
+    world.add_node("b", ready=False)
+    world.rest()
+    assert list(checks(world)) == ["kube-proxy"]
+    world.agents["a"].kube_proxy_port = 0
+    world.rest()
+    assert checks(world) == {}
+
+
+def test_the_check_stays_while_no_node_is_ready():
+    world = with_kube_proxy()
+    for name in "abc":
+        world.add_node(name, ready=False)
+    world.rest()
+    assert list(checks(world)) == ["kube-proxy"]
