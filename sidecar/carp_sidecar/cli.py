@@ -30,7 +30,7 @@ _EXIT_USAGE = 2
 _EXIT_INTERRUPTED = 130  # 128 + SIGINT, as a shell reports it
 _EXIT_PIPE_CLOSED = 141  # 128 + SIGPIPE
 _INVALID_GID = 2**32 - 1
-"""This is (gid_t) -1, for which chown(2) leaves the group unchanged."""
+"""The group ID ``(gid_t) -1``, for which chown(2) leaves the group unchanged."""
 
 _DESCRIPTION = """\
 Moves virtual IP addresses between Linux hosts. The hosts elect the master of each
@@ -95,7 +95,7 @@ def build_parser(
 
 
 _Commands = Any
-"""argparse's own type for sub-parsers is private."""
+"""The type of argparse's collection of sub-parsers, whose real name is private."""
 
 
 def _add_command(
@@ -122,7 +122,7 @@ def _add_local_commands(commands: _Commands) -> None:
         commands,
         "run",
         "run the daemon in the foreground",
-        "Runs the daemon until SIGTERM or SIGINT; both hand the addresses over before it ends.\n"
+        "Runs the daemon until SIGTERM or SIGINT, and hands the addresses over before it exits.\n"
         "SIGHUP reads the configuration again. Needs CAP_NET_ADMIN and CAP_NET_RAW.",
     )
     _add_config_argument(run)
@@ -131,8 +131,8 @@ def _add_local_commands(commands: _Commands) -> None:
         type=_group_id,
         metavar="GID",
         help=(
-            "an agent of this group writes FILE, which may be missing at first, "
-            "and uses the control socket"
+            "let the Kubernetes agent, which runs in this Unix group, write FILE and use the "
+            "control socket; FILE may be missing at first"
         ),
     )
     run.add_argument(
@@ -148,7 +148,7 @@ def _add_local_commands(commands: _Commands) -> None:
         "check",
         "validate a configuration",
         "Reads a configuration and its key files as `run` would, and prints what would run. If\n"
-        "there are problems, it prints all of them with their places, and the exit code is 2.\n"
+        "there are problems, it prints all of them with their location, and the exit code is 2.\n"
         "If the systemd unit is installed, a file that the service cannot read is a problem\n"
         "too. Notes about doubtful addresses, old spellings and the like go to standard error,\n"
         "and do not change the exit code.",
@@ -177,7 +177,7 @@ def _add_local_commands(commands: _Commands) -> None:
         commands,
         "version",
         "print the version",
-        "Prints the version of this program. `status -o json` has that of the running daemon.",
+        "Prints the version of this program. `status -o json` shows the running daemon's.",
     )
 
 
@@ -217,7 +217,7 @@ def _add_import(commands: _Commands) -> None:
         "  OPNsense, pfSense   config.xml\n"
         "  ucarp               its command line in a script or unit, vip-NNN.conf,\n"
         "                      /etc/network/interfaces\n\n"
-        "Passwords of CARP are never printed. They go to files of mode 600 beside the new\n"
+        "Passwords of CARP are never printed. They go to files of mode 600 next to the new\n"
         "configuration:\n\n"
         "  carp-sidecar import rc.conf sysctl.conf --join -o /etc/kubecarp/sidecar.toml",
     )
@@ -266,7 +266,7 @@ def _add_diagnostic_commands(commands: _Commands) -> None:
         "Starts three hosts and a client, breaks things for half a minute, and measures how\n"
         "long the address does not respond. The hosts are network namespaces with real\n"
         "sidecars. If this machine does not allow that, they are simulated, and the demo says\n"
-        "why. It needs no configuration and no rights, and leaves the network of this machine\n"
+        "why. It needs no configuration or privileges, and leaves the network of this machine\n"
         "alone. If a step ends with the wrong master, the exit code is 1.",
     )
     demo.add_argument(
@@ -278,7 +278,7 @@ def _add_diagnostic_commands(commands: _Commands) -> None:
         "test the network for an address before you use it",
         "Tests between the hosts of a group what it will need: multicast, IP protocol 112, a\n"
         "virtual MAC, ARP. Run it on all of them at the same time, with a free address of\n"
-        "their network. Each problem is a sentence that says what to change. If there are any,\n"
+        "their network. For each problem, it says what to change. If there are any problems,\n"
         "the exit code is 1.",
         output=("table", "json"),
     )
@@ -328,7 +328,7 @@ def _add_client_commands(commands: _Commands) -> None:
         commands,
         "watch",
         "follow changes as they happen",
-        "Shows the table of `status` and updates it at each change. If the output is no\n"
+        "Shows the table of `status` and updates it at each change. If the output is not a\n"
         "terminal, it prints one line for each change. With -o json, it prints the status and\n"
         "then one document for each change.",
         output=("table", "wide", "json"),
@@ -349,7 +349,7 @@ def _add_client_commands(commands: _Commands) -> None:
     handover.add_argument(
         "--force",
         action="store_true",
-        help="also to a host that cannot serve, which then has 30 s to recover",
+        help="hand over even to a host that cannot serve, which then has 30 s to recover",
     )
     handover.add_argument("--no-wait", action="store_true", help="do not wait for the successor")
     demote = _add_command(
@@ -359,11 +359,11 @@ def _add_client_commands(commands: _Commands) -> None:
         "Demotes this host in a group, and prints which addresses will move. The demotion\n"
         "lasts until you run `undemote`, even if the host restarts.\n\n"
         "AMOUNT is not subtracted from the priority. In Strict mode, the least demoted member\n"
-        "that can serve becomes master, and priorities count only between equally demoted\n"
+        "that can serve becomes master, and priorities matter only between equally demoted\n"
         "members. So even `demote web 1` moves the addresses from a host with priority 255 to\n"
         "one with priority 100.\n\n"
         "In Compatible mode, AMOUNT is added to the advskew, up to 240. Another member takes\n"
-        "over if it has a lower advskew then, and preemption. The dialect OpenBSD compares\n"
+        "over if it then has a lower advskew and has preemption on. The dialect OpenBSD compares\n"
         "demotions first instead.",
         output=("table", "json"),
     )

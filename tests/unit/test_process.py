@@ -23,5 +23,5 @@ def test_descriptors_for_hundreds_of_interfaces(
     taken: list[object] = []
     monkeypatch.setattr(resource, "getrlimit", lambda _: (granted, most))
     monkeypatch.setattr(resource, "setrlimit", lambda _, limits: taken.append(limits))
-    process._take_descriptors()
+    process._raise_file_limit()
     assert taken == asked

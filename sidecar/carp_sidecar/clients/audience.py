@@ -1,6 +1,11 @@
 """Sends a master's list of TCP clients to the backups that have subscribed to it.
 
 Only the two backups that would take over first get a copy. The others are on standby.
+
+Terms: The *list* holds the open TCP connections to a group's virtual IPs, so that after a failover
+the new master can make idle clients notice it. A *channel* is one group's encrypted message stream
+within a TCP connection between two daemons. A backup's *rank* is a sort key: the backup with the
+lowest takes over first.
 """
 
 __all__ = ["Audience", "Subscriber"]
@@ -15,13 +20,16 @@ from carp_sidecar.clients.table import Record, Table
 from carp_sidecar.clients.tasks import Tasks, in_batches
 
 _MAX_COPIES = 2
-"""Each copy costs the master processor time for every connection.
+"""How many backups get a copy of the list.
 
-Two are enough if the master and one backup die together.
+Each copy costs the master CPU time for every connection. Two copies are enough even if the master
+and one backup die together.
 """
 
 
-class _Copy(Enum):
+class _CopyState(Enum):
+    """How much of the list a subscriber has."""
+
     NONE = auto()
     STANDBY = auto()
     PARTIAL = auto()
@@ -34,18 +42,21 @@ class Subscriber:
 
     channel: Channel
     peer: str
+    """The IP address of the backup."""
     rank: bytes
-    copy: _Copy = _Copy.NONE
+    copy: _CopyState = _CopyState.NONE
     sending: asyncio.Task[None] | None = None
+    """The task that sends the initial copy of the list."""
 
-    def stop_sending(self, copy: _Copy = _Copy.NONE) -> None:
+    def stop_sending(self, copy: _CopyState = _CopyState.NONE) -> None:
+        """Stop sending the list to this backup, and set the state of its copy to ``copy``."""
         self.copy = copy
         if self.sending:
             self.sending.cancel()
 
 
 class Audience:
-    """The subscribers of one group. They may subscribe before this member is master."""
+    """The subscribers of one group. They may subscribe before this host is master."""
 
     def __init__(self, table: Table, tasks: Tasks) -> None:
         self.subscribers: dict[Channel, Subscriber] = {}
@@ -55,84 +66,99 @@ class Audience:
 
     @property
     def backups_with_list(self) -> list[str]:
-        return sorted(one.peer for one in self.subscribers.values() if one.copy is _Copy.COMPLETE)
+        """The addresses of the backups that have a complete copy."""
+        return sorted(
+            subscriber.peer
+            for subscriber in self.subscribers.values()
+            if subscriber.copy is _CopyState.COMPLETE
+        )
 
     def add(self, channel: Channel, peer: str, rank: bytes) -> None:
-        """A new subscriber replaces an earlier one of the same host, whose connection may have died
+        """Add the backup at the address ``peer`` as a subscriber.
+
+        It replaces an earlier subscriber from the same host, whose connection may have died
         unnoticed.
         """
-        for earlier in [one for one in self.subscribers.values() if one.peer == peer]:
+        for earlier in [other for other in self.subscribers.values() if other.peer == peer]:
             self.remove(earlier.channel)
-            earlier.channel.refuse()  # If it lives after all, its backup subscribes again.
+            earlier.channel.refuse()  # If it is still alive, its backup subscribes again.
         self.subscribers[channel] = Subscriber(channel, peer, rank)
 
     def remove(self, channel: Channel) -> None:
+        """Remove the subscriber that uses this channel, if there is one."""
         if subscriber := self.subscribers.pop(channel, None):
             subscriber.stop_sending()
 
     def keep_only(self, keys: tuple[bytes, ...]) -> None:
-        """End the channels that use another key.
+        """Close the channels whose encryption key is not among ``keys``.
 
-        Their backups subscribe again with the key that they have then.
+        Their backups subscribe again with their current key.
         """
         for channel in [channel for channel in self.subscribers if channel.key not in keys]:
             self.remove(channel)
             channel.refuse()
 
     def choose(self) -> None:
-        """Give the list to the best backups, and take it from the others."""
-        ranked = sorted(self.subscribers.values(), key=lambda one: one.rank)
+        """Send the list to the backups with the best ranks, and put the others on standby."""
+        ranked = sorted(self.subscribers.values(), key=lambda subscriber: subscriber.rank)
         for subscriber in ranked[:_MAX_COPIES]:
             self.supply(subscriber)
         for subscriber in ranked[_MAX_COPIES:]:
-            if subscriber.copy is not _Copy.STANDBY:
-                subscriber.stop_sending(_Copy.STANDBY)
+            if subscriber.copy is not _CopyState.STANDBY:
+                subscriber.stop_sending(_CopyState.STANDBY)
                 subscriber.channel.send(Message(Kind.STANDBY))
 
     def supply(self, subscriber: Subscriber) -> None:
-        """Begin to send the list, unless the subscriber gets it already."""
-        if subscriber.copy in (_Copy.NONE, _Copy.STANDBY):
-            subscriber.copy = _Copy.PARTIAL
+        """Begin to send the list, unless the subscriber is already receiving it."""
+        if subscriber.copy in (_CopyState.NONE, _CopyState.STANDBY):
+            subscriber.copy = _CopyState.PARTIAL
             subscriber.channel.send(Message(Kind.BEGIN))
             subscriber.sending = self._tasks.create(self._send_list(subscriber))
 
     def dismiss(self) -> None:
-        """This member is not master any more.
+        """Stop sending the list, because this host is no longer master.
 
-        If it becomes master again, every subscriber starts from the beginning.
+        If it becomes master again, every subscriber gets the whole list again.
         """
         for subscriber in self.subscribers.values():
             subscriber.stop_sending()
 
     def publish(self, changes: list[Record]) -> None:
-        """Send changes of the list, which have to fit into one message."""
+        """Send changes of the list to the backups with a copy.
+
+        They have to fit into one message.
+        """
         receivers = [
-            one.channel
-            for one in self.subscribers.values()
-            if one.copy in (_Copy.PARTIAL, _Copy.COMPLETE)
+            subscriber.channel
+            for subscriber in self.subscribers.values()
+            if subscriber.copy in (_CopyState.PARTIAL, _CopyState.COMPLETE)
         ]
         if changes and receivers:
-            plain = encode(Message(Kind.RECORDS, records=changes))
+            plaintext = encode(Message(Kind.RECORDS, records=changes))
             for channel in receivers:
-                channel.send_encoded(plain)
+                channel.send_encoded(plaintext)
 
     def report_problem(self, problem: str) -> None:
-        """Tell the backups why this host's kernel reports no connections, or that it does again."""
+        """Tell the backups why this host's kernel reports no connections.
+
+        An empty ``problem`` means that the kernel reports them again.
+        """
         if problem != self._problem:
             self._problem = problem
             for subscriber in self.subscribers.values():
-                if subscriber.copy is _Copy.COMPLETE:
+                if subscriber.copy is _CopyState.COMPLETE:
                     subscriber.channel.send(Message(Kind.COMPLETE, text=problem))
 
     async def _send_list(self, subscriber: Subscriber) -> None:
-        """Changes are published meanwhile.
+        """Send the whole list to one subscriber, in batches.
 
-        Each batch is read when it is sent, so it never overwrites a newer change.
+        ``publish`` keeps sending changes in the meantime. Each batch is read from the table at the
+        moment it is sent, so it never overwrites a newer change.
         """
         async for keys in in_batches(self._table.all_keys(), MAX_RECORDS):
             subscriber.channel.send(
                 Message(Kind.RECORDS, records=[(key, self._table.numbers(key)) for key in keys])
             )
             await subscriber.channel.connection.drain()
-        subscriber.copy = _Copy.COMPLETE
+        subscriber.copy = _CopyState.COMPLETE
         subscriber.channel.send(Message(Kind.COMPLETE, text=self._problem))

@@ -1,4 +1,13 @@
-"""One TCP connection between two sidecars, and the channels of the groups that share it."""
+"""One TCP connection between the daemons of a backup and a master.
+
+The master uses it to send its list of TCP clients. All CARP groups with that master share the
+connection, and each group has a *channel* on it: its own encrypted stream of messages. ``stream``
+defines the wire format.
+
+Terms: A *record* is a connection's key (its addresses and ports) with its *numbers* (the TCP
+sequence and acknowledgement numbers). Functions that end in ``_untrusted`` accept arbitrary bytes
+from the network.
+"""
 
 __all__ = ["BROKEN", "Channel", "Connection"]
 
@@ -13,17 +22,20 @@ from carp_sidecar.clients.table import Record
 from carp_sidecar.clients.tasks import in_batches
 
 BROKEN = (OSError, EOFError, BadStream)
-"""What ends a connection. A timeout is an OSError too."""
-_SILENCE_S = 10
-"""The kernel ends a connection whose other host has not acknowledged anything for this long."""
+"""The exceptions that mean that a connection has failed. A timeout is an OSError too."""
+_TIMEOUT_S = 10
+"""The kernel aborts a connection whose peer has not acknowledged anything for this long."""
 _KEEP_ALIVE_S = 5
-_MAX_UNSENT = 4 << 20
-"""Bytes. A backup that is further behind loses its connection, and gets the whole list again."""
+_MAX_UNSENT_BYTES = 4 << 20
+"""The limit of the send buffer.
+
+A backup that falls further behind loses its connection, and gets the whole list again.
+"""
 _READ_AHEAD = 1 << 14
 
 
 class Connection:
-    """Carries frames. Call ``greet`` first."""
+    """Sends and receives frames, each of which holds one message. Call ``greet`` first."""
 
     def __init__(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, is_master: bool
@@ -35,60 +47,65 @@ class Connection:
 
     @classmethod
     async def over(cls, connected: socket.socket, *, is_master: bool) -> "Connection":
+        """Return a ``Connection`` for a connected socket, with TCP keep-alive enabled."""
         connected.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _KEEP_ALIVE_S)
         connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1)
-        connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 1000 * _SILENCE_S)
+        connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 1000 * _TIMEOUT_S)
         connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         reader, writer = await asyncio.open_connection(sock=connected, limit=_READ_AHEAD)
         return cls(reader, writer, is_master=is_master)
 
     async def greet(self) -> None:
-        """Exchange the nonces.
+        """Exchange the random nonces from which the channels derive their keys.
 
-        The backup speaks first, so a port scanner gets no byte. The caller sets the deadline.
+        The backup sends first, so a port scanner receives nothing. The caller has to apply a
+        timeout.
         """
-        own = os.urandom(16)
+        own_nonce = os.urandom(16)
         if not self.is_master:
-            self.write(stream.greeting(own))
-        other = stream.parse_greeting_untrusted(
+            self.write(stream.greeting(own_nonce))
+        peer_nonce = stream.parse_greeting_untrusted(
             await self._reader.readexactly(stream.GREETING_SIZE)
         )
         if self.is_master:
-            self.write(stream.greeting(own))
-        self.nonces = other + own if self.is_master else own + other
+            self.write(stream.greeting(own_nonce))
+        self.nonces = peer_nonce + own_nonce if self.is_master else own_nonce + peer_nonce
 
     async def read(self) -> tuple[Header, bytes]:
-        """Wait for the next frame.
+        """Wait for the next frame, and return its header and its encrypted body.
 
-        An idle connection has none, and TCP's keep-alive notices a dead host.
+        There is no timeout, because an idle connection carries no frames. TCP keep-alive detects a
+        dead peer.
         """
-        # A reader with a full buffer never waits, and would keep the event loop. It does not use
-        # ``take_turn``, because it would get one frame for each round of all groups, which wait for
-        # these frames.
+        # Yield to the event loop, because reading from a full buffer never waits and would starve
+        # other tasks. We do not use ``tasks.take_turn`` here. It would allow only one frame each
+        # time that all groups have had a turn, and those groups are waiting for the frames.
         await asyncio.sleep(0)
         header = stream.parse_header_untrusted(await self._reader.readexactly(stream.HEADER_SIZE))
         return header, await self._reader.readexactly(header.size)
 
     def write(self, data: bytes) -> None:
+        """Queue bytes for sending. Abort the connection if the peer has fallen too far behind."""
         if self._writer.is_closing():
             return
         self._writer.write(data)
-        if self._writer.transport.get_write_buffer_size() > _MAX_UNSENT:
+        if self._writer.transport.get_write_buffer_size() > _MAX_UNSENT_BYTES:
             self.abort()
 
     async def drain(self) -> None:
-        """Wait until there is room for more.
+        """Wait until the send buffer has room for more data.
 
-        This never raises, because the task that reads handles the end of a connection.
+        This never raises, because the reading task handles a failed connection.
         """
         try:
-            async with asyncio.timeout(_SILENCE_S):
+            async with asyncio.timeout(_TIMEOUT_S):
                 await self._writer.drain()
         except OSError:
             self.abort()
 
     def abort(self) -> None:
+        """Close the connection at once, and discard unsent data."""
         self._writer.transport.abort()
 
 
@@ -100,6 +117,7 @@ class Channel:
         self.number = number
         self.key = key
         self.on_refusal: Callable[[], object] = lambda: None
+        """Called after ``refuse`` has closed the channel."""
         self._vhid = vhid
         self._sent = Cipher(key, connection.nonces, number, vhid, from_master=connection.is_master)
         self._received = Cipher(
@@ -107,9 +125,11 @@ class Channel:
         )
 
     def send(self, message: Message) -> None:
+        """Encode, encrypt and send a message."""
         self.send_encoded(stream.encode(message))
 
     def send_encoded(self, plain: bytes) -> None:
+        """Encrypt and send a message that ``stream.encode`` has already encoded."""
         self.connection.write(self._sent.seal(plain))
 
     async def send_records(self, kind: Kind, records: Sequence[Record]) -> None:
@@ -119,7 +139,7 @@ class Channel:
             await self.connection.drain()
 
     def refuse(self) -> None:
-        """End the channel as a master. The other channels of the connection go on."""
+        """Close the channel from the master's side. The connection's other channels stay open."""
         self.connection.write(stream.encode_refusal(self.number, self._vhid))
         self.on_refusal()
 

@@ -1,6 +1,8 @@
 """Fetches the list of TCP clients for a backup, over a connection to the host of its master.
 
-All groups with the same master share one connection, and each has its own channel on it.
+All CARP groups with the same master share one connection, and each has its own *channel* on it, an
+encrypted stream of messages. If the backup takes over, it uses the list to make idle clients notice
+the failover.
 """
 
 __all__ = ["Endpoint", "Follower", "Subscription"]
@@ -19,9 +21,13 @@ from carp_sidecar.clients.tasks import Tasks, take_turn
 
 _CONNECT_S = 3.0
 _PROBE_S = 0.5
+"""The duration of a probe, which tests with a TCP connection whether a host is alive."""
 _FIRST_PAUSE_S = 0.2
 _LONGEST_PAUSE_S = 15.0
-"""A master that is a BSD refuses every attempt."""
+"""The longest pause between attempts to connect.
+
+It is long because a master that runs BSD refuses every attempt.
+"""
 
 
 class Endpoint(NamedTuple):
@@ -48,14 +54,17 @@ class Subscription:
         self.vhid = vhid
         self.key = key
         self.request = request
-        """The message SUBSCRIBE."""
+        """The ``SUBSCRIBE`` message."""
         self.receive = receive
         self.channel: Channel | None = None
         self.problem = ""
-        """Why the master has sent nothing since the last failure. Empty if all is well."""
+        """A message that describes the last failure.
+
+        It is empty again once the master sends data.
+        """
 
     def send(self, message: Message) -> None:
-        """Without a connection, the message is lost."""
+        """Send a message to the master. Without a connection, the message is dropped."""
         if self.channel:
             self.channel.send(message)
 
@@ -64,19 +73,25 @@ class Follower:
     """Keeps a connection to each master that a group has subscribed to."""
 
     def __init__(self) -> None:
-        self._masters: dict[Endpoint, _Master] = {}
+        self._masters: dict[Endpoint, _MasterConnection] = {}
         self._tasks = Tasks("the connection to a master")
         self._probes: dict[Endpoint, asyncio.Future[bool]] = {}
 
     async def probe(self, endpoint: Endpoint) -> bool:
-        """Return whether a host accepts or refuses a connection. All groups share one attempt."""
+        """Return whether a host is alive, which it shows by accepting or refusing a connection.
+
+        All groups share one attempt.
+        """
         if endpoint not in self._probes:
             self._probes[endpoint] = asyncio.get_running_loop().create_future()
             self._tasks.start(self._run_probe(endpoint))
         return await asyncio.shield(self._probes[endpoint])
 
     async def _run_probe(self, endpoint: Endpoint) -> None:
-        """A probe always takes the same time, which paces its callers."""
+        """Run one probe.
+
+        It always takes the same time, which paces callers that probe in a loop.
+        """
         loop = asyncio.get_running_loop()
         ends_at = loop.time() + _PROBE_S
         try:
@@ -91,12 +106,13 @@ class Follower:
         """Begin a subscription, or try it again if the master has refused it."""
         master = self._masters.get(subscription.endpoint)
         if master is None:
-            master = self._masters[subscription.endpoint] = _Master(subscription.endpoint)
+            master = self._masters[subscription.endpoint] = _MasterConnection(subscription.endpoint)
         if master.task is None or master.task.done():
             master.task = self._tasks.create(master.run())
         master.add(subscription)
 
     def unsubscribe(self, subscription: Subscription) -> None:
+        """Cancel a subscription, and close the connection if no other subscription uses it."""
         master = self._masters[subscription.endpoint]
         master.remove(subscription)
         if not master.subscriptions and master.task:
@@ -104,11 +120,12 @@ class Follower:
             del self._masters[subscription.endpoint]
 
     def close(self) -> None:
+        """Close all connections."""
         self._tasks.cancel()
 
 
-class _Master:
-    """The connection to one host."""
+class _MasterConnection:
+    """The connection to one master's host, with the subscriptions that share it."""
 
     def __init__(self, endpoint: Endpoint) -> None:
         self.subscriptions: dict[Subscription, None] = {}
@@ -140,13 +157,14 @@ class _Master:
             subscription.channel = None
 
     async def run(self) -> None:
+        """Connect, receive messages, and reconnect after each failure, until cancelled."""
         while True:
             try:
                 await self._follow()
             except BROKEN as error:
                 for subscription in self.subscriptions:
-                    # A master ends a connection on which it has refused every channel. The refusal
-                    # says more than the end.
+                    # A master closes a connection on which it has refused every channel. Keep the
+                    # message about the refusal, which is more helpful than "connection closed".
                     if not (subscription.problem and isinstance(error, EOFError)):
                         subscription.problem = _describe(error, self._endpoint)
             await asyncio.sleep(self._backoff.next_s())
@@ -189,38 +207,38 @@ async def _open_socket(endpoint: Endpoint, timeout_s: float) -> socket.socket:
     address, port, scope = endpoint
     is_ipv6 = ":" in address
     destination = (address, port, 0, scope) if is_ipv6 else (address, port)
-    opened = socket.socket(socket.AF_INET6 if is_ipv6 else socket.AF_INET, socket.SOCK_STREAM)
+    sock = socket.socket(socket.AF_INET6 if is_ipv6 else socket.AF_INET, socket.SOCK_STREAM)
     try:
-        opened.setblocking(False)
+        sock.setblocking(False)
         async with asyncio.timeout(timeout_s):
-            await asyncio.get_running_loop().sock_connect(opened, destination)
+            await asyncio.get_running_loop().sock_connect(sock, destination)
     except BaseException:
-        opened.close()
+        sock.close()
         raise
-    return opened
+    return sock
 
 
 async def _connect(endpoint: Endpoint) -> Connection:
-    opened = await _open_socket(endpoint, _CONNECT_S)
+    sock = await _open_socket(endpoint, _CONNECT_S)
     try:
-        return await Connection.over(opened, is_master=False)
+        return await Connection.over(sock, is_master=False)
     except BaseException:
-        opened.close()
+        sock.close()
         raise
 
 
 def _describe(error: Exception, endpoint: Endpoint) -> str:
-    """Say why a connection has failed, and what to do."""
-    place = f"TCP port {endpoint.port} of {endpoint.address}"
+    """Return a message that says why a connection has failed, and what to do."""
+    target = f"TCP port {endpoint.port} of {endpoint.address}"
     if isinstance(error, BadStream):
-        return f"{place} cannot be used, because {error}"
+        return f"{target} cannot be used, because {error}"
     if not isinstance(error, OSError) or error.errno in (errno.ECONNRESET, errno.EPIPE):
-        return f"{place} has closed the connection"
+        return f"{target} has closed the connection"
     if error.errno == errno.ECONNREFUSED:
         causes = (
             "it runs another CARP program or a version before 0.4.0, "
             "its reset_after is Never, or its firewall refuses the port"
         )
-        return f"{place} is closed: {causes}"
+        return f"{target} is closed: {causes}"
     cause = os.strerror(error.errno) if error.errno else "no answer"
-    return f"{place} cannot be reached ({cause}); allow it in the firewall of that host"
+    return f"{target} cannot be reached ({cause}); allow it in the firewall of that host"

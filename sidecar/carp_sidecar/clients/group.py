@@ -1,23 +1,33 @@
-"""Decides when the silent TCP clients of one group are woken, and when its sockets are closed.
+"""Decides when the idle TCP clients of one CARP group are woken, and when its sockets are closed.
 
 To wake a client is to send it a *tickle*, a TCP keep-alive that makes it reply and so learn that
 its connection is gone. The package's docstring has the overview, and ``Host`` does the IO.
 
-A member goes through these phases. Each has its own tasks, which end with it.
+The master keeps a *list* of the connections to the group's virtual IPs, and its backups copy that
+list. A *member* (a host of the group) goes through the following phases. Each phase has its own
+tasks, which are cancelled when the phase ends.
 
     backup         It copies the list of the master. It also closes the sockets that are left from
                    its own time as master.
-    new master     It asks the former master whether that still serves, and wakes the clients if
-                   not. After a planned handover, it wakes the remaining clients if that host dies.
+    new master     It asks the former master whether that host still serves, and wakes the clients
+                   if not. After a planned handover, it wakes the remaining clients if that host
+                   dies.
     master         It keeps the list, and sends it to its best backups.
     former master  After a planned handover, it tells its successor which connections cannot
                    continue, and closes their sockets.
 
-Which connections can go on after a handover? Those of a pod or a container have no socket at the
-virtual address, and the detour may keep them. A host cannot send from an IPv4 address that it has
-lost, so its IPv4 sockets are dead. But it can do that with IPv6, and a slow request still gets its
-answer. So an IPv6 socket stays until its client has sent a packet to the new master, which resets
-it.
+Some connections can continue after a handover. Those of a pod or a container have no socket at the
+virtual IP, and the detour (kubecarp's program that forwards open connections to their old node) may
+preserve them. A host cannot send from an IPv4 address that it has lost, so its IPv4 sockets are
+dead. But a host can send from a lost IPv6 address, so a slow request still gets its response. An
+IPv6 socket therefore *lingers* until its client has sent a packet to the new master, which resets
+the connection.
+
+Terms: A *record* is a connection's key (its addresses and ports) with its *numbers* (the TCP
+sequence and acknowledgement numbers). A connection is *inherited* if this host knows it only from
+another master's list. A *handle* identifies a socket in the kernel. A *channel* is one group's
+encrypted message stream within a TCP connection between two daemons. ``silence_limit_s`` is the
+setting ``reset_after`` in seconds.
 """
 
 __all__ = ["NO_PASSWORD", "GroupClients", "Host", "Role"]
@@ -45,12 +55,13 @@ from carp_sidecar.clients.table import (
 )
 from carp_sidecar.clients.tasks import Tasks, in_batches, take_turn
 
-_ASK_S = 0.2
+_ASK_INTERVAL_S = 0.2
+"""How often a new master asks the former master whether it still serves."""
 _POLL_S = 0.02
 _STALE_S = 10.0
-"""A backup that hears its master but cannot reach it drops its copy after this time."""
-_SUCCESSOR_S = 2.0
-"""A former master waits this long for the question of its successor."""
+"""A backup that receives a master's adverts but cannot connect drops its copy after this time."""
+_SUCCESSOR_TIMEOUT_S = 2.0
+"""How long a former master waits for the ``ASK`` message of its successor."""
 _ROUNDS = (
     (False, 0.2),
     (True, 0.8),
@@ -60,35 +71,40 @@ _ROUNDS = (
     (True, 16.0),
     (False, 1.0),
 )
-"""For each round of tickles: whether they have the flag SYN, and how long the clients get to reply.
+"""For each round of tickles: whether they have the SYN flag, and the seconds to wait for replies.
 
-A host answers only a limited number of SYNs a second, so they come second. Linux replies to only
-one tickle of a connection in half a second. The later rounds reach a client whose switch port did
-not forward at first, which can take 30 s with spanning tree.
+A host answers only a limited number of SYNs a second, so the first round has no SYN. Linux replies
+to at most one tickle per connection every half second. The later rounds reach a client whose switch
+port did not forward at first, which can take 30 s with spanning tree.
 """
 _TICKLES_AT_ONCE = 16
 NO_PASSWORD = b"\0"
-"""The key of a group that has none on its BSD members. It must not open the list."""
+"""The key of a group whose BSD members have no password.
+
+Anybody knows this key, so it must not give access to the list.
+"""
 
 
 class Role(NamedTuple):
-    """What the election says about this member."""
+    """This member's role in the group, according to the election."""
 
     is_master: bool = False
     has_addresses: bool = False
-    """Whether the kernel has them. That follows ``is_master`` after a moment."""
+    """Whether the kernel has the virtual IPs. This follows ``is_master`` with a short delay."""
     has_handed_over: bool = False
-    """Whether the last change of state was that this member served until it heard its successor."""
+    """Whether this member's last state change was an orderly handover to a successor."""
     master: str = ""
     """The address of the master that this backup follows."""
     rank: bytes = bytes(11)
+    """A sort key. The backup with the lowest rank takes over first."""
     link: int = 0
     """The index of the interface with the addresses."""
     advert_link: int = 0
+    """The index of the interface for adverts."""
 
 
 class Host(Protocol):
-    """What the groups of a sidecar share."""
+    """The IO that all groups of one daemon share."""
 
     port: int
     quota: Quota
@@ -97,21 +113,26 @@ class Host(Protocol):
     def kernel_problem(self) -> str:
         """Why the kernel reports no connections. Empty if it does."""
 
-    def subscribe(self, subscription: Subscription) -> None: ...
+    def subscribe(self, subscription: Subscription) -> None:
+        """Start to fetch a master's list."""
 
-    def unsubscribe(self, subscription: Subscription) -> None: ...
+    def unsubscribe(self, subscription: Subscription) -> None:
+        """Stop fetching a master's list."""
 
     async def probe(self, endpoint: Endpoint) -> bool:
         """Return whether the host answers. This takes half a second."""
 
-    def tickle(self, records: Sequence[Record], scope: int, *, with_syn: bool) -> None: ...
+    def tickle(self, records: Sequence[Record], scope: int, *, with_syn: bool) -> None:
+        """Send tickles. ``scope`` is the interface index for link-local addresses."""
 
     def lacks(self, addresses: Collection[bytes]) -> list[bytes]:
-        """Return those that no interface of this host has."""
+        """Return those of ``addresses`` that no interface of this host has."""
 
-    async def find_sockets(self, addresses: Collection[bytes]) -> dict[bytes, bytes]: ...
+    async def find_sockets(self, addresses: Collection[bytes]) -> dict[bytes, bytes]:
+        """Return the handles of the TCP sockets at these addresses, by connection key."""
 
-    async def close_sockets(self, chosen: Sequence[tuple[bytes, bytes]]) -> None: ...
+    async def close_sockets(self, chosen: Sequence[tuple[bytes, bytes]]) -> None:
+        """Abort these sockets, each given as its connection key and its handle."""
 
 
 class GroupClients:
@@ -126,42 +147,38 @@ class GroupClients:
         self._loop = asyncio.get_running_loop()
         self._table = Table(host.quota)
         self._tasks = Tasks(f"the list of clients of group {config.name}")
-        """Those of the current phase."""
+        """The tasks of the current phase."""
         self._lasting_tasks = Tasks(f"the list of clients of group {config.name}")
+        """The tasks that outlive a change of phase."""
         self._audience = Audience(self._table, self._lasting_tasks)
         self._is_master = False
         self._is_closed = False
         self._woken = 0
 
         self._master = ""
-        """The master whose list this member copies. For a new master, it is the former one."""
+        """The master whose list this member copies. On a new master, it is the former master."""
         self._subscription: Subscription | None = None
-        self._copy: Message | None = None
-        """The last of BEGIN, COMPLETE and STANDBY in this subscription."""
+        self._copy_status: Message | None = None
+        """The last ``BEGIN``, ``COMPLETE`` or ``STANDBY`` message of this subscription."""
 
-        self._in_touch_at = self._loop.time()
+        self._last_contact_at = self._loop.time()
 
-        self._is_unsettled = False
-        """Whether this member has inherited clients for which it has not decided yet."""
+        self._may_have_to_wake = False
+        """Whether this member has yet to decide if its inherited clients need waking."""
         self._served_at = 0.0
+        """When the former master last confirmed that it still serves."""
         self._predecessor_left = asyncio.Event()
-        self._named: list[bytes] = []
-        """The connections that another member has named as dead, and whose clients are not woken
-        yet.
-        """
+        self._reported_dead: list[bytes] = []
+        """The connections that another member has reported as dead, and that await their tickle."""
 
         self._leaving: asyncio.Task[None] | None = None
         self._successor: Subscriber | None = None
         self._may_have_sockets = True  # An earlier process may have been master.
         self._backup_since = self._loop.time()
         self._lingering: dict[bytes, tuple[bytes, bytes]] = {}
-        """The IPv6 sockets that can still answer their clients, each with its handle and the last
-        numbers that this host knew.
-        """
+        """The handle and the last known numbers of each IPv6 socket that can still answer."""
         self._ended: dict[bytes, bytes] = {}
-        """The connections that have ended at another master, and for which this host may have
-        sockets.
-        """
+        """The connections that ended at another master, for which this host may have sockets."""
 
         host.quota.tables.add(self._table)
         self.configure(config)
@@ -169,6 +186,7 @@ class GroupClients:
     # ---- from the daemon -------------------------------------------------------------------------
 
     def configure(self, config: GroupConfig) -> None:
+        """Use a new configuration of the group."""
         self.config = config
         self.addresses = frozenset(address.packed for address in config.addresses)
         self.keys = tuple(
@@ -179,15 +197,19 @@ class GroupClients:
         self._audience.keep_only(self.keys)
 
     def review(self, heard: str = "") -> None:
-        """Follow the election.
+        """Switch to the phase that matches this member's current role.
 
-        ``heard`` is a master that this member has just followed, and may have preempted since.
+        ``heard`` is the address of a master whose advert this member has just received. The role
+        may no longer show that master, because this member may have preempted it since.
         """
         if not self._is_closed:
             self._tasks.call(self._review, heard)
 
     def observe(self, records: list[Record]) -> None:
-        """Take reports of the kernel. A backup gets some too, if it routes packets of clients."""
+        """Add the kernel's reports of connections to the list, if this member is master.
+
+        A backup gets reports too if it routes packets of clients, but ignores them.
+        """
         if not self._is_master and self._role().is_master:
             self.review()
         if self._is_master:
@@ -202,11 +224,11 @@ class GroupClients:
         return self._table.remove(keys)
 
     async def close(self) -> None:
-        """Finish a handover that has begun, and end."""
+        """Finish a handover that has begun, and stop all tasks."""
         self.review()
         self._is_closed = True
         if self._leaving:
-            await asyncio.wait([self._leaving], timeout=_SUCCESSOR_S)
+            await asyncio.wait([self._leaving], timeout=_SUCCESSOR_TIMEOUT_S)
         self._tasks.cancel()
         self._lasting_tasks.cancel()
         self._unsubscribe()
@@ -214,7 +236,7 @@ class GroupClients:
         self._host.quota.tables.discard(self._table)
 
     def status(self) -> dict[str, Any]:
-        """The part of the group's status that this object knows."""
+        """Return the fields for ``client_list`` in the group's status."""
         state, reason = self._state_as_master() if self._is_master else self._state_as_backup()
         return {
             "state": state,
@@ -240,13 +262,13 @@ class GroupClients:
             )
         if self._subscription.problem:
             return "Missing", self._subscription.problem
-        if self._copy is None or self._copy.kind is Kind.BEGIN:
+        if self._copy_status is None or self._copy_status.kind is Kind.BEGIN:
             return "Missing", f"{self._master} has not sent the list yet"
-        if self._copy.text:
-            return "Missing", f"on {self._master}, {self._copy.text}"
+        if self._copy_status.text:
+            return "Missing", f"on {self._master}, {self._copy_status.text}"
         return (
             ("Standby", "two better backups have the list")
-            if self._copy.kind is Kind.STANDBY
+            if self._copy_status.kind is Kind.STANDBY
             else ("Copied", "")
         )
 
@@ -275,15 +297,15 @@ class GroupClients:
         self._may_have_sockets = True
         self._lingering = {}
         self._predecessor_left.clear()
-        self._is_unsettled = True
+        self._may_have_to_wake = True
         self._subscribe(role)
-        self._tasks.start(self._settle())
+        self._tasks.start(self._wake_inherited())
 
     def _step_down(self, role: Role) -> None:
         self._tasks.cancel()
         self._is_master = False
         self._backup_since = self._loop.time()
-        self._named = []
+        self._reported_dead = []
         self._ended = {}
         self._master = ""
         self._unsubscribe()
@@ -302,7 +324,7 @@ class GroupClients:
     # ---- as a backup -----------------------------------------------------------------------------
 
     def _subscribe(self, role: Role) -> None:
-        """Have a subscription with the current master, key and rank."""
+        """Subscribe to the current master's list, or update the subscription's key and rank."""
         endpoint = _endpoint(self._master, self._host.port, role.advert_link)
         key = self.config.authentication.key
         if self._subscription and (self._subscription.endpoint, self._subscription.key) != (
@@ -323,21 +345,27 @@ class GroupClients:
         self._host.subscribe(self._subscription)
 
     def _drop_stale_copy(self, role: Role) -> None:
-        """Such a master could not say that it still serves, so a split brain would reset its
-        clients.
+        """Drop the copy of the list if the master advertises but has long been unreachable.
+
+        Such a master could not confirm that it still serves. In a split brain, we would then wake
+        its clients and reset their working connections.
         """
         now = self._loop.time()
         if not (role.master and self._subscription and self._subscription.problem):
-            self._in_touch_at = now
-        elif now - self._in_touch_at > max(_STALE_S, 4 * self.config.advertisement_interval_s):
+            self._last_contact_at = now
+        elif now - self._last_contact_at > max(_STALE_S, 4 * self.config.advertisement_interval_s):
             self._lasting_tasks.start(_free(self._table.clear()))
 
     def _unsubscribe(self) -> None:
-        """The copy stays until another one begins, because the next master may die at once."""
+        """Cancel the subscription.
+
+        We keep our copy of the list until a new copy begins, because the next master may die at
+        once.
+        """
         if self._subscription:
             self._host.unsubscribe(self._subscription)
         self._subscription = None
-        self._copy = None
+        self._copy_status = None
 
     def from_master(self, message: Message) -> None:
         """Handle a message of the master, or of the former master."""
@@ -349,7 +377,7 @@ class GroupClients:
                 self._audience.publish(self._table.inherit(message.records))
                 self._close_lingering(message.records)
             case Kind.BEGIN | Kind.COMPLETE | Kind.STANDBY if not self._is_master:
-                self._copy = message
+                self._copy_status = message
                 if message.kind is not Kind.COMPLETE:
                     self._lasting_tasks.start(_free(self._table.clear()))
                 if message.kind is not Kind.BEGIN and self._may_have_sockets:
@@ -358,23 +386,23 @@ class GroupClients:
             case Kind.SERVING:
                 self._served_at = self._loop.time()
             case Kind.DEAD if self._is_master:
-                self._wake_named(message.records)
+                self._queue_wake(message.records)
             case Kind.LEFT:
                 self._predecessor_left.set()
 
     async def _clean_up(self) -> None:
-        """Close the sockets that are left from this host's time as master, when the move has lasted
-        for ``reset_after``.
+        """Close the sockets that are left from this host's time as master.
 
-        This begins only when the master has answered. A master without this feature would not wake
-        the clients, and if the addresses came back, they would wait for sockets that are gone.
+        This waits until the host has been a backup for ``reset_after``, and begins only when the
+        new master has answered. A master without this feature would not wake the clients. If the
+        addresses then came back, the clients would wait for sockets that are gone.
         """
-        self._is_unsettled = False
+        self._may_have_to_wake = False
         await self._tell_master(Kind.RESET, self._table.take_reset())
         await asyncio.sleep(self._backup_since + self.config.silence_limit_s - self._loop.time())
         sockets = await self._host.find_sockets(self._host.lacks(self.addresses))
         has_list = self._state_as_backup()[0] == "Copied"
-        dead = await self._take_out(
+        dead = await self._pop_matching(
             sockets, lambda key: self._is_dead(key) or (has_list and self._has_ended(key))
         )
         await self._let_linger(sockets)
@@ -382,8 +410,10 @@ class GroupClients:
         await self._host.close_sockets(dead)
 
     def _has_ended(self, key: bytes) -> bool:
-        """The master's list says nothing about a connection that this host had not listed either,
-        such as a half-closed one.
+        """Return whether the master's list shows that a connection has ended.
+
+        Being absent from that list means nothing for a connection that this host had not listed
+        either, such as a half-closed one.
         """
         was_unlisted = key in self._lingering and self._lingering[key][1] == CLOSED
         return key not in self._table and not was_unlisted
@@ -397,8 +427,10 @@ class GroupClients:
             self._lingering |= {key: (sockets[key], self._table.numbers(key)) for key in batch}
 
     def _close_lingering(self, records: Sequence[Record]) -> None:
-        """Other numbers show that the client has reached the new master, perhaps with a new
-        connection from the same port.
+        """Close the lingering sockets whose connections have ended, according to ``records``.
+
+        If a record's numbers differ from ours, the client has reached the new master, perhaps with
+        a new connection from the same port.
         """
         ended = []
         for key, numbers in records if self._lingering else ():
@@ -410,24 +442,24 @@ class GroupClients:
 
     # ---- as a new master -------------------------------------------------------------------------
 
-    async def _settle(self) -> None:
-        """Wake all inherited clients, unless the former master hands over in order.
+    async def _wake_inherited(self) -> None:
+        """Wake all inherited clients, unless the former master hands over in an orderly way.
 
-        While it still serves, they are fine.
+        As long as the former master confirms that it still serves, the clients need no waking.
         """
         self._served_at = self._loop.time()
         while not self._predecessor_left.is_set():
             await take_turn()
-            left_s = self._served_at + self.config.silence_limit_s - self._loop.time()
-            if left_s <= 0:
+            remaining_s = self._served_at + self.config.silence_limit_s - self._loop.time()
+            if remaining_s <= 0:
                 await self._wake(list(self._table.inherited))
                 break
             if self._subscription:
                 self._subscription.send(Message(Kind.ASK))
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(min(left_s, _ASK_S)):
+                async with asyncio.timeout(min(remaining_s, _ASK_INTERVAL_S)):
                     await self._predecessor_left.wait()
-        self._is_unsettled = False
+        self._may_have_to_wake = False
         predecessor = self._subscription.endpoint if self._subscription else None
         self._unsubscribe()
         if predecessor and self._predecessor_left.is_set():
@@ -436,7 +468,8 @@ class GroupClients:
     async def _watch_predecessor(self, endpoint: Endpoint) -> None:
         """Wake the clients that have stayed with the former master, if its host falls silent.
 
-        Only the host counts, because its sockets and containers work without a sidecar.
+        We probe the host and not its daemon, because sockets and containers work without the
+        daemon.
         """
         answered_at = self._loop.time()
         while self._table.inherited:
@@ -446,25 +479,27 @@ class GroupClients:
                 await self._wake(list(self._table.inherited))
                 return
 
-    def _wake_named(self, records: Sequence[Record]) -> None:
-        if len(self._named) >= MAX_CONNECTIONS:
+    def _queue_wake(self, records: Sequence[Record]) -> None:
+        """Schedule tickles for connections that another member has reported as dead."""
+        if len(self._reported_dead) >= MAX_CONNECTIONS:
             return
         self._table.inherit([(key, numbers) for key, numbers in records if key not in self._table])
-        if not self._named:
-            self._tasks.start(self._wake_when_named())
-        self._named += [key for key, _ in records]
+        if not self._reported_dead:
+            self._tasks.start(self._wake_queued())
+        self._reported_dead += [key for key, _ in records]
 
-    async def _wake_when_named(self) -> None:
-        """Collect the names for a moment, so that a long list does not start hundreds of tasks."""
+    async def _wake_queued(self) -> None:
+        """Wake the queued clients after a moment, so that many reports share one task."""
         await asyncio.sleep(_POLL_S)
-        keys = self._named
-        self._named = []
+        keys = self._reported_dead
+        self._reported_dead = []
         await self._wake(keys)
 
     async def _wake(self, keys: list[bytes]) -> None:
         """Tickle these clients until they reply, and forget those that do not.
 
-        A reply takes its key out of ``inherited``.
+        When a client replies, the kernel reports its connection, which removes it from
+        ``inherited``.
         """
         # A member that does not get the addresses steps down, which ends this task.
         while not self._role().has_addresses:
@@ -472,13 +507,13 @@ class GroupClients:
         scope = self._role().link
         inherited = self._table.inherited
         keys.reverse()  # Clients that were active lately come first.
-        for number, (with_syn, reply_s) in enumerate(_ROUNDS):
+        for round_number, (with_syn, reply_s) in enumerate(_ROUNDS):
             is_done = True
             async for batch in in_batches(keys, _TICKLES_AT_ONCE):
                 if silent := [(key, inherited[key]) for key in batch if key in inherited]:
                     self._host.tickle(silent, scope, with_syn=with_syn)
                     is_done = False
-                if number == 0:
+                if round_number == 0:
                     self._woken += len(silent)
             if is_done:
                 return
@@ -491,7 +526,7 @@ class GroupClients:
     # ---- as a master -----------------------------------------------------------------------------
 
     def subscribed(self, channel: Channel, peer: str, rank: bytes) -> None:
-        """A backup has opened a channel."""
+        """Add a backup that has opened a channel. ``peer`` is its address."""
         self._audience.add(channel, peer, rank)
         self.review()
 
@@ -510,14 +545,14 @@ class GroupClients:
                 if self._is_master:
                     self._audience.choose()
             case Kind.ASK:
-                # The event loop that sends the adverts gives this answer, so a sidecar that hangs
-                # gives none.
+                # This reply comes from the event loop that also sends the adverts, so a daemon that
+                # hangs does not reply.
                 self.review()
                 self._successor = subscriber
                 if self._is_master:
                     subscriber.channel.send(Message(Kind.SERVING))
             case Kind.DEAD if self._is_master:
-                self._wake_named(message.records)
+                self._queue_wake(message.records)
             case Kind.RESET if (
                 self._is_master
                 and not self._host.kernel_problem
@@ -528,14 +563,14 @@ class GroupClients:
                 self._ended.update(message.records)
 
     async def _close_ended(self) -> None:
-        """Close the sockets of clients that another master has reset while this one was away."""
-        await asyncio.sleep(_ASK_S)
+        """Close the sockets of clients that another master reset while this host was a backup."""
+        await asyncio.sleep(_ASK_INTERVAL_S)
         ended = self._ended
         self._ended = {}
         sockets = await self._host.find_sockets(self.addresses)
         own = self._table.own
-        # With other numbers, the client has connected again from the same port.
-        dead = await self._take_out(
+        # If the numbers differ, the client has connected again from the same port.
+        dead = await self._pop_matching(
             sockets, lambda key: key in ended and own.get(key, ended[key]) == ended[key]
         )
         async for batch in in_batches(dead, MAX_RECORDS):
@@ -545,11 +580,11 @@ class GroupClients:
     # ---- as a former master ----------------------------------------------------------------------
 
     async def _leave(self) -> None:
-        """Name the dead connections to the successor, and close them.
+        """Report the dead connections to the successor, and close their sockets.
 
-        If no successor asks, ``_clean_up`` does that later.
+        If no successor asks, ``_clean_up`` closes the sockets later.
         """
-        ends_at = self._loop.time() + _SUCCESSOR_S
+        ends_at = self._loop.time() + _SUCCESSOR_TIMEOUT_S
         while self._role().has_addresses or not (
             self._successor and self._successor.channel in self._audience.subscribers
         ):
@@ -559,10 +594,10 @@ class GroupClients:
         successor = self._successor
         self._audience.supply(successor)
         sockets = await self._host.find_sockets(self._host.lacks(self.addresses))
-        dead = await self._take_out(sockets, self._is_dead)
+        dead = await self._pop_matching(sockets, self._is_dead)
         keys = [key for key, _ in dead]
         # This member had no time to wake the clients of its own predecessor.
-        if self._is_unsettled:
+        if self._may_have_to_wake:
             keys += self._table.inherited
         if successor.sending:
             await asyncio.wait([successor.sending])
@@ -573,23 +608,23 @@ class GroupClients:
         successor.channel.send(Message(Kind.LEFT))
         await self._let_linger(sockets)
         await self._host.close_sockets(dead)
-        # The successor unsubscribes when it has read everything. A process that ended before would
-        # reset the connection.
+        # The successor unsubscribes when it has read everything. If this process exited earlier,
+        # the kernel would reset our connection to the successor.
         while successor.channel in self._audience.subscribers and self._loop.time() < ends_at:
             await _pause()
 
     def _is_dead(self, key: bytes) -> bool:
-        """Whether a socket is useless without its address.
+        """Return whether a socket is useless now that this host has lost the virtual IP.
 
-        A client on this host has the virtual address at both ends.
+        That is true for IPv4, and for a client on this host, which has the virtual IP at both ends.
         """
         return is_ipv4(key) or client_of(key) in self.addresses
 
     @staticmethod
-    async def _take_out(
+    async def _pop_matching(
         sockets: dict[bytes, bytes], is_chosen: Callable[[bytes], bool]
     ) -> list[tuple[bytes, bytes]]:
-        """Remove some of the sockets from the dictionary, and return them."""
+        """Remove the sockets whose key satisfies ``is_chosen``, and return them with their keys."""
         chosen = []
         async for batch in in_batches(list(sockets), MAX_RECORDS):
             chosen += [(key, sockets.pop(key)) for key in batch if is_chosen(key)]
@@ -608,13 +643,13 @@ def _endpoint(master: str, port: int, link: int) -> Endpoint | None:
 
 
 async def _pause() -> None:
-    """Wait before the next look at the role or the subscribers."""
+    """Wait before the next check of the role or the subscribers."""
     await asyncio.sleep(_POLL_S)
     await take_turn()
 
 
 async def _free(dictionaries: list[dict[bytes, bytes]]) -> None:
-    """Empty them in steps."""
+    """Empty large dictionaries in steps, because freeing one at once would delay adverts."""
     for dictionary in dictionaries:
         while dictionary:
             for _ in range(min(len(dictionary), 4 * MAX_RECORDS)):

@@ -1,7 +1,11 @@
 """Learns from the kernel which TCP connections the virtual IPs have.
 
-This module installs the nftables table of ``rules``, restores it if another program removes it, and
-reads the packet headers that the table logs through NFLOG.
+This module installs the nftables table that ``rules.py`` defines, restores it if another program
+removes it, and reads the packet headers that the table logs through NFLOG.
+
+Terms: A *record* is a connection's key (its addresses and ports) with its *numbers* (the TCP
+sequence and acknowledgement numbers). Functions that end in ``_untrusted`` accept arbitrary bytes
+from the network.
 """
 
 __all__ = ["Reports", "parse_reports_untrusted"]
@@ -28,16 +32,19 @@ from carp_sidecar.clients.tasks import Tasks
 _log = logging.getLogger("carp_sidecar.clients")
 
 _CHECK_S = 3.0
-"""How often we look whether another program has removed the table. That is no transaction."""
+"""How often we check whether another program has removed the table.
+
+The check needs no nftables transaction.
+"""
 _RETRY_S = 30.0
 _PAUSE_S = 0.2
-"""Between two writes, because many groups may change one after the other."""
+"""The pause between two writes of the table. Many groups may change one after the other."""
 _CLOSE_LIMIT_S = 2.0
 _BATCH = 128
 """The kernel sends its reports when it has this many, or after 10 ms."""
 _BATCH_BYTES = 16_384
 _BATCHES_PER_S = 400
-"""Limits the processor time that a flood can take.
+"""How many batches we read per second at most, to limit the CPU time that a flood can take.
 
 The kernel drops the reports that do not fit into the socket.
 """
@@ -53,7 +60,10 @@ _COMMAND, _MODE, _BUFFER_SIZE, _TIMEOUT, _THRESHOLD = range(1, 6)
 _BIND = 1
 _COPY_PACKET = 2
 _START = struct.Struct("=IH10xB9xB")
-"""The length and kind of a message, the family of its packet, and the hook in its first attribute.
+"""The start of an NFLOG message.
+
+It holds the length and type, the packet's address family, and the netfilter hook from the first
+attribute.
 """
 _PRE_ROUTING = 0
 _ADDRESS_SIZES = {socket.AF_INET.value: 4, socket.AF_INET6.value: 16}
@@ -62,7 +72,7 @@ _FIN_OR_RST = 0x1 | 0x4
 
 
 def parse_reports_untrusted(datagram: bytes) -> dict[bytes, bytes]:
-    """Return the last record of each connection in a batch.
+    """Return the last numbers of each connection in a batch, or ``CLOSED``, by connection key.
 
     This never raises, and skips packets with IP options.
 
@@ -76,24 +86,26 @@ def parse_reports_untrusted(datagram: bytes) -> dict[bytes, bytes]:
         if length < _START.size or end + length > len(datagram):
             break
         end += length
-        size = _ADDRESS_SIZES.get(family)
-        if kind != _PACKET or size is None or length < REPORTED_BYTES[size]:
+        address_length = _ADDRESS_SIZES.get(family)
+        if kind != _PACKET or address_length is None or length < REPORTED_BYTES[address_length]:
             continue
-        packet = datagram[end - REPORTED_BYTES[size] : end]
+        packet = datagram[end - REPORTED_BYTES[address_length] : end]
         has_plain_header = (
-            packet[0] == _IPV4_WITHOUT_OPTIONS if size == 4 else packet[6] == socket.IPPROTO_TCP
+            packet[0] == _IPV4_WITHOUT_OPTIONS
+            if address_length == 4
+            else packet[6] == socket.IPPROTO_TCP
         )
         if not has_plain_header:
             continue
-        key = packet[-16 - 2 * size : -12]
-        if hook != _PRE_ROUTING:  # The packet goes to the client.
-            key = key[size:-4] + key[:size] + key[-2:] + key[-4:-2]
+        key = packet[-16 - 2 * address_length : -12]
+        if hook != _PRE_ROUTING:  # The packet goes to the client, so swap both ends.
+            key = key[address_length:-4] + key[:address_length] + key[-2:] + key[-4:-2]
         records[key] = CLOSED if packet[-3] & _FIN_OR_RST else packet[-12:-4]
     return records
 
 
 class Reports:
-    """Calls ``receive`` with each batch of records."""
+    """Reads the kernel's reports of connections, and calls ``receive`` with each batch."""
 
     def __init__(self, rules: Rules, receive: Callable[[dict[bytes, bytes]], None]) -> None:
         self.problem = ""
@@ -110,12 +122,13 @@ class Reports:
         self._is_closing = False
         self._socket: socket.socket | None = None
         self._socket_group = 0
-        self._budget = TokenBucket(_BATCHES_PER_S, burst=_BATCHES_PER_S)
+        self._read_limit = TokenBucket(_BATCHES_PER_S, burst=_BATCHES_PER_S)
 
     def watch(self, addresses: frozenset[bytes], log_group: int) -> None:
         """Report the connections of these addresses from now on.
 
-        Without addresses, there is no table.
+        ``log_group`` is the number of the NFLOG group. If there are no addresses, the table is
+        removed.
         """
         if (addresses, log_group) != (self._addresses, self._log_group):
             self._addresses = addresses
@@ -125,7 +138,7 @@ class Reports:
             self._keeper = self._tasks.create(self._keep())
 
     async def close(self) -> None:
-        """Remove the table, unless another program keeps the kernel from that for too long."""
+        """Remove the table, unless another program blocks nftables for too long."""
         self._is_closing = True
         self.watch(frozenset(), 0)
         self._changed.set()
@@ -134,6 +147,7 @@ class Reports:
         self._thread.shutdown(wait=False)
 
     async def _keep(self) -> None:
+        """Keep the socket and the table up to date, until ``close``."""
         while True:
             self._changed.clear()
             is_last = self._is_closing
@@ -154,8 +168,10 @@ class Reports:
                 await asyncio.sleep(_PAUSE_S)
 
     async def _reconcile(self, addresses: frozenset[bytes], log_group: int) -> None:
-        """Opening and closing a netfilter socket can wait for other programs, so the thread does
-        that too.
+        """Open or close the NFLOG socket as needed, and update the table.
+
+        Even opening and closing a netfilter socket can be blocked by other programs, so all of this
+        runs in the thread.
         """
         if self._socket and not (addresses and log_group == self._socket_group):
             former = self._socket
@@ -169,7 +185,7 @@ class Reports:
         await self._loop.run_in_executor(self._thread, self._write_table, addresses, log_group)
 
     def _write_table(self, addresses: frozenset[bytes], log_group: int) -> None:
-        """Make a transaction only if the table differs."""
+        """Write or remove the table, unless it is already as it should be."""
         with contextlib.closing(Netfilter()) as kernel:
             if not addresses:
                 if kernel.finds(self._rules.find_any()):
@@ -192,7 +208,7 @@ class Reports:
 
     def _read(self, source: socket.socket) -> None:
         """Read one batch in each turn of the event loop."""
-        if not self._budget.take(self._loop.time()):
+        if not self._read_limit.take(self._loop.time()):
             self._loop.remove_reader(source)
             self._loop.call_later(4 / _BATCHES_PER_S, self._tasks.call, self._resume)
             return
@@ -215,20 +231,20 @@ def _open_log(group: int) -> socket.socket:
     body = struct.pack("!xxH", group) + b"".join(
         netlink.attribute(kind, value) for kind, value in settings.items()
     )
-    opened = socket.socket(
+    sock = socket.socket(
         socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, _NETLINK_NETFILTER
     )
     try:
-        enlarge_buffers(opened, receive=_BUFFER_BYTES)
-        opened.setsockopt(_SOL_NETLINK, _NETLINK_NO_ENOBUFS, 1)
-        opened.send(netlink.request(_CONFIGURE, netlink.ACK, body))
-        for _, number in netlink.acknowledgements(opened.recv(2 * _BATCH_BYTES)):
-            if number:
-                raise OSError(number, os.strerror(number))
+        enlarge_buffers(sock, receive=_BUFFER_BYTES)
+        sock.setsockopt(_SOL_NETLINK, _NETLINK_NO_ENOBUFS, 1)
+        sock.send(netlink.request(_CONFIGURE, netlink.ACK, body))
+        for _, error_code in netlink.acknowledgements(sock.recv(2 * _BATCH_BYTES)):
+            if error_code:
+                raise OSError(error_code, os.strerror(error_code))
     except OSError:
-        opened.close()
+        sock.close()
         raise
-    return opened
+    return sock
 
 
 def _describe(error: OSError, log_group: int) -> str:

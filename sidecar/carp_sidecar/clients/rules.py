@@ -1,16 +1,20 @@
 """The nftables rules that report the TCP connections of the virtual addresses, as netlink bytes.
 
-No IO.
+The master uses these reports to keep a list of its clients. This module does no IO.
 
 The rules send the header of a segment to NFLOG when a connection has opened, every 10 s while the
 client uses it, and when it ends. The set ``reported`` keeps the other segments from being reported.
-A SYN is never reported, so a SYN flood costs the sidecar nothing.
+A SYN is never reported, so a SYN flood costs the daemon nothing.
 
 The rules need no connection tracking, and see local servers and pods alike. They are the same on a
-master and on a backup, so a takeover needs no transaction.
+master and on a backup, so a takeover does not have to change them.
 
 The comment above each rule is what ``nft list`` prints for IPv4. CLIENT stands for ``ip saddr . tcp
 sport . ip daddr . tcp dport``, and TO_CLIENT for the same with both ends exchanged.
+
+Terms: A *tickle* is a TCP keep-alive that makes an idle client reply, and so learn that its
+connection is gone. The *detour* is kubecarp's program that forwards open connections to their old
+Kubernetes node after a virtual IP has moved.
 """
 
 __all__ = ["REPORTED_BYTES", "TICKLE_PRIORITY", "Rules"]
@@ -25,13 +29,19 @@ from carp_common.kernel import nft_encoding as nft
 from carp_sidecar.clients.table import MAX_CONNECTIONS
 
 TICKLE_PRIORITY = struct.pack("=I", 0xCA7B0000)
-"""The rules recognise a tickle by this priority, and so do those of the detour."""
+"""The socket priority (``SO_PRIORITY``) by which our rules and the detour's recognize a tickle."""
 REPORTED_BYTES = {4: 20 + 16, 16: 40 + 16}
-"""By the size of an address: the IP header, and the TCP header up to its flags."""
+"""How many bytes of a packet are reported, by the length of its addresses in bytes.
+
+They cover the IP header, and the TCP header up to its flags.
+"""
 
 _REPEAT_MS = 10_000
 _CLOSING_MS = 1000
-"""The last acknowledgement of a connection must not bring it back into the list."""
+"""How long a closed connection stays in the set ``reported``.
+
+Otherwise its last acknowledgement would be reported, and bring it back into the list.
+"""
 _BEFORE_CONNTRACK = -310
 _AFTER_SOURCE_NAT = 300
 _FIN = 0x1
@@ -55,7 +65,7 @@ _LOG_GROUP = 1
 _LOG_SNAPLEN = 3
 
 
-class _Version(NamedTuple):
+class _IpVersion(NamedTuple):
     """What differs between IPv4 and IPv6."""
 
     number: int
@@ -83,13 +93,13 @@ class _Version(NamedTuple):
 
 
 _VERSIONS = (
-    _Version(4, nft.IPV4, nft.ADDRESS4, source_at=12),
-    _Version(6, nft.IPV6, nft.ADDRESS6, source_at=8),
+    _IpVersion(4, nft.IPV4, nft.ADDRESS4, source_at=12),
+    _IpVersion(6, nft.IPV6, nft.ADDRESS6, source_at=8),
 )
 
 
 class Rules:
-    """The table of one sidecar. ``owner`` differs between the sidecars of a host."""
+    """Encodes the nftables table of one daemon. ``owner`` tells the daemons of a host apart."""
 
     def __init__(self, owner: str) -> None:
         self._table = nft.Table(
@@ -98,38 +108,45 @@ class Rules:
 
     @property
     def name(self) -> str:
+        """The name of the table."""
         return self._table.name
 
     def removal(self) -> list[bytes]:
-        """The messages that remove the table, whether it exists or not."""
+        """Return the messages that remove the table, whether it exists or not."""
         return self._table.remove()
 
     def find_any(self) -> bytes:
-        """A request that fails if there is no table. It waits for no transaction."""
+        """Return a query that fails if there is no table. Other transactions do not block it."""
         return self._table.find()
 
     def find(self, addresses: Collection[bytes], log_group: int) -> bytes:
-        """A request that fails unless the table is that of ``build``.
+        """Return a query that fails unless the kernel has the table that ``build`` would create.
 
-        An administrator may have loaded an older one.
+        An administrator may have restored an older version of the table.
         """
-        return self._table.find_chain(_edition(addresses, log_group))
+        return self._table.find_chain(_version_chain(addresses, log_group))
 
     def build(self, addresses: Collection[bytes], log_group: int) -> list[bytes]:
-        """The messages that replace the table."""
+        """Return the messages that replace the table."""
         table = self._table
-        messages = [*table.remove(), table.create(), table.chain(_edition(addresses, log_group))]
+        messages = [
+            *table.remove(),
+            table.create(),
+            table.chain(_version_chain(addresses, log_group)),
+        ]
         messages.append(table.base_chain("received", nft.PRE_ROUTING, _BEFORE_CONNTRACK))
         messages.append(table.base_chain("sent", nft.POST_ROUTING, _AFTER_SOURCE_NAT))
         messages.append(table.base_chain("tickles", nft.LOCAL_OUT, _BEFORE_CONNTRACK))
         for version in _VERSIONS:
-            if own := sorted(
+            if addresses_of_version := sorted(
                 address for address in addresses if len(address) == version.address.size
             ):
-                messages += self._rules(version, own, log_group)
+                messages += self._rules(version, addresses_of_version, log_group)
         return messages
 
-    def _rules(self, version: _Version, addresses: list[bytes], log_group: int) -> Iterator[bytes]:
+    def _rules(
+        self, version: _IpVersion, addresses: list[bytes], log_group: int
+    ) -> Iterator[bytes]:
         table = self._table
         virtual = f"addresses{version.number}"
         reported = f"reported{version.number}"
@@ -144,26 +161,30 @@ class Rules:
         client = version.load_connection(from_client=True)
         to_client = version.load_connection(from_client=False)
         report = _log(log_group, REPORTED_BYTES[version.address.size])
-        note_end = _change(reported, _UPDATE, _CLOSING_MS)
+        note_end = _update_set(reported, _UPDATE, _CLOSING_MS)
         accept = nft.verdict(nft.ACCEPT)
 
         is_to_virtual = version.load_address(source=False) + nft.lookup(virtual)
         is_from_outside = nft.match(nft.meta(_META_IIF), _LOOPBACK, nft.NOT_EQUAL)
         # nft: meta l4proto tcp ip daddr @addresses4 iif != "lo" goto client4
         yield table.rule("received", is_tcp, is_to_virtual, is_from_outside, nft.goto(chain))
-        # A client may use its port again.
+        # A SYN begins a new connection, which may reuse the port of one that was just reported.
         # nft: tcp flags syn delete @reported4 { CLIENT } accept
-        yield table.rule(chain, is_tcp, _has_flag(_SYN), client, _change(reported, _DELETE), accept)
+        yield table.rule(
+            chain, is_tcp, _has_flag(_SYN), client, _update_set(reported, _DELETE), accept
+        )
         # nft: tcp flags fin,rst log group 9112 snaplen 36
         # nft:     update @reported4 { CLIENT timeout 1s } accept
         yield table.rule(chain, is_tcp, _has_flag(_FIN | _RST), report, client, note_end, accept)
-        # If the set is full, the rule ends before the report.
+        # If the set is full, ``add`` fails and the packet is not reported.
         # nft: CLIENT != @reported4 add @reported4 { CLIENT timeout 10s } log group 9112 snaplen 36
         is_due = client + nft.lookup(reported, inverted=True)
-        yield table.rule(chain, is_tcp, is_due, client, _change(reported, _ADD, _REPEAT_MS), report)
+        yield table.rule(
+            chain, is_tcp, is_due, client, _update_set(reported, _ADD, _REPEAT_MS), report
+        )
 
         is_from_virtual = version.load_address(source=True) + nft.lookup(virtual)
-        # The reset that refuses a SYN has the sequence number 0.
+        # Do not report the reset that refuses a SYN. It has the sequence number 0.
         is_no_refusal = nft.match(
             nft.payload(nft.TRANSPORT_HEADER, _TCP_SEQUENCE_AT, 4), bytes(4), nft.NOT_EQUAL
         )
@@ -191,12 +212,12 @@ class Rules:
             is_tcp,
             nft.expression("notrack"),
             to_client,
-            _change(reported, _DELETE),
+            _update_set(reported, _DELETE),
         )
 
 
-def _edition(addresses: Collection[bytes], log_group: int) -> str:
-    """The name of an empty chain that stands for the content of the table."""
+def _version_chain(addresses: Collection[bytes], log_group: int) -> str:
+    """Return the name of an empty chain that identifies the table's content by a hash."""
     digest = hashlib.sha256(log_group.to_bytes(2) + b"".join(sorted(addresses)))
     return f"edition-{digest.hexdigest()[:8]}"
 
@@ -212,10 +233,10 @@ def _log(group: int, size: int) -> bytes:
     )
 
 
-def _change(name: str, operation: int, lasts_ms: int = 0) -> bytes:
+def _update_set(name: str, operation: int, timeout_ms: int = 0) -> bytes:
     """Add, update or delete the element of a set whose key is in the register."""
-    lasts = nft.attribute(_DYNSET_TIMEOUT, lasts_ms.to_bytes(8)) if lasts_ms else b""
+    timeout = nft.attribute(_DYNSET_TIMEOUT, timeout_ms.to_bytes(8)) if timeout_ms else b""
     key = nft.number(_DYNSET_SREG_KEY, nft.REGISTER)
     return nft.expression(
-        "dynset", nft.text(_DYNSET_SET_NAME, name), nft.number(_DYNSET_OP, operation), key, lasts
+        "dynset", nft.text(_DYNSET_SET_NAME, name), nft.number(_DYNSET_OP, operation), key, timeout
     )

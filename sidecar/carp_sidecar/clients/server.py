@@ -1,8 +1,13 @@
 """Serves the list of TCP clients: accepts backups, and passes their messages to the groups.
 
 Anyone who reaches the port can connect. A connection is unauthenticated until it has opened a
-channel with a group's key. Such connections are limited in number, rate and lifetime, so a flood of
-them costs little.
+channel with a group's key. Unauthenticated connections are limited in number, rate and lifetime, so
+a flood of them costs little.
+
+Terms: The *list* holds the open TCP connections to a group's virtual IPs, so that after a failover
+the new master can make idle clients notice it. A *channel* is one group's encrypted message stream
+within a TCP connection between two daemons. A backup's *rank* is a sort key: the backup with the
+lowest takes over first.
 """
 
 __all__ = ["Publisher", "Server"]
@@ -31,23 +36,23 @@ _BACKLOG = 256
 
 
 class Publisher(Protocol):
-    """A group, as the server needs it."""
+    """The interface that the server needs from a CARP group."""
 
     addresses: frozenset[bytes]
     keys: tuple[bytes, ...]
 
     def subscribed(self, channel: Channel, peer: str, rank: bytes) -> None:
-        """A backup has opened a channel."""
+        """Handle a backup that has opened a channel. ``peer`` is its address."""
 
     def from_backup(self, channel: Channel, message: Message) -> None:
-        """A message has arrived. The end of the connection counts as UNSUBSCRIBE."""
+        """Handle a backup's message. A closed connection is reported as ``UNSUBSCRIBE``."""
 
 
 class Server:
-    """Listens at one TCP port of all addresses."""
+    """Listens on one TCP port, on all addresses of the host."""
 
     def __init__(self, groups_with: Callable[[int], Iterable[Publisher]]) -> None:
-        """``groups_with`` returns the groups that have a VHID."""
+        """``groups_with`` returns the groups that have the given VHID."""
         self.problem = ""
         """Why no backup can connect. Empty if the port is open."""
         self._groups_with = groups_with
@@ -57,9 +62,9 @@ class Server:
         self._tasks = Tasks("the connection to a backup")
 
     def listen(self, port: int) -> None:
-        """Listen at this port, or at none if it is 0.
+        """Listen on this port, or stop listening if it is 0.
 
-        Call it again to retry. Open connections stay.
+        If the port cannot be opened, call this again to retry. Existing connections stay open.
         """
         if self._accepting and not self._accepting.done():
             if port == self._port:
@@ -90,15 +95,16 @@ class Server:
         self._accepting.add_done_callback(lambda _: listener.close())
 
     def close(self) -> None:
+        """Stop listening, and close all connections."""
         self._tasks.cancel()
 
     async def _accept(self, listener: socket.socket) -> None:
         while True:
             await _wait_readable(listener)
-            # The client has left, or there is no free descriptor.
+            # ``accept`` fails if the peer has already left, or there is no free file descriptor.
             with contextlib.suppress(OSError):
                 connected, address = listener.accept()
-                # A real backup needs only a moment, so the oldest one goes.
+                # Drop the oldest unauthenticated connection. A real backup needs only a moment.
                 if len(self._unauthenticated) >= _MAX_UNAUTHENTICATED:
                     next(iter(self._unauthenticated)).cancel()
                 task = self._tasks.create(
@@ -136,10 +142,10 @@ class _Session:
         self._connection = connection
         self._peer = peer
         self._groups_with = groups_with
-        self._highest = 0
-        """A number is used only once.
+        self._highest_channel = 0
+        """The highest channel number so far. Each number may be used only once.
 
-        Otherwise a recorded frame could open its channel again, with the same key stream.
+        Otherwise a replayed frame could open its channel again, with the same key stream.
         """
 
     async def receive(self) -> None:
@@ -151,19 +157,20 @@ class _Session:
                 if message.kind is Kind.UNSUBSCRIBE:
                     del self.channels[header.channel]
                 group.from_backup(channel, message)
-        # The backup has sent this before our refusal arrived.
-        elif header.channel <= self._highest:
+        # The channel is closed. The backup has sent this frame before our refusal arrived.
+        elif header.channel <= self._highest_channel:
             await asyncio.sleep(_REFUSAL_PAUSE_S)
         else:
-            self._highest = header.channel
+            self._highest_channel = header.channel
             if not self._open_channel(header, sealed):
                 self._connection.write(encode_refusal(header.channel, header.vhid))
                 await asyncio.sleep(_REFUSAL_PAUSE_S)
 
     def _open_channel(self, header: Header, sealed: bytes) -> bool:
-        """Find the group by its key and an address.
+        """Open a channel if the frame subscribes to one of our groups, and return whether it does.
 
-        Names may differ between members, and two interfaces may have the same VHID.
+        We identify the group by its key and a virtual IP, because hosts may have different names
+        for a group, and groups on two interfaces may have the same VHID.
         """
         for group in self._groups_with(header.vhid):
             for key in group.keys:
@@ -190,8 +197,10 @@ class _Session:
 
 
 async def _wait_readable(listener: socket.socket) -> None:
-    """Python's ``sock_accept`` raises in a callback if it is cancelled just when a client arrives,
-    and that would end the daemon.
+    """Wait until a connection can be accepted.
+
+    We avoid asyncio's ``sock_accept``. It raises in a callback if it is cancelled just when a
+    client arrives, and that exception would make the daemon exit.
     """
     loop = asyncio.get_running_loop()
     readable = asyncio.Event()

@@ -1,7 +1,14 @@
 """The daemon's entry point to the package that wakes silent TCP clients after a failover.
 
-It keeps one ``GroupClients`` for each group, and connects them to what they share: the kernel's
-reports of connections, the server for backups, and the connections to masters.
+To *wake* a client is to send it a *tickle*, a TCP keep-alive that makes it reply and so learn that
+its connection is gone. For this, each master keeps a *list* of its connections, which its backups
+copy.
+
+This module keeps one ``GroupClients`` for each CARP group, and connects them to what they share:
+the kernel's reports of connections, the server for backups, and the connections to masters.
+
+Terms: A *record* is a connection's key (its addresses and ports) with its *numbers* (the TCP
+sequence and acknowledgement numbers).
 """
 
 __all__ = ["SilentClients"]
@@ -32,9 +39,10 @@ from carp_sidecar.runtime.timers import in_slices
 _log = logging.getLogger("carp_sidecar.clients")
 
 _REVIEW_S = 3.0
-"""Events start a review at once.
+"""The interval of the periodic review, in which each group checks its role.
 
-This one repeats what has failed, and catches changes that have no event.
+Events trigger a review at once. The periodic one retries what has failed, and catches changes that
+cause no event.
 """
 _GROUPS_AT_ONCE = 8
 _CLOSE_LIMIT_S = 2.5
@@ -45,7 +53,7 @@ def _wants_list(config: GroupConfig) -> bool:
 
 
 class SilentClients:
-    """All that the daemon knows of this package. No method raises, and only ``close`` waits."""
+    """The daemon's interface to this package. No method raises, and only ``close`` waits."""
 
     def __init__(
         self,
@@ -53,9 +61,10 @@ class SilentClients:
         role_of: Callable[[str], Role],
         lacks: Callable[[Collection[bytes]], list[bytes]],
     ) -> None:
-        """``role_of`` takes the name of a group.
+        """``role_of`` returns this host's role in the group with the given name.
 
-        ``lacks`` returns those of some addresses that no interface has.
+        ``lacks`` takes addresses, and returns those that no interface of this host has. ``owner``
+        tells the daemons of a host apart.
         """
         self.port = 0
         self.quota = Quota()
@@ -82,24 +91,25 @@ class SilentClients:
         return self._rules.removal()
 
     def configure(self, groups: Sequence[GroupConfig], port: int) -> None:
-        """Work for these groups from now on.
+        """Track the clients of these groups from now on.
 
-        ``port`` is also the number of the NFLOG group, so that two sidecars differ in both.
+        ``port`` is the TCP port for backups. It is also used as the number of the NFLOG group, so
+        two daemons on one host, which need different ports, get different NFLOG groups too.
         """
         if self._reviewing:
             self._reviewing.cancel()
         self._reviewing = self._tasks.create(self._run(groups, port))
 
     def review(self, name: str, heard: str = "") -> None:
-        """The role of a group may have changed.
+        """Handle a possible change of this host's role in a group.
 
-        ``heard`` is the master that it has begun to follow.
+        ``heard`` is the address of a master whose adverts the group has just begun to receive.
         """
         if group := self._groups.get(name):
             group.review(heard)
 
     def status(self, config: GroupConfig) -> dict[str, Any]:
-        """``client_list`` in the status of a group."""
+        """Return the field ``client_list`` for the status of a group."""
         limit_s = config.silence_limit_s
         status = {
             "state": "Off",
@@ -128,7 +138,7 @@ class SilentClients:
     async def close(self) -> None:
         """Finish the handovers that have begun, and remove everything.
 
-        Call it when the groups have left.
+        Call this after the groups have left the election.
         """
         self._tasks.cancel()
         for name in list(self._groups):
@@ -141,9 +151,9 @@ class SilentClients:
     # ---- the groups ------------------------------------------------------------------------------
 
     async def _run(self, configs: Sequence[GroupConfig], port: int) -> None:
-        """Apply a configuration, then review it until the next one comes.
+        """Apply a configuration, then review the groups periodically until cancelled.
 
-        A reload can move an address to another group. Its connections follow it, because the
+        A reload can move an address to another group. Its connections have to move too, because the
         kernel reports an idle connection only once. The review repeats whatever has failed, such
         as opening the port.
         """
@@ -195,12 +205,12 @@ class SilentClients:
         by_group: dict[GroupClients | None, list[Record]] = defaultdict(list)
         for record in records.items():
             by_group[self._by_address.get(server_of(record[0]))].append(record)
-        for group, own in by_group.items():
+        for group, group_records in by_group.items():
             if group:
-                for start in range(0, len(own), MAX_RECORDS):
-                    group.observe(own[start : start + MAX_RECORDS])
+                for start in range(0, len(group_records), MAX_RECORDS):
+                    group.observe(group_records[start : start + MAX_RECORDS])
 
-    # ---- for the groups: see ``Host`` ------------------------------------------------------------
+    # ---- for the groups: see ``group.Host`` ------------------------------------------------------
 
     @property
     def kernel_problem(self) -> str:
@@ -225,20 +235,22 @@ class SilentClients:
                     self._socket_thread, in_slices, self._loop, sockets.find_sockets, addresses
                 )
         except OSError as error:
-            self._note_cannot_close(error)
+            self._warn_cannot_close(error)
         return {}
 
     async def close_sockets(self, chosen: Sequence[tuple[bytes, bytes]]) -> None:
-        """The thread gets a few at a time, so that this ends soon if the member becomes master
-        again.
+        """Abort these sockets in the thread.
+
+        The thread gets one small batch at a time, so that this can be cancelled quickly if the host
+        becomes master again.
         """
         try:
             async for batch in in_batches(chosen, MAX_RECORDS):
                 await self._loop.run_in_executor(self._socket_thread, sockets.close_sockets, batch)
         except OSError as error:
-            self._note_cannot_close(error)
+            self._warn_cannot_close(error)
 
-    def _note_cannot_close(self, error: OSError) -> None:
+    def _warn_cannot_close(self, error: OSError) -> None:
         if not self._cannot_close:
             self._cannot_close = True
             remedy = "it needs INET_DIAG and INET_DIAG_DESTROY"

@@ -1,6 +1,9 @@
 """Finds and closes the TCP sockets that this host has at virtual addresses, as ``ss --kill`` does.
 
-Both block.
+A former master uses this for the connections that it can no longer serve. Both functions block.
+
+Terms: A connection's *key* consists of the client's address, the virtual IP, and both ports. A
+*handle* is the interface index and the cookie by which the kernel identifies a socket.
 """
 
 __all__ = ["close_sockets", "find_sockets"]
@@ -20,16 +23,16 @@ _NETLINK_SOCK_DIAG = 4
 _BY_FAMILY = 20
 _DESTROY = 21
 _REQUEST = struct.Struct("=BB2xI2s2s16s16s12s")
-"""Family, protocol, states, both ports, both addresses, and the handle."""
-_ANSWER = struct.Struct("=B3x2s2s16s16s12s20x")
+"""A sock_diag request: family, protocol, states, both ports, both addresses, and the handle."""
+_RESPONSE = struct.Struct("=B3x2s2s16s16s12s20x")
 _OPEN_STATES = 1 << 1 | 1 << 4 | 1 << 5 | 1 << 8 | 1 << 9 | 1 << 11
-"""ESTABLISHED, FIN_WAIT1, FIN_WAIT2, CLOSE_WAIT, LAST_ACK and CLOSING.
+"""The bit mask for ESTABLISHED, FIN_WAIT1, FIN_WAIT2, CLOSE_WAIT, LAST_ACK and CLOSING.
 
-A listener is never among them.
+It never matches a listening socket.
 """
 _FILTER = 1
 _OPERATION = struct.Struct("=BBH")
-"""A code, and how far to jump if the condition holds and if it does not."""
+"""One instruction of a filter: its code, and the jump distances for true and for false."""
 _JUMP = 1
 _SOURCE_IS = 7
 _CONDITION = struct.Struct("=BB2xi")
@@ -40,22 +43,22 @@ _MAPPED_PREFIX = bytes(10) + b"\xff\xff"
 
 
 def find_sockets(addresses: Collection[bytes]) -> dict[bytes, bytes]:
-    """Return the connections at these local addresses, each with the handle of its socket.
+    """Return the handles of the TCP sockets at these local addresses, by connection key.
 
     Raises OSError.
 
     The sockets of a transparent proxy are left out, because they work on a host that lacks their
     address.
     """
-    found: dict[bytes, bytes] = {}
+    handles: dict[bytes, bytes] = {}
     source_filter = netlink.attribute(_FILTER, _any_source_of(addresses))
     with contextlib.closing(Netfilter(_NETLINK_SOCK_DIAG)) as kernel:
         for family in (socket.AF_INET, socket.AF_INET6):
             body = _REQUEST.pack(family, socket.IPPROTO_TCP, _OPEN_STATES, b"", b"", b"", b"", b"")
-            for answer in kernel.dump(
+            for response in kernel.dump(
                 netlink.request(_BY_FAMILY, netlink.DUMP, body + source_filter), skip=0
             ):
-                _, port, client_port, server, client, handle = _ANSWER.unpack_from(answer)
+                _, port, client_port, server, client, handle = _RESPONSE.unpack_from(response)
                 if family == socket.AF_INET:
                     ends = client[:4] + server[:4]
                 # A server that listens at :: has IPv4 clients too.
@@ -63,12 +66,12 @@ def find_sockets(addresses: Collection[bytes]) -> dict[bytes, bytes]:
                     ends = client[-4:] + server[-4:]
                 else:
                     ends = client + server
-                options = dict(netlink.attributes(answer[_ANSWER.size :])).get(
+                options = dict(netlink.attributes(response[_RESPONSE.size :])).get(
                     _SOCKET_OPTIONS, b"\0"
                 )
-                if not options[0] & _TRANSPARENT and len(found) < MAX_CONNECTIONS:
-                    found[ends + client_port + port] = handle
-    return found
+                if not options[0] & _TRANSPARENT and len(handles) < MAX_CONNECTIONS:
+                    handles[ends + client_port + port] = handle
+    return handles
 
 
 def close_sockets(sockets: Iterable[tuple[bytes, bytes]]) -> None:
@@ -76,8 +79,8 @@ def close_sockets(sockets: Iterable[tuple[bytes, bytes]]) -> None:
 
     Raises OSError if the kernel cannot do that.
 
-    A handle contains the socket's cookie, so the kernel never takes a later socket or a listener
-    for it.
+    A handle contains the socket's cookie, so the kernel cannot mistake a newer socket or a listener
+    for the one that we mean.
     """
     with contextlib.closing(Netfilter(_NETLINK_SOCK_DIAG)) as kernel:
         for key, handle in sockets:
@@ -95,7 +98,7 @@ def close_sockets(sockets: Iterable[tuple[bytes, bytes]]) -> None:
             try:
                 kernel.ask(netlink.request(_DESTROY, netlink.ACK, body))
             except OSError as error:
-                # With these, the socket has gone meanwhile.
+                # These errors mean that the socket has been closed in the meantime.
                 if error.errno not in (
                     errno.ENOENT,
                     errno.ESTALE,
@@ -104,7 +107,7 @@ def close_sockets(sockets: Iterable[tuple[bytes, bytes]]) -> None:
 
 
 def _any_source_of(addresses: Collection[bytes]) -> bytes:
-    """Return a filter program for the kernel.
+    """Return a sock_diag filter program that accepts sockets at any of these local addresses.
 
     A jump to its end accepts a socket, and a jump beyond its end rejects it.
     """

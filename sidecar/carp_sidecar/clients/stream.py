@@ -1,9 +1,13 @@
-"""The wire format in which a master sends its list of TCP clients to a backup. No IO.
+"""The wire format in which a master sends its list of TCP clients to a backup.
 
-Both sides begin with a greeting that has a random nonce. Frames follow. Each belongs to a
-*channel*, which a backup opens for one group, and is encrypted and signed with keys that are
-derived from the group's key, both nonces, the channel and the direction. docs/reference/protocol.md
-has the format.
+Both sides begin with a greeting that has a random nonce. Frames follow, each with one message. A
+frame belongs to a *channel*, which a backup opens for one CARP group. It is encrypted and signed
+with keys that are derived from the group's key, both nonces, the channel and the direction.
+docs/reference/protocol.md specifies the format. This module does no IO.
+
+Terms: A *record* is a connection's key (its addresses and ports) with its *numbers* (the TCP
+sequence and acknowledgement numbers). To *wake* a client is to make it send a packet, so that it
+notices a failover. Functions that end in ``_untrusted`` accept arbitrary bytes from the network.
 """
 
 __all__ = [
@@ -40,7 +44,7 @@ _HEADER = struct.Struct("!IBH")
 HEADER_SIZE = _HEADER.size
 _TAG_SIZE = 16
 MAX_RECORDS = 256
-"""In one message, so that it is handled in a fraction of a millisecond."""
+"""The most records in one message, so that handling it takes a fraction of a millisecond."""
 _LONGEST_FRAME = 12_000
 _RANK_SIZE = 11
 _KEY_SIZES = (12, 36)
@@ -55,13 +59,13 @@ class BadStream(CarpError):
 
 
 class Kind(IntEnum):
-    """What a message says."""
+    """The type of a message. Each description is what the sender says with it."""
 
     # From a backup.
     SUBSCRIBE = 1
     """I want the list of the group with these addresses, and I have this rank.
 
-    It is repeated when the rank changes.
+    The backup repeats this message when its rank changes.
     """
     UNSUBSCRIBE = 2
     ASK = 3
@@ -73,13 +77,15 @@ class Kind(IntEnum):
     BEGIN = 16
     """Forget your copy, because the whole list follows."""
     RECORDS = 17
+    """These connections were added, changed or closed."""
     COMPLETE = 18
     """You have the whole list. If there is a text, it says why my kernel reports no connections."""
     STANDBY = 19
-    """Better backups get the list."""
+    """You get no copy, because other backups would take over before you."""
     SERVING = 20
+    """I still serve. This is the reply to ``ASK``."""
     LEFT = 21
-    """I have handed over, and have named all connections that cannot go on."""
+    """I have handed over, and have reported all connections that cannot continue with ``DEAD``."""
 
     # From both.
     DEAD = 32
@@ -90,12 +96,12 @@ _WITH_RECORDS = (Kind.RESET, Kind.RECORDS, Kind.DEAD)
 
 
 class Message(NamedTuple):
-    """Only the fields of its kind count."""
+    """One message. Each ``kind`` uses only some of the other fields."""
 
     kind: Kind
     records: Sequence[Record] = ()
     rank: bytes = b""
-    """The lowest one belongs to the backup that would take over."""
+    """A sort key. The backup with the lowest rank would take over first."""
     addresses: frozenset[bytes] = frozenset()
     text: str = ""
 
@@ -106,7 +112,7 @@ class Header(NamedTuple):
     channel: int
     vhid: int
     size: int
-    """Of the rest of the frame. With 0, the master refuses the channel."""
+    """The length of the rest of the frame in bytes. 0 means that the master refuses the channel."""
 
 
 def greeting(nonce: bytes) -> bytes:
@@ -137,7 +143,7 @@ def encode_refusal(channel: int, vhid: int) -> bytes:
 
 
 def encode(message: Message) -> bytes:
-    """The plain text of a message."""
+    """Encode a message, without encrypting it."""
     parts = [bytes([message.kind]), message.rank, message.text.encode()[:_LONGEST_TEXT]]
     parts += [bytes([len(address)]) + address for address in sorted(message.addresses)]
     parts += [
@@ -148,7 +154,10 @@ def encode(message: Message) -> bytes:
 
 
 def parse_message_untrusted(plain: bytes) -> Message | None:
-    """Return None for a kind of a later version, which is ignored. Raises BadStream."""
+    """Parse a decrypted message. Raises BadStream.
+
+    Return None for an unknown kind, which a later version may send and the caller ignores.
+    """
     if not plain:
         raise BadStream("a message is empty")
     try:
@@ -205,14 +214,14 @@ class Cipher:
 
     Python's standard library has no cipher, and the daemon loads no library for one. So the key
     stream is SHAKE-256 of a secret and the number of the frame, and HMAC-SHA-256 signs the
-    encrypted frame with another secret. Both sides count the frames, so none can be repeated, left
-    out or moved.
+    encrypted frame with another secret. Both sides count the frames, so no frame can be replayed,
+    dropped or reordered unnoticed.
     """
 
     def __init__(
         self, key: bytes, nonces: bytes, channel: int, vhid: int, *, from_master: bool
     ) -> None:
-        """``nonces``: that of the backup, then that of the master."""
+        """``nonces`` is the backup's nonce followed by the master's."""
         context = _MAGIC + nonces + struct.pack("!IB?", channel, vhid, from_master)
         self._stream_key = hmac.digest(key, context + b"encrypt", "sha256")
         self._tag_key = hmac.digest(key, context + b"sign", "sha256")
@@ -221,7 +230,7 @@ class Cipher:
         self._count = 0
 
     def seal(self, plain: bytes) -> bytes:
-        """Return the next frame, with its header."""
+        """Encrypt and sign an encoded message, and return it as the next frame, with its header."""
         encrypted = self._apply_key_stream(plain)
         frame = (
             _HEADER.pack(self._channel, self._vhid, len(plain) + _TAG_SIZE)
@@ -232,7 +241,7 @@ class Cipher:
         return frame
 
     def open_untrusted(self, sealed: bytes) -> Message | None:
-        """Read what follows the header of the next frame. Raises BadStream."""
+        """Verify, decrypt and parse the body of the next frame. Raises BadStream."""
         encrypted = sealed[:-_TAG_SIZE]
         if not hmac.compare_digest(self._tag(encrypted), sealed[-_TAG_SIZE:]):
             raise BadStream("a frame has a wrong signature")

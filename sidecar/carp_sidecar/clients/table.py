@@ -1,8 +1,12 @@
-"""The list of the TCP connections of one group. No IO.
+"""The list of the TCP connections to the virtual IPs of one CARP group.
 
-A connection is known by its *key*: the client's address, the virtual address, the client's port and
-the server's port. Its *numbers* are the sequence number and the acknowledged number of one of the
-client's segments. Both stay as the packet has them, because plain bytes take the least memory.
+After a failover, the new master uses this list to make idle clients notice it. This module does no
+IO.
+
+A connection is identified by its *key*: the client's address, the virtual address, the client's
+port and the server's port. Its *numbers* are the sequence number and the acknowledgement number of
+one of the client's segments. Keys and numbers are stored as the packet's raw bytes, because plain
+bytes take the least memory.
 """
 
 __all__ = [
@@ -24,10 +28,10 @@ Record = tuple[bytes, bytes]
 """The key of a connection, and its numbers or ``CLOSED``."""
 CLOSED = b""
 UNKNOWN = bytes(8)
-"""The numbers of a connection of which only the socket is known."""
+"""The numbers of a connection that we know only from its socket, without having seen a packet."""
 
 MAX_CONNECTIONS = 131_072
-"""The limit for all groups of a sidecar together."""
+"""The limit for all groups of one daemon together."""
 _MAX_RESET = 16_384
 _EVICTED_AT_ONCE = 256
 _PORTS_SIZE = 4
@@ -49,9 +53,10 @@ def server_of(key: bytes) -> bytes:
 
 
 class Quota:
-    """Limits the tables of a sidecar.
+    """Limits the total number of connections in all tables of one daemon.
 
-    The largest one gives way, so a flood at one address spares the other groups.
+    Connections are evicted from the largest table, so a flood at one address does not affect the
+    other groups.
     """
 
     def __init__(self, limit: int = MAX_CONNECTIONS) -> None:
@@ -72,10 +77,11 @@ class Quota:
 
 
 class Table:
-    """Keeps the connections that this host has seen apart from those that it has inherited from
-    another master.
+    """The connections of one group.
 
-    Both dictionaries are ordered by the time of the last report, and no key is in both.
+    ``own`` holds those that this host has seen itself, and ``inherited`` those that it knows from
+    another master. Both map keys to numbers, and are ordered by the time of the last report. No key
+    is in both.
     """
 
     def __init__(self, quota: Quota) -> None:
@@ -84,6 +90,7 @@ class Table:
         self.evicted = 0
         """How many connections were forgotten because of the limit."""
         self._reset: dict[bytes, bytes] = {}
+        """The inherited connections that have ended at this host, with their last numbers."""
         self._quota = quota
 
     def __len__(self) -> int:
@@ -93,14 +100,15 @@ class Table:
         return key in self.own or key in self.inherited
 
     def all_keys(self) -> list[bytes]:
+        """Return the keys of all connections."""
         return [*self.inherited, *self.own]
 
     def numbers(self, key: bytes) -> bytes:
-        """The numbers of a connection, or ``CLOSED`` if the table lacks it."""
+        """Return the numbers of a connection, or ``CLOSED`` if it is not in the table."""
         return self.own.get(key) or self.inherited.get(key, CLOSED)
 
     def observe(self, records: Iterable[Record]) -> list[Record]:
-        """Take the reports of this host's kernel, and return those that change the list."""
+        """Apply the reports of this host's kernel, and return those that change the list."""
         changes = []
         for key, numbers in records:
             seen = self.own.pop(key, None)
@@ -115,9 +123,9 @@ class Table:
         return changes
 
     def inherit(self, records: Iterable[Record]) -> list[Record]:
-        """Take the records of another member, and return those that count.
+        """Apply the records of another host, and return those that were not ignored.
 
-        What this host has seen itself is newer.
+        A record is ignored if this host has seen the connection itself, because that is newer.
         """
         changes = [record for record in records if record[0] not in self.own]
         for key, numbers in changes:
@@ -146,15 +154,15 @@ class Table:
 
     def evict(self, count: int) -> None:
         """Forget the connections that were reported longest ago."""
-        part = self.inherited or self.own
-        for key in list(islice(part, count)):
-            del part[key]
+        connections = self.inherited or self.own
+        for key in list(islice(connections, count)):
+            del connections[key]
             self.evicted += 1
 
     def clear(self) -> list[dict[bytes, bytes]]:
         """Empty the table.
 
-        It takes milliseconds to free a full one, so the caller gets the content and frees it in
+        It takes milliseconds to free a full table, so the caller gets the content and frees it in
         steps.
         """
         content = [self.own, self.inherited]

@@ -1,5 +1,7 @@
-"""Runs the tasks and callbacks of this package so that they neither end the daemon nor delay its
-adverts.
+"""Runs the background tasks and callbacks that track the TCP clients of virtual IPs.
+
+That work is less important than the CARP election in the same event loop. So its exceptions must
+not make the daemon exit, and it must not delay adverts.
 """
 
 __all__ = ["Tasks", "in_batches", "take_turn"]
@@ -15,18 +17,22 @@ _T = TypeVar("_T")
 
 
 class Tasks:
-    """A set of tasks that are cancelled together."""
+    """A set of tasks that are cancelled together, and whose exceptions are only logged.
+
+    ``subject`` describes their work in that log message.
+    """
 
     def __init__(self, subject: str) -> None:
         self.problem = ""
         """The message of the first unexpected error.
 
-        Only that one is logged, because a peer could repeat it.
+        Later errors are not logged, because a peer could trigger them again and again.
         """
         self._subject = subject
         self._running: set[asyncio.Task[None]] = set()
 
     def start(self, coroutine: Coroutine[Any, Any, None]) -> None:
+        """Run a coroutine as a task of this set."""
         _ = self.create(coroutine)
 
     def create(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
@@ -37,17 +43,19 @@ class Tasks:
         return task
 
     def call(self, function: Callable[..., object], *arguments: object) -> None:
+        """Call a function, and log an exception instead of raising it."""
         try:
             function(*arguments)
-        except Exception as error:  # noqa: BLE001 - it would end the daemon
+        except Exception as error:  # noqa: BLE001 - the daemon would exit
             self._report(error)
 
     def cancel(self) -> None:
+        """Cancel all running tasks."""
         for task in self._running:
             task.cancel()
 
     async def wait(self, limit_s: float) -> None:
-        """Wait until all have ended, but not longer than this."""
+        """Wait until all tasks have finished, but at most ``limit_s`` seconds."""
         if self._running:
             await asyncio.wait(self._running, timeout=limit_s)
 
@@ -72,10 +80,10 @@ def _turns(_loop: asyncio.AbstractEventLoop) -> asyncio.Lock:
 
 
 async def take_turn() -> None:
-    """Wait for a turn of the event loop that no other caller gets.
+    """Wait for a *turn*: an iteration of the event loop in which no other caller resumes.
 
-    With a plain ``sleep(0)``, the tasks of 255 groups would all make their next step in the same
-    turn, and an advert would wait for all of them.
+    With a plain ``sleep(0)``, the tasks of 255 groups would all take their next step in the same
+    iteration, and an advert would wait for all of them.
     """
     async with _turns(asyncio.get_running_loop()):
         await asyncio.sleep(0)

@@ -1,8 +1,14 @@
 """Sends tickles: TCP segments without data that make a client reply.
 
-A tickle has a sequence number that the client has acknowledged before, like a keep-alive. A living
-connection takes no harm from it. Its numbers are true, so firewalls that follow connections pass
-it.
+After a failover, the new master answers that reply with a reset, and so an idle client learns that
+its connection is gone.
+
+Like a keep-alive, a tickle has a sequence number that the client has already acknowledged, so it
+does not harm a working connection. Its numbers come from the real connection, so stateful firewalls
+let it through.
+
+Terms: A *record* is a connection's key (its addresses and ports) with its *numbers* (the TCP
+sequence and acknowledgement numbers).
 """
 
 __all__ = ["encode_tickle", "send_tickles"]
@@ -21,7 +27,7 @@ _TCP = struct.Struct("!2s2sIIBBHH2x")  # ports, sequence numbers, length, flags,
 _IPV4 = struct.Struct("!B7xBB2x4s4s")  # The kernel fills in the length and the checksum.
 _IPV6 = struct.Struct("!B3xHBB16s16s")
 _NUMBERS = struct.Struct("!II")
-_FIVE_WORDS = 0x50
+_DATA_OFFSET = 0x50  # a TCP header of five 32-bit words
 _SYN = 0x02
 _ACK = 0x10
 _WINDOW = 0xFFFF
@@ -30,15 +36,16 @@ _BUFFER_BYTES = 1 << 20
 
 
 def encode_tickle(key: bytes, numbers: bytes, *, with_syn: bool) -> bytes:
-    """Return the IP packet.
+    """Return the IP packet of a tickle.
 
-    Linux firewalls pass one ``with_syn`` even if its numbers are old or unknown.
+    ``with_syn`` sets the SYN flag. Linux firewalls let such a tickle through even if its numbers
+    are outdated or unknown.
     """
     client = client_of(key)
     server = server_of(key)
     sent, received = _NUMBERS.unpack(numbers)
     flags = _SYN | _ACK if with_syn else _ACK
-    fields = key[-2:], key[-4:-2], (received - 1) % 2**32, sent, _FIVE_WORDS, flags, _WINDOW
+    fields = key[-2:], key[-4:-2], (received - 1) % 2**32, sent, _DATA_OFFSET, flags, _WINDOW
     pseudo_header = server + client + struct.pack("!HH", socket.IPPROTO_TCP, _TCP.size)
     segment = _TCP.pack(*fields, checksum(pseudo_header + _TCP.pack(*fields, 0)))
     if is_ipv4(key):
@@ -55,7 +62,7 @@ def send_tickles(records: Iterable[Record], scope: int, *, with_syn: bool) -> No
         senders: dict[bytes, socket.socket] = {}
         for key, numbers in records:
             server = server_of(key)
-            # A firewall or a missing route is the same as a loss on the way.
+            # Treat an error, as from a firewall or a missing route, like a lost packet.
             with contextlib.suppress(OSError):
                 if server not in senders:
                     senders[server] = _open_sender(stack, server, scope)
@@ -72,13 +79,13 @@ def _open_sender(stack: contextlib.ExitStack, server: bytes, scope: int) -> sock
     )
     sender.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, TICKLE_PRIORITY)
     enlarge_buffers(sender, send=_BUFFER_BYTES)
-    # Only a bound socket obeys the rules that route by source.
+    # Source-based policy routing applies only to a bound socket.
     sender.bind(_socket_address(server, scope))
     return sender
 
 
 def _socket_address(address: bytes, scope: int) -> tuple[str, int] | tuple[str, int, int, int]:
-    """The kernel ignores the scope of an address that is not link-local."""
+    """Return the address for ``bind`` or ``sendto``. Only link-local addresses use ``scope``."""
     if len(address) == 4:
         return socket.inet_ntop(socket.AF_INET, address), 0
     return socket.inet_ntop(socket.AF_INET6, address), 0, 0, scope

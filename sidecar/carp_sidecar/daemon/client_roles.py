@@ -1,7 +1,7 @@
 """Describes this host's role in a CARP group to the ``clients`` package.
 
-That package tracks the TCP clients of a virtual IP, so that they can be woken after a failover. It
-may not import the election, so the daemon gives it these read-only functions.
+That package tracks the TCP clients of a virtual IP, so that idle clients can be made to notice a
+failover. It must not import the election code, so the daemon gives it these read-only functions.
 """
 
 __all__ = ["missing_addresses", "role_of"]
@@ -17,11 +17,12 @@ from carp_sidecar.group.runner import GroupRunner
 from carp_sidecar.kernel.links import Links
 
 _HANDOVER_REASONS = (Reason.SUCCESSOR_HEARD, Reason.BETTER_MASTER, Reason.EXCLUDED, Reason.CLOSED)
-"""A master that steps down for one of these reasons has handed over.
+"""The reasons for stepping down that mean that the master has handed over.
 
-After any other reason, such as a lost carrier, it may be back in a moment.
+After any other reason, such as a lost carrier, this host may be master again in a moment.
 """
 _RANK = struct.Struct("!BBBQ")
+"""The sort key of a backup: its ability to serve, its total penalty, its advskew and its ID."""
 _NEVER_MASTER = 255
 
 
@@ -79,8 +80,8 @@ def _rank(runner: GroupRunner) -> bytes:
 def missing_addresses(snapshot: Links, addresses: Collection[bytes]) -> list[bytes]:
     """Return those of ``addresses`` that no interface of this host has.
 
-    Another program may keep a virtual IP, as kube-proxy does in IPVS mode. The sockets on that
-    address then continue to work.
+    Another program may keep a virtual IP, as kube-proxy does in IPVS mode. The sockets on such an
+    address continue to work.
     """
     missing = {str(ip_address(address)): address for address in addresses}
     for link in snapshot:

@@ -1,4 +1,4 @@
-"""Loads the daemon's configuration from a TOML or JSON file, with the key files that it names.
+"""Loads the daemon's configuration from a TOML or JSON file, and the key files that it refers to.
 
 This module reads and parses the files, checks their permissions, and limits their size. The
 settings themselves are validated by ``carp_protocol``.
@@ -30,7 +30,7 @@ from carp_protocol.user_text import MAX_DEPTH, odd_characters, secret_bytes, sec
 DEFAULT_PATH = "/etc/kubecarp/sidecar.toml"
 
 _MAX_CONFIG_BYTES = 8 * MB
-"""For comparison, 255 groups of 32 addresses need less than 1 MB."""
+"""The size limit of the file. For comparison, 255 groups of 32 addresses need less than 1 MB."""
 _MAX_KEY_BYTES = MB
 _MAX_STRINGS = 1_000_000
 _MAX_TABLES = 500_000
@@ -45,7 +45,10 @@ _STRING_OR_COMMENT = (
     r"|'[^'\n]*+'?"  # the same without escapes
     r"|#.*"  # a comment
 )
-"""Each alternative begins with a plain character, so that ``re`` can skip the text in between."""
+"""Matches a string or a comment.
+
+Each alternative begins with a plain character, so that ``re`` can skip the text in between.
+"""
 _DEPTH_STEPS = bytes.maketrans(b"[{]}", b"\x01\x01\xff\xff")  # +1 and -1
 _CONVERTED_KEY_WARNING = (
     "has a byte order mark or is UTF-16, "
@@ -88,7 +91,7 @@ def load(path: str, *, on_key_file: Callable[[str], None] = lambda _: None) -> S
 def load_from_agent(
     path: str, running: Iterable[GroupConfig] = (), *, allow_exec: bool = False
 ) -> AgentConfigResult:
-    """Load a configuration that the Kubernetes agent has written.
+    """Load a configuration that the agent (the daemon's companion in a Kubernetes pod) wrote.
 
     An invalid group does not keep the others from running (see ``carp_protocol.config_agent``). So
     this raises ConfigError only if the file as a whole is unusable.
@@ -203,9 +206,10 @@ def _load_key(folder: Path, converted: dict[str, bytes], path: str) -> bytes:
 
 
 def _accept_unconverted_keys(group: GroupConfig, converted: Iterable[bytes]) -> GroupConfig:
-    """Let the group also accept its password with the byte order mark.
+    """Let the group also accept its password as the raw bytes of the key file.
 
-    A master that runs version 0.1 with the same key file signs with those bytes.
+    Version 0.1 does not strip a byte order mark or decode UTF-16, so a master that runs it with the
+    same key file signs with the raw bytes.
     """
     authentication = group.authentication
     for data in converted:

@@ -9,17 +9,17 @@ the netlink connection with its snapshot of the host's links and addresses, the 
 each interface, the timers, and the state file.
 
 The class ``Daemon`` is not on the path of an election. Packets and timers go directly to the
-runner. Nothing on that path waits for a disk, a lock or another program. Slow
-work runs in threads, and work for many groups is queued as one step per group in the ``IdleQueue``,
-so that adverts stay on time (see ``runtime/timers.py``).
+runner. Nothing on that path waits for a disk, a lock or another program. Slow work runs in threads,
+and work for many groups is queued as one step per group in the ``IdleQueue``, so that adverts stay
+on time (see ``runtime/timers.py``).
 
 Three mechanisms keep a failed daemon from leaving its addresses behind:
 
 - If it hangs, the *fence* silences the addresses. The fence is a set of nftables rules with a
-  lease that each advert renews.
+  timeout that each advert renews.
 - If it is killed, its parent process, the *guardian*, hands the addresses over and removes them.
-- If both of those fail, the addresses expire. They have a limited lifetime in the kernel, which
-  ``_renew`` extends.
+- If the fence and the guardian both fail, the addresses expire. They have a limited lifetime in the
+  kernel, which ``_renew`` extends.
 
 At the *start*, the daemon first removes what an earlier run has left in the kernel, and only then
 starts the groups.
@@ -36,6 +36,10 @@ stay in the kernel for the next daemon (see ``group/parking.py``).
 On a plain host, a user writes the configuration. In Kubernetes, the *agent* in the same pod writes
 it, and controls the daemon through the control socket. ``Daemon`` implements the commands of that
 socket, and provides the data for the HTTP endpoints.
+
+Terms: A *member* is a host of a group. *Sidecar* is another name for the daemon, ``carp-sidecar``.
+A *demotion* is a named penalty that ranks a member lower in the election. A *sync group* is a set
+of groups that fail over together.
 """
 
 __all__ = ["Daemon"]
@@ -118,15 +122,15 @@ _YOUNG_GENERATIONS = 1
 _ALL_GENERATIONS = 2
 _RELOAD_GRACE_S = 5.0
 """How long a stop waits for a reload, which may be stuck on a disk that hangs."""
-_SWEEP_S = 2.0
-"""How long the start waits for the kernel's notifications about the removed leftovers.
+_CLEANUP_TIMEOUT_S = 2.0
+"""How long the start waits for the kernel's notifications about what it has cleaned up.
 
-A running group would mistake them for the loss of its own addresses.
+A running group would mistake those notifications for the loss of its own addresses.
 """
 _MANUAL = "manual"
 """The name of the demotion that the command ``demote`` sets. It survives a restart."""
 _RESIGNED = "resigned"
-"""The name of the demotion that the command ``resign`` sets. It ends with the process."""
+"""The name of the demotion that the command ``resign`` sets. It does not survive a restart."""
 _MAX_DEMOTION = 254
 
 
@@ -167,7 +171,7 @@ class Daemon:
         """The names of the groups in the agent's configuration that could not be applied."""
         self._started = self._loaded = iso_time()
         self._generation = config.generation
-        """The generation of the last configuration that has been applied to all groups."""
+        """The version number of the last configuration that has been applied to all groups."""
         self._has_started = asyncio.Event()
         self._lateness_s = 0.0
         self._renew_at = 0.0
@@ -194,6 +198,7 @@ class Daemon:
             owner(config.state_dir),
             lambda: ((runner.placement.given, runner.link) for runner in self._running()),
         )
+        """An interface that keeps Calico from mistaking a virtual IP for the node's address."""
         self._arp_sysctls = ArpSysctls(self._netlink.snapshot)
         self._responders = {config.probe_port: Responder(self._loop, config.probe_port)}
         self._control = ControlSocket(
@@ -206,6 +211,7 @@ class Daemon:
         self._sync_groups = SyncGroups(self._loop, self._idle_queue, self._running)
         self._services = self._host_services(guardian)
         self._listened_at = self._loop.time() + LISTEN_S
+        """When we will have listened long enough to know which VHIDs other routers use."""
         self._changes = HostChanges(
             self._services, self._runners, self._open_interfaces, partial(self._report, None)
         )
@@ -262,7 +268,7 @@ class Daemon:
         self._changes.start(listens_everywhere=self._has_agent)
         self._listened_at = self._loop.time() + LISTEN_S
         self._sweep()
-        await self._netlink.catch_up(_SWEEP_S)
+        await self._netlink.catch_up(_CLEANUP_TIMEOUT_S)
         self._fence.start()
         if self._has_agent:
             self._host_ports.start()
@@ -353,26 +359,26 @@ class Daemon:
         for group, link in placed:
             if group.name in self._parked:
                 self._parked[group.name] = parked_removals(snapshot, state_dir, group, link)
-        # We identify an address or a route by the request that removes it. Parked ones stay until
-        # the election has decided.
+        # We identify an address or a route by the request that removes it. Parked addresses and
+        # routes stay until the election has decided.
         spared = {removal for removals in self._parked.values() for removal in removals}
-        result = find_leftovers(snapshot, state_dir, placed, self._fence.knows, spared)
-        for note in result.notes:
+        leftovers = find_leftovers(snapshot, state_dir, placed, self._fence.knows, spared)
+        for note in leftovers.notes:
             log_event(_log, logging.WARNING, note)
-        self._netlink.submit(result.addresses)
+        self._netlink.submit(leftovers.addresses)
         self._netlink.submit(
             [removal for removal in self._store.routes.take_left() if removal not in spared]
         )
-        for device in result.kept:  # An earlier release may have created it with other sysctls.
+        for device in leftovers.kept:  # An earlier release may have created it with other sysctls.
             apply_settings(self._netlink, device)
         # The aliases of the unused devices are the only record of the host's own ARP settings.
-        self._arp_sysctls.remember(result.parents)
-        for index in result.unused:
+        self._arp_sysctls.remember(leftovers.parents)
+        for index in leftovers.unused:
             self._netlink.run(partial(remove, index))
         # An interface needs our ARP settings until those devices are gone.
         self._netlink.after_tasks(self._restore_arp_settings)
         # Setting a device down at once would delay the takeover of a group that needs it again.
-        for index in result.up:
+        for index in leftovers.up:
             set_down_if_unused = partial(
                 set_down, index, unless=partial(self._is_device_used, index)
             )
@@ -384,7 +390,7 @@ class Daemon:
     def _is_device_used(self, index: int) -> bool:
         """Return whether a group uses this device.
 
-        The netlink thread calls this, hence the copy.
+        The netlink thread calls this, so it iterates over a copy of the runners.
         """
         plans = [runner.plan for runner in tuple(self._runners.values())]
         return any(plan and plan.macvlan == index for plan in plans)
@@ -524,7 +530,7 @@ class Daemon:
         return list(self._runners)
 
     def status(self, names: Collection[str] | None = None) -> dict[str, Any]:
-        """Return the status document. If ``names`` lists groups, it has only their entries."""
+        """Return the status document. If ``names`` is not empty, it has only those groups."""
         now = self._loop.time()
         if names is None:
             runners = list(self._runners.values())
@@ -661,8 +667,8 @@ class Daemon:
             if self._runners[group.name].needs_restart(group)
         ]
         if restarts or configured.keys() - self._runners.keys():
-            # A group that starts counts its packets from zero. Without a new epoch, the other
-            # members would take them for replays.
+            # A group that starts counts its packets from zero. Without a new epoch (a restart count
+            # in signed packets), the other members would take those packets for replays.
             self._store.state.begin_epoch()
         self._store.forget_named_macs(config)
         self._store.forget_other_subnets(config)
@@ -680,10 +686,11 @@ class Daemon:
     def _move_responder(self, old_port: int, new_port: int) -> None:
         """Answer the liveness probes of other members on a new UDP port.
 
-        The old port stays open a little longer, because they may get the new configuration later.
+        The old port stays open a little longer, because those members may get the new configuration
+        later.
         """
         self._responders[old_port].retire()
-        # We may have used the new port before, and then it may still be open.
+        # If we have used the new port before, it may still be open.
         if retired := self._responders.pop(new_port, None):
             retired.close()
         responder = Responder(self._loop, new_port)
@@ -742,7 +749,9 @@ class Daemon:
 
         ``to`` is the address or ID of the successor. Return an error message, or None on success.
         """
-        if to:  # Backups are silent, so a master may not know that member until it solicits it.
+        if (
+            to
+        ):  # Backups are silent, so a master may not know that member until it asks for replies.
             await asyncio.gather(
                 *(self._sync_groups.find_member(runner, to) for runner in self._select(group))
             )
@@ -779,11 +788,13 @@ class Daemon:
     async def demote(self, group: str | None, amount: int | None) -> str | None:
         """Demote this host in one group or in all. An ``amount`` of None leaves the election.
 
-        The successors prepare first. Return an error message, or None on success.
+        The successors first run their ``prepare`` programs. Return an error message, or None on
+        success.
         """
         selected = self._select(group)
         totals = [(runner, _demotion_with(runner, amount)) for runner in selected]
-        # The other groups of their sync groups will be demoted too, so their successors prepare.
+        # Groups that share a sync group with the selected ones will be demoted too, so their
+        # successors have to prepare as well.
         shared = UNABLE_DEMOTION if amount is None else amount
         totals += [
             (runner, min(_MAX_DEMOTION, runner.engine.demotions.total + shared))

@@ -1,8 +1,8 @@
 """Finds out, during a shutdown, whether a new pod will replace this one on the same node.
 
-If one will, a master may leave its virtual IPs in the kernel for it (see ``group/parking.py``).
-Only the agent, the pod's other container, can ask Kubernetes. It writes the answer to a file beside
-the configuration, and this module reads that file.
+If so, a master may leave its virtual IPs in the kernel for the new pod (see ``group/parking.py``).
+Only the agent, the pod's other container, can ask Kubernetes. It writes the answer to a file next
+to the configuration, and this module reads that file.
 """
 
 __all__ = ["REPORT_LIMIT_S", "Departure"]
@@ -22,7 +22,7 @@ _DISK_TIMEOUT_S = 1.0
 
 
 class Departure:
-    """Reads the agent's report. Without one we assume no replacement, and leave nothing behind."""
+    """Reads the agent's report. Without a report, we assume that no pod follows."""
 
     def __init__(self, config_path: str) -> None:
         self._file = Path(config_path).with_name(DEPARTURE_FILE)
@@ -33,7 +33,7 @@ class Departure:
         return await self._read() in (RUNNING, REPLACED)
 
     async def is_replaced(self) -> bool:
-        """Wait for the final report, and return whether a pod follows.
+        """Wait for the final report, and return whether a new pod will replace this one.
 
         All callers share the wait.
         """

@@ -17,10 +17,11 @@ from carp_sidecar.kernel.links import Address, Change, Link, Links
 from carp_sidecar.kernel.macvlan import DEVICE_PREFIX, DeviceAlias
 
 _KINDS_THAT_AFFECT_ALL = ("", "bridge", "bond", "team")
-"""A change of these kinds of link may affect any group.
+"""The kinds of link whose changes may affect any group.
 
-The empty kind is a physical NIC, which may be on any group's network even without an address. The
-others take the place of their ports. A host has few such links.
+The empty kind is a physical NIC, which may be on any group's network even without an address. A
+bridge, bond or team replaces its ports as the interface on which groups run. A host has few such
+links.
 """
 
 

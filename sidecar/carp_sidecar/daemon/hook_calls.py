@@ -1,8 +1,8 @@
 """Decides when the user's ``hook`` and ``prepare`` programs of a CARP group are called.
 
-The hook is called after each state transition, and in a few cases without one, so that it always
-ends up with the current state. ``prepare`` is called on the successor before a planned handover.
-``group/hooks.py`` runs the programs.
+The hook is called after each state transition, and in a few cases without one, so that the last
+call always reports the current state. ``prepare`` is called on the successor (the next master)
+before a planned handover. ``group/hooks.py`` runs the programs.
 """
 
 __all__ = ["HookCalls"]
@@ -30,12 +30,12 @@ _BRIEF_WAIT_S = 2.0
 _REPEAT_S = 1.0
 """The delay of a hook call without a transition.
 
-After a second master has stepped down, our hook runs again. By this time the other host's hook has
-finished, which may have pointed something to that host. Also, a group that still has no usable
-interface this long after its start calls its hook.
+After a second master has stepped down, our hook runs again. The other host's hook may have pointed
+an external resource to that host, and has finished after this delay. The same delay applies to the
+hook call for a group that finds no usable interface at its start.
 """
 _CALLED_OFF_S = 2.0
-"""If a successor is still a backup this long after it has prepared, the handover was cancelled."""
+"""If a successor is still a backup this long after ``prepare``, the handover was cancelled."""
 
 
 class HookCalls:
@@ -50,6 +50,7 @@ class HookCalls:
         self._loop = loop
         self._runners = runners
         self._guardian = guardian
+        """The link to our parent process, which kills hooks after a crash and limits a shutdown."""
         self._rival_timers: dict[str, asyncio.TimerHandle] = {}
         self._programs = HookRunner(on_process=guardian.set_hook)
 
@@ -111,7 +112,7 @@ class HookCalls:
         await self._programs.close(grace_s=QUEUE_LIMIT_S)
 
     def _repeat_after_rival(self, name: str, reason: str, at: float) -> None:
-        """Schedule the hook call that follows a second master. It replaces a pending one."""
+        """Schedule the hook call that follows a split brain. It replaces a pending call."""
         if timer := self._rival_timers.get(name):
             timer.cancel()
         self._rival_timers[name] = self._loop.call_at(
@@ -137,7 +138,7 @@ class HookCalls:
     def _report_missing_link(self, runner: GroupRunner) -> None:
         """Call the hook of a group that cannot start because of its interface.
 
-        A group that is still listening for routers or testing its MAC has no fault to report.
+        A group that is still deciding whether it can use the virtual MAC has no fault to report.
         """
         if runner.engine.state is not State.INIT or runner.engine.closed:
             return
@@ -153,7 +154,8 @@ class HookCalls:
         """
         if runner := self._runners.get(name):
             runner.engine.prepared(ready=ready)
-            # In a sync group, the master also waits for the successors of the other groups.
+            # In a sync group (groups that fail over together), the master also waits for the
+            # successors of the other groups.
             others_s = PREPARE_LIMIT_S if runner.config.sync_group else 0.0
             self._loop.call_later(
                 _CALLED_OFF_S + others_s, self.repeat, name, "called-off", State.BACKUP

@@ -33,8 +33,8 @@ _LINK_STATES = {
 class HostChanges:
     """Receives all netlink notifications of the daemon.
 
-    ``runners`` (by name) and ``open_interfaces`` (by index) are live views that the daemon keeps up
-    to date. ``report`` publishes an event.
+    ``runners`` (the running groups, by name) and ``open_interfaces`` (by index) are mappings that
+    the daemon keeps up to date. ``report`` publishes an event.
     """
 
     def __init__(
@@ -61,8 +61,8 @@ class HostChanges:
     def start(self, *, listens_everywhere: bool = False) -> None:
         """Begin to handle notifications. Call this when netlink has its first snapshot.
 
-        With ``listens_everywhere``, we also listen for foreign adverts on interfaces without
-        groups.
+        With ``listens_everywhere``, we also listen for other routers' VRRP and CARP adverts on
+        interfaces without groups.
         """
         self._interface_entries = {
             link.index: entry
@@ -84,7 +84,7 @@ class HostChanges:
             self._listeners.keep([interface["name"] for interface in self._reported])
 
     def configure(self, concerns: GroupIndex) -> None:
-        """Use the index of a new configuration."""
+        """Use ``concerns``, the index of the groups in a new configuration."""
         self._index = concerns
         self._own_addresses = None
 
@@ -108,7 +108,8 @@ class HostChanges:
     def interface_gone(self, index: int) -> None:
         """Handle the removal of an interface.
 
-        All groups leave its dead sockets at once, so that none of them can join those again.
+        All groups leave its dead sockets at once, so that none of them can join those sockets
+        again.
         """
         self._listeners.link_changed(index, None)
         for runner in self._running_on(index):
@@ -126,7 +127,7 @@ class HostChanges:
             self._virtual_address_changed(
                 change.address, gone=change.kind is ChangeKind.ADDRESS_REMOVED
             )
-        # An address that a sidecar adds or removes does not change the desired state.
+        # An address that a kubecarp daemon adds or removes does not change the desired state.
         if change.address and change.address.ours:
             return
 
@@ -135,8 +136,8 @@ class HostChanges:
         if change.address:
             self._own_addresses = None  # The set is rebuilt when it is next needed.
         elif change.link and is_ours(change.link):
-            # This is one of our macvlans, which each takeover sets up. Its group decides what to
-            # do.
+            # This is one of our macvlans, which each takeover sets up. Its group handles the
+            # change.
             for runner in affected:
                 runner.device_changed(change.index, self._links.get(change.index))
             return

@@ -1,7 +1,7 @@
-"""Listens for foreign VRRP and CARP adverts on the interfaces of a Kubernetes node.
+"""Listens for other routers' VRRP and CARP adverts on the interfaces of a Kubernetes node.
 
 The operator has to know which VHIDs are in use on a network before it assigns one to a new group.
-So these interfaces stay open even if no group runs on them.
+So the sockets of the node's interfaces stay open even if no group runs on them.
 """
 
 __all__ = ["Listeners"]
@@ -15,13 +15,14 @@ from carp_sidecar.kernel.links import Link
 from carp_sidecar.packets.sockets import CannotListen
 
 _MAX_INTERFACES = 64
-"""The status of a CarpNode resource has room for no more interfaces."""
+"""The most interfaces that we listen on. The status of a CarpNode resource has room for no more."""
 
 
 class Listeners:
     """Keeps interfaces open without a group.
 
-    A group that starts on one of them shares its sockets, and need not first listen for routers.
+    A group that starts on one of them shares its sockets, and can start at once, because we already
+    know which VHIDs are in use there.
     """
 
     def __init__(self, services: HostServices) -> None:
@@ -37,7 +38,7 @@ class Listeners:
         for index in self._open.keys() - usable.keys():
             self._release(index)
         for index in usable.keys() - self._open.keys():
-            # A group that needs the interface reports the cause.
+            # Ignore a failure. If a group needs the interface, that group reports the cause.
             with contextlib.suppress(CannotListen):
                 interface = self._services.open_interface(usable[index])
                 interface.is_kept = True

@@ -2,6 +2,10 @@
 
 It also decides what happens after an unexpected exception outside of any group: the process exits,
 and its parent, the guardian, cleans up and restarts it.
+
+Terms: A *group* is a set of virtual IPs with its own election. *Sidecar* is another name for the
+daemon, ``carp-sidecar``. The *agent* is the program in the daemon's Kubernetes pod that writes its
+configuration.
 """
 
 __all__ = ["run"]
@@ -37,16 +41,16 @@ _log = logging.getLogger("carp_sidecar.process")
 _GIL_SWITCH_S = 0.0005
 """How long another thread may hold the GIL while the event loop waits.
 
-With Python's default of 5 ms, a takeover took 30 ms beside a busy thread.
+With Python's default of 5 ms, a takeover took 30 ms while another thread was busy.
 """
 _DESCRIPTORS = 32768
 """Enough file descriptors for an interface in each of 4094 VLANs. systemd allows only 1024 unless a
 program raises its limit.
 """
 _CONFIG_FOLDER_MODE = 0o2770
-"""The agent replaces the configuration in this folder.
+"""The mode of the folder in which the agent replaces the configuration.
 
-The setgid bit gives its files to the group that both programs share.
+The setgid bit gives the agent's files to the Unix group that both programs share.
 """
 
 
@@ -79,7 +83,7 @@ def run(
     except (StateDirInUse, CannotShare) as error:
         sys.stderr.write(f"carp-sidecar: {printable(error)}\n")
         return 2
-    _take_descriptors()
+    _raise_file_limit()
     logs.configure(config.log_format, config.log_level)
     threading.excepthook = _exit_after_thread_error
     if problems:
@@ -126,16 +130,16 @@ def _exit_after_thread_error(failed: threading.ExceptHookArgs) -> None:
 def _load_agent_config(
     path: str, agent_group: int, *, allow_exec: bool
 ) -> tuple[SidecarConfig, list[str]]:
-    """Return the agent's configuration and its problems. An unusable file gives an empty one."""
+    """Return the agent's configuration and its problems. An unusable file counts as empty."""
     share_folder(Path(path).parent, agent_group, _CONFIG_FOLDER_MODE)
     try:
-        reading = load_from_agent(path, allow_exec=allow_exec)
+        loaded = load_from_agent(path, allow_exec=allow_exec)
     except ConfigError as error:
         return SidecarConfig(), [str(problem) for problem in error.problems]
-    return reading.config, [str(problem) for problem in reading.problems]
+    return loaded.config, [str(problem) for problem in loaded.problems]
 
 
-def _take_descriptors() -> None:
+def _raise_file_limit() -> None:
     """Raise the soft limit on open files to what we may need, as far as the hard limit allows."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     limit = _DESCRIPTORS if hard == resource.RLIM_INFINITY else min(_DESCRIPTORS, hard)

@@ -1,7 +1,15 @@
 """Builds the parts of the status document: an entry for each CARP group and for each interface.
 
-The status document is the JSON that ``carp-sidecar status`` and the Kubernetes agent read from the
-control socket. Its field names are a released interface. These functions only read state.
+The status document is the JSON that ``carp-sidecar status`` and the agent (the daemon's companion
+in a Kubernetes pod) read from the control socket. Its field names are a stable, public interface.
+These functions only read state.
+
+Terms: A *group* is a set of virtual IPs for which several hosts, its *members*, elect a master. A
+*runner* is the object that runs one group. A *demotion* is a named penalty that ranks a member
+lower in the election. A member's *fitness* says whether it can serve clients, and outranks
+demotions. The *fence* is a set of nftables rules that silences a master whose daemon hangs.
+*Strict* mode is kubecarp's own authenticated protocol, and *Compatible* mode is the CARP of the
+BSDs. *Parked* addresses are those that an exiting daemon leaves in the kernel for the next one.
 """
 
 __all__ = [
@@ -35,7 +43,7 @@ from carp_sidecar.runtime.logs import iso_time
 _RIVAL_INTERVALS = 4
 """A second master is shown for this many advertisement intervals after its last advert.
 
-That is one more than it takes to time out.
+That is one interval more than a master takes to time out.
 """
 
 
@@ -66,7 +74,7 @@ def interface_status(snapshot: Links, link: Link) -> dict[str, Any] | None:
 def _is_physical_or_vlan(link: Link) -> bool:
     """Return whether this is a NIC, VLAN, bond or bridge of the host.
 
-    The interfaces of pods are not. They come and go too often to report them.
+    The interfaces of pods do not count, because they come and go too often to report them.
     """
     if link.kind == "veth":  # A host that is itself a container has these instead of NICs.
         return link.name.startswith(("eth", "net")) and link.port_of is None
@@ -95,8 +103,8 @@ def group_status(
 ) -> dict[str, Any]:
     """Return the entry of one group in ``groups``.
 
-    Whether an address is held comes from ``snapshot``, the kernel's actual state. Those
-    ``problems`` of the configuration that concern this group are added to its warnings.
+    Whether an address is held comes from ``snapshot``, the kernel's actual state. ``problems`` are
+    the errors of the whole configuration. Those that concern this group are added to its warnings.
     """
     config = runner.config
     engine = runner.engine
@@ -105,7 +113,8 @@ def group_status(
     in_state_s = max(0.0, now - engine.since)
     held = held_addresses(snapshot, runner.plan) if runner.plan else frozenset()
     suspended = _preemption_suspended(runner, now)
-    # A problem begins with its location. In the agent's configuration, that has the group's name.
+    # A problem begins with its location. In the agent's configuration, the location contains the
+    # group's name.
     own_problems = [problem for problem in problems if problem.startswith(f"group[{config.name}]")]
     return {
         "name": config.name,
@@ -315,7 +324,8 @@ def _warnings(runner: GroupRunner, held: frozenset[str], now: float) -> list[str
         warnings.append(
             f"this member never becomes master: its fence is Required, and {runner.fence_problem}"
         )
-    # The fence's nftables rules also mark those replies for the routes of ``network``.
+    # The fence's nftables rules also mark the replies of Services, so that these take the routes of
+    # the group's ``network`` setting.
     if runner.config.network and runner.fence_problem:
         warnings.append(
             "replies of Services take the default route of this host, "
@@ -352,7 +362,7 @@ def _duplicate_address_warnings(runner: GroupRunner) -> list[str]:
 def _unable_master_warnings(runner: GroupRunner) -> list[str]:
     """Warn, on every member, of a master that cannot serve.
 
-    It means that no member can, because a backup that could would have taken over.
+    In that case no member can serve, because an able backup would have taken over.
     """
     engine = runner.engine
     if engine.state is State.MASTER:

@@ -1,9 +1,14 @@
 """Keeps the CARP groups of each sync group together on one host.
 
 A sync group is a set of groups that must fail over together, such as the inner and the outer
-address of a router. If one of them cannot serve on this host, the others are demoted here too.
-``carp_protocol.sync_group`` computes those demotions. This module applies them, and coordinates the
-handovers and shutdowns of the groups.
+address of a router. If one of them cannot serve on this host, the others are demoted here too: they
+get a penalty that ranks this host lower in their elections. ``carp_protocol.sync_group`` computes
+those demotions. This module applies them, and coordinates the handovers and shutdowns of the
+groups.
+
+Terms: A *runner* is the object that runs one group. A *member* is a host of a group, and the
+*successor* is the next master. A successor *prepares* by running the user's ``prepare`` program. A
+member's *fitness* says whether it can serve clients, and outranks demotions.
 """
 
 __all__ = ["SyncGroups"]
@@ -36,18 +41,22 @@ class SyncGroups:
         self._queued: set[str] = set()
 
     def changed(self, name: str) -> None:
-        """Queue an evaluation of this sync group. All changes until it runs share it."""
+        """Queue an evaluation of this sync group. One evaluation covers all changes until then."""
         if name and name not in self._queued:
             self._queued.add(name)
             self._idle_queue.call(partial(self._update, name))
 
     def update(self) -> None:
-        """Evaluate all sync groups, since a group may have left or been split off for too long."""
+        """Evaluate all sync groups.
+
+        A group may have left its sync group, or have been on another host than the rest for too
+        long.
+        """
         for name in {*self._sync_groups, *(runner.config.sync_group for runner in self._runners())}:
             self.changed(name)
 
     async def find_member(self, runner: GroupRunner, name: str) -> None:
-        """Solicit the member with this address or ID, in this group and in its sync group."""
+        """Ask the member with this address or ID to reply, in every group of the sync group."""
         await runner.succession.call_backups(partial(runner.succession.peer_id, name))
         followers = [other.succession for other in self.tied_to([runner])]
         if followers and (member_id := runner.succession.peer_id(name)):
@@ -79,7 +88,7 @@ class SyncGroups:
             if other is not runner and other.engine.state is State.MASTER
         ]
         # The successor has a different ID in each group, but the same advskew. So the other groups
-        # find it by that.
+        # find it by its advskew.
         advskew = runner.succession.advskew_of(successor_id) if others else None
         moves = [(runner, successor_id)]
         moves += [(other, other.succession.peer_with(advskew)) for other in others]
@@ -100,7 +109,7 @@ class SyncGroups:
         return ""
 
     async def close(self, runners: Collection[GroupRunner], *, for_good: bool = False) -> None:
-        """Close these groups. Those of a sync group wait until all its successors have prepared.
+        """Close these groups. In a sync group, all successors prepare before any group closes.
 
         ``for_good`` means that the groups were removed from the configuration. The rest of their
         sync group then stays on this host.
@@ -174,7 +183,10 @@ class SyncGroups:
 def _apply_demotions(
     runners: Sequence[GroupRunner], amounts: Sequence[int], fitness: Fitness
 ) -> None:
-    """Demote each group by its amount, unless it already is: each demotion queues an evaluation."""
+    """Demote each group by its amount.
+
+    A group that already has that demotion is skipped, because each call queues another evaluation.
+    """
     for runner, amount in zip(runners, amounts, strict=True):
         demotions = runner.engine.demotions
         current = dict(demotions.items()).get(SYNC_GROUP, 0)
@@ -184,12 +196,12 @@ def _apply_demotions(
 
 def _state_of(runner: GroupRunner, now: float) -> SyncedGroupState:
     engine = runner.engine
-    refused = now < engine.restraint.refused_until and not engine.state.holds_addresses
+    has_recently_failed = now < engine.restraint.refused_until and not engine.state.holds_addresses
     return SyncedGroupState(
         demotions={
             name: amount or 0 for name, amount in engine.demotions.items() if name != SYNC_GROUP
         },
-        unable=engine.demotions.excluded or refused or runner.placement.lacks_link,
+        unable=engine.demotions.excluded or has_recently_failed or runner.placement.lacks_link,
         is_master=engine.state.holds_addresses,
         follows=engine.state is State.BACKUP and engine.master is not None,
         fitness=engine.demotions.own_fitness,

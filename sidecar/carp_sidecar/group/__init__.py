@@ -2,7 +2,7 @@
 
 A group is a set of virtual IPs with one VHID, for which several hosts (its members) elect a master.
 ``carp_protocol`` makes the decisions. This package connects them to the network, the kernel and the
-guardian process.
+guardian, the parent process that cleans up if the daemon is killed.
 
 runner             receives every input, and dispatches the election's effects to the other parts
 breaker            keeps an unexpected exception from affecting other groups
@@ -17,7 +17,7 @@ device             manages the macvlan device that has the virtual MAC
 addresses          adds and removes the virtual IPs, and keeps the guardian informed
 route_keeper       keeps the master's routes and policy rules in the kernel
 lease              makes sure that the virtual IPs answer only while the master sends adverts
-parking            keeps the virtual IPs in the kernel while the sidecar's pod is replaced
+parking            keeps the virtual IPs in the kernel while the daemon's pod is replaced
 sender             sends adverts, probes and gratuitous ARP
 succession         finds the successor for a planned handover, and waits until it is prepared
 hooks              runs the user's programs

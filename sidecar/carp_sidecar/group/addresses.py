@@ -1,11 +1,12 @@
-"""Adds and removes the virtual IPs of one group, as ``carp_protocol.ownership`` decides.
+"""Adds and removes the virtual IPs of one CARP group.
 
-The results of the netlink requests are reported back to ``ownership``.
+``ownership``, a state machine in ``carp_protocol``, decides when to do so. The results of the
+netlink requests are reported back to it.
 
 Two other parts must know which addresses this host has: the guardian, which is the parent process
 that removes them if the daemon is killed, and the fence, which is a set of nftables rules that
 silences them if the daemon hangs. Both learn of an address before the kernel adds it, and forget it
-only after the kernel has removed it. So the daemon may die at any moment.
+only after the kernel has removed it. So no address is left behind, no matter when the daemon dies.
 """
 
 __all__ = ["Addresses"]
@@ -32,8 +33,10 @@ from carp_sidecar.kernel.macvlan import set_down
 from carp_sidecar.kernel.requests import LIFETIME_S, encode_address_add, encode_address_del
 
 _SETTLED_S = 1.0
-"""Within this time after a state change, the kernel's notifications about our own requests have
-arrived, and a first election has ended.
+"""How long things take to settle after a state change.
+
+Within this time, the kernel's notifications about our own requests have arrived, and a first
+election has ended.
 """
 
 
@@ -41,12 +44,16 @@ class Addresses:
     """Manages the addresses and routes of one group in the kernel, and sets its device up or down.
 
     The "device" is the macvlan that has the virtual MAC or, without a virtual MAC, the interface
-    itself. A "plan" holds the netlink requests for the addresses, encoded in advance.
+    itself. A "plan" holds the netlink requests for the addresses, encoded in advance: ``take`` adds
+    the addresses, ``drop`` removes them, and ``down`` sets the macvlan down. ``wire`` sends the
+    group's packets, and ``lease`` renews the addresses and the fence's timeout while the master
+    sends adverts.
     """
 
     def __init__(self, group: GroupState, wire: Sender, lease: Lease) -> None:
         self.routes = RouteKeeper(group.config.name, group.services, group.breaker)
         self.parking = Parking(group)
+        """Tracks addresses that an exiting daemon leaves in the kernel for the next daemon."""
         self._group = group
         self._sender = wire
         self._lease = lease
@@ -54,7 +61,7 @@ class Addresses:
         self._applied_plan: AddressPlan | None = None
         """The plan whose addresses the kernel was last asked to add."""
         self._add_request = 0
-        """The sequence number that ``ownership`` gave to that request."""
+        """The sequence number that ``ownership`` gave to the last request to add addresses."""
         self._rejected: set[str] = set()
         """The addresses that the kernel did not add. ``ownership`` retries them by itself."""
         self._is_verifying = False
@@ -66,7 +73,11 @@ class Addresses:
     # ---- effects of ownership --------------------------------------------------------------------
 
     def add(self, order: AddAddresses) -> None:
-        """Ask the kernel to add the addresses and routes."""
+        """Ask the kernel to add the addresses and routes.
+
+        The guardian first gets the bow-outs: the last adverts, which make a backup take over at
+        once.
+        """
         group = self._group
         plan = group.plan
         if not plan:  # Another program has deleted the device, and we are creating it again.
@@ -120,7 +131,7 @@ class Addresses:
         ]
         netlink.submit(obsolete)
         if plan.mac != former.mac:
-            self._sender.stop_announcing()  # A foreign router may be using the old MAC now.
+            self._sender.stop_announcing()  # An unrelated router may be using the old MAC now.
         needs_adding = (plan.take, plan.mac) != (former.take, former.mac)
         group.ownership.changed(group.now(), more=needs_adding)
         if plan.routes != former.routes and group.ownership.state is AddressState.HELD:
@@ -140,7 +151,7 @@ class Addresses:
         if not plan:
             done([])
             return
-        # Keep the routes that another group needs, of which this host is still master.
+        # Keep routes that are shared with another group for which this host is still master.
         shared = {route for route in plan.routes.drop if self._services.is_used(route)}
         self._services.netlink.submit(
             [removal for removal in plan.drop if removal not in shared], done
@@ -216,7 +227,7 @@ class Addresses:
         self._lease.renew_soon()
 
     def stay_behind_the_node(self) -> None:
-        """Keep the virtual IPv4 addresses behind the node's own address on the interface.
+        """Keep the virtual IPv4 addresses listed after the node's own address on the interface.
 
         Calico takes the first IPv4 address of a NIC as the address of the node. If the node's
         address was added after ours, we remove ours and add them again.
@@ -265,9 +276,9 @@ class Addresses:
         Otherwise it would send frames from the virtual MAC, and switches would deliver the master's
         traffic to this host.
 
-        ``was_set_up`` means that the kernel has just reported the device as up. Without that, the
-        previous sidecar may have left it up and the group may need it in a moment, so we wait until
-        the election has settled.
+        ``was_set_up`` means that the kernel has just reported the device as up. Otherwise the
+        previous daemon may have left the device up, and the group may need it in a moment, so we
+        wait until the election has settled.
         """
         group = self._group
         device = self._device()
@@ -296,8 +307,8 @@ class Addresses:
     def _set_down(self, device: int) -> None:
         """Queue a request to set the device down, unless the group uses it again by then.
 
-        Hundreds of devices may be waiting in this queue, so a takeover may overtake the request. A
-        takeover that comes after the request sets the device up again.
+        Hundreds of devices may be waiting in this queue, so a takeover may overtake the request. If
+        the request runs first, the takeover sets the device up again.
         """
 
         def done(_error: int) -> None:

@@ -1,9 +1,9 @@
 """A circuit breaker that keeps an unexpected exception in one CARP group from affecting the others.
 
 After an exception, we cannot know what state the group is in, so we do not try to repair it.
-Instead the group leaves its interface as if that had been removed, which hands its addresses to
-another host. After a pause, it starts again from scratch. Both code paths are exercised every day,
-which special recovery code would not be.
+Instead the group leaves its interface as if the interface had been removed, which hands its
+addresses to another host. After a pause, it starts again from scratch. Leaving and starting are
+ordinary, well-tested code paths, whereas special recovery code would rarely run.
 """
 
 __all__ = ["Breaker", "contained"]
@@ -28,8 +28,8 @@ _MAX_PAUSE_S = 60.0
 class Breaker:
     """Catches the exceptions of one group, and pauses the group after each.
 
-    ``changed`` is called when a pause begins and when it ends. It reads ``problem`` to find out
-    which.
+    ``changed`` is called when a pause begins and when it ends. The callback can tell the two cases
+    apart by ``problem``.
     """
 
     def __init__(

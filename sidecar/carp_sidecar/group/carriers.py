@@ -2,16 +2,16 @@
 
 A group has its virtual IPs on one interface, and sends adverts on the same one or on another.
 
-- If the advert interface has no carrier, the member would not notice another master. So it drops
-  the addresses and waits.
-- If only the address interface has no carrier, the member cannot serve. It leaves the election, and
-  a last advert (the bow-out) lets another member take over at once.
+- If the advert interface has no carrier, this member (this host) would not notice another master.
+  So it drops the addresses and waits.
+- If only the address interface (that of the virtual IPs) has no carrier, the member cannot serve.
+  It leaves the election, and a last advert (the bow-out) lets another member take over at once.
 
 With ``ignore_carrier``, a missing carrier has neither effect. But if only the advert interface has
 lost its carrier, a backup sends ARP or neighbor discovery probes on the address interface, and
-takes over only if no host answers for the address. That network may have been interrupted too, so
-masters keep probing. If another host then answers, the master that took over without adverts steps
-down, and the other master announces the addresses again.
+takes over only if no host answers for the address. The network of the address interface may have
+been interrupted too, so masters keep probing. If another host then answers, the master that took
+over without adverts steps down, and the other master announces the addresses again.
 """
 
 __all__ = ["CARRIER", "CarrierMonitor", "LinkStatus"]
@@ -24,25 +24,28 @@ from carp_protocol.config import GroupConfig
 from carp_sidecar.kernel.links import Link
 
 CARRIER = "carrier"
-"""The name of the demotion for a member that receives adverts but cannot serve."""
+"""The name of the demotion (election penalty) for a member that hears adverts but cannot serve."""
 _BOOT_GRACE_S = 5.0
-"""While a host boots, its NICs need some seconds to get a carrier.
+"""How long ``ignore_carrier`` does not apply to an interface that has never had a carrier.
 
-A carrier that has never been there is ignored only after this time.
+While a host boots, its NICs need some seconds to get one.
 """
 _PROBE_INTERVAL_S = 0.25
 _PROBE_TIMEOUT_S = 1.0
-"""A host that has the address would have answered one of the four probes in this time."""
+"""After this time without a reply, no other host has the address.
+
+Such a host would have answered one of the four probes that we send in this time.
+"""
 _MAX_GAP_S = 0.6
 """Replies with shorter gaps than this form a series, which indicates a second master.
 
-Some switches reflect our own announcements back to us, but those never form a series that lasts
-this long.
+Some switches reflect our own announcements back to us, but reflections never form a series that
+lasts this long.
 """
 _STEP_DOWN_AFTER_S = 1.2
 """A master steps down after a series of this length.
 
-By then the other master has seen a series too.
+By that time, the other master has seen a series too.
 """
 
 
@@ -56,7 +59,7 @@ class LinkStatus(NamedTuple):
 class CarrierMonitor:
     """Tracks the carriers of one group, from the time when it has found its interfaces.
 
-    ``judge_again`` is a callback that asks the owner to call ``judge`` again.
+    ``judge_again`` is a callback that asks the user of this object to call ``judge`` again.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, judge_again: Callable[[], None]) -> None:
@@ -137,7 +140,7 @@ class CarrierMonitor:
         return link.up and config.ignore_carrier and is_past_boot
 
     def claimed(self) -> bool:
-        """Record that another host has answered for the address.
+        """Record that another host has answered an ARP or neighbor discovery probe for the address.
 
         Return whether the caller must call ``judge`` at once, because this member is about to take
         over.

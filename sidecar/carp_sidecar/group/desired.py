@@ -2,17 +2,22 @@
 
 ``desired_state`` is a pure function of the group's configuration and a snapshot of the host, and
 the only place that evaluates the host. ``placement.py`` calls it at the start, at a reload and
-after each change of the host, on masters and backups alike. So a condition that you add here holds
-at all times, and a backup knows before a failover that it could not serve.
+after each change of the host, on masters and backups alike. So a condition that you add here is
+checked at all times, and a backup knows before a failover that it could not serve.
 
 A finding has one of three severities:
 
 - ``NoInterface``: the group cannot run here. It hands over and waits.
 - An error, in ``DesiredState.obstacles``: clients would not reach some of the addresses here. The
-  member is demoted, but it stays in the election, because all hosts may have the same error, and
-  some working addresses are better than none. If some clients would still be served, the member's
-  fitness is LIMITED, which ranks above a member whose service is down.
+  member is demoted (ranked lower), but it stays in the election, because all hosts may have the
+  same error, and some working addresses are better than none. If some clients would still be
+  served, the member's fitness (its ability to serve) is ``LIMITED``, which ranks above a member
+  whose service is down.
 - A warning, in ``DesiredState.notes``: the group works, but the user should know something.
+
+Terms: A *group* is a set of virtual IPs for which several hosts, its *members*, elect a master.
+*Sidecar* is another name for the daemon, ``carp-sidecar``. With a *virtual MAC*, the addresses are
+on a macvlan device on top of the interface.
 """
 
 __all__ = [
@@ -42,7 +47,7 @@ from carp_sidecar.kernel.route_requests import NO_ROUTES, RoutePlan
 _ERROR_DEMOTION = 192
 """The demotion for a host with an error.
 
-It is more than that of a failing health check, but low enough that the check still makes a
+It is more than the demotion for a failing health check, but low enough that the check still makes a
 difference if all hosts have the error.
 """
 _OWN_ADDRESS_ADVICE = "a virtual address must be one that no host has"
@@ -114,7 +119,8 @@ class DesiredState:
     routes: RoutePlan
     """The netlink requests for the routes and policy rules of a master."""
     silent: tuple[Link, ...]
-    """The interfaces that would answer ARP for the addresses, and have to be kept from that."""
+    """The interfaces that would answer ARP for the addresses, and must be silenced.
+    """
     sources: tuple[str | None, ...]
     """The source address for adverts in each address family of the group, if the host has one."""
     needs_route: bool
@@ -124,9 +130,9 @@ class DesiredState:
     demotion: int | None
     """The demotion for the errors. None means that this member must not be master."""
     obstacles: tuple[str, ...]
-    """Error messages that say why clients would not reach this host."""
+    """The errors: messages that say why clients would not reach this host."""
     notes: tuple[str, ...]
-    """Warning messages that do not affect the election."""
+    """The warnings: messages that do not affect the election."""
     subnets: tuple[Subnet, ...] = ()
     """For each address family, the subnet through which the host last reached the clients."""
     lost_subnet: Subnet | None = None
@@ -201,15 +207,17 @@ def _desired_on(
 
     # A master needs a route for its replies. A subnet of the interface provides one, unless that
     # subnet was lost or has never been there.
-    own = own_networks(config, links, link)
+    host_subnets = own_networks(config, links, link)
     ran_without_subnet = former is not None and not former.subnets
-    subnets = usual_subnets(config, own, host.remembered_on(link), ran_without=ran_without_subnet)
-    lost = lost_subnet(config, own, subnets)
+    subnets = usual_subnets(
+        config, host_subnets, host.remembered_on(link), ran_without=ran_without_subnet
+    )
+    lost = lost_subnet(config, host_subnets, subnets)
     # The routes of a VRF are not in the main table, so that table cannot show that they are
     # missing.
     has_no_ipv4 = _has_family(config, 4) and not (networks or link.vrf or _may_bring_route(config))
     needs_route = lost is not None or has_no_ipv4
-    unrouted = [subnet.version for subnet in subnets if lost and subnet not in own]
+    unrouted = [subnet.version for subnet in subnets if lost and subnet not in host_subnets]
     if has_no_ipv4:
         unrouted.append(4)
     errors += _route_errors(config, host, link, lost, networks, unrouted=tuple(unrouted))
@@ -230,7 +238,7 @@ def _desired_on(
         if clash := mac_clash(config, links, link):
             errors.append(_HostError(clash))
 
-    # A route names its device, so there are none until the macvlan has been created.
+    # A route refers to its device, so there are no routes until the macvlan has been created.
     routes = NO_ROUTES
     device = address_plan.find_device(config, link, links, host.owner)
     if device:
@@ -243,7 +251,7 @@ def _desired_on(
     on_link = {address.address for address in links.host_addresses(link.index)}
     families = [family for family in (4, 6) if _has_family(config, family)]
     former_network = former.network if former else None
-    silencing = (
+    virtual_mac_errors = (
         f"{setting} would silence a virtual MAC"
         for setting, _ in _settings_against_virtual_mac(config, host, link)
     )
@@ -267,7 +275,7 @@ def _desired_on(
         subnets=subnets,
         lost_subnet=lost,
         spares=_spares(config, links, link, former),
-        mac_obstacle=next(silencing, ""),
+        mac_obstacle=next(virtual_mac_errors, ""),
         copies=tuple(sorted(virtual & on_link)),
         serves_some=not blocked_families.issuperset(families),
     )
@@ -302,8 +310,8 @@ def _route_errors(
 ) -> Iterator[_HostError]:
     """Find the missing routes. ``unrouted`` are the address families without a subnet on ``link``.
 
-    Until the routes have been polled, a subnet that was lost counts as unreachable, and one that
-    was never there does not.
+    Until the routes have been polled, we assume that the route is missing if the interface has lost
+    its subnet, but not if it never had one.
     """
     if host.lacks_route is None:
         lacks_route = lost is not None
@@ -348,7 +356,7 @@ def _reasons_to_wait(
 def _receives_adverts(config: GroupConfig, host: HostSnapshot, advert_link: Link) -> bool:
     """Return whether unicast adverts can reach this host.
 
-    If they cannot, this member would mistake the silence for the death of the master.
+    If no advert can arrive, this member would mistake the silence for the death of the master.
     """
     if config.peers.mode is not PeerMode.UNICAST or not config.peers.addresses:
         return True
@@ -363,7 +371,7 @@ def _receives_adverts(config: GroupConfig, host: HostSnapshot, advert_link: Link
     # No peer can send to 127.0.0.1, and a virtual IP is here only while this member is master.
     reachable = (own for own in candidates if not (own.is_loopback or own in config.addresses))
     # We do not know to which of our addresses the peers send. We expect one with the same family
-    # and scope as theirs.
+    # and scope as the peers' addresses.
     kinds_of_peers = {(peer.version, peer.is_link_local) for peer in peers}
     return any((own.version, own.is_link_local) in kinds_of_peers for own in reachable)
 
@@ -403,7 +411,7 @@ def _spares(
     """Return the other interfaces in the group's subnet to which the group must not move.
 
     Of several interfaces in one subnet, a fresh start chooses the one with the lowest index. A
-    running group may move to that one, but not to one with a higher index.
+    running group may move to an interface with a lower index, but not to one with a higher index.
     """
     if address_plan.subnet_of(links, link, config):
         return frozenset(
@@ -419,7 +427,7 @@ def without_addresses(
 ) -> GroupConfig:
     """Return ``config`` without the addresses in ``taken``.
 
-    If none would be left, it keeps them all, and ``desired_state`` takes the member out of the
+    If no address would be left, all are kept, and ``desired_state`` takes the member out of the
     election instead.
     """
     if not taken or taken.issuperset(config.addresses):
@@ -435,7 +443,7 @@ def without_addresses(
 def _may_bring_route(config: GroupConfig) -> bool:
     """Return whether becoming master may add a route that a backup does not have.
 
-    This excuses a missing route only on an interface that has never had a subnet.
+    If so, a missing route is not an error, but only on an interface that has never had a subnet.
     """
     return bool(
         config.subnets
@@ -451,7 +459,7 @@ def _may_bring_route(config: GroupConfig) -> bool:
 def mac_clash(config: GroupConfig, links: Links, link: Link) -> str:
     """Return an error message if another program's device has the virtual MAC, or else "".
 
-    The kernel would not set our macvlan up beside that device.
+    The kernel would not set our macvlan up while that device has the same MAC.
     """
     for other in links.with_mac(config.virtual_mac_address, beside=link):
         if other.up and not other.name.startswith(DEVICE_PREFIX):
@@ -471,10 +479,10 @@ def _demotion(config: GroupConfig, host: HostSnapshot, errors: list[_HostError])
 def _own_address(config: GroupConfig, links: Links, link: Link) -> IPv4Address | IPv6Address | None:
     """Return a virtual IP that is really the host's regular address on ``link``, if there is one.
 
-    We have to tell that from a virtual IP that another program has added beside the host's own
-    address, for example while keepalived is being replaced. With IPv4, such an address comes after
-    the host's first address. IPv6 has no such order, so there the group has to configure the
-    address with its prefix.
+    We have to distinguish that case from a virtual IP that another program has added next to the
+    host's own address, for example while keepalived is being replaced. With IPv4, an added address
+    comes after the host's first address. IPv6 has no such order, so an IPv6 address is taken as
+    added only if the group configures it with its prefix.
     """
     subnets = [*address_plan.own_subnets(links, link)]
     others = [subnet for subnet in subnets if subnet.ip not in config.addresses]
@@ -570,7 +578,8 @@ def _network_address_warnings(config: GroupConfig, networks: list[IPv4Network]) 
 def _widest(networks: list[IPv4Network]) -> Iterator[IPv4Network]:
     """Yield the subnets whose first and last address are special for all clients.
 
-    If a subnet lies within a wider one, those are ordinary addresses of the wider subnet.
+    If a subnet lies within a wider one, its first and last address are ordinary addresses of the
+    wider subnet.
     """
     for network in dict.fromkeys(networks):
         is_inside = any(network != other and network.subnet_of(other) for other in networks)
@@ -584,12 +593,12 @@ def _foreign_address_warnings(config: GroupConfig, links: Links, device: Link) -
     An address from DHCP or SLAAC comes with a default route, which disappears when the group leaves
     this host.
     """
-    found = {
+    on_device = {
         address.address
         for address in links.host_addresses(device.index)
         if not address.address.startswith("fe80:")
     }
-    if foreign := sorted(found.difference(map(str, config.addresses))):
+    if foreign := sorted(on_device.difference(map(str, config.addresses))):
         advice = "exclude carp* from programs that manage all interfaces, such as systemd-networkd"
         yield (
             f"{device.name} has {', '.join(foreign)}, which the sidecar did not add, "
@@ -598,7 +607,7 @@ def _foreign_address_warnings(config: GroupConfig, links: Links, device: Link) -
 
 
 def _rp_filter_warnings(config: GroupConfig, host: HostSnapshot, link: Link) -> Iterator[str]:
-    """Warn of a strict rp_filter in a group with its own ``network``.
+    """Warn of a strict rp_filter in a group that configures a separate subnet in ``network``.
 
     The kernel checks the reverse path after kube-proxy has redirected a request, and then it does
     not find the routes of that network.
@@ -627,15 +636,15 @@ def _proxy_arp_warnings(config: GroupConfig, host: HostSnapshot, link: Link) -> 
 
 
 def _arp_errors(config: GroupConfig, host: HostSnapshot, link: Link) -> Iterator[str]:
-    if config.mac_address is MacAddress.VIRTUAL:  # Auto avoids these by choosing the other MAC.
-        found = _settings_against_virtual_mac(config, host, link)
+    if config.mac_address is MacAddress.VIRTUAL:  # "Auto" falls back to the interface's MAC.
+        settings = _settings_against_virtual_mac(config, host, link)
     else:
         harmful = {
             "all/arp_ignore": (_ARP_IGNORE_ALL,),
             f"{link.name}/arp_ignore": (_ARP_IGNORE_ALL,),
         }
-        found = _harmful_arp_settings(config, host, link, harmful)
-    for setting, value in found:
+        settings = _harmful_arp_settings(config, host, link, harmful)
+    for setting, value in settings:
         advice = "set it to 0"
         if value != _ARP_IGNORE_ALL:
             advice += ', or use mac_address = "Interface"'
@@ -665,8 +674,8 @@ def _harmful_arp_settings(
 ) -> Iterator[tuple[str, int]]:
     """Yield the sysctls of ``harmful`` that have one of the listed values.
 
-    The kernel uses the higher of a device's value and that of "all". The sidecar changes only those
-    of devices, so it cannot override "all".
+    The kernel uses the higher of a device's value and that of "all". The sidecar changes only the
+    sysctls of devices, so it cannot override "all".
     """
     if link.is_tunnel or not _has_family(config, 4):
         return

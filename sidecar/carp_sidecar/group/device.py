@@ -30,9 +30,11 @@ from carp_sidecar.kernel.sysctls import read_sysctl
 
 _log = logging.getLogger("carp_sidecar.device")
 
-_REMOVE_LIMIT_S = 15.0
-"""The kernel needs 15 ms to create or delete a macvlan, and 255 groups that have just started may
-leave together.
+_REMOVE_TIMEOUT_S = 15.0
+"""How long we wait for the macvlan to be deleted.
+
+The kernel needs 15 ms to create or delete one, and 255 groups that have just started may leave
+together.
 """
 
 
@@ -45,17 +47,23 @@ class Device:
 
     def __init__(self, group: str, services: HostServices, breaker: Breaker) -> None:
         self.refusal = ""
-        """Why the kernel will never create the device. Empty if it has, or may do so on a retry."""
+        """Why the kernel will never create the device.
+
+        It is empty if the device was created, or if a retry may succeed.
+        """
         self._group = group
         self._services = services
         self._netlink = services.netlink
         self._breaker = breaker
         self._index: int | None = None
-        """The interface index of the macvlan that we have to delete in the end."""
+        """The interface index of the macvlan that we have to delete when the group leaves."""
         self._silenced: set[int] = set()
         """The indices of the interfaces that must not answer ARP for the group's addresses."""
         self._has_unused_claims = False
-        """Whether this group still holds ARP settings on an interface that no longer needs them."""
+        """Whether this group still holds ARP settings on an interface that no longer needs them.
+
+        Groups share these settings, so each one claims and releases them.
+        """
         self._is_released = False
         self._parent: int | None = None
         self._has_copied_forwarding = False
@@ -104,7 +112,8 @@ class Device:
     def restore_sysctls(self) -> None:
         """Write our sysctls again if another program has overwritten them.
 
-        ``sysctl --system`` does that for patterns such as net.ipv4.conf.*.arp_ignore.
+        ``sysctl --system`` overwrites them if a file has a pattern such as
+        ``net.ipv4.conf.*.arp_ignore``.
         """
         for link in filter(None, map(self._netlink.snapshot.get, self._silenced)):
             ignore = _read_setting(link, Sysctl.ARP_IGNORE)
@@ -184,7 +193,7 @@ class Device:
                 raise OSError(errno.ENODEV, "the group has left")
             macvlan.make(routes, parent, plan.device_name, plan.mac, alias)
 
-        def made(error: int) -> None:
+        def on_created(error: int) -> None:
             if error in (0, errno.ENODEV, errno.EEXIST):  # These errors may go away.
                 self.refusal = ""
             else:
@@ -202,7 +211,7 @@ class Device:
 
         self._remove(lambda _: None)  # Another program may have renamed the previous macvlan.
         self._is_released = False
-        self._netlink.run(make, self._begin_step(made))
+        self._netlink.run(make, self._begin_step(on_created))
 
     @staticmethod
     def _error_message(plan: AddressPlan, device: Link | None, error: int) -> str:
@@ -246,7 +255,7 @@ class Device:
     async def released(self) -> None:
         """Wait until ``release`` has finished, or log a warning after a timeout."""
         try:
-            async with asyncio.timeout(_REMOVE_LIMIT_S):
+            async with asyncio.timeout(_REMOVE_TIMEOUT_S):
                 await self._idle.wait()
         except TimeoutError:
             log_event(

@@ -2,7 +2,7 @@
 
 A check has the same fields and thresholds as a Kubernetes probe. It runs a program, opens a TCP
 connection, sends an HTTP request or a ping, or reads the state of a link. ``carp_protocol.health``
-turns the results into demotions of this member.
+turns the results into demotions, which are penalties that rank this host lower in the election.
 """
 
 __all__ = ["CheckState", "HealthChecker", "OnChange"]
@@ -71,14 +71,14 @@ class CheckState:
         self.thresholds = Thresholds(check.success_threshold, check.failure_threshold)
         self.message = "not checked yet"
         self.http_status = 0
-        """The failing HTTP status that ``message`` names, or 0 if it names none."""
+        """The failing HTTP status that ``message`` reports, or 0 if it reports none."""
         self.wake = asyncio.Event()
         """Set this event to run the check now."""
         self._initial_status = before
         self._refused_since: float | None = None
 
     def tolerates(self, *, was_refused: bool, now: float) -> bool:
-        """Return whether an attempt does not count, because the server may be restarting."""
+        """Return whether to ignore a refused connection, because the server may be restarting."""
         if not was_refused or self.standing is not HealthStatus.PASSING:
             self._refused_since = None
             return False
@@ -88,7 +88,11 @@ class CheckState:
 
     @property
     def standing(self) -> HealthStatus:
-        """The health status of this check."""
+        """The health status of this check.
+
+        ``RECOVERING`` means that the check passes again, but has failed so often that it has to
+        pass for longer.
+        """
         if self.thresholds.passing is None:
             return self._initial_status
         if self.thresholds.is_recovering:
@@ -201,8 +205,8 @@ class HealthChecker:
             state.wake.clear()
             passed, message, http_status, was_refused = await _attempt(check, self._links)
             before = state.standing
-            counts = not state.tolerates(was_refused=was_refused, now=loop.time())
-            if counts and state.observe(passed, message, loop.time(), http_status):
+            is_relevant = not state.tolerates(was_refused=was_refused, now=loop.time())
+            if is_relevant and state.observe(passed, message, loop.time(), http_status):
                 self._on_change(check.name, passed, message)
             if state.standing is not before:
                 self._on_status_change()
@@ -333,7 +337,7 @@ async def _http_get(action: HttpGet, timeout_s: float) -> str:
     tls = _unverified_tls() if action.scheme.upper() == "HTTPS" else None
     name = server_name(action) if tls else None
     passing = action.statuses or range(200, 400)
-    answer = StatusParser(passing)
+    parser = StatusParser(passing)
     status = None
     reader, writer = await _connect(
         action, timeout_s, ssl=tls, server_hostname=name, limit=_READ_BYTES
@@ -341,7 +345,7 @@ async def _http_get(action: HttpGet, timeout_s: float) -> str:
     try:
         writer.write(request(action))
         while status is None:
-            status = answer.feed_untrusted(await reader.read(_READ_BYTES))
+            status = parser.feed_untrusted(await reader.read(_READ_BYTES))
     finally:
         writer.transport.abort()
     if status not in passing:

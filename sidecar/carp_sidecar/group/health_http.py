@@ -1,7 +1,9 @@
 """Builds the request of an HTTP health check, and parses the status of the response, without IO.
 
 People copy their health checks from the probes of their pods. So this module follows the kubelet: a
-server that passes its probe should pass ours.
+server that passes the kubelet's probe should pass our check.
+
+Terms: Functions that end in ``_untrusted`` accept arbitrary bytes from the network.
 """
 
 __all__ = ["StatusParser", "request", "server_name"]
@@ -15,15 +17,20 @@ from carp_protocol.errors import BadPacket
 _STATUS_LINE_BYTES = 8192
 """The status code has to be within this many bytes. The rest of a longer line is ignored."""
 _MAX_INTERIM_RESPONSES = 1000
-"""Without a limit, a server that sends endless 1xx responses would keep the event loop busy, and
+"""The maximum number of 1xx responses before the final one.
+
+Without a limit, a server that sends endless 1xx responses would keep the event loop busy, and
 the CARP adverts would be late.
 """
 _SWITCHING_PROTOCOLS = 101
 """The only 1xx status that is final."""
 _ILLEGAL_IN_PATH = r"[^A-Za-z0-9._~!$&'()*+,;=:@/\[\]%-]|%(?![0-9A-Fa-f]{2})"
-"""This follows RFC 3986, except that the kubelet and browsers do not escape square brackets."""
+"""Matches the characters of a path that need escaping.
+
+This follows RFC 3986, except that the kubelet and browsers do not escape square brackets.
+"""
 _ILLEGAL_IN_QUERY = r"[^!-~]"
-"""The kubelet sends every printable character of a query unescaped."""
+"""Matches the characters of a query that need escaping. The kubelet escapes no printable ones."""
 
 
 def request(action: HttpGet) -> bytes:
@@ -135,9 +142,7 @@ class StatusParser:
             if not is_interim or status in self._passing:
                 return status
             # The headers of the interim response come before the next status line.
-            self._is_skipping = (
-                True  # The headers of the interim answer come before the next status line.
-            )
+            self._is_skipping = True
             self._interim_responses += 1
             if self._interim_responses > _MAX_INTERIM_RESPONSES:
                 raise BadPacket(

@@ -1,7 +1,7 @@
 """Runs the user's programs: the ``hook`` after each state transition, and ``prepare``.
 
-``prepare`` runs on the successor before a planned handover. Each group has a short queue, so that
-slow programs do not pile up.
+``prepare`` runs on the successor (the next master) before a planned handover. Each group has a
+short queue, so that slow programs do not pile up.
 """
 
 __all__ = ["HOOK_TIMEOUT_S", "QUEUE_LIMIT_S", "HookRunner"]
@@ -24,7 +24,7 @@ It is long enough to restart a service, and short enough not to miss the next tr
 _MAX_QUEUED = 4
 """How many transitions of a group can wait for its running hook.
 
-Further ones are merged into the newest.
+A further transition replaces the newest one in the queue.
 """
 QUEUE_LIMIT_S = (1 + _MAX_QUEUED) * HOOK_TIMEOUT_S
 """The longest time that a group's running hook and all its queued ones can take together."""
@@ -83,7 +83,7 @@ class HookRunner:
             done(False)  # We would have to skip a transition to make room.
             return
         if len(queue) >= _MAX_QUEUED:
-            # Hooks can rely on the "from" state being the "to" state of the previous call.
+            # Hooks rely on "from" being the "to" of the previous call, so keep the skipped "from".
             skipped = queue.pop()
             job.change["from"] = skipped.change["from"]
             log_event(

@@ -1,7 +1,7 @@
 """Makes sure that a master's virtual IPs answer only for as long as it sends adverts.
 
 If the daemon hangs, its kernel would keep answering while a backup takes over. Two timeouts in the
-kernel prevent that, and this module renews both:
+kernel prevent that, and this module renews both timeouts:
 
 - The lease of the fence. The fence is a set of nftables rules that drops the group's packets when
   the lease has expired. Each advert renews the lease.
@@ -29,14 +29,15 @@ class Lease:
         self._group = group
         self._fence = group.services.fence
         self._renewed_until: float | None = None
+        """The end of the lease as of its last renewal."""
         self._next_renewal_at = 0.0
         """When the long lifetime has to be renewed next."""
 
     def begin(self, plan: AddressPlan) -> tuple[bytes, ...]:
         """Start the lease, and return the netlink requests that add the addresses.
 
-        These are ``plan.take`` with the final lifetime, because a separate renewal would cost as
-        much as adding the addresses.
+        These are the takeover requests of ``plan.take``, but already with the lifetime that a
+        renewal would set, because a separate renewal would cost as much as adding the addresses.
         """
         if self._group.engine.state is not State.MASTER:
             self._next_renewal_at = 0.0
@@ -51,7 +52,8 @@ class Lease:
     def sent(self, error: str) -> None:
         """Renew the lease after the master has sent packets. ``error`` is empty if they went out.
 
-        Only an advert renews the lease. A reply to another member's solicitation does not.
+        Only an advert renews the lease. A reply to another member's solicitation (a request to show
+        itself) does not.
         """
         group = self._group
         now = group.now()
@@ -83,7 +85,11 @@ class Lease:
         return self._due_renewals(group.plan, now)
 
     def _due_renewals(self, plan: AddressPlan, now: float) -> tuple[bytes, ...]:
-        """Choose the lifetime. With a working fence it can be long, and renewals are rare."""
+        """Return the requests that renew the addresses, and schedule the next renewal.
+
+        With a working fence, the lifetime is long (``plan.keep``), and renewals are rare. Without
+        one, it is short (``plan.renew``).
+        """
         if self._fence.problem or not (plan.fenced and plan.fenced.lease_ms):
             self._next_renewal_at = 0.0
             return plan.renew

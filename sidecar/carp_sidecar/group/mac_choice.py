@@ -1,16 +1,21 @@
-"""Chooses the MAC address of a group whose ``mac_address`` setting is Auto.
+"""Chooses the MAC address of a group whose ``mac_address`` setting is ``"Auto"``.
 
 The group uses the virtual MAC if the network carries it and no foreign router uses it. A foreign
 router is a VRRP router or an unrelated CARP group with the same VHID, and therefore with the same
 virtual MAC. Otherwise the group falls back to the MAC of its interface.
 
-A group listens for foreign routers before it sends anything, because its adverts can silence them
-(see ``host/vhid_users.py``). But if another host already serves its address, as in a rolling
-restart, it starts at once and uses the same kind of MAC as the master.
+The *network test* finds out whether the network carries virtual MACs. It looks for another member
+(a host of the group) with a broadcast, and sends that member an ARP probe from a random MAC (see
+``packets/mac_test.py``).
 
-Anybody can forge the advert of a foreign router. So a group that has fallen back does not return to
-the virtual MAC when those adverts end, and its MAC cannot be made to flap. This also keeps the MAC
-free for a router that is rebooting.
+A group *listens* for the adverts of foreign routers before it sends anything. It cannot do that
+later, because keepalived stops advertising while it receives packets with its own ID (see
+``host/vhid_users.py``). But if another host already serves the group's address, as in a rolling
+restart, the group starts at once and uses the same kind of MAC as the master.
+
+Anybody can forge the advert of a foreign router. To keep an attacker from switching the MAC back
+and forth, a group that has fallen back does not return to the virtual MAC when those adverts end.
+This rule also keeps the virtual MAC free for a router that is rebooting.
 """
 
 __all__ = ["UNVERIFIED", "MacChoice", "MacDecision", "MacResult"]
@@ -30,17 +35,17 @@ from carp_sidecar.packets.mac_test import NO_OTHER_MEMBER
 
 UNVERIFIED = (
     "the group was running before this host could listen for routers with its VHID; "
-    "if there is none, choose the MAC Virtual"
+    "if there is no such router, set the group's MAC address to Virtual"
 )
 """The fallback reason of a group that had to start before it could rule out a foreign router."""
 _ADDRESS_TIMEOUT_S = 5.0
-"""How long we wait for an IPv4 address to test with.
+"""How long we wait for an IPv4 address, which the network test needs.
 
-During boot it may come later than the carrier, and a network without IPv4 never gets one.
+During boot the address may come later than the carrier, and a network without IPv4 never gets one.
 """
 _KINDS_THAT_SHARE_A_NIC = ("macvlan", "macvtap", "ipvlan")
 """These kinds of interface receive only frames for their own MAC, so they would miss the replies of
-the test.
+the network test.
 
 Also, the NIC below them may answer ARP with its own MAC.
 """
@@ -76,7 +81,7 @@ _NO_MEMBER_TO_TEST_WITH = MacResult.fallback(NO_OTHER_MEMBER)
 class MacChoice:
     """Collects the evidence for the choice of one group on one interface.
 
-    It calls ``changed`` whenever ``evaluate`` may have a new result. The owner decides when to
+    It calls ``changed`` whenever ``evaluate`` may have a new result. The caller decides when to
     switch, and then assigns ``current``.
     """
 
@@ -88,21 +93,24 @@ class MacChoice:
         self._test_result = _PENDING
         """Whether the network and the kernel support virtual MACs."""
         self._tested_with: set[str] = set()
-        """The members that were known at the last test."""
+        """The members that were known at the last network test."""
         self._has_started_test = False
         self._address_timeout: asyncio.TimerHandle | None = None
         self._foreign_router: VhidUser | None = None
-        self._has_returned = False
+        self._has_reclassified_router = False
         """Whether a supposed foreign router has already turned out to be a member once."""
-        self._probed_for: float | None = None
-        """``VhidUsers.listens_until`` at our last probe. A new carrier needs a new probe."""
-        self._waits_until = 0.0
+        self._probed_in_period: float | None = None
+        """The end time of the listening period in which we last probed for the group's address.
+
+        Each time the link comes up, a new period begins and needs a new probe.
+        """
+        self._router_wait_ends_at = 0.0
         self._is_address_served = False
         self._is_mac_free = False
         """Whether this host has listened long enough, or seen the master use the virtual MAC."""
 
     def apply(self, config: GroupConfig) -> GroupConfig:
-        """Return ``config`` with Auto replaced by the chosen MAC, once the choice is made."""
+        """Return ``config`` with ``"Auto"`` replaced by the chosen MAC, once the choice is made."""
         decision = self.current.decision
         if config.mac_address is not MacAddress.AUTO or decision is MacDecision.PENDING:
             return config
@@ -115,12 +123,13 @@ class MacChoice:
         if (
             self._foreign_router
             and users.is_member(self._foreign_router)
-            and not self._has_returned
+            and not self._has_reclassified_router
         ):
-            # The router was a member with a wrong key. We accept this only once, because a replayed
-            # packet makes any sender look like a member.
+            # The router was a member with a wrong key. We accept this only once. An attacker can
+            # make any sender look like a member by replaying a signed packet, and could otherwise
+            # switch the MAC again and again.
             self._foreign_router = None
-            self._has_returned = True
+            self._has_reclassified_router = True
         self._foreign_router = self._foreign_router or users.user_of_mac(vhid, now)
         if router := self._foreign_router:
             remedy = "give the group another vhid"
@@ -129,19 +138,20 @@ class MacChoice:
             conflict = f"{router.source} has advertised the VHID {vhid} with {router.protocol}"
             return MacResult.fallback(f"{conflict}; {remedy}")
 
-        # No foreign router is known. That matters only if the network test has passed, or may pass
-        # when another member appears.
+        # No foreign router is known. If the network test has failed for good, the group falls back
+        # anyway. Otherwise (the test has passed, or may pass when another member appears) we must
+        # also have listened long enough.
         self._is_mac_free = self._is_mac_free or users.has_listened(vhid, now)
         test_may_pass = self._test_result in (_VIRTUAL, _NO_MEMBER_TO_TEST_WITH)
         if self._is_mac_free or not test_may_pass:
             return self._test_result
 
-        # A foreign router may still appear. The group waits for that only if it has not started yet
-        # and no host serves its address.
+        # A foreign router may still appear. The group keeps listening only if it has not started
+        # yet and no host serves its address.
         if users.listens_until is None:  # Listening begins when there is a carrier.
             may_wait = not config.ignore_carrier
         else:
-            may_wait = now < max(users.listens_until, self._waits_until)
+            may_wait = now < max(users.listens_until, self._router_wait_ends_at)
         if (
             may_wait
             and self.current.decision is MacDecision.PENDING
@@ -153,24 +163,33 @@ class MacChoice:
         return self._test_result
 
     def judge(self, config: GroupConfig, users: VhidUsers, now: float) -> str | None:
-        """Return the result of ``evaluate`` in the text form of earlier releases."""
+        """Like ``evaluate``, but return text. Kept for code that uses the API of earlier releases.
+
+        The result is the fallback reason, ``""`` for the virtual MAC, or None while the decision is
+        pending.
+        """
         return _as_text(self.evaluate(config, users, now))
 
     @property
     def obstacle(self) -> str | None:
-        """``current`` in the text form of earlier releases."""
+        """``current`` as text, in the form that ``judge`` returns. Kept for the same reason."""
         return _as_text(self.current)
 
     # ---- whether a foreign router uses the MAC ---------------------------------------------------
 
     def listen(self, config: GroupConfig, interface: Interface) -> None:
-        """Probe for the first address, and call ``changed`` when we have listened long enough."""
+        """Arrange for ``changed`` to be called when the interface's listening period is over.
+
+        This also probes for the group's first virtual IP. If another host answers, the group is
+        already being served, and need not wait.
+        """
         users = interface.vhid_users
-        if users.listens_until != self._probed_for:
-            self._probed_for = users.listens_until
+        if users.listens_until != self._probed_in_period:
+            self._probed_in_period = users.listens_until
             interface.prober.ask_address(str(config.addresses[0]))
-            self._waits_until = min(users.listened_at(config.vhid), self._loop.time() + LISTEN_S)
-            self._loop.call_at(self._waits_until + _TIMER_MARGIN_S, self._changed)
+            period_ends_at = users.listened_at(config.vhid)
+            self._router_wait_ends_at = min(period_ends_at, self._loop.time() + LISTEN_S)
+            self._loop.call_at(self._router_wait_ends_at + _TIMER_MARGIN_S, self._changed)
 
     def address_answered(self, *, from_virtual_mac: bool) -> None:
         """Record that another host has answered for an address of the group."""
@@ -233,7 +252,10 @@ class MacChoice:
             interface.test_virtual_mac(source, self.tested)
 
     def tested(self, obstacle: str) -> None:
-        """Record the test's result: why virtual MACs do not work here, or "" if they do."""
+        """Record the result of the network test.
+
+        ``obstacle`` is the reason why virtual MACs do not work here, or ``""`` if they do.
+        """
         self._test_result = MacResult.fallback(obstacle) if obstacle else _VIRTUAL
         self._changed()
 
@@ -245,9 +267,10 @@ class MacChoice:
     def test_again(
         self, config: GroupConfig, interface: Interface, links: Links, members: set[str]
     ) -> None:
-        """Repeat the test if ``members`` contains a new one.
+        """Repeat the network test if ``members`` contains a host that we have not tested with.
 
-        Other CARP implementations never answer the test, and should not get endless broadcasts.
+        We do not simply retry until the test passes. Other CARP implementations never answer it, so
+        its broadcasts would never end.
         """
         if members <= self._tested_with:
             return

@@ -1,8 +1,9 @@
 """Explains why the adverts of another host have a different digest (HMAC) than this member expects.
 
 A digest depends on the key and on settings such as the list of addresses. ``carp_protocol`` tries
-likely variations until one matches. That search is slow, so this module runs it in small steps when
-the event loop is idle, and keeps the result as a warning for the status.
+likely variations of our settings until one produces the advert's digest. That search is slow, so
+this module runs it in small steps when the event loop is idle, and keeps the result as a warning
+for the status.
 """
 
 __all__ = ["MismatchAnalyzer"]
@@ -17,7 +18,7 @@ from carp_protocol.mismatch import has_two_digests, search_untrusted
 from carp_sidecar.group.state import GroupState
 
 _SEARCH_INTERVAL_S = 10.0
-"""Anybody can send adverts with a wrong digest, so we examine only one in this time."""
+"""The minimum time between two searches. Anybody can send adverts with a wrong digest."""
 _WARNING_LIFETIME_S = 2.5 * _SEARCH_INTERVAL_S
 _GUESSES_PER_STEP = 8
 
@@ -33,6 +34,7 @@ class MismatchAnalyzer:
         self._next_search_at = 0.0
         self._shown_until = 0.0
         self._rollout_until = 0.0
+        """Until when other hosts may still use the previous configuration."""
         self._cause = ""
 
     def warning(self, now: float) -> str:
@@ -40,7 +42,7 @@ class MismatchAnalyzer:
         return self._cause if now < self._shown_until else ""
 
     def packet_received(self, payload: bytes, origin: Origin) -> None:
-        """Start a search if this packet needs one. Call this after the engine has processed it."""
+        """Start a search if this packet needs one. Call this after the election has seen it."""
         group = self._group
         rejected_before = self._bad_digests
         self._bad_digests = group.statistics.rejected["bad-digest"]

@@ -3,11 +3,12 @@
 This happens if the user mistakenly configures a host's own address as a virtual IP. That host
 cannot run the group. If it simply stayed silent, another member would become master and cut the
 host off the network. The other members cannot rely on an ARP reply either, because ARP is not
-signed, and a master that hangs replies too.
+signed, and the kernel of a master whose daemon hangs replies too.
 
-So the affected member stays out of the election, but keeps sending signed solicitations and replies
-that name its address. The protocol calls this an objection. The other members leave that address
-out for as long as they receive it. This works only in authentication mode Strict.
+So the affected member stays out of the election, but keeps sending signed packets that contain its
+address: solicitations (requests to the other members) and replies. The protocol calls this an
+*objection*. The other members leave that address out for as long as they receive the objection.
+This works only in the authentication mode ``Strict``, kubecarp's own extension of CARP.
 """
 
 __all__ = ["OwnAddressGuard"]
@@ -25,17 +26,17 @@ from carp_sidecar.group.state import GroupState
 from carp_sidecar.packets.sockets import CannotListen
 
 _OBJECTION_LIFETIME_S = 30.0
-"""An objection is repeated every 3 s.
+"""How long a received objection stays valid.
 
-This lifetime outlasts a restart of the sidecar that sends it.
+Its sender repeats it every 3 s, and this lifetime outlasts a restart of the sender's daemon.
 """
 
 
 class OwnAddressGuard:
     """Sends this member's objection, and collects those of the other members.
 
-    ``wire`` is a separate ``Sender``, because the group's main one is closed while the group cannot
-    run.
+    ``wire`` is a separate ``Sender``, because the group's main ``Sender`` is closed while the group
+    cannot run.
     """
 
     def __init__(self, group: GroupState, wire: Sender) -> None:

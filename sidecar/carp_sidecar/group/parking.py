@@ -3,17 +3,20 @@
 Theory of operation
 ===================
 
-The kernel and kube-proxy serve the clients, and do not need the sidecar for that. So a master that
-could only hand over to a member that cannot serve *parks* its addresses instead: it leaves them in
-the kernel for a minute when it exits, and the next sidecar on this host takes them over.
+The kernel and kube-proxy serve the clients, and do not need this daemon (the *sidecar*) for that.
+So a master that could only hand over to a member that cannot serve *parks* its addresses instead:
+it leaves the addresses in the kernel for a minute when it exits, and the next sidecar on this host
+takes them over.
 
-The master's last adverts say that it is recovering, and announce an advertisement interval that is
-as long as the parking. So a backup that cannot serve keeps waiting, and one that can serve takes
-over at once, or as soon as it recovers. A backup that starts during the pause has not received
-those adverts. But it finds that the addresses answer its probes, and waits for the same time.
+The master's last adverts say that it is recovering, a rank between able and unable to serve, and
+announce an advertisement interval that is as long as the parking. So a backup that cannot serve
+keeps waiting, and one that can serve takes over at once, or as soon as it recovers. A backup that
+starts while the addresses are parked has not received those adverts. But it finds that the
+addresses answer its probes, and waits for the same time.
 
-A backup may miss both, because its switch port does not forward yet. If it becomes master but
-cannot serve, it keeps probing for the addresses, and steps down when another host answers.
+A backup may miss both the adverts and the probe replies, because its switch port does not forward
+yet. If it becomes master but cannot serve, it keeps probing for the addresses, and steps down when
+another host answers.
 
 While the addresses are parked, no process is there to step down if a backup takes over. So the
 fence, our set of nftables rules, gets a rule that silences the addresses when the new master
@@ -35,6 +38,7 @@ from carp_sidecar.group.state import GroupState
 from carp_sidecar.kernel.requests import encode_address_add
 
 _DEMOTION = "parked"
+"""The name of the demotion (a penalty in the election) with which a master announces parking."""
 _PICK_UP_TIMEOUT_S = 10.0
 """The next sidecar removes the parked addresses if it has not become master within this time."""
 
@@ -60,8 +64,9 @@ class Parking:
     def is_possible(self) -> bool:
         """Whether this member is a serving master that may park.
 
-        The groups of a sync group may not, because they could end up on different hosts. Nor may a
-        group in Compatible mode, because BSD's carp(4) ignores the interval that we announce.
+        Groups that fail over together (a sync group) may not park, because they could end up on
+        different hosts. Nor may a group in ``Compatible`` mode (plain CARP), because BSD's carp(4)
+        ignores the interval that we announce.
         """
         engine = self._group.engine
         is_serving = (
@@ -74,7 +79,8 @@ class Parking:
     async def announce(self) -> bool:
         """Send the last adverts, and return whether parking is still possible.
 
-        It is not if a backup has taken over because of them, or this member can no longer serve.
+        Parking is no longer possible if those adverts have made a backup take over, or if this
+        member can no longer serve.
         """
         group = self._group
         engine = group.engine
@@ -91,7 +97,10 @@ class Parking:
         return self.is_possible
 
     def park(self) -> None:
-        """Give the addresses their final lifetime, and tell the guardian not to remove them."""
+        """Give the addresses their final lifetime, and keep them from being removed at exit.
+
+        The guardian, our parent process, would otherwise remove them.
+        """
         group = self._group
         services = group.services
         if group.plan and group.plan.device is not None:

@@ -10,6 +10,14 @@ compares the actual state with the desired one and changes what differs, so it m
 time and any number of times. A slow step, such as testing the network or creating a device, ends by
 calling it again. So there is no order of events to get right, and the state after any history is
 the same as after a fresh start.
+
+Terms: A *group* is a set of virtual IPs for which several hosts, its *members*, elect a master.
+*Sidecar* is another name for the daemon, ``carp-sidecar``. A *demotion* is a named penalty that
+ranks a member lower in the election. The *fence* is a set of nftables rules that silences a master
+whose daemon hangs. The *guardian* is the daemon's parent process, which cleans up if the daemon is
+killed. A *bow-out* is a master's last advert, which makes a backup take over at once. With
+``mac_address = "Auto"``, the sidecar tests whether the network carries virtual MACs (see
+``mac_choice.py``).
 """
 
 __all__ = ["HOST", "Placement"]
@@ -49,21 +57,28 @@ HOST = "host"
 _SEARCHING = "the sidecar is looking for the interface"
 _RETRY_S = 1.0
 _NETWORK_RESTART_S = 0.5
-"""A restart of the network service adds the host's address again within this time, and should not
+"""How long we wait after the interface has lost its subnet before we poll the routes.
+
+A restart of the network service adds the host's address again within this time, and should not
 cause a failover.
 """
 _RULES_TIMEOUT_S = 2.0
+"""How long the start of a group waits for the nftables rules that close its ports."""
 _RULES_POLL_S = 0.02
 _MAC_SWITCH_S = 2.0
 """A master that was alone needs this long to test the network with a new member and switch to the
 virtual MAC.
 
-The new member does not preempt before that.
+The new member does not preempt before this time has passed.
 """
 
 
 class Placement:
-    """Places one group on an interface of this host, and keeps that host ready for a takeover."""
+    """Places one group on an interface of this host, and keeps that host ready for a takeover.
+
+    ``wire`` sends the group's packets. ``objections`` reports the virtual IPs that are really the
+    regular address of a member.
+    """
 
     def __init__(
         self, group: GroupState, wire: Sender, addresses: Addresses, objections: OwnAddressGuard
@@ -110,7 +125,7 @@ class Placement:
         """The interface to show in the status.
 
         A group uses no interface before it has started and after it has closed. The status should
-        not call the interface missing then, so we look it up.
+        not report the interface as missing at those times, so we look it up.
         """
         group = self._group
         if group.wanted:
@@ -285,14 +300,15 @@ class Placement:
             self._sender.interface.vhid_users.carrier_changed(desired.link.running, group.now())
 
         # We return at the first slow step. That step calls ``reconcile`` again when it has ended.
-        if group.config.mac_address is MacAddress.AUTO:  # The choice replaces Auto in this config.
+        if group.config.mac_address is MacAddress.AUTO:  # The MAC has not been chosen yet.
             self._choose_mac(desired)
             return
         multicasts_here = (
             group.config.peers.mode is PeerMode.MULTICAST
             and desired.link.index == desired.advert_link.index
         )
-        # Our adverts can silence a VRRP router, so from now on silence does not rule one out.
+        # keepalived stops advertising while it receives our adverts. So from now on, the absence of
+        # VRRP adverts does not prove that no router uses the VHID.
         if self._sender.interface and multicasts_here:
             self._sender.interface.vhid_users.set_sending(group.config.vhid, True, group.now())
         # The snapshot may show a device that is half created or about to be deleted.
@@ -351,7 +367,8 @@ class Placement:
         """Continue after ``Device.make``. ``error`` is empty if the device was created."""
         group = self._group
         self._sysctls.clear()
-        # Auto falls back if a retry would be useless, or if the group is already running.
+        # "Auto" falls back to the interface's MAC if a retry would be useless, or if the group is
+        # already running.
         is_auto = self.given.mac_address is MacAddress.AUTO
         if error and is_auto and (self._device.refusal or group.plan):
             self.mac_choice.tested(self._device.refusal or error)
@@ -406,7 +423,7 @@ class Placement:
         if self.given.mac_address is not MacAddress.AUTO or not (interface and group.wanted):
             return
         result = choice.evaluate(group.config, interface.vhid_users, group.now())
-        # If nothing is known against the network, this host may still be unable to use the MAC.
+        # Even if the network allows the virtual MAC, this host may be unable to use it.
         if result.decision is MacDecision.VIRTUAL or result.fallback_reason == UNVERIFIED:
             error = self._virtual_mac_error(group.wanted)
             if error:
@@ -426,7 +443,8 @@ class Placement:
                 return  # This switch is not urgent, so it waits for the end of a takeover.
             group.log(logging.INFO, "answers from the virtual MAC now")
         if result.fallback_reason == UNVERIFIED:
-            # The master may still change its MAC. This member must see that before it preempts.
+            # The master may still change its MAC. This member must see the change before it
+            # preempts.
             group.engine.restraint.patient_until = group.now() + _MAC_SWITCH_S
         choice.current = result
         self.reconcile()
@@ -451,10 +469,7 @@ class Placement:
     # ---- carriers --------------------------------------------------------------------------------
 
     def address_claimed(self, mac: str) -> None:
-        """Handle an ARP or neighbor discovery packet in which another host claims a virtual IP.
-
-        While the advert interface has no carrier, this is the only sign of another master.
-        """
+        """Handle an ARP or neighbor discovery packet from another host that has a virtual IP."""
         self.mac_choice.address_answered(from_virtual_mac=mac == self.given.virtual_mac_address)
         if self._carriers and self._carriers.claimed():
             self._evaluate_links()
@@ -463,7 +478,8 @@ class Placement:
         """Return whether the start has to wait for nftables rules. If so, schedule another check.
 
         A group that closes host ports or NodePorts starts only when the rules for that are in
-        place. But if nftables is blocked for long, serving matters more.
+        place. But if nftables is blocked for long, it starts without them, because serving matters
+        more.
         """
         group = self._group
         config = group.config

@@ -29,13 +29,13 @@ class EventReporter:
 
     def __init__(self, group: GroupState) -> None:
         self.followed = ""
-        """The address of the last master whose adverts this member received as a backup."""
+        """The address of the last master whose adverts this host received as a backup."""
         self._group = group
         self._measurements = group.services.measurements
         self._master_event_limit = TokenBucket(rate_per_s=0.1, burst=10)
 
     def note(self, effect: Effect) -> None:
-        """Count and report one effect of the engine."""
+        """Count and report one effect, which is an output of the election engine."""
         group = self._group
         match effect:
             case StateChanged():
@@ -67,7 +67,7 @@ class EventReporter:
     def packet_received(self) -> None:
         """Report if this backup now follows a different master.
 
-        In a split brain it hears several masters in turn, so this event has a rate limit.
+        In a split brain a backup hears several masters in turn, so this event has a rate limit.
         """
         master = self._group.engine.master
         if master and master.source != self.followed:
@@ -106,7 +106,8 @@ class EventReporter:
     def _predecessor_fields(self) -> dict[str, Any]:
         """Return the event fields that describe the previous master after a takeover.
 
-        They give its address, the age of its last advert, and for how long we have probed its host.
+        The fields are that master's address, the age of its last advert, and for how long we have
+        probed its host.
         """
         engine = self._group.engine
         now = self._group.now()

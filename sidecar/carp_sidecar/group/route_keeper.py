@@ -47,7 +47,7 @@ class RouteKeeper:
         self._record_result(plan, errnos)
 
     def restore(self, plan: RoutePlan, now: float) -> None:
-        """Add the routes again if that is due.
+        """Add the routes again if the refresh interval has passed.
 
         Routes that exist stay unchanged, and cause no netlink notification to other programs.
         """
@@ -55,7 +55,7 @@ class RouteKeeper:
             self.replace(plan)
 
     def replace(self, plan: RoutePlan) -> None:
-        """Add the routes of ``plan`` now. The caller has removed those that are obsolete."""
+        """Add the routes of ``plan`` now. The caller has removed the obsolete routes."""
         now = self._services.loop.time()
         self._refresh_at = now + _REFRESH_S
         self._services.netlink.submit(

@@ -1,8 +1,8 @@
 """Polls the routes that a master would need to answer its clients.
 
 It checks two things: that a route leads to the clients if the group's interface has no address in
-their subnet, and that the host has not lost its default route. ``desired.py`` demotes the member if
-a route is missing.
+their subnet, and that the host has not lost its default route. ``desired.py`` ranks this host lower
+in the election if a route is missing.
 """
 
 __all__ = ["RouteWatch"]
@@ -15,7 +15,11 @@ from carp_sidecar.group.subnet import Subnet
 from carp_sidecar.kernel.main_routes import default_interfaces, destinations_over, lacks_ipv4_route
 
 _SETTLED_S = 60.0
-"""After this time as a backup, the hook of a former master has removed the routes that it added."""
+"""After this time as a backup, a host counts as settled.
+
+If it was master before, the user's hook program has by then removed the routes that it added for
+that role.
+"""
 
 
 class RouteWatch:
@@ -34,8 +38,8 @@ class RouteWatch:
     def look(self) -> None:
         """Poll the routes. Call this every few seconds.
 
-        We do not subscribe to notifications, because the kernel sends them for all routes or none,
-        and a router may have a million.
+        We do not subscribe to notifications, because the kernel sends them for all routes or for
+        none, and a router may have a million routes.
         """
         self._check_default_route()
         group = self._group
@@ -44,8 +48,8 @@ class RouteWatch:
             return
         lost = desired.lost_subnet
         index = desired.link.index
-        # Reading the main table is cheap. Only if that leaves a doubt does the netlink thread dump
-        # the routes of all tables.
+        # Reading the main table is cheap. The netlink thread dumps the routes of all tables only if
+        # the main table does not settle the question.
         is_in_doubt = lost or (desired.needs_route and lacks_ipv4_route(desired.link.name))
         if not is_in_doubt:
             self._set_result(lacks_route=False)
@@ -62,7 +66,7 @@ class RouteWatch:
             is_on_same_interface = group.wanted and group.wanted.link.index == index
             if is_on_same_interface:
                 # After a subnet was lost, we need a route to that subnet. For an interface that
-                # never had a subnet, any route counts.
+                # never had a subnet, any route will do.
                 has_route = any(
                     lost is None or destination.overlaps(lost) for destination in destinations
                 )
@@ -75,9 +79,9 @@ class RouteWatch:
     def _check_default_route(self) -> None:
         """Detect the loss of the default route.
 
-        The kernel drops it when an interface goes down for a moment. We learn where to expect one
-        only at the start and as a settled backup, because a master's default route may have been
-        added for that role.
+        The kernel drops that route when its interface goes down for a moment. We learn which
+        interfaces should have a default route only at the start and as a settled backup, because a
+        master's default route may have been added for that role.
         """
         group = self._group
         engine = group.engine
@@ -103,6 +107,9 @@ class RouteWatch:
 
 
 def _brings_default_route(group: GroupState) -> bool:
-    """Return whether becoming master may add a default route, also through a synced group."""
+    """Return whether becoming master may add a default route.
+
+    Another group that fails over together with this one (``sync_group``) may add it too.
+    """
     config = group.config
     return bool(config.routes or config.network or config.sync_group)

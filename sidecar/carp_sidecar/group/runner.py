@@ -8,7 +8,16 @@ dispatches each effect to the part of this package that implements it.
 After every input, ``_process`` does three things in this order: it carries out the effects, sends
 the queued packets, and arms the group's single timer.
 
-Each input method is wrapped in ``@contained``, so that an exception pauses only this group.
+Each input method is wrapped in ``@contained``, so that the group's circuit breaker catches an
+exception and pauses only this group.
+
+Terms: A *group* is a set of virtual IPs for which several hosts, its *members*, elect a master.
+*Sidecar* is another name for the daemon, ``carp-sidecar``. A *demotion* is a named penalty that
+ranks a member lower in the election. The *guardian* is the daemon's parent process, which cleans up
+if the daemon is killed. A *bow-out* is a master's last advert, which makes a backup take over at
+once. *Parked* addresses are those that an exiting daemon leaves in the kernel for the next one. A
+*foreign router* is a VRRP router or an unrelated CARP host with the group's VHID, and so with its
+virtual MAC.
 """
 
 __all__ = ["FENCE", "SYNC_GROUP", "GroupRunner"]
@@ -58,9 +67,9 @@ _HEALTH_PREFIX = "health/"
 """The demotion for a health check is named with this prefix and the name of the check."""
 _CLOSE_TIMEOUT_S = 2.0
 _POLL_TICKS = 5
-"""Every 3 s, a group polls for changes about which the kernel does not notify us."""
+"""The number of ticks (3 s) between polls for changes about which the kernel does not notify us."""
 _CONFLICT_PROBE_TICKS = range(40, 51)
-"""Every 24 to 30 s, a master probes whether another host answers for its addresses too.
+"""The number of ticks (24 to 30 s) between a master's probes for another host with its addresses.
 
 A host with a misconfigured static address would not announce itself.
 """
@@ -219,19 +228,25 @@ class GroupRunner:
             self.reconfigure(self.placement.given)
 
     def use_generation(self, generation: int) -> None:
-        """Put the configuration's generation into adverts, so that peers can compare it."""
+        """Put the configuration's version number into adverts, so that peers can compare it."""
         if self.engine.strict:
             self.engine.strict.generation = generation
 
     @contained
     def demote(self, name: str, amount: int | None, fitness: Fitness = Fitness.ABLE) -> None:
-        """Set the demotion ``name``. An amount of 0 lifts it, and None leaves the election."""
+        """Set the demotion ``name``. An amount of 0 lifts it, and None leaves the election.
+
+        ``fitness`` says whether the member can still serve clients.
+        """
         self.engine.set_demotion(name, amount, self._now(), fitness)
         self._process()
 
     @contained
     def hand_over(self, successor_id: int, *, force: bool = False) -> None:
-        """Hand the addresses to a member that has prepared. The ID 0 means the best backup."""
+        """Hand the addresses to a member that has run its ``prepare`` program.
+
+        A ``successor_id`` of 0 means the best backup.
+        """
         self.engine.handover(self._now(), successor_id, force=force)
         self._process()
 
@@ -323,7 +338,7 @@ class GroupRunner:
 
     @contained
     def address_claimed(self, mac: str) -> None:
-        """Handle an ARP or neighbor discovery packet that claims one of the addresses for ``mac``.
+        """Handle an ARP or neighbor discovery packet that maps one of the addresses to ``mac``.
 
         The packet may be our own, because some switches reflect frames back to their sender.
         """
@@ -353,7 +368,7 @@ class GroupRunner:
         can_send = (
             index is not None and self.advert_link is not None and self.advert_link.index != index
         )
-        # This reconciles later, when all groups have left the dead sockets.
+        # ``leave`` reconciles only later, when all groups have left the dead sockets.
         self.placement.leave(can_send=can_send)
 
     @contained
@@ -390,7 +405,7 @@ class GroupRunner:
     def fence_changed(self) -> None:
         """Handle the arrival or loss of the fence.
 
-        A group that requires it is excluded without it.
+        A group that requires the fence is out of the election while there is none.
         """
         self._lease.renew_soon()
         lacks_fence = self.config.fence is Fence.REQUIRED and self.fence_problem
@@ -472,6 +487,7 @@ class GroupRunner:
         """Whether this member is a new master that cannot serve, and has never heard another one.
 
         Its switch port may not have forwarded yet when it probed for the addresses at its start.
+        Another host may therefore still have them parked.
         """
         return self.engine.would_yield(self._now()) and self.engine.predecessor is None
 
@@ -514,7 +530,8 @@ class GroupRunner:
     def _notify_sync_group(self) -> None:
         """Notify the sync group if something that it depends on has changed.
 
-        Each notification evaluates all its groups, which would be too costly for every advert.
+        Each notification evaluates all groups of the sync group, which would be too costly for
+        every advert.
         """
         engine = self.engine
         sync_state = (
@@ -561,7 +578,8 @@ class GroupRunner:
             case effects.SuccessorReady():
                 self.succession.ready(effect)
             # The guardian, which cleans up if we are killed, holds pre-signed last adverts
-            # (bow-outs). They contain our identity and demotion, so they must follow both.
+            # (bow-outs). They contain our identity and demotion, so they must be renewed when
+            # either changes.
             case effects.IdentityChanged():
                 self._services.identity_changed(effect.epoch, twin=effect.twin)
                 self.addresses.renew_bow_outs()

@@ -1,7 +1,7 @@
 """Sends the adverts, probes and address announcements of one CARP group.
 
 Announcements are gratuitous ARP for IPv4, and unsolicited neighbor advertisements for IPv6. All
-frames are encoded in advance, so that a takeover does not have to wait for that.
+frames are encoded in advance, so that a takeover does not have to wait for the encoding.
 """
 
 __all__ = ["Sender"]
@@ -28,7 +28,9 @@ from carp_sidecar.packets.templates import (
 class Sender:
     """Sends the adverts, probes and gratuitous ARP of one group.
 
-    Call ``join()`` and ``encode()`` first. Received packets go to ``member`` until ``close()``.
+    Call ``join()`` and ``encode()`` first. Until ``close()``, received packets go to the callbacks
+    of ``member``. Elsewhere in this file, a *member* is a host that takes part in the group's
+    election.
     """
 
     def __init__(self, group: GroupState, member: Member) -> None:
@@ -73,7 +75,10 @@ class Sender:
             raise
 
     def open(self, link: Link, advert_link: Link) -> str:
-        """Like ``join``, but return the error message or "", as earlier releases did."""
+        """Like ``join``, but return the error message, or ``""`` on success.
+
+        This is kept for code that uses the API of earlier releases.
+        """
         try:
             self.join(link, advert_link)
         except CannotListen as error:
@@ -126,7 +131,7 @@ class Sender:
     def _handle_changed_frames(
         self, previous: FrameTemplates, current: FrameTemplates, advert_interface: Interface
     ) -> None:
-        """Update other hosts, which know this member by its previous frames."""
+        """Handle a change of our frames that other hosts have to learn of or adapt to."""
         # A BSD peer expects adverts in each family until its address list is changed too.
         if header := previous.lost_header(current):
             self._lost_family = header, self._group.now() + ROLLOUT_S
@@ -138,7 +143,10 @@ class Sender:
             self.announce_all()
 
     def encode_questions(self, advert_link: Link) -> None:
-        """Like ``encode``, for a member that only sends solicitations and cannot become master."""
+        """Like ``encode``, for a member that cannot become master.
+
+        Such a member sends only solicitations, which ask the other members to reply.
+        """
         self._templates = backup_templates(
             self._group.config, advert_link, self._group.services.netlink.snapshot
         )
@@ -188,8 +196,8 @@ class Sender:
     def bow_outs(self) -> list[tuple[str, bytes]]:
         """Return the bow-outs: pre-signed last adverts that make a backup take over at once.
 
-        The guardian process sends them if this process is killed. Each is either a unicast peer's
-        address with a CARP packet, or "" with a complete multicast frame.
+        Our parent process, the guardian, sends them if this process is killed. Each is either a
+        unicast peer's address with a CARP packet, or ``""`` with a complete multicast frame.
         """
         packets = self._group.engine.presigned_bow_outs(self._group.now())
         peers = self._group.config.peers
@@ -277,8 +285,8 @@ class Sender:
                 )
                 self._send_announcement(frame)
             else:
-                # Unicast adverts do not show from which MAC the successor serves. But it sends its
-                # reply to our probe to all nodes, and so the clients learn the MAC.
+                # Unicast adverts do not show from which MAC the successor serves. But the successor
+                # multicasts its reply to our probe to all nodes, and so the clients learn the MAC.
                 self.interface.prober.ask_address(address)
 
     def count_as_new(self, addresses: Iterable[str]) -> None:

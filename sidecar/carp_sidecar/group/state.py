@@ -26,20 +26,25 @@ _log = logging.getLogger(__package__)
 class GroupState:
     """The shared state of one group.
 
-    Only ``Placement`` assigns ``config``, ``wanted``, ``plan``.
+    Only ``Placement``, which reconciles the host, assigns ``config``, ``wanted`` and ``plan``.
     """
 
     services: HostServices
+    """What all groups of the daemon share, such as the event loop and netlink."""
     engine: Engine
+    """The state machine of the election."""
     ownership: Ownership
+    """The state machine that decides when the virtual IPs are added and removed."""
     breaker: Breaker
+    """Catches unexpected exceptions, and pauses the group after each."""
     process: Callable[[], None]
     """Carries out what ``engine`` and ``ownership`` have decided.
 
-    Call it after each input to them, but not while an effect is being carried out.
+    Call it after each input to either of them, but not while one of their decisions is being
+    carried out.
     """
     config: GroupConfig
-    """The configuration in effect, with the MAC that the sidecar has chosen."""
+    """The configuration in effect, with the MAC that the daemon has chosen."""
     wanted: DesiredState | None = None
     """The desired state of the host. It is None while the group has no interface."""
     plan: AddressPlan | None = None
@@ -51,5 +56,5 @@ class GroupState:
         return self.services.loop.time()
 
     def log(self, level: int, sentence: str) -> None:
-        """Log a message with the name of the group."""
+        """Log the message ``sentence`` with the name of the group."""
         log_event(_log, level, sentence, group=self.config.name)

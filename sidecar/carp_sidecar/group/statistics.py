@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 _RECENT_S = 60.0
+"""How long the status shows an interfering host after it was last seen."""
 
 
 class Sighting(NamedTuple):
@@ -17,6 +18,7 @@ class Sighting(NamedTuple):
     """
 
     host: str
+    """The IP address or the MAC of the host."""
     since: float
     """When the host was first seen, as Unix time."""
     seen_at: float

@@ -1,8 +1,9 @@
 """Detects that an interface has lost the subnet in which a group ran, as when a DHCP lease ends.
 
-An interface without an address may be intended, because a hook or the prefix of a virtual IP can
-provide the routes. The configuration does not tell the two cases apart, but the history does. So
-the daemon remembers the subnet of each group, also across a restart. This module does no IO.
+An interface without an address may be intended, because the user's hook program or the prefix of a
+virtual IP can provide the routes. The configuration does not tell the two cases apart, but the
+interface's history does. So the daemon remembers the subnet of each group, also across a restart.
+This module does no IO.
 """
 
 __all__ = ["Subnet", "lost_subnet", "own_networks", "usual_subnets"]
@@ -35,8 +36,8 @@ def usual_subnets(
     """Return, for each address family, the subnet through which the host last reached the clients.
 
     ``own`` are the subnets that the interface has now, and ``remembered`` is the previous result.
-    ``ran_without`` means that the group has been running without any subnet. It then does not come
-    to depend on an unrelated subnet that is added later.
+    ``ran_without`` means that the group has been running without any subnet. If an unrelated subnet
+    is added later, such a group must not start to depend on it.
     """
     first_addresses = {address.version: address for address in reversed(config.addresses)}
     subnets = (
@@ -72,7 +73,8 @@ def _usual_subnet(
 def lost_subnet(config: GroupConfig, own: list[Subnet], usual: Sequence[Subnet]) -> Subnet | None:
     """Return the first of the ``usual`` subnets that is not among the current ones in ``own``.
 
-    A group that configures its own subnet and default route needs none, so it loses none.
+    A group that configures its own subnet and default route does not need a subnet of the host, so
+    the result for it is None.
     """
     has_default_route = any(route.to.prefixlen == 0 for route in config.routes)
     if config.network or (config.subnets and has_default_route):

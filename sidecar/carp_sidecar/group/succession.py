@@ -1,8 +1,8 @@
-"""Finds the successor for a planned handover, and waits until it has prepared.
+"""Finds the successor (the next master) for a planned handover, and waits until it is ready.
 
 Backups send nothing on their own. So before a handover the master solicits replies from them, which
-tell it who is there and who can serve. If the group has a ``prepare`` program, the master then asks
-the successor to run it.
+show which members (hosts of the group) are there and which of them can serve. If the group has a
+``prepare`` program, the master then asks the successor to run it.
 """
 
 __all__ = ["Succession"]
@@ -17,28 +17,32 @@ from carp_protocol.strict import Peer
 from carp_sidecar.group.state import GroupState
 
 _SOLICITATIONS = 8
-"""A master solicits a named member four times a second for 2 s.
+"""How often a master solicits a particular member: four times a second for 2 s.
 
-The Kubernetes agent, which may have requested the handover, waits 5 s for the result.
+The agent (kubecarp's program on each Kubernetes node) may have requested the handover, and waits 5
+s for the result.
 """
 _SOLICITATIONS_FOR_ANY = 2
-"""If any member will do, the master waits 0.5 s for one that can serve.
+"""How often a master solicits if any member that can serve will do. That takes 0.5 s.
 
-If it misses a reply, the election corrects the result.
+If the master misses a reply, the election corrects the result.
 """
 _POLLS_PER_SOLICITATION = 25
 _POLL_S = 0.01
 _NO_ADDRESS = ("0.0.0.0", "::")
 _GRACE_S = 1.0
 _STOP_S = 8.0
-"""The time for the rest of a shutdown after ``prepare``, before the guardian kills the daemon."""
+"""The time for the rest of a shutdown after ``prepare``.
+
+After it, the guardian (our parent process) kills the daemon.
+"""
 
 
 class Succession:
     """The master's view of its possible successors in one group.
 
-    Members are identified by their sender ID. They are known only in authentication mode Strict,
-    because plain CARP has no solicitations.
+    Members are identified by their sender ID. They are known only in the authentication mode
+    ``Strict``, kubecarp's own extension of CARP, because plain CARP has no solicitations.
     """
 
     def __init__(self, group: GroupState) -> None:
@@ -48,15 +52,16 @@ class Succession:
     async def call_backups(self, wanted_id: Callable[[], int | None]) -> None:
         """Solicit replies from the backups, until the member ``wanted_id()`` replies or time is up.
 
-        A master that started after its backups does not know them, and what it knows of them may be
-        out of date.
+        A master that started after its backups does not know them yet, and what any master knows of
+        its backups may be out of date.
         """
         await self._solicit(_SOLICITATIONS, lambda peer: peer.sender_id == wanted_id())
 
     async def obstacle(self, successor_id: int) -> str:
         """Return a message that says why the group must not move to this member, or "" if it may.
 
-        The ID 0 means any member. In that case the move is also allowed if no member replies.
+        A ``successor_id`` of 0 means any member. In that case the move is also allowed if no member
+        replies.
         """
         group = self._group
         began = group.now()
@@ -72,7 +77,8 @@ class Succession:
                 lambda peer: is_candidate(peer) and not self._handover_error(peer),
             )
         errors = [self._handover_error(peer) for peer in self._peers() if is_candidate(peer)]
-        # A member that was named must reply, or some other backup would take over in its place.
+        # A member that the caller has chosen must reply, or some other backup would take over in
+        # its place.
         if successor_id and not errors and group.engine.state is State.MASTER:
             return "that member does not answer, or is out of the election"
         return " and ".join(errors) if all(errors) else ""
@@ -88,9 +94,9 @@ class Succession:
         return any(map(is_able, self._peers()))
 
     def _handover_error(self, peer: Peer) -> str:
-        own = self._group.engine.demotions.fitness
+        own_fitness = self._group.engine.demotions.fitness
         return handover_error(
-            own,
+            own_fitness,
             peer.fitness,
             peer.demotion,
             _display_name(peer),
@@ -137,7 +143,7 @@ class Succession:
         """Ask the successor to run its ``prepare`` program, and wait for the result.
 
         This returns at once if the group has no such program. Pass ``demotion`` if this host will
-        not leave, but will be demoted to that amount.
+        not leave, but will be demoted (ranked lower) by that amount in total.
         """
         group = self._group
         prepared = self._prepared

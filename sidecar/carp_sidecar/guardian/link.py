@@ -2,7 +2,7 @@
 
 The guardian is the parent process that removes the virtual IPs if the daemon is killed (see
 ``supervisor``). This module keeps the guardian's cleanup instructions up to date, and notices when
-the guardian itself dies.
+the guardian itself dies. ``Connection.orders`` is the shared memory that holds those instructions.
 """
 
 __all__ = ["GuardianLink"]
@@ -50,13 +50,13 @@ class GuardianLink:
     def set_tables(self, transaction: bytes) -> None:
         """Set the netfilter transaction that removes our nftables tables.
 
-        The guardian sends it last.
+        The guardian sends it after it has removed the addresses.
         """
         self._tables = transaction
         self._write_soon()
 
     def set_hook(self, group: str, pid: int) -> None:
-        """Record the process ID of a group's running hook, so that the guardian can kill it.
+        """Record the process ID of a group's running hook program, for the guardian to kill.
 
         A ``pid`` of 0 means that the hook has exited.
         """

@@ -1,7 +1,8 @@
 """The guardian: the main process of ``carp-sidecar run``, which supervises the daemon.
 
-The guardian forks the daemon (the "sidecar") and sleeps while that is alive. If the sidecar is
-killed, the guardian does the following for each group of which this host was master:
+The guardian forks the daemon (the "sidecar") and sleeps while the sidecar is alive. If the sidecar
+is killed, the guardian does the following for each CARP group (set of virtual IPs) of which this
+host was master:
 
 1. It sends the group's bow-out, an advert that makes a backup take over at once. The sidecar has
    signed that advert in advance.
@@ -34,9 +35,9 @@ from collections.abc import Iterable, Sequence
 SUCCESSOR_LIMIT_S = 0.4
 """How long the addresses stay if no successor announces them.
 
-A demoted backup needs up to 0.26 s to take over. This value equals ``timing.HANDOVER_LIMIT_S`` of
-carp_protocol, and ``LINGER_S`` equals ``ownership.YIELDING_S``. They are repeated here so that the
-guardian need not import those modules.
+A backup with a penalty (a demotion) needs up to 0.26 s to take over. This value equals
+``timing.HANDOVER_LIMIT_S`` of carp_protocol, and ``LINGER_S`` equals ``ownership.YIELDING_S``. They
+are repeated here so that the guardian need not import those modules.
 """
 LINGER_S = 0.04
 """How long the addresses stay after a successor has announced the last of them.
@@ -52,13 +53,13 @@ back to it.
 STOP_LIMIT_S = 8
 """Seconds after SIGTERM at which a sidecar that is still running is killed.
 
-The sidecar can extend this while it waits for a successor to prepare, or for its hooks. Container
-runtimes kill everything after 10 s.
+The sidecar can extend this while it waits for a successor to prepare, or for its hooks (the user's
+programs). Container runtimes kill everything after 10 s.
 """
 FIRST_RESTART_DELAY_S = 0.1
 """The delay before the sidecar is restarted. It doubles with each further restart."""
 MAX_RESTART_DELAY_S = 10.0
-"""The longest such delay. A sidecar that has run for this long resets the delay."""
+"""The longest restart delay. A sidecar that has run for this long resets the delay."""
 BUFFER_SIZE = 16 << 20
 """The size in bytes of each buffer of ``CleanupStore``.
 
@@ -100,10 +101,11 @@ class Cleanup:
     - ``interface`` is the index of the interface on which the addresses are announced.
     - ``advert_interface`` is the index of the interface for adverts, which may be the same.
     - ``bow_outs`` are the last adverts, signed in advance. Each is either the address of a unicast
-      peer with a CARP packet, or "" with a complete Ethernet frame. If there are none, another host
-      is already serving, and the addresses are removed at once.
+      peer with a CARP packet, or ``""`` with a complete Ethernet frame. If there are none, another
+      host is already serving, and the addresses are removed at once.
     - ``handover`` is the packet mark and the IP packet that make the fence (our nftables rules)
-      stop answering ARP, which the successor does from then on. It is None without a fence.
+      suppress this host's ARP replies, so that only the successor answers. It is None without a
+      fence.
     - ``addresses`` are the group's virtual IPs as bytes. The guardian waits until a successor has
       announced all of them.
     - ``drop`` holds the netlink requests that remove the addresses.
@@ -142,7 +144,10 @@ class Cleanup:
         self.encoded = marshal.dumps(
             (interface, advert_interface, tuple(bow_outs), handover, tuple(addresses), drop, rest)
         )
-        """Encoded only once, because the whole store is rewritten whenever any group changes."""
+        """These fields as bytes.
+
+        They are encoded only once, because the whole store is rewritten whenever any group changes.
+        """
 
 
 class CleanupStore:
@@ -178,8 +183,8 @@ class CleanupStore:
 
     def stop_allowed_s(self) -> int:
         """Return the seconds that are left of that extension, rounded up."""
-        left_s = _DEADLINE.unpack(self._memory[-_DEADLINE.size :])[0] - time.monotonic()
-        return int(left_s) + 1 if left_s > 0 else 0
+        remaining_s = _DEADLINE.unpack(self._memory[-_DEADLINE.size :])[0] - time.monotonic()
+        return int(remaining_s) + 1 if remaining_s > 0 else 0
 
     def read(self) -> tuple[list[Cleanup], bytes, Sequence[int]]:
         """Return the arguments of the last ``write``, or empty ones if the memory is corrupt."""
@@ -342,8 +347,8 @@ class _Sidecar:
         self._send(signal.SIGTERM)
 
     def _kill(self, *_: object) -> None:
-        if left_s := self._store.stop_allowed_s():
-            signal.alarm(left_s)
+        if remaining_s := self._store.stop_allowed_s():
+            signal.alarm(remaining_s)
             return
         _log("the sidecar did not end in time, so it is killed")
         self._send(signal.SIGKILL)
@@ -363,8 +368,8 @@ class _Sidecar:
 def _clean_up(cleanups: list[Cleanup], tables: bytes, hooks: Sequence[int]) -> int:
     """Carry out the sidecar's instructions. Return the number of groups that had addresses.
 
-    Hooks that are still running are killed. Otherwise they could report an old state after a hook
-    of the next sidecar has reported the new one.
+    Hooks that are still running are killed. Otherwise such a hook could report an old state after a
+    hook of the next sidecar has reported the new one.
     """
     try:
         if cleanups:

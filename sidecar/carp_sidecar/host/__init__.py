@@ -1,5 +1,6 @@
 """The resources that all CARP groups of a host share.
 
-These are the open interfaces, the nftables fence, the state file, and what the daemon knows about
-other programs on the host and other routers on its networks.
+These are the open interfaces, the fence (nftables rules that silence a master whose daemon hangs),
+the state file, and what the daemon knows about other programs on the host and other routers on its
+networks.
 """

@@ -3,22 +3,23 @@
 Once a minute, Calico's default address detection walks the interfaces from last to first, and takes
 the first global address of each family. It ignores all flags of interfaces and addresses. Our
 macvlans come after the NIC, and Linux lists a new IPv6 address before older ones, so Calico would
-find a virtual IP whether or not the group uses a virtual MAC. Calico skips some interface names,
-but none that a firewall rule for ``carp*`` would also match.
+find a virtual IP whether or not the group uses a virtual MAC. Calico skips interfaces with certain
+names. But our macvlans cannot have such a name, because users' firewall rules match them as
+``carp*``.
 
 So a node with Calico gets a *decoy interface*. It comes after all other interfaces, and has copies
-of the addresses that Calico would find without us. It carries no traffic: it stays down, so its
-addresses stay tentative, and the kernel neither routes to them nor sends from them. IPv4 has no
+of the addresses that Calico would find without kubecarp. It carries no traffic: it stays down, so
+its addresses stay tentative, and the kernel neither routes to them nor sends from them. IPv4 has no
 tentative addresses, and a real copy would attract the multicast of programs that select an
 interface by its address. So the decoy has 192.0.2.1/24 as ::ffff:192.0.2.1/120, which is the same
 address to a Go program such as Calico.
 
 The decoy is a macvlan with our interface alias. So every release of kubecarp ignores its addresses,
-and removes it if a killed sidecar has left it behind.
+and removes it if a killed sidecar (kubecarp's daemon) has left it behind.
 
 An IPv4 virtual IP on the NIC itself needs no decoy, as long as it comes after the node's own
 address. A DHCP client may remove the node's address and add it again. The master then restores the
-order, which also works on a host without IPv6.
+order of the addresses, which also works on a host without IPv6.
 """
 
 __all__ = ["DecoyInterface", "vips_before_node_address", "virtual_mac_error"]
@@ -58,26 +59,29 @@ _SKIPPED = re.compile(
 _INDICES = range(0xFFFFFF, 0xFF0000, -0x100)
 """The interface indices for a decoy. Each sidecar on a host takes one.
 
-They come last in either order: new kernels list interfaces by index, and older ones by the lowest
-byte of the index.
+These indices come last in both sort orders: new kernels list interfaces by index, and older kernels
+by the lowest byte of the index.
 """
 _FELIX_CHAIN = "cali-PREROUTING"
 """Every node with Calico has this chain in the ``raw`` table of iptables."""
 _REMEDY = "set Calico's address detection to kubernetes-internal-ip"
 _CHECK_S = 1.0
 _SCAN_S = 5.0
-"""This is frequent enough, because Calico first repeats its detection 60 s after its start."""
+"""The interval of the scan for Calico.
+
+This is frequent enough, because Calico first repeats its detection 60 s after its start.
+"""
 _RENEW_S = 60.0
 _LIFETIME_S = 600
-"""The lifetime of the copies.
+"""The lifetime of the decoy's addresses.
 
 They must outlive the virtual IPs of a killed sidecar, but then expire, because the node may get a
 different address.
 """
 _FORGET_S = 3600.0
-"""A booting node can become master before Calico starts.
+"""How long the state file remembers Calico after it was last seen.
 
-So the state file remembers Calico until it has been absent for this long.
+We have to remember it, because a booting node can become master before Calico starts.
 """
 
 PlacedGroups = Iterable[tuple[GroupConfig, Link | None]]
@@ -90,7 +94,7 @@ class _Scan(NamedTuple):
     has_rules: bool
     """Whether the firewall has Calico's rules.
 
-    On a node without pods and without encapsulation, they are its only trace.
+    On a node without pods and without encapsulation, these rules are the only sign of Calico.
     """
     positions: Mapping[int, int]
     """The position of each link in the kernel's list, by index.
@@ -164,7 +168,7 @@ class DecoyInterface:
     def _check(self) -> None:
         """Create, update or remove the decoy.
 
-        Each call takes one step; the next sees its result.
+        Each call takes one step, and the next call sees the result.
         """
         self.check_after(_CHECK_S)
         if self._is_waiting or self._loop.time() < self._retry_at:
@@ -194,7 +198,7 @@ class DecoyInterface:
             self._run(partial(macvlan.make_decoy, self._index, parent, self._alias))
 
     def _scan_if_due(self, links: Links) -> None:
-        """Start a scan for the facts that are in doubt.
+        """Start a scan for the facts that the snapshot ``links`` does not show.
 
         It runs in a thread, because other programs can make its requests wait.
         """
@@ -215,8 +219,8 @@ class DecoyInterface:
     def _warn_without_ipv6(self) -> None:
         """Warn about the groups that are not safe without a decoy.
 
-        Auto has then chosen the interface's MAC, which protects an IPv4 address but no IPv6
-        address.
+        Without IPv6, ``mac_address = "Auto"`` chooses the interface's MAC. That hides an IPv4
+        address from Calico, but not an IPv6 address.
         """
         groups = [
             group
@@ -314,7 +318,7 @@ def _has_calico_rules() -> bool:
 def _has_calico_devices(links: Links) -> bool:
     """Look for Calico's interfaces.
 
-    Any host with ipip has tunl0, but Calico gives it an address.
+    Any host with ipip has tunl0, so tunl0 is a sign of Calico only if it has an address.
     """
     tunnel = links.named("tunl0")
     if tunnel and any(links.addresses(tunnel.index)):

@@ -1,16 +1,20 @@
 """The fence: nftables rules that silence a master whose daemon hangs, before a backup takes over.
 
-The kernel of such a host would keep answering for the virtual IPs. So the rules drop a group's
-packets unless the group has a *lease*, which expires in the kernel and which each advert renews.
-``kernel/nft.py`` encodes the rules and explains them. This module installs them, renews the leases,
-and restores the rules if another program removes them.
+Without the fence, the kernel of that host would keep answering for the virtual IPs. So the rules
+drop a group's packets unless the group has a *lease*, which expires in the kernel and which each
+advert renews. ``kernel/nft.py`` encodes the rules and explains them. This module installs them,
+renews the leases, and restores the rules if another program removes them.
 
 The nftables tables are written only when the groups' configuration changes, because a write can be
 delayed for seconds by other programs. A takeover, a handover or a renewal only sends a packet to
-the loopback interface, where a rule sees it and updates the lease.
+the loopback interface, where a rule sees it and updates the lease. The packet's mark (``SO_MARK``)
+is the number of the lease.
 
 The fence fails open. Without nftables, the addresses of a master that hangs stay until their
 lifetime ends, and groups that require a fence do not become master.
+
+Terms: The *guardian* is the daemon's parent process, which cleans up if the daemon is killed.
+*Parked* addresses are those that an exiting daemon leaves in the kernel for the next one.
 """
 
 __all__ = ["Fence"]
@@ -56,11 +60,16 @@ _ATTEMPTS = 20
 A single failure may mean that another program has just removed them.
 """
 _ARRIVAL_S = 0.1
-"""A busy kernel may process a packet on the loopback interface some milliseconds after it was sent.
+"""How long we wait for a renewal packet to take effect.
+
+A busy kernel may process a packet on the loopback interface some milliseconds after it was sent.
 """
 _CLOSE_TIMEOUT_S = 3.0
 _FIRST_CANARY = 1 << 31
-"""Each lease has a number. The numbers from this one up belong to no group."""
+"""The lowest lease number for a canary, a dummy lease that shows whether our tables are installed.
+
+The leases of groups have lower numbers.
+"""
 _SEND_BUFFER = 1 << 22  # bytes: 255 groups of 32 addresses
 _READ_SIZE = 1 << 16
 
@@ -148,8 +157,8 @@ class Fence:
     async def close(self, *, keep_tables: bool = False) -> None:
         """Remove the tables, unless another program blocks nftables for too long.
 
-        Pass ``keep_tables`` if addresses were parked (see ``park``), because they still need
-        theirs.
+        Pass ``keep_tables`` if addresses were parked (see ``park``), because parked addresses still
+        need their rules.
         """
         if self._task and self._loopback:
             self._loopback.close()
@@ -241,7 +250,7 @@ class Fence:
             await self._remove_old_tables()
             names = frozenset(self._groups)
             problem = await self._write()
-            # Only add, because more groups may follow after a start.
+            # Remove no exemptions yet, because after a start more groups may still register.
             await self._exempt_from_host_ports(self._groups.values(), only_add=True)
             self._last_attempted = names
             is_installed = await self._is_installed()
@@ -272,8 +281,8 @@ class Fence:
     ) -> None:
         """Keep the hostPorts of pods from answering at the addresses of groups with closed ports.
 
-        We warn only at the second failure, because one may be a race with a program that removes
-        the chain. If nftables is missing altogether, ``problem`` already says so.
+        We warn only at the second failure, because a single failure may be a race with a program
+        that removes the chain. If nftables is missing altogether, ``problem`` already says so.
         """
         closed = [address for group in groups if group.closed for address in group.addresses]
         try:
@@ -305,8 +314,8 @@ class Fence:
     async def _remove_old_tables(self) -> None:
         """Remove the tables of the first release, if there are any.
 
-        If its master was killed, they drop the ARP replies for its addresses. They can also come
-        back when an administrator restores a saved rule set.
+        If a master of that release was killed, its tables still drop the ARP replies for its
+        addresses. The tables can also come back when an administrator restores a saved rule set.
         """
         if await self._exchange(self._tables.find_old):
             return
@@ -359,10 +368,10 @@ class Fence:
         sent = self._send(self._canary, OPEN)
         if await self._is_installed() or await self._is_installed(_ARRIVAL_S):
             return None
-        await self._exchange(self._tables.remove)  # Without renewals, they silence every master.
+        await self._exchange(self._tables.remove)  # Unrenewed tables would silence masters.
         if sent and attempts > 1:  # Another program may have removed the tables just then.
             problem = await self._write(attempts - 1)
-            if not problem:  # Packets do reach the tables, so that was the cause.
+            if not problem:  # Packets do reach the tables, so another program did remove them.
                 self._count_removal()
             return problem
         return "packets on the loopback interface do not reach nftables rules"
@@ -407,10 +416,10 @@ def _exchange(requests: Sequence[bytes]) -> int:
     The kernel has queued all replies by the time ``sendto`` returns.
 
     We open a new socket each time. The kernel can close such a socket only between the transactions
-    of other programs. If it were open when this process is killed, the process would wait for that
-    with its other files still open.
+    of other programs. If the socket were open when this process is killed, the dying process would
+    wait for those transactions with its other files still open.
     """
-    answers: list[int] = []
+    error_codes: list[int] = []
     try:
         with socket.socket(
             socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, _NETLINK_NETFILTER
@@ -421,7 +430,7 @@ def _exchange(requests: Sequence[bytes]) -> int:
                 kernel.sendto(request, (0, 0))
             with contextlib.suppress(BlockingIOError):
                 while True:
-                    answers += errnos(kernel.recv(_READ_SIZE, socket.MSG_DONTWAIT))
+                    error_codes += errnos(kernel.recv(_READ_SIZE, socket.MSG_DONTWAIT))
     except OSError as error:
         return error.errno or errno.EIO
-    return next((code for code in answers if code), 0 if answers else errno.EPROTO)
+    return next((code for code in error_codes if code), 0 if error_codes else errno.EPROTO)

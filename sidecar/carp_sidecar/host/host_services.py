@@ -30,6 +30,7 @@ class HostServices:
     """When the daemon started, as the time of the event loop."""
     timers: Timers
     idle_queue: IdleQueue
+    """Runs low-priority work in small steps, so that adverts stay on time."""
     netlink: Netlink
     guardian: GuardianLink
     """The connection to the parent process, which cleans up if the daemon is killed."""
@@ -37,9 +38,11 @@ class HostServices:
     """The nftables rules that silence a master that hangs."""
     measurements: Measurements
     rejected: RejectedPackets
+    """Logs rejected packets with a rate limit."""
     arp_sysctls: ArpSysctls
     state_dir: str
     store: StateStore
+    """The state that survives a restart."""
     open_interface: Callable[[Link], Interface]
     """Returns the shared sockets of an interface, and opens them if necessary."""
     close_interface: Callable[[Interface], None]
@@ -49,7 +52,11 @@ class HostServices:
     report: Callable[[GroupConfig, dict[str, Any]], None]
     """Publishes an event of a group."""
     identity_changed: Callable[..., None]
-    """Saves a new epoch. The keyword ``twin`` says that another member has our sender ID."""
+    """Saves a new epoch, the restart count in our signed packets.
+
+    The keyword ``twin`` says that another host has our sender ID.
+    """
     sync: Callable[[str], None]
     """Reports a change in a group of the named sync group, whose groups fail over together."""
     servers: ServerInspector = field(default_factory=ServerInspector)
+    """Finds servers and firewall rules on this host that a virtual MAC would break."""

@@ -2,7 +2,12 @@
 
 ``Interface`` dispatches each received frame to the group that it concerns: an advert by its VHID,
 and an ARP or neighbor discovery packet by its address. It also sends the probes that check whether
-a master's host is alive, and runs the test of virtual MACs, once for all its groups.
+a master's host is alive, and tests, once for all its groups, whether the network carries virtual
+MACs.
+
+Terms: In this file, a ``Member`` is a local group that uses the interface. A host *claims* an
+address by announcing it or answering for it with ARP or neighbor discovery. A *foreign router* is a
+VRRP router or an unrelated CARP host with the group's VHID, and so with its virtual MAC.
 """
 
 __all__ = ["Interface", "Member"]
@@ -148,8 +153,9 @@ class Interface:
     def test_virtual_mac(self, own: str, done: Callable[[str], None]) -> None:
         """Test whether the network carries virtual MACs. ``own`` is the interface's IPv4 address.
 
-        ``done`` receives the reason why it does not, or "" if it does. All groups share one test,
-        which is repeated only if it found no other member to test with.
+        ``done`` receives the reason why the network does not carry them, or ``""`` if it does. All
+        groups share one test, which is repeated only if it found no other kubecarp host to test
+        with.
         """
         if self._mac_test is None or (
             self._mac_test.done() and self._mac_test.result() == NO_OTHER_MEMBER
@@ -202,7 +208,7 @@ class Interface:
             member.learn_of_death(dead)
 
     def use_responder(self, responder: Responder) -> None:
-        """Probe other sidecars at the port of this responder from now on."""
+        """Probe other daemons at the UDP port of ``responder``, which answers their probes here."""
         self._responder = responder
         self.prober.port = responder.port
         self.questions_changed()

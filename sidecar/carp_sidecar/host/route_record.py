@@ -1,9 +1,10 @@
 """Records on disk which routes and policy rules the daemon may have added to the kernel.
 
-If the daemon and its guardian process are killed together, nothing removes those routes, and the
-next daemon has to. It cannot recognize them in the kernel, which does not show who added a route:
-other sidecars use the same protocol number, and so does keepalived 2.0. So we keep a file with the
-netlink requests that remove them.
+If the daemon and its guardian (the parent process that cleans up after it) are killed together,
+nothing removes those routes, and the next daemon has to. The next daemon cannot recognize them in
+the kernel, which does not show who added a route: other kubecarp daemons use the same protocol
+number, and so does keepalived 2.0. So we keep a file with the netlink requests that remove our
+routes.
 """
 
 __all__ = ["RouteRecord"]
@@ -40,7 +41,7 @@ class RouteRecord:
         self._is_write_scheduled = False
 
     def take_left(self) -> list[bytes]:
-        """Return the requests that the previous run has left. The caller has to send them."""
+        """Return the removal requests left by the previous run. The caller has to send them."""
         leftovers = self._leftovers
         self._leftovers = []
         if leftovers:

@@ -3,22 +3,23 @@
 If there are any, a group with ``mac_address = "Auto"`` keeps the MAC of its interface.
 
 The cause is that a request to a virtual MAC arrives on a macvlan device, and not on the interface
-itself. Most TCP servers do not notice. But these things do:
+itself. Most TCP servers are not affected, but the following are:
 
 - A UDP server that listens on all addresses asks the kernel for the interface of each request.
   OpenVPN then replies through the macvlan, which has no route to a router. WireGuard replies from
   the host's own address instead, and dnsmasq ignores an interface that its configuration does not
-  name. The kernel does not show which servers behave like this, so we count them all.
+  name. The kernel does not show which servers behave like this, so any such server rules out the
+  virtual MAC.
 - A server that is bound to the interface gets no request at all.
 - Some servers open one socket for each address of a named interface, as dnsmasq does with
   ``bind-dynamic``. They never see an address on the macvlan. On a backup, the only sign of such a
-  server is its socket on the interface's own address, so we count every UDP server there. We do not
-  count TCP servers there, because most hosts have one that is meant for that address alone, such as
-  sshd or etcd.
+  server is its socket on the interface's own address, so every UDP server on that address rules out
+  the virtual MAC. TCP servers on it do not, because most hosts have one that is meant for that
+  address alone, such as sshd or etcd.
 - Firewall rules and policy rules that name the interface do not match the macvlan. Whether such a
-  rule accepts, drops or redirects, the host would treat clients differently, so we count them all.
-  The exception is a table that names the macvlan too, which was written with the virtual MAC in
-  mind.
+  rule accepts, drops or redirects, the host would treat clients differently, so any such rule rules
+  out the virtual MAC. The exception is a table that names the macvlan too, which was written with
+  the virtual MAC in mind.
 - A virtual MAC needs ``arp_ignore`` on the interface. The interface then stops answering ARP for
   addresses on the loopback or on a dummy device.
 """
@@ -40,8 +41,9 @@ from carp_sidecar.kernel.sysctls import read_sysctl
 
 _POLL_S = 3.0
 _REMEMBERED_S = 600.0
-"""A server or a rule still counts for this long after it is gone, so that restarting it does not
-change the MAC twice.
+"""How long we remember a server or a rule after it is gone.
+
+Otherwise, restarting it would change the MAC twice.
 """
 _READ_LIMIT = 1 << 16
 """How many bytes of each socket list in /proc we read. That is about 400 sockets."""
@@ -61,19 +63,25 @@ _INFRASTRUCTURE_PORTS = {
     9112,
     9114,
 }
-"""No client uses these UDP ports at a virtual IP: DHCP clients, service discovery, the tunnels of
-pod networks, and our own ports.
+"""UDP ports that no client uses at a virtual IP.
+
+They belong to DHCP clients, service discovery, the tunnels of
+pod networks, and kubecarp itself.
 """
 _COMMON_PORTS = {111, 123, 162, 514}
-"""Many hosts have these servers, which work with a virtual MAC. rpcbind and NTP reply according to
+"""The ports of common UDP servers that work with a virtual MAC.
+
+rpcbind and NTP reply according to
 the routing table, and SNMP traps and syslog get no reply.
 """
 _HARMLESS_PORTS = frozenset(_INFRASTRUCTURE_PORTS | _COMMON_PORTS)
 _VPN_KINDS = ("wireguard", "tun", "ovpn", "ovpn-dco")
 """The link kinds of VPNs, whose servers often use a port in the ephemeral range."""
 _KUBERNETES_DUMMIES = ("kube-ipvs0", "kube-dummy-if", "nodelocaldns")
-"""These devices have the same Service addresses on every node, so nothing should answer ARP for
-them.
+"""The dummy devices of Kubernetes.
+
+They have the same Service addresses on every node, so nothing should answer ARP for those
+addresses.
 """
 _STRICT = 1  # a value of rp_filter
 
@@ -134,10 +142,10 @@ class ServerInspector:
                 f"one of the group's rules names {link.name}, "
                 "so it would not match the device of a virtual MAC"
             )
-        missing_now = self._rules_that_miss(config, link, routed)
-        if title := self._remember(("rules", config.name, link.index), missing_now, now):
+        current_title = self._rules_that_miss(config, link, routed)
+        if rule_set_title := self._remember(("rules", config.name, link.index), current_title, now):
             return (
-                f"{title} names {link.name} but not the device of a virtual MAC (carp*), "
+                f"{rule_set_title} names {link.name} but not the device of a virtual MAC (carp*), "
                 "as seen in the last ten minutes"
             )
         return ""
@@ -221,7 +229,7 @@ class ServerInspector:
         self._udp_servers = [
             server for server in _read_udp_servers() if server.port not in ignored_ports
         ]
-        # A server that is gone is not cleared here, because it counts for a while longer.
+        # A server that is gone is not cleared here, because we remember it for a while.
         if server := self._first_udp_server(links):
             self._server = server
             self._server_seen_at = now

@@ -1,8 +1,9 @@
 """The state file, which holds what the daemon has to remember across a restart.
 
-That is this member's identity, manual demotions, and what the daemon has learned about the host
-(see ``State``). It is one small JSON file. A thread writes it, so that no election waits for a
-disk. If the file cannot be read or written, the daemon logs that and continues.
+It holds this host's identity in signed packets, manual demotions (election penalties that a user
+has set), and what the daemon has learned about the host (see ``State``). It is one small JSON file.
+A thread writes it, so that no election waits for a disk. If the file cannot be read or written, the
+daemon logs the error and continues.
 
 The file has had four formats. Each release ignores the fields that it does not know, so the file
 stays readable after a rollback.
@@ -40,7 +41,7 @@ from carp_sidecar.host.route_record import RouteRecord
 _log = logging.getLogger("carp_sidecar.state_file")
 
 _MAX_BYTES = 1_048_576
-"""For comparison, 255 groups with demotions need less than 64 KiB."""
+"""The size limit of the file. For comparison, 255 groups with demotions need less than 64 KiB."""
 _EPOCH_LIMIT = 2**32 - 1
 _MAX_DEMOTION = 254
 """The largest amount that ``carp-sidecar demote`` accepts."""
@@ -64,9 +65,12 @@ class State:
     epoch: int
     """Grows whenever the packet counters restart, so that peers can recognize replayed packets."""
     demotions: dict[str, int | None] = field(default_factory=dict)
-    """By group, the amount that ``carp-sidecar demote`` has set. None is out of the election."""
+    """By group, the amount that ``carp-sidecar demote`` has set.
+
+    None means no part in elections.
+    """
     virtual_macs: dict[str, str] = field(default_factory=dict)
-    """By group with ``mac_address`` Auto, the interface on which it has used the virtual MAC."""
+    """For each group with ``mac_address = "Auto"``, the interface where it used the virtual MAC."""
     old_metrics_port: bool = False
     """Whether this host was installed with the default metrics port of the first release."""
     calico: bool = False
@@ -84,7 +88,7 @@ class State:
     def begin_epoch(self) -> None:
         """Start a new epoch. Call this whenever packet counters restart from zero.
 
-        Otherwise an old packet of this member would look like one from a cloned machine.
+        Otherwise one of this host's earlier packets would look like a packet from a cloned machine.
         """
         self.epoch = min(self.epoch + 1, _EPOCH_LIMIT)
 
@@ -232,11 +236,11 @@ def _decode(document: dict[str, Any]) -> State:
         raise ValueError("defaults")
 
     subnets: dict[str, tuple[str, ...]] = {}
-    for group, (interface, *kept) in document["subnets"].items():
+    for group, (interface, *subnet_texts) in document["subnets"].items():
         # An invalid subnet should fail here, and not when its group starts.
-        networks = [str(ip_network(network)) for network in kept]
+        networks = [str(ip_network(network)) for network in subnet_texts]
         subnets[group] = str(interface), *networks
-    # Older formats lack it, and ``_migrate`` does not add it.
+    # Older formats lack ``calico``, and ``_migrate`` does not add it.
     calico = document.get("calico") is True
     parked = tuple(map(str, document["parked"]))
     return State(
@@ -299,7 +303,7 @@ class StateStore:
         return f"this is in force, but a restart may forget it: {problem}" if problem else None
 
     def learn_identity(self, epoch: int, *, twin: bool) -> None:
-        """Save a later ``epoch`` that other members remember for this host.
+        """Save ``epoch`` if it is later than ours. Other members remember it for this host.
 
         If ``twin`` is true, another member has our sender ID, so we pick a new one.
         """
@@ -340,9 +344,12 @@ class StateStore:
         }
 
     def forget_named_macs(self, config: SidecarConfig) -> None:
-        """Forget the virtual MACs of groups that no longer use Auto. The caller has to ``save``.
+        """Forget the virtual MACs of groups that no longer use ``"Auto"``.
 
-        Such a group then tests the network again if it returns to Auto.
+        The caller has to ``save``.
+
+        If such a group returns to ``"Auto"``, it tests again whether the network carries virtual
+        MACs.
         """
         for group in config.groups:
             if group.mac_address is not MacAddress.AUTO:

@@ -15,10 +15,10 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import NamedTuple, Self
 
 _WELL_KNOWN_PORTS = frozenset({1194, 1701, 1812, 1813, 3478, 4500, 5060, 8443})
-"""OpenVPN, L2TP, RADIUS, STUN, IPsec, SIP and QUIC.
+"""The server ports of OpenVPN, L2TP, RADIUS, STUN, IPsec, SIP and QUIC.
 
-We count these as servers even within the ephemeral range, because many hosts widen that range down
-to 1024 without reserving the ports of their servers.
+We treat sockets on these ports as servers even within the ephemeral range, because many hosts widen
+that range down to 1024 without reserving the ports of their servers.
 """
 
 
@@ -62,7 +62,7 @@ def udp_servers(table: str, client_ports: ClientPorts) -> Iterator[UdpServer]:
 
 
 def _parse_address(digits: str) -> IPv4Address | IPv6Address:
-    """The kernel prints an address as 32-bit words in the byte order of the host."""
+    """Parse an address, which the kernel prints as 32-bit words in the host's byte order."""
     words = struct.iter_unpack("!I", bytes.fromhex(digits))
     address = ip_address(b"".join(struct.pack("=I", word) for (word,) in words))
     if isinstance(address, IPv6Address) and address.ipv4_mapped:

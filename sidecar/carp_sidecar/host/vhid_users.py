@@ -9,7 +9,7 @@ A keepalived master restarts its advert timer for every packet with its VRID, ev
 rejects. So while a faster CARP group uses the same ID, keepalived serves its address but advertises
 only once, when it becomes master. During that time, silence does not prove that there is no router.
 
-This module does no IO and reads no clock.
+A *member* is a host that has our group's key. This module does no IO and reads no clock.
 """
 
 __all__ = ["LISTEN_S", "VhidUser", "VhidUsers"]
@@ -23,7 +23,7 @@ from carp_common.frames import GROUP_IPV4, HOP_LIMIT, ReceivedAdvert
 from carp_protocol.packet import BOW_OUT, HEADER_LENGTH, looks_like_vrrp_untrusted
 
 LISTEN_S = 1.5
-"""How long we listen before we trust the silence.
+"""How long we listen before we conclude that no foreign router uses a VHID.
 
 VRRP advertises every second by default, and carp(4) every 1.4 s with the usual advskew of 100.
 """
@@ -71,7 +71,10 @@ class VhidUsers:
         self.listens_until: float | None = None
         """When every router with a usual interval will have advertised. None without a carrier."""
         self._listens_until_by_vhid: dict[int, float] = {}
-        """A later time than that for each VHID with CARP multicast, which may silence a router."""
+        """Overrides ``listens_until`` with a later time for VHIDs with CARP multicast.
+
+        Such multicast may silence a keepalived router, as explained above.
+        """
         self._own_vhids: set[int] = set()
         """The VHIDs that a group on this host has used.
 
@@ -86,7 +89,7 @@ class VhidUsers:
         """
 
     def carrier_changed(self, has_carrier: bool, now: float) -> None:
-        """Start or reset the listening period, which counts only while there is a carrier."""
+        """Start or reset the listening period, which runs only while there is a carrier."""
         if not has_carrier:
             self.listens_until = None
         elif self.listens_until is None:
@@ -94,7 +97,7 @@ class VhidUsers:
             self._listens_until_by_vhid.clear()
 
     def listened_at(self, vhid: int) -> float:
-        """Return the time by which we will have heard any router with this VHID."""
+        """Return the time, possibly in the future, by which any router with this VHID is heard."""
         if self.listens_until is None:
             return math.inf
         return self._listens_until_by_vhid.get(vhid, self.listens_until)
@@ -113,7 +116,7 @@ class VhidUsers:
     ) -> bool:
         """Record an advert, and return whether its sender is a new user of a virtual MAC.
 
-        ``is_signed`` belongs to our group with this VHID, if we have one.
+        ``is_signed`` checks signatures with the keys of our group with this VHID, if we have one.
         """
         protocol = _protocol_untrusted(advert)
         if not protocol:

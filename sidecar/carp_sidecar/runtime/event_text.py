@@ -2,6 +2,11 @@
 
 An event, or "change", is a JSON object of the control socket's change stream. Its field ``event``
 gives its type.
+
+Terms: A *group* is a set of virtual IPs for which several hosts, its *members*, elect a master.
+*Sidecar* is another name for the daemon, ``carp-sidecar``. A *demotion* is a named penalty that
+ranks a member lower in the election. A master *bows out* with a last advert that makes a backup
+take over at once.
 """
 
 __all__ = ["WARNING_EVENTS", "describe_change", "describe_reason"]
@@ -76,7 +81,7 @@ def describe_change(change: Mapping[str, Any]) -> str:
             interfaces = "; ".join(map(_describe_interface, change["interfaces"]))
             return f"this host has {interfaces or 'no interface with a subnet'}"
         case other:
-            # ``watch`` may be older than the running daemon, which then has more event types.
+            # The running daemon may be newer than ``watch``, and have more event types.
             return str(other)
 
 

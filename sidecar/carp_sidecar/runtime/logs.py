@@ -134,8 +134,9 @@ def configure(log_format: str, level: str, *, stream: TextIO | None = None) -> B
 
 
 _QUIET_REASONS = frozenset({"unverified", "echo", "vrrp"})
-"""Packets are rejected for these reasons in a healthy network too, so they are logged only at debug
-level.
+"""The reasons for rejecting a packet that occur in a healthy network too.
+
+Such packets are logged only at debug level.
 """
 
 

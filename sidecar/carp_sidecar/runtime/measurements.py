@@ -15,13 +15,15 @@ kernel, and sending the first gratuitous ARP.
 """
 
 _LATENESS_BUCKETS_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5)
-"""These span the usual advertisement intervals.
+"""The bucket bounds for timer lateness, which span the usual advertisement intervals.
 
-At the shortest, 10 ms, a master steps down if it is 30 ms late.
+At the shortest interval, 10 ms, a master steps down if it is 30 ms late.
 """
 _TAKEOVER_BUCKETS_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0)
-"""One netlink request takes about 1 ms, and hundreds of groups that take over together wait for
-each other.
+"""The bucket bounds for the duration of takeovers.
+
+The lowest buckets cover a single netlink request, which takes about 1 ms. The highest cover
+hundreds of groups that take over together and wait for each other.
 """
 
 
@@ -57,7 +59,7 @@ class Histogram:
 
 @dataclass(slots=True)
 class Measurements:
-    """All histograms of the daemon. Other threads than the event loop's must use a ``copy()``."""
+    """All histograms of the daemon. Threads other than the event loop's must use a ``copy()``."""
 
     loop_lateness: Histogram = field(default_factory=lambda: Histogram(_LATENESS_BUCKETS_S))
     takeover: dict[str, Histogram] = field(default_factory=dict)

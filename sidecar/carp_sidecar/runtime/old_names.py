@@ -1,6 +1,8 @@
 """The names that earlier releases used in the status document and in metrics.
 
-Users' scripts and dashboards may still read these names, so the daemon provides both.
+Users' scripts and dashboards may still read these names, so the daemon provides both the old and
+the current names. The *fence*, formerly the "gate", is the mechanism that silences a master whose
+daemon hangs.
 """
 
 __all__ = ["FIRST_METRICS_ADDRESS", "OLD_METRICS", "current_fence_name", "with_old_fields"]
@@ -22,5 +24,5 @@ def with_old_fields(status: dict[str, Any]) -> dict[str, Any]:
 
 
 def current_fence_name(active_fence: str) -> str:
-    """Translate a group's ``fence.active``, as a daemon of any release reports it."""
+    """Return the current name for a ``fence.active`` value from a daemon of any release."""
     return _OLD_FENCES.get(active_fence, active_fence)

@@ -1,7 +1,8 @@
 """Shares folders and the control socket with the Kubernetes agent, which runs as another user.
 
-Both processes are members of one Unix group, and the files are given to that group. This needs no
-capability, because the owner of a file may give it to any group that the owner is in.
+The agent is the program in the daemon's pod that writes its configuration. Both processes are
+members of one Unix group, and the files are given to that group. This needs no capability, because
+the owner of a file may give it to any group that the owner is in.
 """
 
 __all__ = ["CannotShare", "give_to_group", "share_folder"]

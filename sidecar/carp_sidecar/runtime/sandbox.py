@@ -1,8 +1,8 @@
 """A model of the file system restrictions that the systemd unit puts on the daemon.
 
-Hooks and health checks inherit these restrictions. ``carp-sidecar check`` and the import of
-keepalived.conf use the model to warn about files that the service could not read or write. This
-module does no IO.
+The user's hook programs and health checks inherit these restrictions. ``carp-sidecar check`` and
+the import of keepalived.conf use the model to warn about files that the service could not read or
+write. This module does no IO.
 """
 
 __all__ = [
@@ -65,7 +65,7 @@ class Sandbox:
     writable: tuple[str, ...] = (_SHARED_MEMORY,)
     """The exceptions to ``read_only``.
 
-    Each applies only if it exists and is below the read-only folder.
+    An exception applies only if its path exists and is below the read-only folder.
     """
     made: frozenset[str] = _DEFAULT_DIRECTORIES
     """The folders that systemd creates or mounts at startup. They are writable too."""
@@ -157,8 +157,8 @@ def _expand_home(line: str) -> str:
 def paths_in(words: Iterable[str]) -> list[str]:
     """Return the absolute paths that occur in the arguments of a command, normalized."""
     expanded = [
-        _expand_home(word) if _SHELL_OPTION.fullmatch(before) else word
-        for before, word in pairwise(["", *words])
+        _expand_home(word) if _SHELL_OPTION.fullmatch(previous_word) else word
+        for previous_word, word in pairwise(["", *words])
     ]
     return [
         posixpath.normpath("/" + path.lstrip("/"))

@@ -22,17 +22,22 @@ _MESSAGE_LENGTH = 200
 _KILL_TIMEOUT_S = 1.0
 """How long we wait for a killed program to exit.
 
-It never does if it hangs in the kernel, for example on a disk or a file server that is gone.
+A program never exits if it hangs in the kernel, for example on a disk or a file server that is
+gone.
 """
 _NOT_INHERITED = frozenset(
     {"NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC", "LISTEN_FDS", "LISTEN_PID", "LISTEN_FDNAMES"}
 )
-"""With these variables, systemd would mistake the child for the sidecar."""
+"""The environment variables that a child does not inherit.
+
+With them, systemd would mistake the child for the daemon.
+"""
 _LAUNCHER = ("/bin/sh", "-c", 'exec "$@"', "sh")
 """The shell through which every program is started.
 
-Python blocks until the kernel has loaded the executable, which never happens if its file server is
-gone. So we start a shell, which then executes the program. That way only the child blocks.
+Python blocks until the kernel has loaded the executable, which takes forever if the executable is
+on a file server that is gone. So we start a shell, which then executes the program. That way only
+the child blocks.
 """
 
 _stuck_processes: dict[tuple[str, ...], asyncio.subprocess.Process] = {}

@@ -39,7 +39,7 @@ from typing import Protocol, TypeVar
 _T = TypeVar("_T")
 
 _SLICE_S = 0.001
-"""After this time, no further step begins in the current loop iteration.
+"""The length of a time slice. After it, no further step begins in the current loop iteration.
 
 For comparison, a quarter of the shortest advertisement interval is 2.5 ms.
 """
@@ -48,12 +48,13 @@ URGENT_SLICE_S = 0.008
 _SLICE_BY_URGENCY_S = (0.02, URGENT_SLICE_S, _SLICE_S)
 """The slice for each ``Urgency``.
 
-Adverts get most of a busy loop, but not all of it, because a member that starts waits only 50 ms
+Adverts get most of a busy loop, but not all of it, because a group that starts waits only 50 ms
 for the master's reply.
 """
 _ITERATION_TIMEOUT_S = 1.0
-"""A loop that completes no iteration in this time hangs or has ended, so ``in_slices`` stops
-waiting for it.
+"""How long ``in_slices`` waits for an iteration of the loop.
+
+A loop that takes longer hangs or has stopped.
 """
 
 
@@ -78,7 +79,7 @@ class Urgency(IntEnum):
     """The priority of a deadline. Among those that are due, the lowest value runs first."""
 
     ADVERT = 0
-    """The deadlines of a master. If they are late, its addresses move."""
+    """The deadlines of a master. If they are missed, another host takes over."""
     ELECTION = 1
     """The deadlines of a backup."""
     REPETITION = 2
@@ -177,7 +178,7 @@ class IdleQueue:
     def call(self, function: Callable[[], object]) -> None:
         """Queue ``function``, unless it is already queued.
 
-        So a burst of calls causes no backlog.
+        A burst of calls with the same function therefore causes no backlog.
         """
         self._waiting[function] = None
         if not self._is_working:
@@ -228,9 +229,9 @@ def in_slices(
 
     Call this from the worker thread. A thread alone does not protect the event loop: the loop
     releases the GIL with each packet that it sends, and on a busy host it takes milliseconds to get
-    it back. Library code such as a parser cannot be divided into steps. So we pause the thread from
-    a trace function, which Python calls before each function call. That makes ``function`` a few
-    times slower.
+    the GIL back. Library code such as a parser cannot be divided into steps. So we pause the thread
+    from a trace function, which Python calls before each function call. That makes ``function`` a
+    few times slower.
     """
     loop_has_run = threading.Lock()
     loop_has_run.acquire()
