@@ -39,10 +39,14 @@ def reference() -> str:
     lines = [
         "# Kubernetes API",
         "",
-        "Group `kubecarp.io`, version `v1alpha1`. `kubectl explain carp.spec` also shows the "
-        "[old names](../../CHANGELOG.md#old-names).",
-        "Selectors and conditions have the usual fields of Kubernetes. "
-        "CarpNode is internal, and `kubectl explain carpnode` describes it.",
+        (
+            "Group `kubecarp.io`, version `v1alpha1`. `kubectl explain carp.spec` also shows the "
+            "[old names](../../CHANGELOG.md#old-names)."
+        ),
+        (
+            "Selectors and conditions have the usual fields of Kubernetes. "
+            "CarpNode is internal, and `kubectl explain carpnode` describes it."
+        ),
     ]
     for crd in CRDS:
         names = crd["spec"]["names"]

@@ -18,6 +18,7 @@ _SECTIONS = {
 
 
 def with_settings(page):
+    """Return the configuration reference with its tables of settings generated again."""
     for heading, table in _SECTIONS.items():
         start = page.index(_HEAD, page.index(heading)) + len(_HEAD)
         page = page[:start] + "\n".join(_rows(table, "", page)) + page[page.index("\n\n", start) :]
@@ -31,7 +32,8 @@ def _rows(table, prefix, page):
         if isinstance(setting.kind, Table) and setting.kind not in _SECTIONS.values():
             yield from _rows(setting.kind, f"{setting.key}.", page)
             continue
-        key, section = f"`{prefix}{setting.key}`", prefix.rstrip(".") or setting.key
+        key = f"`{prefix}{setting.key}`"
+        section = prefix.rstrip(".") or setting.key
         if f"### {section}\n" in page:
             key = f"[{key}](#{section})"
         meaning = re.split(r"(?<=\.) ", setting.meaning)[0]

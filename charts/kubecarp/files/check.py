@@ -59,8 +59,10 @@ def refused_groups() -> list[str]:
     code, message = try_group("nonsense")
     if code != 422:
         return [
-            f"the API server takes an address that is none ({code} {message}): "
-            "are the CRDs those of this version?"
+            (
+                f"the API server takes an address that is none ({code} {message}): "
+                "are the CRDs those of this version?"
+            )
         ]
     return []
 
