@@ -88,7 +88,8 @@ class AddressAllocator:
 
     def is_taken(self, address: Address) -> bool:
         """Return whether the address is assigned or reserved."""
-        return address in self.users or address in self.reserved or address in self.kept
+        is_reserved = address in self.reserved or address in self.pools.for_api
+        return address in self.users or is_reserved or address in self.kept
 
     def is_free(self, address: Address) -> bool:
         """Return whether any Service could get the address, whatever its ports are."""
@@ -122,6 +123,12 @@ class AddressAllocator:
         if description := self.reserved.get(address):
             return AddressProblem(
                 ServiceReason.ADDRESS_TAKEN, f"{address} is {description}; ask for another address"
+            )
+        api_service = self.pools.for_api.get(address)
+        if api_service not in (None, service.key) and address not in self.users:
+            return AddressProblem(
+                ServiceReason.ADDRESS_TAKEN,
+                f"{address} is the address of the control plane; ask for another address",
             )
         pool = self.pools.owner(address)
         if pool is None:

@@ -5,7 +5,7 @@ plane's address to a Service would cut off the API server. The exception is a Se
 the API server is reached, which has to keep its address.
 """
 
-__all__ = ["closed_addresses"]
+__all__ = ["closed_addresses", "requests_for_api"]
 
 from collections.abc import Iterable
 
@@ -15,19 +15,34 @@ from carp_operator.api.service import Service
 
 from .service_pools import Address
 
+_KUBERNETES = "default/kubernetes"
+
 
 def closed_addresses(
     control_plane: ControlPlane, services: Iterable[Service]
 ) -> frozenset[Address]:
     """Return the control plane's addresses, except those of Services that expose the API."""
-    closed = set(control_plane.addresses)
-    for service in services:
-        is_kubernetes = service.key == "default/kubernetes"
-        if not (is_kubernetes or ("TCP", control_plane.port) in service.ports):
-            continue
-        closed.difference_update(service.addresses)
-        # A Service that exposes the API may also request the address, but only if it is an
-        # administrator's. The administrator must be able to recreate that Service.
-        if is_kubernetes or service.namespace == "kube-system":
-            closed.difference_update(read_addresses(service.requests))
-    return frozenset(closed)
+    exposing = [service for service in services if _exposes_api(control_plane, service)]
+    assigned = {address for service in exposing for address in service.addresses}
+    return control_plane.addresses.difference(assigned, requests_for_api(control_plane, exposing))
+
+
+def requests_for_api(
+    control_plane: ControlPlane, services: Iterable[Service]
+) -> dict[Address, str]:
+    """Return the control plane's addresses that are requested for the API, each with its Service.
+
+    Only an administrator's Service may make such a request. The administrator must be able to
+    recreate that Service.
+    """
+    return {
+        address: service.key
+        for service in services
+        if service.key == _KUBERNETES or service.namespace == "kube-system"
+        if _exposes_api(control_plane, service)
+        for address in control_plane.addresses.intersection(read_addresses(service.requests))
+    }
+
+
+def _exposes_api(control_plane: ControlPlane, service: Service) -> bool:
+    return service.key == _KUBERNETES or ("TCP", control_plane.port) in service.ports

@@ -42,6 +42,8 @@ class Pools:
     withdrawn: frozenset[Address] = frozenset()
     """The addresses that certainly belong to the control plane. Such an address is taken away from
     its Service and from the Service's CarpGroup."""
+    for_api: Mapping[Address, str] = field(default_factory=dict)
+    """The addresses of the control plane that only one Service may get, with its namespace/name."""
 
     def __post_init__(self) -> None:
         self.pools = sorted(self.pools, key=lambda pool: (pool.created, pool.uid, pool.name))

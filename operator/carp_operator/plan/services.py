@@ -34,7 +34,7 @@ from .pool_status import pool_statuses
 from .service_addresses import Address, AddressProblem, Assignment, Pools, assign
 from .service_backoff import ServiceWriteBackoff, StatusWrite
 from .service_checks import ServiceChecks
-from .service_control_plane import closed_addresses
+from .service_control_plane import closed_addresses, requests_for_api
 from .service_feasibility import FeasibilityCheck
 from .service_groups import Layout, PlannedGroup, PoolPlacement, endpoint_port_of, place_addresses
 from .service_ownership import own_addresses, own_groups
@@ -307,6 +307,7 @@ class ServicePlanner:
             host_ports=_open_host_ports(world, generated.values()),
             control_plane=closed,
             withdrawn=withdrawn,
+            for_api=requests_for_api(world.control_plane, world.services.values()),
         )
 
     def _remember_addresses(self, assignments: Mapping[str, Assignment]) -> None:

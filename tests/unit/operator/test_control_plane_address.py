@@ -115,6 +115,23 @@ def test_an_administrator_can_create_a_service_for_the_api(cluster):
     assert [write.spec["addresses"] for write in cluster.plan_services().groups] == [[ADDRESS]]
 
 
+@pytest.mark.parametrize(
+    "shop, api, receivers",
+    [({}, {"loadBalancerClass": "kube-vip.io/kube-vip-class"}, []), (ASKS, {}, ["kube-system/api"])],
+    ids=["another load balancer serves the API", "an older Service asks for the address too"],
+)
+def test_the_request_of_an_administrator_frees_it_for_no_other_service(cluster, shop, api, receivers):
+    cluster.cache.world.control_plane = PUBLISHED
+    cluster.service("shop", annotations=shop)
+    cluster.rest()
+    cluster.now += 60
+    cluster.put(Kind.NAMESPACE, {"metadata": {"name": "kube-system"}})
+    spec = {"type": "LoadBalancer", "loadBalancerIP": ADDRESS, "ports": [{"port": 6443}]} | api
+    cluster.put(Kind.SERVICE, {"metadata": {"name": "api", "namespace": "kube-system"}, "spec": spec})
+    cluster.work()
+    assert [write.service.key for write in cluster.plan_services().services if write.addresses] == receivers
+
+
 class Api:
     """Has ``cluster-info`` with this server, or refuses it."""
 
