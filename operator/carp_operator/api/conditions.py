@@ -12,7 +12,8 @@ from typing import Any
 from .reasons import ConditionType, PoolReason, Reason
 
 _MAX_MESSAGE_BYTES = 1024
-"""Messages are also used in Events, and events.k8s.io/v1 rejects longer ones."""
+"""The limit for a condition's message. Messages are also used in Events, and events.k8s.io/v1
+rejects longer ones."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,7 +22,7 @@ class Condition:
 
     type: ConditionType
     status: bool | None
-    """None stands for the status Unknown."""
+    """None stands for the status ``Unknown``."""
     reason: Reason | PoolReason
     message: str
 
@@ -41,7 +42,7 @@ def find_condition(status: Mapping[str, Any], kind: ConditionType) -> Mapping[st
 def merge_conditions(
     before: Iterable[Mapping[str, Any]], now: Iterable[Condition], *, generation: int, time: str
 ) -> list[dict[str, Any]]:
-    """Serialize the conditions ``now``. Unchanged ones keep their timestamps from ``before``."""
+    """Serialize the new conditions, ``now``. Unchanged ones keep their times from ``before``."""
     previous = {entry.get("type"): entry for entry in before}
     merged = []
     for condition in now:

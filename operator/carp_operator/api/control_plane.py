@@ -1,6 +1,6 @@
 """Describes the address of the Kubernetes control plane, whichever program serves it.
 
-No Service may get that address, but no single object names it on every distribution. kubeadm
+No Service may get that address, but no single object contains it on every distribution. kubeadm
 publishes it in the ConfigMap ``cluster-info``, and on every distribution it has to be in the
 certificate of the API server.
 """
@@ -16,7 +16,8 @@ from urllib.parse import urlsplit
 
 _HTTPS_PORT = 443
 _SERVER = re.compile(r"""\bserver"?: *["']?(https://[^\s"',}]+)""")
-"""Finds the server in the ConfigMap, which has a kubeconfig with one cluster as YAML or JSON."""
+"""Matches the server URL in ``cluster-info``, which holds a kubeconfig with one cluster as YAML or
+JSON."""
 
 
 class ApiEndpoint(NamedTuple):
@@ -31,7 +32,7 @@ class ApiEndpoint(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ControlPlane:
-    """The addresses that no pool hands out, because the control plane has them or may have them."""
+    """The addresses that belong, or may belong, to the control plane. No pool hands them out."""
 
     address: IPv4Address | IPv6Address | None = None
     """The address in ``cluster-info``. A Service that has it must give it up."""
@@ -42,7 +43,7 @@ class ControlPlane:
 
     @property
     def addresses(self) -> frozenset[IPv4Address | IPv6Address]:
-        """The certain address and the likely ones."""
+        """The address in ``cluster-info``, together with the ``likely`` addresses."""
         return self.likely | {self.address} if self.address else self.likely
 
 
@@ -56,6 +57,6 @@ def parse_endpoint(url: str) -> ApiEndpoint | None:
 
 
 def read_cluster_info(body: Mapping[str, Any]) -> ApiEndpoint | None:
-    """Return the endpoint in the ConfigMap ``cluster-info``, or None if it names none."""
+    """Return the endpoint in the ConfigMap ``cluster-info``, or None if there is none."""
     server = _SERVER.search((body.get("data") or {}).get("kubeconfig", ""))
     return parse_endpoint(server[1]) if server else None

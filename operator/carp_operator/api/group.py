@@ -2,7 +2,10 @@
 
 A CarpGroup is a set of virtual IP addresses that one node, the master, serves at a time. Users
 write such groups, and the operator generates more of them for LoadBalancer Services. The API server
-has already validated the object against the schema. Any remaining error raises BadObject.
+has already validated the object against the schema. Any remaining error raises ``BadObject``.
+
+A VHID is the number that identifies a CARP group on its network. In a *handover*, the master passes
+its addresses to another node at a user's request.
 """
 
 __all__ = [
@@ -55,7 +58,8 @@ after an outage of the API server."""
 _MAX_ID_LENGTH = 63
 _MAX_NAME_LENGTH = 253
 _OUR_MANAGERS = {FIELD_MANAGER, "OpenAPI-Generator"}
-"""An early release (09c477a) created groups with its client library's name as the field manager."""
+"""The field managers that identify the operator. An early release (09c477a) created groups with its
+client library's name as the field manager."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -89,7 +93,7 @@ class HandoverRequest:
     at: float
     """The Unix time in the request."""
     was_new: bool = False
-    """True if that time was recent when the annotation was written, by the API server's clock."""
+    """True if ``at`` was recent when the annotation was written, by the API server's clock."""
     force: bool = False
     """True if the handover may go to a member that cannot serve."""
 
@@ -107,7 +111,7 @@ class ServiceGroupInfo:
     """The addresses that several nodes should serve at once."""
     is_certain: bool = True
     """False if the group has only the labels of an early release, and somebody other than the
-    operator wrote them. It is then either a user's copy or restored from a backup."""
+    operator wrote them. The group is then either a user's copy or restored from a backup."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -125,13 +129,13 @@ class CarpGroup:
     config: GroupConfig
     """The configuration that all members run, except for the VHID, the keys and the peers."""
     problems: tuple[str, ...] = ()
-    """The errors for which the CARP daemon would reject that configuration."""
+    """The errors for which the CARP daemon would reject ``config``."""
     notices: tuple[str, ...] = ()
     """A message for each old field name in the object, with its replacement."""
     node_selector: Selector = Selector()
     priorities: Mapping[str, int] = field(default_factory=dict)
     secret: str | None = None
-    """The name of the user's Secret with the key. None if the operator generates the key."""
+    """The name of the user-supplied Secret with the key. None if the operator generates the key."""
     peer_mode: PeerMode = PeerMode.MULTICAST
     hand_over_on_cordon: bool = True
     rotate_key: str = ""
@@ -158,7 +162,7 @@ class CarpGroup:
 
     @property
     def is_ours(self) -> bool:
-        """Whether the operator has certainly generated the group."""
+        """Whether the operator generated the group for Services, and it cannot be a user's copy."""
         return self.made is not None and self.made.is_certain
 
     @property
@@ -262,14 +266,15 @@ def _managed_metadata(manager: Mapping[str, Any], field_name: str) -> Mapping[st
 
 
 def _describe_error(error: Exception) -> str:
-    """A ValueError has a readable message, but other errors make sense only with their type."""
+    """Format an exception. Except for a ValueError, the message is clear only with the type."""
     return str(error) if isinstance(error, ValueError) else f"{type(error).__name__}: {error}"
 
 
 def unreadable_group(body: Mapping[str, Any], why: str) -> CarpGroup:
-    """Build a placeholder for a group whose spec ``read_group`` has rejected with ``why``.
+    """Build a placeholder for a group whose spec ``read_group`` has rejected.
 
-    It has enough information to leave the running version alone and to report the error.
+    ``why`` is the error message. The placeholder has enough information to leave the running
+    version alone and to report the error.
     """
     metadata = body["metadata"]
     spec = body.get("spec")
@@ -309,20 +314,20 @@ def _read_handover(
     """Parse the handover annotations. They are free text, so an invalid request is ignored."""
     text = annotations.get(HANDOVER_ANNOTATION, "")
     if old_request := read_old_handover(text):
-        identity, to, time = old_request
+        request_id, to, time = old_request
     else:
         # The time also serves as the ID of the request.
-        identity = text
+        request_id = text
         time = text
         to = annotations.get(HANDOVER_TO_ANNOTATION) or ""
     at = parse_time(time)
-    if at is None or not identity or not identity.isprintable():
+    if at is None or not request_id or not request_id.isprintable():
         return None
     written = _written_at(managers)
     is_new = written is not None and abs(written - at) < HANDOVER_TTL_S
     force = annotations.get(HANDOVER_FORCE_ANNOTATION) == text
     return HandoverRequest(
-        id=identity[:_MAX_ID_LENGTH],
+        id=request_id[:_MAX_ID_LENGTH],
         to=storable_text(to, _MAX_NAME_LENGTH),
         at=at,
         was_new=is_new,

@@ -1,7 +1,10 @@
 """The CustomResourceDefinition of CarpGroup.
 
-Users read its descriptions in ``kubectl explain`` and in the generated reference. The fields that
-the configuration file of the CARP daemon has too come from ``carp_protocol.config_table``.
+Users read its descriptions in ``kubectl explain`` and in the generated reference. Fields that also
+exist in the configuration file of the CARP daemon come from ``carp_protocol.config_table``.
+
+A VHID is the number that identifies a CARP group on its network. Validation rules are written in
+CEL, the expression language of Kubernetes.
 """
 
 __all__ = ["CONDITIONS", "FENCE_RULE", "GROUP_FIELDS", "group_crd"]
@@ -32,7 +35,8 @@ from .schema import (
 from .settings_schema import fields_of, old_field
 
 MAX_LISTED_MEMBERS = 64
-"""Further members are only counted in the status, so that a large group stays a small object."""
+"""How many members the status lists. Further members are only counted, so that a large group stays
+a small object."""
 
 _IP = "(isIP({0}) ? ip({0}) : cidr({0}).ip())".format
 """Builds a CEL expression for the address in a string that may have a prefix length."""
@@ -115,15 +119,15 @@ def _settings() -> dict[str, Schema]:
 
 
 def _complete_network(fields: dict[str, Schema]) -> None:
-    to = "self.split(' via ')[0]"
+    destination = "self.split(' via ')[0]"
     via = "self.split(' via ')[1]"
     fields["subnets"]["items"][RULES] = [
         rule("isCIDR(self)", "not a subnet; write it with its prefix length, as 198.51.100.0/24")
     ]
     fields["routes"]["items"][RULES] = [
         rule(
-            f"self.split(' via ').size() == 2 && (self.startsWith('default via ') || isCIDR({to}) "
-            f"|| isIP({to})) && isIP({via})",
+            f"self.split(' via ').size() == 2 && (self.startsWith('default via ') || "
+            f"isCIDR({destination}) || isIP({destination})) && isIP({via})",
             "not a route; write default via 198.51.100.1, or 10.9.0.0/16 via 198.51.100.1",
         )
     ]
@@ -168,8 +172,8 @@ def _complete_health_check(check: Schema) -> None:
             rule("duration(self) <= duration('1h')", "give a duration of at most 1h")
         ]
     fields["onFailure"] = text(
-        "What happens when the check fails. With Demote, any healthy member takes over, and if "
-        "none is healthy, the best one keeps the addresses. With Exclude, the member leaves the "
+        "What happens when the check fails. With `Demote`, any healthy member takes over, and if "
+        "none is healthy, the best one keeps the addresses. With `Exclude`, the member leaves the "
         "election, even if no node has the addresses then.",
         longest=7,
         enum=["Demote", "Exclude"],
@@ -184,13 +188,15 @@ def _complete_health_check(check: Schema) -> None:
     ]
 
 
+# The *fence* is a set of nftables rules that silences a master whose CARP daemon hangs. This rule
+# applies to both CarpGroup and CarpPool.
 FENCE_RULE = rule(
     "self.fence != 'Required' || !has(self.advertisementInterval) || "
     "duration(self.advertisementInterval) >= duration('50ms')",
     "fence: Required needs an advertisementInterval of at least 50ms; lengthen it, or write Auto",
 )
 _SPEC = record(
-    "The desired state. Only addresses is required.",
+    "The desired state. Only `addresses` is required.",
     {
         **_settings(),
         "interface": _INTERFACE,
@@ -201,8 +207,8 @@ _SPEC = record(
         ),
         "priorities": _PRIORITIES,
         "onCordon": text(
-            "What a master does when its node is cordoned or drained. With HandOver, it passes "
-            "its addresses to another member without loss. With Keep, it keeps them.",
+            "What a master does when its node is cordoned or drained. With `HandOver`, it passes "
+            "its addresses to another member without loss. With `Keep`, it keeps them.",
             longest=8,
             enum=["HandOver", "Keep"],
             default="HandOver",
@@ -246,7 +252,7 @@ GROUP_FIELDS = {name: _SPEC["properties"][name] for name in _POOL_FIELDS}
 """The fields that a CarpPool can set for the groups that are generated from it."""
 GROUP_FIELDS["hostPorts"] = GROUP_FIELDS["hostPorts"] | {"default": "Closed"}
 GROUP_FIELDS["healthChecks"] = GROUP_FIELDS["healthChecks"] | {
-    "maxItems": GROUP_FIELDS["healthChecks"]["maxItems"] - 1,  # The operator adds one.
+    "maxItems": GROUP_FIELDS["healthChecks"]["maxItems"] - 1,  # The operator adds a check.
     RULES: [
         rule(
             f"self.all(check, !(check.name in ['{ENDPOINT_CHECK}', '{KUBE_PROXY_CHECK}']))",
@@ -269,8 +275,8 @@ _MEMBER = record(
         "priority": integer("The member's priority. The highest one wins.", 0, 255),
         "advskew": integer(old_field("priority (255 - advskew)"), 0, 255),
         "fitness": text(
-            "Failing if its health checks fail, Unreachable if clients cannot reach its host, or "
-            "Recovering. Absent if the member is healthy.",
+            "`Failing` if its health checks fail, `Unreachable` if clients cannot reach its host, "
+            "or `Recovering`. Absent if the member is healthy.",
             longest=16,
         ),
         "demotion": integer(

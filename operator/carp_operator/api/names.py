@@ -88,7 +88,7 @@ status. The prefix differs because 0.2.0 rejects unknown annotations under kubec
 SERVICES_ANNOTATION = f"{GROUP}/services"
 """On a CarpGroup generated for Services: which Services have its addresses, as JSON."""
 ASSIGNED_CONDITION = f"{GROUP}/AddressAssigned"
-"""The condition of a Service that says whether it has its address, and why not."""
+"""The condition of a Service that says whether it has its address, and if not, why."""
 UNSERVED_CONDITION = f"{GROUP}/Unserved"
 """The condition that a Service has only while clients get no answer at its address."""
 POOL_LABEL = f"{GROUP}/pool"
@@ -100,24 +100,26 @@ ADDRESS_LABEL_PREFIX = f"address.{GROUP}/"
 """The prefix of the labels that show which virtual IPs a Node currently has."""
 
 SPREAD_ON = "Nodes"
-"""The address is spread: several nodes serve it."""
+"""The value that asks for an address to be *spread*, that is, served by several nodes at once."""
 SPREAD_OFF = "None"
-"""The master serves the address alone."""
+"""The value that asks for the master to serve the address alone."""
 SPREAD_ANNOTATION = f"{GROUP}/spread"
-"""On a Service: one of these two values, which overrides ``spec.spread`` of its CarpPool."""
+"""On a Service: ``Nodes`` or ``None``. The value overrides ``spec.spread`` of its CarpPool."""
 SPREAD_CONDITION = f"{GROUP}/Spread"
-"""The condition of a Service that says whether its address is spread as requested, and why not."""
+"""The condition of a Service that says whether its address is spread as requested."""
 SPREAD_LABEL = f"{GROUP}/spread"
 """On a generated CarpGroup that has a spread address. The nodes watch only these groups."""
 SPREAD_ADDRESSES_ANNOTATION = f"{GROUP}/spread-addresses"
-"""On the same groups: the spread addresses, separated by commas. They are not in the spec, because
-a change there would reconfigure every member."""
+"""On a CarpGroup with ``SPREAD_LABEL``: the spread addresses, separated by commas. They are not in
+the spec, because a change there would reconfigure every member."""
 
 MARK_LABEL = f"{GROUP}/mark"
-"""On a pod. If ``"false"``, the operator never marks it as not ready when its host goes silent."""
+"""On a pod. If ``"false"``, the operator never marks the pod as not ready when its node stops
+answering."""
 MARKS_PODS_ANNOTATION = f"{GROUP}/marks-pods"
-"""On the Lease: the last leader that had pod marking enabled. The value is the leader's identity,
-because an older version that takes over the Lease leaves the annotation in place."""
+"""On the Lease: the last leader that was configured to mark the pods of unresponsive nodes as not
+ready. The value is the leader's identity, because an older version that takes over the Lease leaves
+the annotation in place."""
 
 ENDPOINT_CHECK = "endpoint"
 """The name of the health check that asks whether a node has a ready pod of a Service with
@@ -130,17 +132,20 @@ KEY_RING_TYPE = f"{GROUP}/key-ring"
 
 # A demotion is a penalty in the CARP election: a less demoted member wins, whatever its rank.
 MAINTENANCE_DEMOTION = 200
-"""More than a failing health check (128), because a node in maintenance should be left alone."""
+"""The demotion of a node in maintenance. It exceeds that of a failing health check (128), because a
+node in maintenance should be left alone."""
 EXCLUDED_DEMOTION = 50
-"""For a node with ``EXCLUDE_LABEL`` in a group for Services. Such a node is the last choice, but
-still better than no master."""
+"""The demotion of a node with ``EXCLUDE_LABEL`` in a group for Services. Such a node is the last
+choice, but still better than no master."""
 EXCLUDE_LABEL = "node.kubernetes.io/exclude-from-external-load-balancers"
 CORDON_DEMOTION = 100
-"""Less than a failing health check, because a cordoned node is still better than a broken one."""
+"""The demotion of a cordoned node. It is below that of a failing health check, because a cordoned
+node is still better than a broken one."""
 
 MAX_GROUPS_OF_A_NODE = 1024
-"""Lists in a schema need a bound. This is four interfaces with all VHIDs in use, which is more than
-one host can carry."""
+"""The maximum number of groups in a CarpNode, because lists in a schema need a bound. It allows for
+four interfaces with all 255 CARP group numbers (VHIDs) in use, which is more than one host can
+carry."""
 
 
 def key_ring_name(group: str) -> str:

@@ -4,6 +4,11 @@ Each Node has a CarpNode of the same name. The operator writes its spec, which h
 each group that the node should run. The *agent* on the node writes its status, with reports from
 the *sidecar* (the CARP daemon) and from the *detour* (the component that steers the connections of
 Services around dead hosts).
+
+A VHID is the number that identifies a CARP group on its network. A *demotion* is a penalty in the
+election. A *spread* address is served by several nodes at once: the master forwards a share of the
+clients to each of them. In a *roll call*, the operator raises a counter in a CarpNode to make the
+node send a fresh report.
 """
 
 __all__ = [
@@ -36,8 +41,8 @@ from .old_spellings import without_prefix
 _PARSE_ERRORS = (KeyError, TypeError, ValueError, AttributeError, OverflowError)
 """The exceptions that parsing raises if an object has an unexpected structure."""
 _FIRST_AGENT = {"version": "0.1.0"}
-"""What an agent of the first release reports. The second release has the same version number, but
-also reports a public key."""
+"""The ``status.agent`` that an agent of the first release reports. The second release has the same
+version number, but also reports a public key."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,7 +54,7 @@ class Node:
     labels: Mapping[str, str] = field(default_factory=dict)
     address_labels: Mapping[str, str] = field(default_factory=dict)
     """The labels that show which virtual IPs the node has. They are kept out of ``labels``, because
-    the outcome of an election must not decide who takes part in it."""
+    the outcome of an election must not decide which nodes take part in that election."""
     ready: bool = True
     cordoned: bool = False
     maintenance: bool = False
@@ -102,14 +107,19 @@ class GroupReport:
     """The source address of this member's adverts. Empty if it has reported none."""
     demotion: int = 0
     excluded: bool = False
+    """True if the member takes no part in the election."""
     demoted_by: tuple[str, ...] = ()
+    """The causes of the demotion, such as the names of failing health checks."""
     fitness: Fitness = Fitness.ABLE
+    """Whether the member can serve clients."""
     missing_addresses: tuple[str, ...] = ()
     """The addresses that this node lacks in its kernel although it is master."""
     master_source: str = ""
+    """The source address of the master's adverts, as this member sees it."""
     master_is_local: bool = False
     authentication_failed: bool = False
     conflicting_mac: str = ""
+    """The MAC address of a host without CARP that answers for one of the group's addresses."""
     checks: Mapping[str, bool | None] = field(default_factory=dict)
     """Whether each running health check passes. None means that it has no result yet."""
     failing_checks: Mapping[str, str] = field(default_factory=dict)
@@ -158,20 +168,23 @@ class DetourReport:
     avoided: Mapping[str, str] = field(default_factory=dict)
     """The hosts that get no new connections from this node, each with the time when that began."""
     host_states: Mapping[str, str] = field(default_factory=dict)
-    """The state of each avoided host: Silent, Dead or Returning."""
+    """The state of each avoided host: ``Silent``, ``Dead`` or ``Returning``."""
     unknown: tuple[str, ...] = ()
     """The hosts that answer no ping but are not avoided."""
     older_connections: int | None = None
-    """The connections that are still draining after a handover. None if the node does not count."""
+    """The number of connections that were opened before this node handed their address over, and
+    are still open. None if the node reports no such number."""
     has_addresses: bool = False
-    """True if the node still had addresses of Services when it counted, so more may be added."""
+    """True if the node still had addresses of Services when it counted ``older_connections``, so
+    that the number may still grow."""
     spread: Mapping[str, SpreadReport] = field(default_factory=dict)
     """The report for each address that several nodes serve."""
     handover_warnings: tuple[str, ...] = ()
-    """Why a planned move would reset open connections."""
+    """The reasons why a planned move of an address would reset open connections."""
     probing: bool = False
-    """True if the node probes for dead hosts, so that a host it does not list has answered or is
-    unknown. It can probe even while the rest of the detour is off."""
+    """True if the node probes for dead hosts, in which case every host that is in neither
+    ``avoided`` nor ``unknown`` has answered. A node can probe even while the rest of the detour is
+    off."""
 
 
 class SealedKeys(NamedTuple):
@@ -214,7 +227,7 @@ class CarpNode:
     interfaces: tuple[Interface, ...] = ()
     """The node's interfaces, sorted by name."""
     gateways: tuple[IPv4Address | IPv6Address, ...] = ()
-    """Addresses of the routers behind the node's default routes."""
+    """The gateways of the node's default routes."""
     host_ports: frozenset[tuple[str, int]] = frozenset()
     """The protocol and number of each hostPort of the node's pods."""
     legacy_host_ports: frozenset[tuple[str, int]] = frozenset()
@@ -222,11 +235,11 @@ class CarpNode:
     groups: Mapping[str, GroupReport] = field(default_factory=dict)
     detour: DetourReport = field(default_factory=DetourReport)
     outdated_view: str = ""
-    """Why the agent's view of Services and their pods is stale. Empty if it is up to date."""
+    """Why the agent's cache of Services and their pods is stale. Empty if it is up to date."""
     answered_roll_call: int | None = None
     """The last roll call that the agent has seen. None for agents before 0.4.0, which omit it."""
     kube_proxy_port: int = 0
-    """The port at which kube-proxy has answered its agent, or 0 if it has not."""
+    """The port at which kube-proxy has answered the agent, or 0 if it has not."""
 
     def has_answered(self, roll_call: int) -> bool:
         """Return whether the agent has reported since this roll call was written into the spec."""
@@ -235,16 +248,17 @@ class CarpNode:
         return self.answered_roll_call >= roll_call
 
     def has_reported_since_ready(self, node: Node) -> bool:
-        """Return whether the report is newer than the last return of the node.
+        """Return whether the report was written after the node last became ready.
 
         After a reboot, an agent cannot reach the API server until kube-proxy runs, and its old
-        report would still look healthy. So the planner raises a roll call whenever a node becomes
-        ready. The number of that call is ``ready_since_ms``, so the operator needs no memory of it.
+        report would still look healthy. So the operator holds a roll call whenever a node becomes
+        ready. It sets the counter to the node's ``ready_since_ms``, so it does not have to remember
+        the value.
         """
         return not self.answered_roll_call or self.answered_roll_call >= node.ready_since_ms
 
     def has_own(self, address: str) -> bool:
-        """Return whether the node has this address itself. Virtual IPs are not reported as such."""
+        """Return whether this is one of the node's own addresses, which exclude virtual IPs."""
         return any(
             str(configured.ip) == address
             for interface in self.interfaces
@@ -254,7 +268,7 @@ class CarpNode:
     def problem_of(self, group: str) -> str:
         """Return the first error that keeps this group from running, or "" if there is none.
 
-        That is an error in the group's own entry, or one in the configuration as a whole.
+        The error can be in the group's own entry, or in the configuration as a whole.
         """
         for problem in self.problems:
             if problem.startswith(f"group[{group}]") or not problem.startswith("group["):
@@ -388,7 +402,7 @@ def _read_status(
             "this version of the operator cannot read what the agent reports: "
             f"{type(error).__name__}: {error}"
         )
-        # Nothing says that the sidecar has stopped, so the node still counts as working.
+        # Nothing says that the sidecar has stopped, so we assume that it still runs.
         return {"problems": (message,), "sidecar_running": True}
 
 

@@ -40,7 +40,7 @@ class DetectedAddress(NamedTuple):
     address: str
 
     def complaint(self, node: str, *, is_own: bool = False) -> str:
-        """Build the warning for the case that a group has this address too.
+        """Build the warning that this address is also a virtual IP of a group.
 
         ``is_own`` says that the node really has the address, so the program is not at fault.
         """
@@ -69,7 +69,8 @@ def read_detected(
     ]
     for is_ipv6 in (False, True):
         of_family = [text for text in internal_ips if (":" in text) == is_ipv6]
-        # Several InternalIPs come from a cloud controller, which lists all addresses of the host.
+        # A single InternalIP of a family is the kubelet's choice. Several come from a cloud
+        # controller, which lists all addresses of the host.
         if len(of_family) == 1:
             texts.append((_KUBELET, of_family[0]))
     detected = []

@@ -4,6 +4,10 @@ The operator writes the spec, which lists the groups that the node should run. T
 node writes the status, with reports from the *sidecar* (the CARP daemon) and from the *detour* (the
 component that steers the connections of Services around dead hosts). Users read the descriptions in
 ``kubectl explain``.
+
+A *demotion* is a penalty in the election. A *spread* address is served by several nodes at once:
+the master forwards a share of the clients to each of them. In a *roll call*, the operator raises a
+counter in a CarpNode to make the node send a fresh report.
 """
 
 __all__ = ["node_crd"]
@@ -159,8 +163,8 @@ _STATUS_GROUP = record(
         "advskew": integer("The member's rank in the election. The lowest one wins.", 0, 255),
         "demotion": _DEMOTION,
         "fitness": text(
-            "Failing if its health checks fail, Unreachable if clients cannot reach its host, or "
-            "Recovering. Absent if the member is healthy.",
+            "`Failing` if its health checks fail, `Unreachable` if clients cannot reach its host, "
+            "or `Recovering`. Absent if the member is healthy.",
             longest=16,
         ),
         "parked": boolean(
@@ -239,7 +243,8 @@ _STATUS_GROUP = record(
             "master.",
             {
                 "active": text(
-                    "Nftables (a firewall lease expires) or Lifetime (the addresses expire).",
+                    "`Nftables` (firewall rules block the node's traffic) or `Lifetime` (the "
+                    "addresses expire).",
                     longest=8,
                 ),
                 "reason": text("Why nftables is not used.", longest=1024),
@@ -247,7 +252,7 @@ _STATUS_GROUP = record(
             required=("active",),
         ),
         "servicesWithoutPods": items(
-            "Services at the master's addresses that have no ready pod.",
+            "The Services that use one of the master's addresses and have no ready pod.",
             text("The Service, as namespace/name."),
             most=MAX_OUTAGES,
         ),
@@ -265,6 +270,7 @@ _STATUS_GROUP = record(
     },
     required=("name", "state"),
 )
+# One node's share of the clients of a spread address.
 _SHARE = record(
     "One node.",
     {
@@ -442,12 +448,12 @@ _STATUS = record(
             ),
             most=128,
         ),
-        "rollCall": integer("The last roll call that the agent has seen.", 0, 2**53),
+        "rollCall": integer("The last value of spec.rollCall that the agent has seen.", 0, 2**53),
         "kubeProxyPort": integer(
             "The port at which kube-proxy has answered since the agent started.", 1, 65535
         ),
         "gateways": items(
-            "Routers behind the node's default routes.",
+            "The gateways of the node's default routes.",
             text("An address.", longest=MAX_CIDR_LENGTH),
             most=16,
         ),

@@ -2,7 +2,8 @@
 
 Objects in the old form still work, and nodes that still run the first release must get their
 configuration in that form. ``carp_protocol.config_table`` lists the old name of each setting. An
-*entry* is the configuration of one group in the spec of a CarpNode.
+*entry* is the configuration of one group in the spec of a CarpNode. The *agent* is the program that
+reads the entries on a node, and the *first agent* is the agent of the first release.
 """
 
 __all__ = [
@@ -24,9 +25,10 @@ from carp_protocol.config_table import GROUP, HEALTH_CHECK
 Json = Mapping[str, Any]
 
 _STORED_DEFAULTS = {"period": "10s", "timeout": "1s", "initialDelay": "0s"}
-"""With the second release's schema, the API server stored these defaults in every health check."""
+"""The defaults that the API server stored in every health check under the second release's
+schema."""
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
-_KNOWN_TO_FIRST_AGENT = frozenset({
+_SUPPORTED_BY_FIRST_AGENT = frozenset({
     "accept", "addresses", "advertisementInterval", "advskew", "authentication", "command", "delay",
     "demotion", "dialect", "enabled", "exec", "failureThreshold", "fence", "handover", "headers",
     "healthChecks", "host", "httpGet", "id", "initialDelay", "interface", "interfacePattern",
@@ -34,8 +36,8 @@ _KNOWN_TO_FIRST_AGENT = frozenset({
     "scheme", "secretName", "sign", "successThreshold", "suspicion", "tcpSocket", "timeout", "to",
     "value", "version", "vhid", "virtualMAC",
 })  # fmt: skip
-"""The fields of an entry, at any depth, that the first release knows. If it finds any other field,
-it rejects all groups of the node."""
+"""The fields of an entry, at any depth, that the first release supports. If it finds any other
+field, it rejects all groups of the node."""
 
 
 def without_prefix(address: object) -> str:
@@ -94,8 +96,9 @@ def _defaulted_fields(check: Json, metadata: Json) -> set[str]:
     defaults = {field for field, default in _STORED_DEFAULTS.items() if check.get(field) == default}
     if applied := set(_applied_fields(check["name"], metadata)):
         return defaults - applied
-    # Other clients, such as Helm 3, leave no record that tells their fields from defaults. But the
-    # API server always filled in all three fields.
+    # Other clients, such as Helm 3, leave no record that distinguishes the user's fields from
+    # defaults. But the API server always filled in all three fields, so we assume defaults only if
+    # all three are present.
     if metadata.get("managedFields") and check.keys() >= _STORED_DEFAULTS.keys():
         return defaults
     return set()
@@ -112,7 +115,7 @@ def _applied_fields(name: str, metadata: Json) -> Iterator[str]:
             yield from (
                 field.removeprefix("f:") for field in checks.get(f'k:{{"name":"{name}"}}', ())
             )
-    # Anybody can write anything into an annotation.
+    # Ignore malformed content, because anybody can write anything into an annotation.
     with contextlib.suppress(ValueError, TypeError, KeyError, RecursionError):
         for check in json.loads(metadata["annotations"][_LAST_APPLIED])["spec"]["healthChecks"]:
             if check["name"] == name:
@@ -134,7 +137,7 @@ def read_old_handover(text: str) -> tuple[str, str, str] | None:
 def upgrade_entry(entry: Json) -> dict[str, Any]:
     """Return the entry with the current field names.
 
-    Its version stays, because its meaning does.
+    The entry's ``version`` digest is unchanged, because the entry still means the same.
     """
     upgraded, _ = _upgrade_fields(entry, GROUP, "")
     return upgraded | {"addresses": list(map(without_prefix, entry["addresses"]))}
@@ -145,15 +148,15 @@ def entry_for_first_agent(entry: Json) -> dict[str, Any] | None:
     downgraded = dict(entry)
     for setting in GROUP.settings:
         if setting.old and setting.field in downgraded:
-            downgraded[setting.old.field] = downgraded.pop(setting.field) == setting.old.translate(
-                True
-            )
-    return downgraded if _is_known_to_first_agent(downgraded) else None
+            # The old fields are booleans.
+            value_for_true = setting.old.translate(True)
+            downgraded[setting.old.field] = downgraded.pop(setting.field) == value_for_true
+    return downgraded if _is_supported_by_first_agent(downgraded) else None
 
 
-def _is_known_to_first_agent(value: object) -> bool:
+def _is_supported_by_first_agent(value: object) -> bool:
     if isinstance(value, dict):
-        return value.keys() <= _KNOWN_TO_FIRST_AGENT and all(
-            map(_is_known_to_first_agent, value.values())
+        return value.keys() <= _SUPPORTED_BY_FIRST_AGENT and all(
+            map(_is_supported_by_first_agent, value.values())
         )
-    return not isinstance(value, list) or all(map(_is_known_to_first_agent, value))
+    return not isinstance(value, list) or all(map(_is_supported_by_first_agent, value))

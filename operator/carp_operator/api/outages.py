@@ -13,7 +13,8 @@ from .conditions import storable_text
 from .names import UNSERVED_CONDITION
 
 MAX_OUTAGES = 128
-"""The limit for one group. A group has up to 32 addresses, and several Services may share each."""
+"""The maximum number of outages in the status of a group. A group has up to 32 addresses, and
+several Services may share each."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +49,7 @@ def outage_of(service: str, outages: Iterable[Outage]) -> Outage | None:
 
 
 def read_unserved(service: Mapping[str, Any]) -> Mapping[str, Any] | None:
-    """Return the condition kubecarp.io/Unserved of a Service object, if it has one."""
+    """Return the condition ``kubecarp.io/Unserved`` of a Service object, if it has one."""
     conditions = (service.get("status") or {}).get("conditions") or ()
     return next(
         (condition for condition in conditions if condition.get("type") == UNSERVED_CONDITION), None

@@ -44,14 +44,15 @@ class Pod:
 
 
 class ServicePort(NamedTuple):
-    """One port of a Service in one address family. Each of these can have different pods."""
+    """One port of a Service in one address family. Each can be served by different pods."""
 
     namespace: str
     service: str
     address_type: str
     port: str
     hostname: str = ""
-    """Set for the DNS name of single pods, such as db-0.db. Such a name has no port."""
+    """The hostname of an individual pod, if this stands for a DNS name such as ``db-0.db`` instead
+    of a port. In that case ``port`` is empty."""
 
 
 class Endpoint(NamedTuple):
@@ -114,7 +115,7 @@ def _endpoint(port: ServicePort, entry: Mapping[str, Any]) -> Endpoint:
 
 
 def read_local_services(bodies: Iterable[Mapping[str, Any]]) -> Iterator[tuple[str, str]]:
-    """Yield the namespace and name of each Service that has a traffic policy of Local."""
+    """Yield the namespace and name of each Service that has the traffic policy ``Local``."""
     for body in bodies:
         spec = body.get("spec") or {}
         if "Local" in (spec.get("internalTrafficPolicy"), spec.get("externalTrafficPolicy")):
@@ -129,7 +130,10 @@ def read_unready_services(bodies: Iterable[Mapping[str, Any]]) -> Iterator[tuple
 
 
 def _is_ready(conditions: Mapping[str, bool]) -> bool:
-    """Check all three conditions, because ``publishNotReadyAddresses`` makes ``ready`` true."""
+    """Return whether an endpoint receives new connections.
+
+    ``ready`` alone is not enough, because ``publishNotReadyAddresses`` makes it always true.
+    """
     return (
         conditions.get("ready") is not False
         and conditions.get("serving") is not False

@@ -23,6 +23,7 @@ class AddressRange:
     """The IP addresses from ``first`` to ``last``, both included, as integers."""
 
     version: int
+    """The IP version, 4 or 6."""
     first: int
     last: int
 
@@ -77,7 +78,8 @@ class CarpPool:
     def reserved(self) -> dict[IPv4Address | IPv6Address, str]:
         """The addresses of the pool's network that no Service may get, each with a description.
 
-        Invalid subnets and routes are skipped here, because the generated groups report them.
+        Invalid subnets and routes are skipped here, because the CarpGroups that are generated for
+        the pool report those errors.
         """
         network = self.group.get("network") or {}
         reserved: dict[IPv4Address | IPv6Address, str] = {}

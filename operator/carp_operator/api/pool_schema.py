@@ -17,7 +17,7 @@ from .schema import (
     text,
 )
 
-_RANGE_LENGTH = 84
+_MAX_RANGE_TEXT_LENGTH = 84
 # These are parts of CEL expressions.
 _FIRST = "self.split('-')[0].trim()"
 _LAST = "self.split('-')[1].trim()"
@@ -30,7 +30,7 @@ _IS_SHORT_RANGE = (
 _RANGE = text(
     "An IPv4 or IPv6 range such as 192.0.2.200-192.0.2.239 or 192.0.2.200-239, a subnet such as "
     "192.0.2.192/28, or a single address. 192.0.2.200/28 means the whole subnet 192.0.2.192/28.",
-    longest=_RANGE_LENGTH,
+    longest=_MAX_RANGE_TEXT_LENGTH,
     rules=[
         rule(
             f"isIP(self) || isCIDR(self) || ({_IS_RANGE}) || ({_IS_SHORT_RANGE})",
@@ -49,7 +49,7 @@ _RANGE = text(
     ],
 )
 _SPEC = record(
-    "The addresses of the pool, and the Services that may use them. Only addresses is required.",
+    "The addresses of the pool, and the Services that may use them. Only `addresses` is required.",
     {
         "addresses": items(
             "The addresses that Services can get. Do not include addresses that a DHCP server "
@@ -59,7 +59,7 @@ _SPEC = record(
             minItems=1,
         ),
         "autoAssign": boolean(
-            "If false, a Service gets an address from this pool only if it names the pool "
+            "If false, a Service gets an address from this pool only if it requests the pool "
             "(annotation kubecarp.io/pool) or the address (kubecarp.io/addresses).",
             default=True,
         ),
@@ -79,10 +79,10 @@ _SPEC = record(
             LABEL_SELECTOR,
         ),
         "spread": text(
-            "Whether several nodes serve each address. With Nodes, the master forwards a share of "
-            "the clients to other nodes, which answer them directly. With None, the default, the "
-            "master serves alone. The annotation kubecarp.io/spread of a Service overrides this "
-            "field.",
+            "Whether several nodes serve each address. With `Nodes`, the master forwards a share "
+            "of the clients to other nodes, which answer them directly. With `None`, the default, "
+            "the master serves alone. The annotation kubecarp.io/spread of a Service overrides "
+            "this field.",
             longest=5,
             enum=[SPREAD_OFF, SPREAD_ON],
         ),
@@ -90,6 +90,8 @@ _SPEC = record(
             "Settings for the CarpGroups that the operator creates for the addresses of this pool.",
             GROUP_FIELDS,
             rules=[
+                # ``fence: Required`` makes nftables silence a master whose CARP daemon hangs, and
+                # needs a minimum advertisement interval.
                 FENCE_RULE,
                 rule(
                     "!has(self.advertisementInterval) || (duration(self.advertisementInterval) >= "
@@ -147,7 +149,7 @@ _COLUMNS: list[Schema] = [
         "name": "Reason",
         "type": "string",
         "jsonPath": '.status.conditions[?(@.type=="Ready")].reason',
-        "description": "Serving, or what is wrong; `kubectl describe` has the details",
+        "description": "`Serving`, or what is wrong; `kubectl describe` has the details",
     },
     {"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"},
 ]

@@ -1,6 +1,9 @@
 """The condition types and reason codes that users see in statuses and Events.
 
 Documentation, alerts and scripts rely on these values, so they must not change.
+
+A VHID is the number that identifies a CARP group on its network. A *member* is a node that runs a
+group. A *demotion* is a penalty in the election of the master.
 """
 
 __all__ = ["ConditionType", "EventReason", "PoolReason", "Reason", "ServiceReason", "SpreadReason"]
@@ -39,7 +42,7 @@ class Reason(StrEnum):
     VHIDS_EXHAUSTED = "VhidsExhausted"
     """Every VHID of the network is taken."""
     VHID_CHANGED = "VhidChanged"
-    """spec.vhid names another VHID than the one the group runs with."""
+    """``spec.vhid`` differs from the VHID that the group runs with."""
     ADDRESS_CONFLICT = "AddressConflict"
     """Another group has the address."""
     NODE_ADDRESS = "NodeAddress"
@@ -49,7 +52,7 @@ class Reason(StrEnum):
     INTERFACE_NOT_FOUND = "InterfaceNotFound"
     """The selected nodes have no suitable interface."""
     SECRET_NOT_FOUND = "SecretNotFound"  # noqa: S105  a reason code, not a secret
-    """authentication.secretRef names a Secret that does not exist."""
+    """``authentication.secretRef`` refers to a Secret that does not exist."""
     SECRET_TAKEN = "SecretTaken"  # noqa: S105
     """A user's Secret has the name under which the operator stores the group's keys."""
     KEY_MISSING = "KeyMissing"
@@ -61,7 +64,8 @@ class Reason(StrEnum):
     INVALID = "Invalid"
     """The configuration is invalid, so the nodes would reject it."""
     UNREADABLE = "Unreadable"
-    """This release of the operator cannot read the group or its keys. The running version stays."""
+    """This release of the operator cannot read the group or its keys. The running version keeps
+    running."""
 
     # Programmed
     PROGRAMMED = "Programmed"
@@ -107,20 +111,20 @@ class Reason(StrEnum):
     """A CNI plugin or the kubelet has mistaken an address of the group for that of a node, or a
     node really has it as its own."""
     HOST_PORTS_NOT_CLOSED = "HostPortsNotClosed"
-    """The group has hostPorts: Closed, but a member has hostPorts in the rules of
+    """The group has ``hostPorts: Closed``, but a member has hostPorts in the rules of
     iptables-legacy."""
     AUTHENTICATION_FAILED = "AuthenticationFailed"
     """A member has received adverts with a wrong signature during the last minute."""
     HEALTH_CHECK_FAILED = "HealthCheckFailed"
     """A health check fails on a node."""
     HEALTH_CHECK_NOT_ALLOWED = "HealthCheckNotAllowed"
-    """Nodes skip an exec check, because sidecar.allowExecChecks is not set in the chart's
+    """Nodes skip an exec check, because ``sidecar.allowExecChecks`` is not set in the chart's
     values."""
 
     # Unserved. The condition of a group or a Service can also have the reason NoMaster.
     NO_LOCAL_POD = "NoLocalPod"
-    """The Service has externalTrafficPolicy: Local, and no member that could be master has a ready
-    pod."""
+    """The Service has ``externalTrafficPolicy: Local``, and no member that could be master has a
+    ready pod."""
     NO_READY_POD = "NoReadyPod"
     """The Service has no ready pod on any node."""
     MASTER_CANNOT_SERVE = "MasterCannotServe"
@@ -157,7 +161,7 @@ class ServiceReason(StrEnum):
     """`kubectl carp reassign` found no other address, so the Service keeps its current one."""
     POOL_EXHAUSTED = "PoolExhausted"
     NO_POOL = "NoPool"
-    """No pool selects the Service, or the pool that it names does not exist."""
+    """No pool selects the Service, or the pool that it requests does not exist."""
     NOT_ALLOWED = "NotAllowed"
     """The selectors of the pool exclude this Service or its namespace."""
     NOT_IN_POOL = "NotInPool"
@@ -174,9 +178,10 @@ class ServiceReason(StrEnum):
     ADDRESS_IN_USE = "AddressInUse"
     """A node or a router also has the address of the Service."""
     HOST_PORT_CONFLICT = "HostPortConflict"
-    """The pool has hostPorts: Open, and a pod has a port of the Service as its hostPort."""
+    """The pool has ``hostPorts: Open``, and a pod uses a port of the Service as its hostPort."""
     NOT_SHARED = "NotShared"
-    """The Service works, but one with the same kubecarp.io/share has a different address."""
+    """The Service works, but another Service with the same ``kubecarp.io/share`` annotation has a
+    different address."""
     REQUEST_IGNORED = "RequestIgnored"
     """The Service works, but not at the address that its externalIPs or an annotation of Cilium or
     MetalLB request."""
@@ -187,8 +192,9 @@ class ServiceReason(StrEnum):
 class SpreadReason(StrEnum):
     """The reasons in the condition kubecarp.io/Spread of a Service.
 
-    With every reason but the first, the master serves the address alone. The *detour* is the
-    component on each node that forwards a share of the clients to other nodes.
+    An address is *spread* if several nodes serve it at once. With every reason but ``Spread``, the
+    master serves the address alone. The *detour* is the component on each node that forwards a
+    share of the clients to other nodes.
     """
 
     SPREAD = "Spread"
@@ -197,9 +203,9 @@ class SpreadReason(StrEnum):
     """The address has no master yet, or the master has not reported the shares."""
     ONE_NODE = "OneNode"
     """No other node qualifies. It would have to be ready, be no more demoted than the best member,
-    and, with the policy Local, have a ready pod."""
+    and, with the traffic policy ``Local``, have a ready pod."""
     INVALID_REQUEST = "InvalidRequest"
-    """The annotation kubecarp.io/spread is neither Nodes nor None."""
+    """The annotation ``kubecarp.io/spread`` is neither ``Nodes`` nor ``None``."""
     SHARED_ADDRESS = "SharedAddress"
     """Another Service with the same address does not want it spread."""
     OTHER_NETWORK = "OtherNetwork"

@@ -38,7 +38,7 @@ RULES = "x-kubernetes-validations"
 
 
 def rule(expression: str, message: str, **more: Any) -> Schema:
-    """Build a CEL rule, with the message that a user sees if it is violated."""
+    """Build a CEL rule, with the message that a user sees if the rule is violated."""
     return {"rule": expression, "message": message, **more}
 
 
@@ -111,7 +111,8 @@ def map_list(
 def definition(kind: str, short: str | None, schema: Schema, columns: list[Schema]) -> Schema:
     """Build a cluster-scoped CustomResourceDefinition.
 
-    ``short`` is its short name, and ``schema`` describes the whole object except for its metadata.
+    ``short`` is the resource's short name, and ``schema`` describes the whole object except for its
+    metadata.
     """
     singular = kind.lower()
     metadata = {
@@ -122,8 +123,8 @@ def definition(kind: str, short: str | None, schema: Schema, columns: list[Schem
     whole_object = schema | {"properties": metadata | schema["properties"]}
     status = schema["properties"]["status"]
     if "conditions" in status["properties"]:
-        # Flux and Helm consider an object without a status to be ready, and a new object has none
-        # until the operator has seen it.
+        # Give the status a default, because Flux and Helm consider an object without a status to be
+        # ready, and a new object has no status until the operator has seen it.
         whole_object["properties"]["status"] = status | {"default": {"observedGeneration": 0}}
     return {
         "apiVersion": "apiextensions.k8s.io/v1",

@@ -39,7 +39,8 @@ _SHARE_ANNOTATIONS = (
     "metallb.universe.tf/allow-shared-ip",
     "lbipam.cilium.io/sharing-key",
 )
-"""Our annotation comes first, followed by those of other load balancers."""
+"""The annotations that can hold a sharing key: ours first, followed by those of other load
+balancers."""
 _CILIUM_ADDRESSES = ("lbipam.cilium.io/ips", "io.cilium/lb-ipam-ips")
 _METALLB_POOL = ("metallb.io/address-pool", "metallb.universe.tf/address-pool")
 _WAITING = "waiting"
@@ -51,7 +52,7 @@ _OUR_ANNOTATIONS = frozenset(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Service:
-    """The fields of a Service that decide about its addresses."""
+    """The fields of a Service that determine its addresses."""
 
     namespace: str
     name: str
@@ -82,7 +83,8 @@ class Service:
     """The addresses in Cilium's annotation. Releases up to 0.2.0 ignored that annotation, so it
     does not move a Service that already has an address."""
     external_ips: tuple[IPv4Address | IPv6Address, ...] = ()
-    """kube-proxy forwards the ports of the Service at these addresses too."""
+    """The addresses in ``spec.externalIPs``. kube-proxy forwards the ports of the Service at these
+    addresses too."""
     names_kubecarp: bool = False
     """True if it has one of our annotations."""
     pool: str = ""
@@ -94,20 +96,22 @@ class Service:
     share: str = ""
     """The sharing key. Services in one namespace with the same key may share an address."""
     wants_to_share: bool = False
-    """True if the key is in our own annotation. Those of other programs merely permit sharing."""
+    """True if the key is in our own annotation. Our annotation asks for sharing, whereas the
+    annotations of other load balancers merely permit it."""
     spread: str = ""
-    """The annotation that asks for several nodes to serve the address. If empty, the pool
-    decides."""
+    """The value of the annotation ``kubecarp.io/spread``, which says whether several nodes should
+    serve the address. If it is empty, the pool decides."""
     addresses: tuple[IPv4Address | IPv6Address, ...] = ()
     """The addresses in its status."""
     last_text: str = ""
-    """The annotation in which the operator repeats the addresses for a restore from a backup. Any
-    user who may edit the Service can write it too."""
+    """The text of the annotation in which the operator repeats the addresses for a restore from a
+    backup. Any user who may edit the Service can write it too."""
     is_foreign: bool = False
     """True if its status has something other than an address, such as a host name from a cloud."""
     condition: Mapping[str, Any] = field(default_factory=dict)
-    """The stored condition kubecarp.io/AddressAssigned. Empty if it has none."""
+    """The stored condition ``kubecarp.io/AddressAssigned``. Empty if the Service has none."""
     spread_condition: Mapping[str, Any] = field(default_factory=dict)
+    """The stored condition ``kubecarp.io/Spread``. Empty if the Service has none."""
     node_ports: frozenset[int] = frozenset()
     has_source_ranges: bool = False
     """Whether ``loadBalancerSourceRanges`` keeps some clients out."""
@@ -132,7 +136,7 @@ class Service:
 
     @property
     def is_restored(self) -> bool:
-        """Whether it has the operator's annotation but not its status, as after a restore."""
+        """Whether the operator's annotation exists without its condition, as after a restore."""
         return bool(self.last_text) and self.condition.get("reason") in (
             None,
             ServiceReason.RESTORING,
@@ -172,8 +176,9 @@ def read_service(body: Mapping[str, Any]) -> Service | None:
     condition = conditions.get(ASSIGNED_CONDITION, {})
     spread_condition = conditions.get(SPREAD_CONDITION, {})
     is_load_balancer = spec.get("type") == "LoadBalancer"
-    # A Service of another type matters if we have to remove our conditions from it, if it takes
-    # ports at addresses of a pool, or if its NodePorts show that the cluster uses an unusual range.
+    # A Service of another type matters if we have to remove our conditions from it, if its
+    # externalIPs may occupy ports at addresses of a pool, or if its NodePorts show that the cluster
+    # uses an unusual range.
     node_ports = _read_node_ports(spec)
     widens_range = not all(map(DEFAULT_NODE_PORTS.includes, node_ports))
     has_our_condition = condition or spread_condition
@@ -184,8 +189,8 @@ def read_service(body: Mapping[str, Any]) -> Service | None:
     is_local = spec.get("externalTrafficPolicy") == "Local"
     try:
         requests = _split(_first_annotation(annotations, _ADDRESS_ANNOTATIONS))
-        # This field is deprecated, but still a request. A Service that comes from kube-vip has the
-        # same address in an annotation too.
+        # ``loadBalancerIP`` is deprecated, but we still treat it as a request. A Service that comes
+        # from kube-vip has the same address in an annotation too, so duplicates are skipped.
         if (requested_ip := spec.get("loadBalancerIP")) and requested_ip not in requests:
             requests.append(requested_ip)
         cilium_requests = (

@@ -21,7 +21,8 @@ _PLACEHOLDER_KEYS = {"Strict": "01" * 32, "Compatible": "any"}
 def read_config(name: str, spec: Mapping[str, Any]) -> tuple[GroupConfig, tuple[str, ...]]:
     """Return the configuration that all members run, and the errors in it.
 
-    The VHID, the keys and the peers are placeholders, because the planner decides them later.
+    The VHID (the group's number on the network), the keys and the peers are placeholders, because
+    the operator decides them later.
     """
     document = {"name": name, "vhid": 1} | _to_file_format(spec, GROUP, "spec")
     document.pop("peers", None)
@@ -49,7 +50,7 @@ def read_config(name: str, spec: Mapping[str, Any]) -> tuple[GroupConfig, tuple[
 def _to_file_format(value: Any, kind: Kind, path: str) -> Any:
     """Convert a value of the spec to the file format, dropping fields that only Kubernetes has.
 
-    Raise ValueError for an enum value that only a later release knows.
+    Raise ValueError for an enum value that only a later release supports.
     """
     match kind:
         case Table():

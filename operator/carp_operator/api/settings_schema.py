@@ -1,7 +1,8 @@
 """Generates schema fields of CarpGroup and CarpNode from ``carp_protocol.config_table``.
 
 That table describes each setting once, for both the configuration file and the Kubernetes API. A
-setting's ``Reach`` says in which kinds of objects it appears.
+setting's ``Scope`` says in which kinds of objects it appears. The parameters named ``reach`` hold
+the scope of the object whose schema is being built.
 """
 
 __all__ = ["fields_of", "old_field"]
@@ -61,7 +62,7 @@ def _default(table: Table, setting: Setting) -> Schema:
 def _schema(kind: Kind, description: str, reach: Scope) -> Schema:
     # The schema of CarpNode has only size limits. If it rejected a value from a later operator, it
     # would reject all groups of the node along with it.
-    is_strict = reach is Scope.CARP_GROUP
+    is_validated = reach is Scope.CARP_GROUP
     constraints: Schema = {}
     match kind:
         case Flag():
@@ -70,7 +71,7 @@ def _schema(kind: Kind, description: str, reach: Scope) -> Schema:
             schema = integer(description, kind.lowest, kind.highest)
         case Duration():
             pattern = f"{DURATION}|^{kind.endless}$" if kind.endless else DURATION
-            schema = text(description, longest=16 if is_strict else 32, pattern=pattern)
+            schema = text(description, longest=16 if is_validated else 32, pattern=pattern)
         case Choice():
             schema = text(description, longest=max(map(len, kind.by_word)))
             constraints = {"enum": list(kind.by_word)}
@@ -85,7 +86,7 @@ def _schema(kind: Kind, description: str, reach: Scope) -> Schema:
                 setting.field for setting in kind.within(reach) if kind.requires(setting)
             )
             schema = record(description, fields_of(kind, reach), required=required)
-    if not is_strict:
+    if not is_validated:
         return schema
     # An empty pattern or a minimum of 0 constrains nothing, so it is left out.
     return schema | {name: constraint for name, constraint in constraints.items() if constraint}
