@@ -76,7 +76,7 @@ def test_a_refused_change_leaves_what_runs_running(agents: StubAgents, api: Kube
     before = entries(api, "web")
     api.patch(GROUP, "web", {"spec": {"addresses": ["10.77.0.100", "10.77.0.101"]}})
     refusal = wait_condition(api, "web", "Accepted", "False", "AddressConflict")
-    assert refusal["message"].endswith("; the version before goes on running")
+    assert refusal["message"].endswith("; the previous version keeps running")
     assert entries(api, "web") == before
     assert api.get(GROUP, "web")["status"]["addresses"] == ["10.77.0.100"]
     assert condition(api.get(GROUP, "web"), "Ready")["status"] == "True"

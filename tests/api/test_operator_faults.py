@@ -193,7 +193,7 @@ def test_a_user_s_secret_is_followed(agents: StubAgents, api: KubeClient) -> Non
     wait_until(lambda: _keys(api, "a") == ("key-2", []), LONG_S, "the new key is used")
     api.delete(SECRET, "mine", NAMESPACE)
     refusal = wait_condition(api, "web", "Accepted", "False", "SecretNotFound")
-    assert refusal["message"].endswith("; the version before goes on running")
+    assert refusal["message"].endswith("; the previous version keeps running")
     assert sorted(entries(api, "web")) == ["a", "b", "c"]
 
 

@@ -57,7 +57,7 @@ def test_a_group_of_a_later_version_runs_on_after_a_rollback(
     before = entries(api, "web")
     operator.start()
     refusal = wait_condition(api, "web", "Accepted", "False", "Unreadable")
-    assert "spec.fence is 'Hardware', but this version knows only Auto, Lifetime, Required" in refusal["message"]
+    assert "spec.fence is 'Hardware', but this version supports only Auto, Lifetime, Required" in refusal["message"]
     assert entries(api, "web") == before
     api.create(carp_group("thief", "10.77.0.100"))
     wait_condition(api, "thief", "Accepted", "False", "AddressConflict")

@@ -251,7 +251,7 @@ REFUSED_LATER = [
         "another Secret has the name of the group's key ring",
         "SecretTaken",
         _with(),
-        "Secret kubecarp-key-web is not the operator's, and the group's keys go by this name; "
+        "Secret kubecarp-key-web is not the operator's, and the group's keys need this name; "
         "delete it, or name the group otherwise",
         secrets={"kubecarp-key-web": {"key": "9f" * 32}},
     ),

@@ -142,5 +142,5 @@ def read_range(text: str) -> AddressRange:
         last = f"{first.rpartition('.')[0]}.{last.strip()}"
     ends = ip_address(first.strip()), ip_address(last.strip())
     if ends[0].version != ends[1].version:
-        raise ValueError(f"{text!r} is no range; write it as 192.0.2.200-192.0.2.239")
+        raise ValueError(f"{text!r} is not a range; write it as 192.0.2.200-192.0.2.239")
     return AddressRange(ends[0].version, *sorted(map(int, ends)))

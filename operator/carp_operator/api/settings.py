@@ -72,6 +72,6 @@ def _to_file_format(value: Any, kind: Kind, path: str) -> Any:
             ]
         case Choice() if value not in kind.by_word:
             raise ValueError(
-                f"{path} is {value!r}, but this version knows only {', '.join(kind.by_word)}"
+                f"{path} is {value!r}, but this version supports only {', '.join(kind.by_word)}"
             )
     return value

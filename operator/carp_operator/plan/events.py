@@ -23,9 +23,9 @@ from .status import WarningKey
 from .world import KeyRing, key_number
 
 _HANDOVER_CAUSES = {
-    "master-bowed-out": "the master before handed over",
-    "master-demoted": "the master before is demoted",
-    "preempted-worse-master": "it is better than the master before",
+    "master-bowed-out": "the previous master handed over",
+    "master-demoted": "the previous master is demoted",
+    "preempted-worse-master": "it is better than the previous master",
 }
 """Messages for the reason codes with which a node reports that it became master as planned."""
 _FAILOVER_CAUSES = {
@@ -158,10 +158,7 @@ def _master_event(
             return None
         if not external:
             return _master_lost_event(group, previous, reports.get(previous.node))
-        note = (
-            f"{external}, a member that is no node of the cluster, has {addresses}, after "
-            f"{previous.node}"
-        )
+        note = f"{external}, a member outside the cluster, has {addresses}, after {previous.node}"
         reason = EventReason.MASTER_ELECTED
         return _event(group, reason, "Elect", note, node=previous.node, when=previous.since)
     if previous is not None and previous.node == node:

@@ -48,7 +48,7 @@ def source_key(
     # read as key rings instead.
     if ring_name in secrets:
         message = (
-            f"Secret {ring_name} is not the operator's, and the group's keys go by this name; "
+            f"Secret {ring_name} is not the operator's, and the group's keys need this name; "
             "delete it, or name the group otherwise"
         )
         return Refusal(Reason.SECRET_TAKEN, message)

@@ -565,8 +565,8 @@ def _check_successor(request: HandoverRequest, master: str, decision: Decision, 
         return
     if mode is Mode.COMPATIBLE:
         raise _InvalidHandover(
-            "in Compatible mode no member can be named; the best of the others takes over if none "
-            "is"
+            "in Compatible mode no member can be named; leave the node out, and the best of the "
+            "others takes over"
         )
     if request.to not in decision.members:
         raise _InvalidHandover(f"{request.to} is not a member of the group")

@@ -71,9 +71,7 @@ def _group_errors(layout: Layout, pools: Pools) -> dict[str, str]:
         if not group.objection:
             continue
         if group.is_behind:
-            errors[group.place.pool] = (
-                f"{group.objection}; its groups go on with their former settings"
-            )
+            errors[group.place.pool] = f"{group.objection}; its groups keep their former settings"
         # An address that is no longer in any pool says nothing about the pool.
         elif any(map(pools.owner, group.addresses)):
             errors[group.place.pool] = group.objection

@@ -64,8 +64,8 @@ def read_requests(service: Service) -> dict[int, Address] | AddressProblem:
             address = ip_address(text if "%" not in text else "")
         except ValueError:
             return _invalid(
-                f"it asks for {text!r}, which is no IP address; write 192.0.2.200, or two with a "
-                "comma"
+                f"it asks for {text!r}, which is not an IP address; write 192.0.2.200, or two "
+                "with a comma"
             )
         if address.is_unspecified:
             message = (

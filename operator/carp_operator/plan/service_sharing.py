@@ -43,7 +43,7 @@ def why_not_shared(one: Service, other: Service) -> str:
 def _conflict(first: Service, second: Service) -> str | None:
     """Describe the first setting in which the Services are incompatible, if there is one."""
     if not first.share or first.share != second.share:
-        return f"their texts in {SHARE_ANNOTATION} differ"
+        return f"their values of {SHARE_ANNOTATION} differ"
     if port := common_port(first, second):
         return f"both have port {port}"
     # ``endpoint_port``, the healthCheckNodePort, is set only with the traffic policy ``Local``.

@@ -42,7 +42,7 @@ _NO_POD = "NoPod"
 _CAUSES: Mapping[str, str] = {
     _NOT_READY: "it is not a ready member",
     _DEMOTED: "it is demoted, for example by a cordon or maintenance",
-    SpreadReason.PENDING: "the master is still testing the way there, or knows no ready pod there",
+    SpreadReason.PENDING: "the master is still testing the path, or sees no ready pod there",
 }
 """The messages for other reasons why a node has no share. A condition uses these instead of the
 member's own message, which may name the master and would change with every handover."""

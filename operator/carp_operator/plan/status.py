@@ -312,7 +312,7 @@ def _accepted_condition(inputs: StatusInput) -> Condition:
             Reason.ACCEPTED,
             "; ".join([message + security_warning, *inputs.group.notices]),
         )
-    suffix = "; the version before goes on running" if inputs.running else ""
+    suffix = "; the previous version keeps running" if inputs.running else ""
     return Condition(
         ConditionType.ACCEPTED, False, inputs.refusal.reason, inputs.refusal.message + suffix
     )
@@ -346,7 +346,7 @@ def _programmed_condition(inputs: StatusInput) -> Condition:
             kind,
             False,
             Reason.NOT_ACCEPTED,
-            "the newest version is not accepted; the one before runs on every member",
+            "the newest version is not accepted; the previous one runs on every member",
         )
     message = f"runs on {_join_nodes(list(inputs.decision.entries))}"
     if inputs.decision.rotating:
@@ -354,7 +354,7 @@ def _programmed_condition(inputs: StatusInput) -> Condition:
             kind,
             True,
             Reason.KEY_ROTATION,
-            f"{message}; its key is being replaced, which goes on when every member has followed",
+            f"{message}; its key is being replaced, which continues when every member is in step",
         )
     return Condition(kind, True, Reason.PROGRAMMED, message)
 
@@ -386,7 +386,7 @@ def _why_refused(inputs: StatusInput, outdated: list[str]) -> str | None:
         return None
     first, *others = problems
     more = f" (and {_more_nodes(len(others))})" if others else ""
-    return f"{first}{more}; the version before runs on there"
+    return f"{first}{more}; the previous version keeps running there"
 
 
 def _outdated_members(inputs: StatusInput) -> list[str]:
@@ -482,7 +482,7 @@ def _ready_condition_without_master(inputs: StatusInput) -> Condition:
             kind,
             True,
             Reason.MASTER_OUTSIDE,
-            f"{external} has the addresses: a member that is no node of the cluster",
+            f"{external} has the addresses: a member outside the cluster",
         )
     if not inputs.members:
         return Condition(
@@ -607,7 +607,7 @@ def _unclosed_host_ports(inputs: StatusInput) -> Iterator[_Problem]:
         )
         remedy = (
             "switch to iptables-nft there, or exclude the addresses with conditionsV4 and "
-            "conditionsV6 of portmap, and boot"
+            "conditionsV6 of portmap, and reboot"
         )
         yield _Problem(
             Reason.HOST_PORTS_NOT_CLOSED, f"{fault}, and can answer in place of a Service; {remedy}"

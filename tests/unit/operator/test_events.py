@@ -82,7 +82,7 @@ def test_a_group_is_refused_and_then_corrected(cluster: Cluster) -> None:
     cluster.apply_group("web", "10.77.0.1", priorities=RANKED)
     note = (
         "NodeAddress: 10.77.0.1 is the own address of node a; a virtual address must be one that no host has; "
-        "the version before goes on running"
+        "the previous version keeps running"
     )
     assert reported(cluster) == [("NotAccepted", note, True, "")]
     cluster.apply_group("web", priorities=RANKED)
@@ -120,9 +120,9 @@ def test_a_host_that_dies(cluster: Cluster) -> None:
 @pytest.mark.parametrize(
     "why, words",
     [
-        ("master-bowed-out", "the master before handed over"),
-        ("master-demoted", "the master before is demoted"),
-        ("preempted-worse-master", "it is better than the master before"),
+        ("master-bowed-out", "the previous master handed over"),
+        ("master-demoted", "the previous master is demoted"),
+        ("preempted-worse-master", "it is better than the previous master"),
     ],
 )
 def test_a_handover(cluster: Cluster, why: str, words: str) -> None:
@@ -145,7 +145,7 @@ def test_a_master_without_a_successor(cluster: Cluster) -> None:
 def test_a_member_outside_of_the_cluster_takes_over(cluster: Cluster) -> None:
     for agent in cluster.agents.values():
         agent.seen["web"] = {"state": "Backup", "master": {"source": "10.77.0.250", "local": False}}
-    note = "10.77.0.250, a member that is no node of the cluster, has 10.77.0.100, after a"
+    note = "10.77.0.250, a member outside the cluster, has 10.77.0.100, after a"
     assert reported(cluster) == [("MasterElected", note, False, "a")]
 
 
@@ -155,7 +155,7 @@ def test_a_master_without_an_address_is_an_outsider_only_if_no_node_reports(clus
     cluster.settle()
     assert cluster.events == [], "the report of the next master may be on its way"
     cluster.now += 10
-    assert "no node of the cluster" in str(reported(cluster))
+    assert "a member outside the cluster" in str(reported(cluster))
 
 
 def test_a_split_brain_and_its_end(cluster: Cluster) -> None:

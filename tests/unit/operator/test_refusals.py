@@ -58,7 +58,7 @@ def test_a_change_that_is_refused_leaves_what_runs_running(crowded: Cluster, tit
         crowded.restart()
     crowded.settle()
     assert accepted(crowded) == ("False", reason)
-    assert crowded.condition("web", "Accepted")[2].endswith("; the version before goes on running")
+    assert crowded.condition("web", "Accepted")[2].endswith("; the previous version keeps running")
     assert crowded.entries("web") == before
     assert {key: crowded.status("web")[key] for key in ("vhid", "addresses", "advertisementInterval", "master")} == {
         key: status[key] for key in ("vhid", "addresses", "advertisementInterval", "master")
@@ -67,7 +67,7 @@ def test_a_change_that_is_refused_leaves_what_runs_running(crowded: Cluster, tit
     assert crowded.condition("web", "Programmed") == (
         "False",
         "NotAccepted",
-        "the newest version is not accepted; the one before runs on every member",
+        "the newest version is not accepted; the previous one runs on every member",
     )
     crowded.apply_group("web")
     crowded.settle()

@@ -12,7 +12,7 @@ from lab.world import NODES, Cluster
 
 RANKED = [{"node": "a", "priority": 255}, {"node": "b", "priority": 200}, {"node": "c", "priority": 100}]
 """a is master, then b, then c."""
-KEEPS = "; the version before goes on running"
+KEEPS = "; the previous version keeps running"
 
 
 @dataclass(frozen=True, slots=True)
@@ -272,7 +272,7 @@ CASES = {
         A,
         "False",
         Reason.SECRET_TAKEN,
-        "Secret kubecarp-key-web is not the operator's, and the group's keys go by this name; delete it, or name the "
+        "Secret kubecarp-key-web is not the operator's, and the group's keys need this name; delete it, or name the "
         "group otherwise",
         foreign_ring,
     ),
@@ -309,7 +309,7 @@ CASES = {
         P,
         "True",
         Reason.KEY_ROTATION,
-        "runs on a and b; its key is being replaced, which goes on when every member has followed",
+        "runs on a and b; its key is being replaced, which continues when every member is in step",
         rotation,
     ),
     "it runs everywhere": ConditionCase(P, "True", Reason.PROGRAMMED, "runs on a, b and c", nothing),
@@ -320,7 +320,7 @@ CASES = {
         P,
         "False",
         Reason.NOT_ACCEPTED,
-        "the newest version is not accepted; the one before runs on every member",
+        "the newest version is not accepted; the previous one runs on every member",
         spec(vhid=9),
     ),
     "on its way": ConditionCase(P, "False", Reason.PENDING, "waiting for b and c to run the newest version", half_way),
@@ -328,7 +328,7 @@ CASES = {
         P,
         "False",
         Reason.REFUSED,
-        "b: Secret kubecarp-key-web has no key key-1 (and 1 more node); the version before runs on there",
+        "b: Secret kubecarp-key-web has no key key-1 (and 1 more node); the previous version keeps running there",
         agent_cannot,
     ),
     "a master": ConditionCase(R, "True", Reason.MASTER_ELECTED, "a has the addresses", nothing),
@@ -336,7 +336,7 @@ CASES = {
         R,
         "True",
         Reason.MASTER_OUTSIDE,
-        "10.77.0.250 has the addresses: a member that is no node of the cluster",
+        "10.77.0.250 has the addresses: a member outside the cluster",
         an_outsider,
     ),
     "no master": ConditionCase(R, "False", Reason.NO_MASTER, "no member has the addresses", nobody),

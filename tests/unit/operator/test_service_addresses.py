@@ -155,7 +155,7 @@ def test_a_service_of_another_load_balancer_is_left_alone(ingress: list[dict[str
         (
             {"addresses": "nonsense"},
             "InvalidRequest",
-            "it asks for 'nonsense', which is no IP address; write 192.0.2.200, or two with a comma",
+            "it asks for 'nonsense', which is not an IP address; write 192.0.2.200, or two with a comma",
         ),
         ({"addresses": "fd77::200"}, "InvalidRequest", "it asks for fd77::200, but its ipFamilies do not have IPv6"),
         (

@@ -71,7 +71,7 @@ def carp(cluster, *argv):
         (
             detour(a=256, b=256),
             "Spread",
-            "2 nodes serve the address; no share for c: the master is still testing the way there",
+            "2 nodes serve the address; no share for c: the master is still testing the path",
         ),
         (detour(a=512, b="Avoided", c="Filtered"), "Filtered", "no share for c: packets"),
         (detour(a=512, b="NoDetour", c="NoDetour"), "NoDetour", "no share for b and 1 more: no detour of this version"),

@@ -38,7 +38,7 @@ def store(cluster: Cluster, kind: Kind, name: str, *, restart: bool, **parts: An
 @pytest.mark.parametrize(
     "spec, said",
     [
-        ({"fence": "Hardware"}, "spec.fence is 'Hardware', but this version knows only Auto, Lifetime, Required"),
+        ({"fence": "Hardware"}, "spec.fence is 'Hardware', but this version supports only Auto, Lifetime, Required"),
         ({"authentication": {"mode": "Sealed"}}, "spec.authentication.mode is 'Sealed'"),
         ({"addresses": ["10.77.0.100-10.77.0.110"]}, "'10.77.0.100-10.77.0.110' does not appear to be"),
     ],

@@ -94,7 +94,7 @@ spec:
             type: object
           spec:
             type: object
-            description: The desired state. Only addresses is required.
+            description: The desired state. Only `addresses` is required.
             x-kubernetes-validations:
             - rule: self.fence != 'Required' || !has(self.advertisementInterval) || duration(self.advertisementInterval) >=
                 duration('50ms')
@@ -457,9 +457,9 @@ spec:
                     onFailure:
                       type: string
                       maxLength: 7
-                      description: What happens when the check fails. With Demote, any healthy member takes over, and if none
-                        is healthy, the best one keeps the addresses. With Exclude, the member leaves the election, even if
-                        no node has the addresses then.
+                      description: What happens when the check fails. With `Demote`, any healthy member takes over, and if
+                        none is healthy, the best one keeps the addresses. With `Exclude`, the member leaves the election,
+                        even if no node has the addresses then.
                       enum:
                       - Demote
                       - Exclude
@@ -663,8 +663,8 @@ spec:
               onCordon:
                 type: string
                 maxLength: 8
-                description: What a master does when its node is cordoned or drained. With HandOver, it passes its addresses
-                  to another member without loss. With Keep, it keeps them.
+                description: What a master does when its node is cordoned or drained. With `HandOver`, it passes its addresses
+                  to another member without loss. With `Keep`, it keeps them.
                 enum:
                 - HandOver
                 - Keep
@@ -796,8 +796,8 @@ spec:
                     fitness:
                       type: string
                       maxLength: 16
-                      description: Failing if its health checks fail, Unreachable if clients cannot reach its host, or Recovering.
-                        Absent if the member is healthy.
+                      description: '`Failing` if its health checks fail, `Unreachable` if clients cannot reach its host, or
+                        `Recovering`. Absent if the member is healthy.'
                     demotion:
                       type: integer
                       format: int32

@@ -770,7 +770,7 @@ spec:
                 format: int64
                 minimum: 0
                 maximum: 9007199254740992
-                description: The last roll call that the agent has seen.
+                description: The last value of spec.rollCall that the agent has seen.
               kubeProxyPort:
                 type: integer
                 format: int32
@@ -780,7 +780,7 @@ spec:
               gateways:
                 type: array
                 maxItems: 16
-                description: Routers behind the node's default routes.
+                description: The gateways of the node's default routes.
                 items:
                   type: string
                   maxLength: 49
@@ -883,8 +883,8 @@ spec:
                     fitness:
                       type: string
                       maxLength: 16
-                      description: Failing if its health checks fail, Unreachable if clients cannot reach its host, or Recovering.
-                        Absent if the member is healthy.
+                      description: '`Failing` if its health checks fail, `Unreachable` if clients cannot reach its host, or
+                        `Recovering`. Absent if the member is healthy.'
                     parked:
                       type: boolean
                       description: True while the kernel keeps serving the addresses because the sidecar is being replaced.
@@ -999,7 +999,8 @@ spec:
                         active:
                           type: string
                           maxLength: 8
-                          description: Nftables (a firewall lease expires) or Lifetime (the addresses expire).
+                          description: '`Nftables` (firewall rules block the node''s traffic) or `Lifetime` (the addresses
+                            expire).'
                         reason:
                           type: string
                           maxLength: 1024
@@ -1007,7 +1008,7 @@ spec:
                     servicesWithoutPods:
                       type: array
                       maxItems: 128
-                      description: Services at the master's addresses that have no ready pod.
+                      description: The Services that use one of the master's addresses and have no ready pod.
                       items:
                         type: string
                         maxLength: 253

@@ -34,7 +34,7 @@ spec:
     - name: Reason
       type: string
       jsonPath: .status.conditions[?(@.type=="Ready")].reason
-      description: Serving, or what is wrong; `kubectl describe` has the details
+      description: '`Serving`, or what is wrong; `kubectl describe` has the details'
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
@@ -53,7 +53,7 @@ spec:
             type: object
           spec:
             type: object
-            description: The addresses of the pool, and the Services that may use them. Only addresses is required.
+            description: The addresses of the pool, and the Services that may use them. Only `addresses` is required.
             required:
             - addresses
             properties:
@@ -81,7 +81,7 @@ spec:
                     message: the range ends before it begins; write 192.0.2.200-239 for a range, or 192.0.2.0/24 for a subnet
               autoAssign:
                 type: boolean
-                description: If false, a Service gets an address from this pool only if it names the pool (annotation kubecarp.io/pool)
+                description: If false, a Service gets an address from this pool only if it requests the pool (annotation kubecarp.io/pool)
                   or the address (kubecarp.io/addresses).
                 default: true
               priority:
@@ -145,8 +145,8 @@ spec:
               spread:
                 type: string
                 maxLength: 5
-                description: Whether several nodes serve each address. With Nodes, the master forwards a share of the clients
-                  to other nodes, which answer them directly. With None, the default, the master serves alone. The annotation
+                description: Whether several nodes serve each address. With `Nodes`, the master forwards a share of the clients
+                  to other nodes, which answer them directly. With `None`, the default, the master serves alone. The annotation
                   kubecarp.io/spread of a Service overrides this field.
                 enum:
                 - None
@@ -456,8 +456,8 @@ spec:
                         onFailure:
                           type: string
                           maxLength: 7
-                          description: What happens when the check fails. With Demote, any healthy member takes over, and
-                            if none is healthy, the best one keeps the addresses. With Exclude, the member leaves the election,
+                          description: What happens when the check fails. With `Demote`, any healthy member takes over, and
+                            if none is healthy, the best one keeps the addresses. With `Exclude`, the member leaves the election,
                             even if no node has the addresses then.
                           enum:
                           - Demote
@@ -553,8 +553,8 @@ spec:
                   onCordon:
                     type: string
                     maxLength: 8
-                    description: What a master does when its node is cordoned or drained. With HandOver, it passes its addresses
-                      to another member without loss. With Keep, it keeps them.
+                    description: What a master does when its node is cordoned or drained. With `HandOver`, it passes its addresses
+                      to another member without loss. With `Keep`, it keeps them.
                     enum:
                     - HandOver
                     - Keep
