@@ -247,8 +247,13 @@ def _read_node_ports(spec: Mapping[str, Any]) -> frozenset[int]:
 
 
 def _has_source_ranges(spec: Mapping[str, Any]) -> bool:
-    ranges = spec.get("loadBalancerSourceRanges") or ()
-    return bool(ranges) and not all(text.strip().endswith("/0") for text in ranges)
+    """Return whether an address family has ranges, and none of them allows every client."""
+    ranges = [text.strip() for text in spec.get("loadBalancerSourceRanges") or ()]
+    ipv4 = [text for text in ranges if ":" not in text]
+    ipv6 = [text for text in ranges if ":" in text]
+    return any(
+        family and not any(text.endswith("/0") for text in family) for family in (ipv4, ipv6)
+    )
 
 
 def _split(text: str) -> list[str]:

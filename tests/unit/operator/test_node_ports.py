@@ -107,6 +107,8 @@ def test_a_users_group_keeps_the_ports_of_a_service_with_external_ips_open():
         ({"nodePorts": "Closed"}, PRIVATE, False),
         ({}, PRIVATE | {"ports": [{"port": 80}]}, False),
         ({}, PRIVATE | {"loadBalancerSourceRanges": ["0.0.0.0/0"]}, False),
+        ({}, PRIVATE | {"loadBalancerSourceRanges": ["192.0.2.0/24", "0.0.0.0/0"]}, False),
+        ({}, PRIVATE | {"loadBalancerSourceRanges": ["192.0.2.0/24", "::/0"]}, True),
     ],
 )
 def test_an_event_and_doctor_warn_if_source_ranges_can_be_bypassed(group, service, is_exposed):
