@@ -66,17 +66,20 @@ def _own_namespace() -> str:
 @click.option(
     "--classless/--no-classless",
     default=True,
-    help="Also to those without a loadBalancerClass (default).",
+    help="Also serve Services without a loadBalancerClass (default).",
 )
 @click.option(
     "--node-labels",
     is_flag=True,
-    help="Label each Node with the addresses that it has. Needs the right to patch Nodes.",
+    help="Label each Node with the virtual IPs that it holds. Needs the right to patch Nodes.",
 )
 @click.option(
     "--mark-pods",
     is_flag=True,
-    help="Set the pods of a silent host to not ready. Needs the right to patch their status.",
+    help=(
+        "Set pods to not ready when their host stops answering pings. "
+        "Needs the right to patch their status."
+    ),
 )
 @click.option(
     "--log-format",
@@ -137,10 +140,11 @@ def run(
 
 
 def _exit_now(code: int) -> NoReturn:
-    """End the process without Python's own shutdown.
+    """Exit without Python's own shutdown.
 
-    That shutdown waits without a deadline for threads and their locks, and kopf's threads may still
-    be ending. The Lease has been released by now, so only the log is left to flush.
+    That shutdown waits without a deadline for threads and their locks, and the threads of kopf, the
+    operator framework, may still be running. The Lease for leader election has been released by
+    now, so only the log is left to flush.
     """
     for handler in logging.getLogger().handlers:
         handler.flush()
@@ -163,7 +167,7 @@ def _parse_range(text: str) -> tuple[int, int]:
     type=click.Path(path_type=Path, file_okay=False),
     default=None,
     metavar="DIR",
-    help="Write one file each instead of printing both.",
+    help="Write each definition to a file in DIR instead of printing it.",
 )
 def crds(directory: Path | None) -> None:
     """Prints the CustomResourceDefinitions, ready for `kubectl apply --server-side -f -`."""

@@ -3,6 +3,9 @@
 ``carp_compat.old_imports`` makes them importable from their old modules. Their successors are
 ``kube.async_api.AsyncApi`` and ``controller.quorum.QuorumWatch``. An alias is not enough, because
 ``QuickApi`` sends its requests through an aiohttp session that the caller provides.
+
+A quorum ("jury" in that release) is a snapshot of the ready nodes and their votes. Each vote is one
+node's report that a host has stopped answering pings.
 """
 
 __all__ = ["JuryWatch", "QuickApi", "open_quick_api"]
@@ -42,8 +45,12 @@ _REQUEST_S = 10.0
 _WATCH_S = (240, 300)
 """The API server ends a watch after a time in this range."""
 _READ_BUFFER_BYTES = 2**21
-"""A line of a watch is a whole object, and etcd stores objects of up to 1.5 MB."""
+"""The size of the read buffer.
+
+A line of a watch is a whole object, and etcd stores objects of up to 1.5 MB.
+"""
 _RELIST_S = 1.0
+"""The pause after an error, before the objects are listed again."""
 
 _log = logging.getLogger(__name__)
 

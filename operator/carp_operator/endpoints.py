@@ -1,7 +1,7 @@
 """The operator's HTTP endpoints.
 
 - ``/healthz`` fails if the reconcile loop hangs, so that the kubelet restarts the operator.
-- ``/readyz`` succeeds while this replica or another one acts on changes.
+- ``/readyz`` succeeds while this replica or another one is the leader and can watch the cluster.
 - ``/metrics`` serves the metrics for Prometheus.
 """
 
@@ -83,7 +83,7 @@ async def serve(
 
 
 def _listen(address: str, handle: Callable[[str, str], HttpResponse]) -> list[WebServer]:
-    """Create one server for each address of the host, because a name may have IPv4 and IPv6.
+    """Create one server for each IP address that the host name resolves to.
 
     Raises OSError and ValueError.
     """

@@ -1,4 +1,9 @@
-"""The operator's metrics for Prometheus. docs/reference/metrics.md describes them."""
+"""The operator's metrics for Prometheus. docs/reference/metrics.md describes them.
+
+A group is a set of virtual IPs that move together between its member nodes, and the master is the
+member that holds them. To mark a pod is to set it to not ready because its host has stopped
+answering pings.
+"""
 
 __all__ = ["Metrics"]
 
@@ -89,7 +94,7 @@ class Metrics:
     def text(self, world: World | None) -> bytes:
         """Update the gauges from ``world``, the cached objects, and render all metrics.
 
-        ``world`` is None in a replica that is not the acting leader.
+        ``world`` is None unless this replica is the leader and its watches work.
         """
         self.leader.set(world is not None)
         world = world or World()

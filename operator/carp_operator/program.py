@@ -5,7 +5,8 @@ works in terms. A term starts with an empty cache and lasts until its watches fa
 was cached before an outage is trusted afterwards. A replica that loses the Lease waits for it
 again.
 
-The HTTP endpoints and the marking of pods (``controller/marker.py``) run in every replica.
+The HTTP endpoints run in every replica. So does the marking of pods (``controller/marker.py``),
+which sets the pods of a host to not ready when the host stops answering pings.
 """
 
 __all__ = ["Settings", "run"]
@@ -52,7 +53,7 @@ _RELIST_S = 300.0
 _HUNG_AFTER_S = 180.0
 """The reconcile loop counts as hung after this time without progress.
 
-It runs at least once a minute, and a request with all its retries takes less than two.
+It runs at least once a minute, and a request with all its retries takes less than two minutes.
 """
 _RETRY_S = (0.5, 5.0)
 """The first and the longest pause between two terms.
@@ -77,14 +78,16 @@ class Settings:
     classless: bool = True
     """Also give addresses to Services without a loadBalancerClass."""
     node_labels: bool = False
+    """Label each Node with the virtual IPs that it holds."""
     mark_pods: bool = False
+    """Set the pods of a host to not ready when the host stops answering pings."""
 
 
 def make_key(mode: Mode) -> bytes:
-    """Generate a key for authenticating the adverts of a group.
+    """Generate a key for authenticating the adverts (the CARP packets) of a group.
 
-    It has 64 hexadecimal digits in Strict mode. Otherwise it is a password of the greatest length
-    that carp(4) allows.
+    In Strict mode, kubecarp's own extension of CARP, the key is 64 hexadecimal digits. For classic
+    CARP it is a password of the greatest length that carp(4) allows.
     """
     if mode is Mode.STRICT:
         return secrets.token_hex(STRICT_KEY_LENGTH).encode()
@@ -108,7 +111,7 @@ class _Term:
             self.watches.append(watches(None, SERVICES))
         self._services = settings.services
         self.is_synced = False
-        """Whether the cache has all first lists. The reconcile loop runs from then on."""
+        """Whether every kind has been listed once. The reconcile loop waits for that."""
         self._namespace = settings.namespace
         self._api = api
 
@@ -254,7 +257,7 @@ async def run(settings: Settings, api: Api) -> int:
             try:
                 lease_is_lost = await unless_stopped(leader.lead(), stop)
             except Exception:  # noqa: BLE001  log it, and let another replica take over
-                _log.exception("the operator ends because of a bug; please report it")
+                _log.exception("the operator exits because of a bug; please report it")
                 return 1
             finally:
                 if lease:

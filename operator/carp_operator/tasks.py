@@ -1,4 +1,4 @@
-"""Runs several coroutines side by side, until the first of them ends."""
+"""Runs several coroutines concurrently, until the first of them finishes."""
 
 __all__ = ["unless_stopped", "until_one_ends"]
 
@@ -11,7 +11,7 @@ _CANCEL_S = 3.0
 
 
 async def until_one_ends(*coroutines: Coroutine[Any, Any, None]) -> None:
-    """Run the coroutines until one ends, cancel the others, and raise that one's exception."""
+    """Run the coroutines until one finishes, cancel the rest, and re-raise any exception."""
     tasks = {asyncio.create_task(coroutine) for coroutine in coroutines}
     try:
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)

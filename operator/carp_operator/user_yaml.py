@@ -19,7 +19,7 @@ from carp_protocol.user_text import MAX_DEPTH, odd_characters
 _MAX_BYTES = 16 * MB
 """The limit for a file, and for what its aliases add. A thousand groups need less than 1 MB."""
 _VALUE_BYTES = 32
-"""Each value counts this much in addition to its text, which limits empty values too."""
+"""The bytes charged for each value in addition to its text, so that empty values add up too."""
 _FAST_LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
 
@@ -49,7 +49,8 @@ def read_yaml(
         where = f"line {error.problem_mark.line + 1}: " if error.problem_mark else ""
         message = f"{where}{error.problem or 'not valid YAML'}"
     except (yaml.YAMLError, ValueError, LookupError, AttributeError) as error:
-        # The last two come from a value that does not fit its tag, as in "!!bool maybe".
+        # LookupError and AttributeError come from a value that does not fit its tag, as in "!!bool
+        # maybe".
         message = f"is not valid YAML: {' '.join(str(error).split())}"
     raise ConfigError([*warnings, Problem(path, message)])
 
@@ -65,13 +66,14 @@ class _Extent:
     size: int = _VALUE_BYTES
     depth: int = 0
     complete: bool = True
+    """False for a list or mapping whose end the parser has not reached yet."""
 
 
 def _check_limits(events: Iterable[Any]) -> None:
     """Raise _LimitExceeded if the parser's events describe too large or too deep a value.
 
-    Nine lines that each refer to the line before ten times expand to a billion values. So we
-    remember the extent of each anchor, and add it up for each alias instead of expanding it.
+    If each of nine lines has ten aliases of the previous line, they expand to a billion values. So
+    we remember the extent of each anchor, and add it up for each alias instead of expanding it.
     """
 
     def line(event: Any) -> str:
@@ -93,8 +95,8 @@ def _check_limits(events: Iterable[Any]) -> None:
             aliased_bytes += value.size
             if not value.complete:
                 raise _LimitExceeded(
-                    f"{line(event)}: the alias *{event.anchor} is inside of what it names; "
-                    "remove it"
+                    f"{line(event)}: the alias *{event.anchor} is inside the value "
+                    "that it refers to; remove it"
                 )
             if aliased_bytes > _MAX_BYTES:
                 raise _LimitExceeded(

@@ -236,7 +236,7 @@ def test_watching_tells_of_a_new_master(agents: StubAgents, api: KubeClient, kub
     assert process.stdout.readline().split(" ", 1)[1] == f"web: {first} has 10.77.0.100\n"
     agents.masters["web"] = {second: SOON}
     agents.report(second, first)
-    while f"web: {second} has 10.77.0.100, after {first}" not in "".join(lines):
+    while f"web: {second} has 10.77.0.100 (was {first})" not in "".join(lines):
         lines.append(process.stdout.readline())
         assert lines[-1], "it goes on until it is told to end"
     process.send_signal(2)

@@ -19,7 +19,7 @@ from .cluster import Cluster
 from .session import Session
 
 _TIMEOUT_S = 2.0
-"""A user who has pressed TAB will not wait longer."""
+"""The timeout for fetching the names. A user who has pressed TAB will not wait longer."""
 
 
 class _Timeout(Exception):

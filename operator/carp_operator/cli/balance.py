@@ -1,6 +1,10 @@
 """``kubectl carp balance``: distributes the groups evenly among the nodes.
 
 It plans which groups should get another master, and then runs one handover after the other.
+
+A group is a set of virtual IPs that move together between its member nodes, and the master is the
+member that holds them. A handover is a planned move of a group's addresses from its master to
+another member.
 """
 
 __all__ = ["Move", "command", "plan_moves"]
@@ -71,8 +75,8 @@ def plan_moves(groups: Iterable[GroupSnapshot]) -> list[Move]:
     """
     # We go through the groups three times, so an iterator would not do.
     groups = list(groups)
-    # In Compatible mode a handover cannot name its successor. A group with preemption would return
-    # to its best member.
+    # In Compatible mode (classic CARP) a handover cannot name its successor. A group with
+    # preemption would move back to its member with the highest priority.
     movable = {
         group.name: group
         for group in groups
@@ -114,5 +118,6 @@ def _possible_steps(
 def _candidates(group: GroupSnapshot) -> list[str]:
     """Return the members that could serve the group as well as its master does."""
     master = group.member(group.master)
+    # Fitness level 0 means fully able to serve. A demotion is a penalty in the election.
     healthy = [member for member in group.members if member.ready and not member.fitness.level]
     return [member.node for member in healthy if master and member.demotion <= master.demotion]

@@ -5,6 +5,10 @@ operator's Lease are read if the user may, and are left out otherwise. No Secret
 
 The plugin changes nothing directly. It sets an annotation or a condition, and the operator acts on
 that. Every failure is an OperatorError with a message for the user.
+
+A CarpNode is the object that holds the configuration of one node in its spec, and the node's report
+in its status. A static pod is one that the kubelet runs from a file; kubecarp uses static pods for
+the address of the control plane.
 """
 
 __all__ = ["DEFAULT_NAMESPACE", "Cluster", "Requests"]
@@ -191,7 +195,7 @@ class Cluster:
             return {}
 
     def handover_warnings(self) -> list[str]:
-        """Return the nodes' warnings that a handover would reset open connections of Services."""
+        """Return the nodes' warnings that moving an address would reset open connections."""
         return [
             f"{name}: {warning}"
             for name, detour in self.detours().items()
@@ -304,7 +308,7 @@ class Cluster:
         """Whether kubecarp was removed and has left its CarpGroups behind. False if in doubt.
 
         A missing Deployment is not enough, because the operator may run outside the cluster. So we
-        also require a Lease, whose age the caller checks, or that the namespace is gone.
+        also require a Lease, whose age the caller checks, or a deleted namespace.
         """
         try:
             for collection in (paths.deployments(), paths.daemon_sets()):

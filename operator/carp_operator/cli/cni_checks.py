@@ -3,8 +3,12 @@
 ``kubectl carp doctor`` reads the ConfigMaps and DaemonSets of these programs, and prints the
 findings.
 
-Many checks depend on a group's MAC address. With the virtual MAC, the node has an extra network
-device for the virtual IPs. With the interface MAC, they are added to the node's own NIC.
+Many checks depend on a group's MAC address. With the virtual MAC, which moves between nodes
+together with the virtual IPs, the node gets an extra network device for them. With the interface
+MAC, the virtual IPs are added to the node's own NIC.
+
+A finding of level ``NOTE`` is informational, ``LOOK`` is a warning, and ``DOWN`` means that clients
+are affected.
 """
 
 __all__ = [
@@ -38,7 +42,7 @@ def check_nodes(
     groups: Sequence[GroupSnapshot],
     carp_nodes: Mapping[str, CarpNode] | None = None,
 ) -> Iterator[Finding]:
-    """Report programs that have already taken a virtual IP for the address of their node."""
+    """Report programs that have already mistaken a virtual IP for the address of their node."""
     virtual = {address for group in groups if group.members for address in group.addresses}
     for node in nodes:
         carp_node = (carp_nodes or {}).get(node.name)
@@ -95,7 +99,7 @@ def check_calico(
 
 
 def _misleads_calico(method: str, group: GroupSnapshot, address: str) -> bool:
-    """Whether Calico could take this virtual IP for a node's own address.
+    """Whether Calico could mistake this virtual IP for a node's own address.
 
     ``method`` is Calico's autodetection method, such as ``cidr=10.0.0.0/8``.
     """
@@ -105,13 +109,14 @@ def _misleads_calico(method: str, group: GroupSnapshot, address: str) -> bool:
     # Calico takes the first address of an interface. On the node's own NIC, a virtual IP comes
     # first only with IPv6.
     is_first_on_nic = is_ipv6 and _uses_interface_mac(group)
-    # The device of a virtual MAC has no other address, so there it comes first with IPv4 too.
+    # The device of a virtual MAC has no other address, so there the virtual IP comes first with
+    # IPv4 too.
     may_come_first = is_ipv6 or group.mac_address is not MacAddress.INTERFACE
     try:
         if kind in ("interface", "skip-interface"):
-            names_our_devices = any(re.search(value, _SAMPLE_DEVICE) for value in values)
+            matches_our_devices = any(re.search(value, _SAMPLE_DEVICE) for value in values)
             searches_our_devices = (
-                names_our_devices if kind == "interface" else not names_our_devices
+                matches_our_devices if kind == "interface" else not matches_our_devices
             )
             return is_first_on_nic or (may_come_first and searches_our_devices)
         if kind == "cidr":
@@ -135,7 +140,7 @@ def check_host_endpoints(
     """
     specs = [endpoint.get("spec") or {} for endpoint in endpoints]
     partly_covered = {spec.get("node") for spec in specs if spec.get("interfaceName") != "*"}
-    # Auto counts too, because a member may choose the virtual MAC.
+    # ``macAddress: Auto`` is included, because a member may choose the virtual MAC.
     with_device = [group for group in groups if group.mac_address is not MacAddress.INTERFACE]
     members = {member.node for group in with_device for member in group.members}
     nodes = sorted(node for node in members if node in partly_covered)
@@ -207,11 +212,11 @@ def _check_proxy_replacement(
     settings: Mapping[str, str], nodes: Iterable[Node], groups: Sequence[GroupSnapshot]
 ) -> Iterator[Finding]:
     """Report what stops working when Cilium replaces kube-proxy."""
-    checking = [group.name for group in groups if _KUBE_PROXY_PORT in group.checked_ports]
+    with_check = [group.name for group in groups if _KUBE_PROXY_PORT in group.checked_ports]
     # Cilium replaces kube-proxy's health server only if this setting gives it an address.
-    if checking and not settings.get("kube-proxy-replacement-healthz-bind-address"):
+    if with_check and not settings.get("kube-proxy-replacement-healthz-bind-address"):
         yield _cilium_finding(
-            f"it replaces kube-proxy, so the health check of {listed(checking)} on port "
+            f"it replaces kube-proxy, so the health check of {listed(with_check)} on port "
             f"{_KUBE_PROXY_PORT} fails; use port 9879"
         )
     on_nic = [group for group in groups if _uses_interface_mac(group)]

@@ -1,6 +1,6 @@
 """The virtual IP of the control plane, for ``kubectl carp drain``.
 
-That address has to work before the API server does. So it is not a CarpGroup: a static pod on each
+This address has to work before the API server does. So it is not a CarpGroup: a static pod on each
 control-plane node runs the sidecar (the CARP daemon) from a configuration file. No object describes
 its state, so we query it with ``kubectl exec``.
 """
@@ -24,7 +24,7 @@ _EXEC_TIMEOUT_S = 15
 
 
 class StaticSidecar:
-    """Queries and controls the sidecar in a static pod. Its methods raise OperatorError."""
+    """Controls the CARP daemon in a static pod. Its methods raise OperatorError."""
 
     def __init__(self, session: Session, pod: str) -> None:
         self._session = session
@@ -49,7 +49,7 @@ class StaticSidecar:
                 continue
             if not groups:
                 return
-            # We ignore the exit code, because the move resets kubectl's own connection.
+            # We ignore the exit code, because moving the address resets kubectl's own connection.
             process = self._run("handover", next(iter(groups)))
             last_error = error_output(process) or "the address has not moved"
         raise OperatorError(
@@ -86,7 +86,7 @@ class _NoStatus(OperatorError):
 
 
 def drain_note(session: Session, snapshot: Snapshot, node: str) -> str | None:
-    """Return a warning if the node has, or may have, the address of the control plane."""
+    """Return a warning if the node holds, or may hold, the address of the control plane."""
     control_plane = snapshot.control_plane
     if control_plane is None:
         return None

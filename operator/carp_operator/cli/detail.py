@@ -1,4 +1,11 @@
-"""Lays out the output of ``kubectl carp describe`` for one group. No IO."""
+"""Lays out the output of ``kubectl carp describe`` for one group. No IO.
+
+A group is a set of virtual IPs that move together between its member nodes, and the master is the
+member that holds them. A finding is one problem or note, with a level of urgency, a reason code
+(``word``) and a message (``sentence``). A spread address is served by several nodes at once, and a
+node's share is the fraction of the clients that it serves. An advert is the packet that a group's
+master sends at regular intervals.
+"""
 
 __all__ = ["Detail", "capture_command", "render_detail"]
 
@@ -146,7 +153,7 @@ def _describe_key(group: GroupSnapshot, rotation: Rotation | None) -> str:
     progress = {
         Phase.ACCEPT: "is being replaced, step accept (1 of 3)",
         Phase.SEND: "is being replaced, step send (2 of 3)",
-        Phase.SETTLED: "the newest order is not everywhere yet",
+        Phase.SETTLED: "the newest key settings have not reached every node yet",
     }[rotation.phase]
     waiting = f", waiting for {listed(rotation.waiting)}" if rotation.waiting else ""
     return f"{source}; {progress}{waiting}"
@@ -212,8 +219,8 @@ def _condition_row(condition: ConditionSnapshot, now: float) -> list[object]:
 def capture_command(group: GroupSnapshot) -> str | None:
     """Return a tcpdump command that shows only this group's adverts, or None without a VHID.
 
-    It needs ``-T carp``, because tcpdump decodes IP protocol 112 as VRRP. The VHID is the second
-    byte after the IP header.
+    The command needs ``-T carp``, because tcpdump decodes IP protocol 112 as VRRP. The VHID, the
+    group's ID on the network, is the second byte after the IP header.
     """
     if not group.vhid:
         return None

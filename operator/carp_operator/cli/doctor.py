@@ -1,8 +1,11 @@
 """``kubectl carp doctor``: looks for anything in the cluster that would break virtual IPs.
 
-It checks that kubecarp's own pods start, and that the settings of kube-proxy and the CNI plugin fit
-(see ``cni_checks.py``). With an address, it also runs ``carp-sidecar doctor`` on all nodes at the
-same time, which tests the network between them.
+It checks that kubecarp's own pods start, and that the settings of kube-proxy and the CNI plugin are
+compatible with virtual IPs (see ``cni_checks.py``). With an address, it also runs ``carp-sidecar
+doctor`` on all nodes at the same time, which tests the network between them.
+
+Each result is a ``Finding``, whose ``word`` here names the program or object concerned, and whose
+``sentence`` is the message.
 """
 
 __all__ = ["command"]
@@ -177,11 +180,13 @@ def _suggest_marks(cluster: Cluster) -> Iterator[Finding]:
     Nothing is suggested on the basis of objects that the user may not read.
     """
     operator = cluster.operator()
-    # The leader notes on its Lease whether it marks pods. Without a leader, we cannot know.
+    # The leading replica of the operator records on its Lease whether it marks pods. Without a
+    # leader, we cannot know.
     if operator is None or not operator.holder or operator.marks_pods:
         return
     detours = cluster.detours().values()
-    # Pods are marked when other nodes find their host silent, which needs at least two nodes.
+    # Pods are marked when their host stops answering the pings of other nodes, so marking needs at
+    # least two nodes.
     if len(detours) < 2:
         return
     unprotected = []
@@ -189,7 +194,8 @@ def _suggest_marks(cluster: Cluster) -> Iterator[Finding]:
     if any(map(cluster.foreign_objects, (paths.ingress_classes(), paths.gateway_classes()))):
         unprotected.append("your ingress controller")
     # ``reason`` says why a detour is off, as with IPVS or without kube-proxy. If it is still
-    # ``probing``, it finds dead hosts, so marks would work where its own firewall rules do not.
+    # ``probing``, it finds dead hosts, so marking pods would work where its own firewall rules do
+    # not.
     if any(detour.probing and detour.reason for detour in detours):
         unprotected.append("the proxy of your Services")
     if unprotected:
@@ -209,9 +215,9 @@ def _suggest_marks(cluster: Cluster) -> Iterator[Finding]:
 
 
 def _test_network(session: Session, address: str, nodes: tuple[str, ...]) -> int:
-    """Test the network between ``nodes``, or between all.
+    """Test the network between ``nodes``, or between all nodes if it is empty.
 
-    Print the result, return the exit code.
+    Prints the result, and returns the exit code.
     """
     screen = Screen()
     pods = session.cluster.agent_pods()
@@ -236,7 +242,8 @@ def _test_network(session: Session, address: str, nodes: tuple[str, ...]) -> int
         outputs = threads.map(lambda pod: _test_node(session, pod, address), chosen.values())
         results = dict(zip(chosen, outputs, strict=True))
     problems = _nodes_by_problem(results)
-    # Several nodes receive the adverts of the same router or group, so each VHID is shown once.
+    # Several nodes receive the packets of the same router or group. We show each VHID (the ID of a
+    # group on the network) once.
     vhid_users = {
         user["vhid"]: user for result in results.values() for user in result.get("vhids_in_use", ())
     }
@@ -269,7 +276,7 @@ def _nodes_by_problem(results: dict[str, dict[str, Any]]) -> dict[str, list[str]
 
 
 def _test_node(session: Session, pod: str, address: str) -> dict[str, Any]:
-    """Run the test in one pod. If it cannot run there, the result has that as its problem."""
+    """Run the test in one pod. If it cannot run there, the result reports that as a problem."""
     target = [f"--namespace={session.cluster.namespace}", pod, "--container=sidecar"]
     arguments = ["doctor", address, f"--wait={_START_TIMEOUT_S}", "--output=json"]
     try:

@@ -2,6 +2,11 @@
 
 Scripts depend on these documents, so a field may be added, but never renamed or removed. The
 manual's reference of commands describes them.
+
+A finding is one problem or note, with a level of urgency, a reason code (``word``) and a message
+(``sentence``). A spread address is served by several nodes at once, and a node's share is the
+fraction of the clients that it serves. The protections say which kinds of connections survive a
+dead node or a moved address (see ``protections.py``).
 """
 
 __all__ = ["as_text", "event_documents", "group_document", "spread_documents", "status_document"]
@@ -33,7 +38,7 @@ def as_text(document: object, output: str) -> str:
 
 
 def status_document(verdict: ClusterStatus, snapshot: Snapshot) -> Json:
-    """Build the document of ``kubectl carp status``."""
+    """Build the document of ``kubectl carp status``. ``verdict`` evaluates ``snapshot``."""
     document: Json = {
         "healthy": verdict.healthy,
         "headline": verdict.headline,
@@ -86,7 +91,7 @@ def group_document(
 ) -> Json:
     """Build the document of one group. A field without a known value is left out.
 
-    ``services`` has the Services that use each address of the group.
+    ``services`` lists the Services that use each address of the group.
     """
     all_findings = tuple(findings)
     document: Json = {"name": group.name, "healthy": worst(all_findings) is Level.NOTE}
@@ -116,7 +121,7 @@ def group_document(
 
 
 def _add_old_fields(group: Json) -> None:
-    """Add the names of the first release, which existing scripts still read."""
+    """Add the field names of the first release, which existing scripts still read."""
     group["interval"] = group["advertisementInterval"]
     if "successor" in group:
         group["next"] = group["successor"]

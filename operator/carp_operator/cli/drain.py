@@ -5,7 +5,12 @@ It does not drain the node. ``--simulate`` shows where each address would go (se
 ``--move`` changes something: it hands over the address of the control plane.
 
 The open connections are counted by the detour, the program on each node that keeps forwarding them
-after their address has moved.
+after their address has moved. Its report calls them ``older_connections``, because they are older
+than the move.
+
+A spread address is served by several nodes at once, and a node's share is the fraction of the
+clients that it serves. The address of the control plane is held by the CARP daemon (the "sidecar")
+in a static pod.
 """
 
 __all__ = ["command"]
@@ -36,22 +41,26 @@ from .waiting import Deadline
 
 _TIMEOUT_S = 300
 _MOVE_TIMEOUT_S = 30
-"""A handover takes less than a second, unless no other member can serve."""
+"""The longest wait for ``--move``.
+
+A handover takes less than a second. A longer wait helps little if no other member can serve.
+"""
 _DETOUR_HINT = "is the Helm value detour.enabled on?"
 _NO_CANDIDATE = "*** NO CANDIDATE ***"
 
 _HELP = """Shows what would happen to each address if you drained a node and it went down: where the
-address is now, which node would take it over, and whether it would be lost. It is also lost if the
-next node cannot serve, for example without a ready pod of a Service with the policy Local. The exit
-code is 1 then, and also if the operator is silent, because the state is then old. Only --move
-changes something.
+address is now, which node would take it over, and whether it would be lost. An address is lost if
+no other node could take it over and serve it, for example because none has a ready pod of a Service
+with `externalTrafficPolicy: Local`. The exit code is 1 if an address would be lost, or if the
+operator is not running, which makes the prediction unreliable. Only --move changes something.
 
-To drain the node, use `kubectl drain`. A cordoned node hands its addresses and its shares of spread
-addresses over, but it still carries the connections to Services that were open then. --wait returns
-when these have ended, or with exit code 1 after --timeout.
+To drain the node, use `kubectl drain`. A cordoned node hands over its addresses, and its share of
+the clients of each spread address (one that several nodes serve at once). It still carries the
+connections to Services that were open when it was cordoned. --wait returns when these connections
+have ended, or with exit code 1 after --timeout.
 
-A drain does not move the address of the control plane. If a static pod of kubecarp on the node has
-it, --move hands it over.
+A drain does not move the address of the control plane. If a static pod of kubecarp on the node
+holds that address, --move hands it over.
 
 \b
 examples:
@@ -96,7 +105,7 @@ def command(
     snapshot = session.cluster.snapshot()
     screen = Screen()
     status = evaluate(snapshot, session.cluster_time())
-    # A user may not be allowed to list Nodes, so the names in CarpNodes and groups count too.
+    # A user may not be allowed to list Nodes, so we also accept the names in CarpNodes and groups.
     node_names = {
         *(snapshot.nodes or ()),
         *snapshot.carp_nodes,
@@ -134,8 +143,8 @@ def command(
         write_document(
             as_text(_document(drain) | {"olderConnections": open_connections} | note, output)
         )
-    # The operator's findings say that it does not run. The statuses are then stale, and the
-    # simulation cannot promise that a drain is safe.
+    # Any finding about the operator means that it is not running. The statuses are then stale, and
+    # the simulation cannot promise that a drain is safe.
     return FAILED if drain.lost or status.operator_findings else DONE
 
 
@@ -144,7 +153,7 @@ def _move_control_plane(session: Session, snapshot: Snapshot, node: str, timeout
     pod = snapshot.control_plane.static_pods.get(node) if snapshot.control_plane else None
     if pod is None:
         raise OperatorError(
-            f"you see no static pod of kubecarp on {node}; "
+            f"no static pod of kubecarp on {node} is visible to you; "
             "with systemd, run `carp-sidecar handover GROUP` there"
         )
     StaticSidecar(session, pod).hand_over(timeout_s)
@@ -166,10 +175,11 @@ def _check_can_wait(snapshot: Snapshot, node: str) -> None:
     """Raise OperatorError if the node will not report a new count of its connections."""
     nodes = snapshot.nodes or {}
     is_not_ready = node in nodes and not nodes[node].ready
+    # A node is "avoided" if it has stopped answering the pings of the other nodes.
     if is_not_ready or node in find_avoided(nodes, snapshot.carp_nodes):
         raise OperatorError(
             f"{node} has stopped answering, so its count of connections is old; "
-            "if it is down, none is left"
+            "if it is down, it has no connections to wait for"
         )
     if not any(carp_node.detour.reported for carp_node in snapshot.carp_nodes.values()):
         raise OperatorError(f"{node} does not count its connections: {_DETOUR_HINT}")
@@ -202,7 +212,8 @@ def _render(drain: Drain, control_plane_warning: str | None) -> Iterator[Rendera
     """Yield a headline, and then each table that has rows, with an empty line before it."""
     # The simulation covers only CarpGroups, and the address of the control plane is not one. If no
     # group is affected, the headline says that the node has no addresses. That would contradict a
-    # warning that it has the control plane's, so the warning then replaces the headline.
+    # warning that the node holds the address of the control plane, so the warning replaces the
+    # headline.
     affects_groups = drain.moves or drain.shares
     if affects_groups or not control_plane_warning:
         yield Text(clean(_headline(drain)), style=_headline_style(drain))
@@ -214,7 +225,7 @@ def _render(drain: Drain, control_plane_warning: str | None) -> Iterator[Rendera
 
 
 def _tables(drain: Drain) -> Iterator[RenderableType]:
-    """Yield what would move first, then what would stay, and last what is broken already."""
+    """Yield what would move first, then what would stay, and last the existing outages."""
     if drain.moves:
         headers = ("ADDRESS", "GROUP", "CURRENT", "", "SUCCESSOR", "NOTE")
         yield wrapping_table(headers, [_move_row(drain.node, move) for move in drain.moves])

@@ -2,6 +2,11 @@
 
 The simulation uses the reported state of the members, and the order in which they take over
 (``plan/successor.py``). ``drain.py`` prints the result.
+
+A group is a set of virtual IPs that move together between its member nodes, and the master is the
+member that holds them. A demotion is a penalty that makes a member less preferred in the election,
+whatever its priority. A member's fitness says whether it could serve clients, for example whether
+its health checks pass.
 """
 
 __all__ = ["ONLY_POD", "Drain", "LostShare", "Move", "Stay", "simulate"]
@@ -15,6 +20,7 @@ from .snapshot import GroupSnapshot, Snapshot
 from .text import listed
 
 ONLY_POD = "no other member has a ready pod of the Service; start one on another member first"
+"""The message for a node that has the only ready pods of a Service."""
 _KEEPS_ON_CORDON = "when the node goes down: onCordon is Keep"
 
 
@@ -40,7 +46,7 @@ class Stay:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LostShare:
-    """The node's share of a spread address, which several nodes serve at once.
+    """The node's share of the clients of a spread address, which several nodes serve at once.
 
     The other nodes would take the share over.
     """
@@ -62,7 +68,7 @@ class Drain:
     outages: tuple[tuple[str, str], ...] = ()
     """The node's groups whose clients already get no answer, each with the reason.
 
-    A drain makes that no worse, so they do not count as ``lost``.
+    A drain makes these outages no worse, so their addresses are not listed in ``lost``.
     """
 
     @property
@@ -118,7 +124,8 @@ def _can_serve(node: str, group: GroupSnapshot, snapshot: Snapshot) -> bool:
 def _successor(excluded: set[str], group: GroupSnapshot, snapshot: Snapshot) -> str | None:
     """Return the member that would take over without the ``excluded`` nodes.
 
-    Returns None if there is none, or if it could not serve clients that the master serves now.
+    Returns None if there is none, or if that member could not serve clients that the master serves
+    now.
     """
     best = group.best(excluded)
     is_worse = _can_serve(group.master, group, snapshot) and not _can_serve(best, group, snapshot)
@@ -153,7 +160,7 @@ def _delay_note(successor: str, group: GroupSnapshot) -> str:
     """
     if group.keeps_on_cordon:
         return _KEEPS_ON_CORDON
-    # A cordon only demotes the master. That moves nothing if the successor is demoted as much.
+    # A cordon only demotes the master. The addresses stay if the successor is demoted as much.
     member = group.member(successor)
     if member is not None and member.demotion >= CORDON_DEMOTION:
         return f"when the node goes down: {successor} is demoted by {member.demotion}"

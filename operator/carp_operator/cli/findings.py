@@ -7,6 +7,11 @@ The status of a group can be out of date, because the operator may be slow or de
 evaluation corrects it with fresher evidence: the reports of the nodes, and the pings of the detour.
 The detour is the program on each node that pings the other hosts and steers connections away from
 dead ones.
+
+Terms: A host is silent if it does not answer the pings, and avoided while the detour sends no new
+connections to its pods. The operator is silent if it has stopped renewing its Lease. The sidecar is
+the CARP daemon on each node, and the agent beside it writes the node's report into its CarpNode
+object. The successor is the member that would take over next.
 """
 
 __all__ = ["ClusterStatus", "Finding", "Level", "evaluate", "evaluate_pods", "worst"]
@@ -30,7 +35,10 @@ from .stuck_pods import PodProblem
 from .text import age, count, format_duration, listed
 
 _STATUS_LAG_S = 10.0
-"""A node's report reaches the status within a second. A difference this old will not go away."""
+"""How long a group's status may differ from the nodes' reports before we report that.
+
+A report normally reaches the status within a second.
+"""
 _LEASE_STALE_S = 60.0
 """The operator counts as silent if its Lease is this old.
 
@@ -55,7 +63,7 @@ class Level(IntEnum):
     NOTE = 0
     """Worth knowing, but nothing is wrong."""
     LOOK = 1
-    """It works, but needs attention before the next failure."""
+    """A warning: clients are served, but something needs attention before the next failure."""
     DOWN = 2
     """Clients are affected."""
 
@@ -263,10 +271,11 @@ def _evaluate_groups(
 def _exclude_dead_members(
     group: GroupSnapshot, nodes: Mapping[str, Node], silent: Mapping[str, str], *, resets: bool
 ) -> GroupSnapshot:
-    """Set the members to not ready whose nodes are not ready or do not answer pings.
+    """Set a member to not ready if its node is not ready or does not answer pings.
 
-    The status of the group can take up to 60 s to show that. ``silent`` has the state of each host
-    that does not answer, and ``resets`` says whether the detour resets the clients of a dead host.
+    The status of the group can take up to 60 s to show that. ``silent`` maps each host that does
+    not answer to ``Silent`` or ``Dead``. ``resets`` says whether the detour resets the connections
+    to pods on a dead host.
     """
     members = tuple(
         _correct_member(member, nodes, silent, resets=resets) for member in group.members
@@ -369,7 +378,7 @@ def _condition_findings(group: GroupSnapshot) -> Iterable[Finding]:
 
 
 def _newer_master(group: GroupSnapshot, snapshot: Snapshot, now: float) -> _Master | None:
-    """Return the master that the nodes report, if the status has failed to follow for a while."""
+    """Return the master that the nodes report, if the group's status lags behind."""
     if snapshot.nodes is None or not group.looked_at:
         return None
     reports = {
@@ -419,7 +428,7 @@ def _member_nodes(groups: Iterable[GroupSnapshot], snapshot: Snapshot) -> dict[s
 
 
 def _concerns(problem: str, groups: Iterable[str]) -> bool:
-    """Whether a node's problem concerns the whole node or one of ``groups``. Empty means all."""
+    """Whether a node's problem concerns the whole node or one of ``groups`` (all, if empty)."""
     prefixes = tuple(f"group[{name}]" for name in groups)
     return not prefixes or problem.startswith(prefixes) or not problem.startswith("group[")
 
@@ -472,15 +481,15 @@ def _avoided_host_findings(
 ) -> Iterable[tuple[str, Finding]]:
     """Yield the findings about hosts that stopped answering pings, and whose pods are avoided."""
     nodes = snapshot.nodes or {}
-    # ``first`` is the node that noticed it first. A detour without ``has_rules``, as in a cluster
-    # without kube-proxy, only reports a host and does not avoid it.
+    # ``first`` is the node that first noticed the silence. A detour without ``has_rules``, as in a
+    # cluster without kube-proxy, only reports a host and does not avoid it.
     for name, (since, first, has_rules) in find_avoided(nodes, snapshot.carp_nodes).items():
         is_returning = (
             name not in silent
             and snapshot.carp_nodes[first].detour.host_states[name] == "Returning"
         )
         if is_returning and not has_rules:
-            continue  # It is back, and the detour has no rules that would still avoid it.
+            continue  # The host is back, and the detour has no rules that would still avoid it.
         message = f"it stopped answering {first} {age(since, now)} ago"
         if is_returning:
             message = (
@@ -517,7 +526,7 @@ def _detour_fault_findings(snapshot: Snapshot) -> Iterable[tuple[str, Finding]]:
         if unknown := sorted(ready.intersection(detour.unknown)):
             message = f"its pings to {listed(unknown)} get no answer; allow them between the nodes"
             yield name, Finding(Level.NOTE, "NoPing", message)
-    # One reason usually applies to all nodes, so it is reported only for the first.
+    # One reason usually applies to all nodes, so it is reported only for the first node.
     for reason, (name, *others) in nodes_by_off_reason.items():
         message = f"{reason} (also on {listed(others)})" if others else reason
         yield name, Finding(Level.NOTE, "DetourOff", message)
@@ -530,12 +539,12 @@ def _findings_by_service(
     findings = {service.key: tuple(_service_findings(service)) for service in services}
     findings = {key: entries for key, entries in findings.items() if entries}
     if not has_pools:
-        # This is only a note, because kubecarp may serve just CarpGroups, beside another load
-        # balancer.
+        # This is only a note, because kubecarp may serve only CarpGroups, while another load
+        # balancer serves the Services.
         for service in filter(is_unclaimed, services):
             findings[service.key] = (Finding(Level.NOTE, "NoPool", NO_POOL),)
     # One fault usually keeps all Services of a pool from being spread, so it is reported only for
-    # the first. It is only a note, because the master still serves the address.
+    # the first Service. It is only a note, because the master still serves the address.
     services_by_fault: dict[str, list[str]] = {}
     for service in filter(_is_not_spread, services):
         fault = str(service.spread_condition.get("message", ""))

@@ -2,9 +2,9 @@
 
 The request is an annotation on the CarpGroup, whose timestamp is also its ID. The operator copies
 the request into the CarpNode of the master. The agent, which connects that node to the API server,
-passes it to the CARP daemon. The master then bows out: it sends an advert that tells the successor
-to take over at once. This command follows these steps, so that a timeout can say where the request
-is stuck.
+passes it to the CARP daemon. The master, the member that holds the addresses, then bows out: it
+sends a last CARP packet that tells the successor to take over at once. This command tracks these
+steps, so that a timeout can say where the request is stuck.
 """
 
 __all__ = ["TIMEOUT_S", "command", "hand_over"]
@@ -47,8 +47,8 @@ the group has `preemption` on, a member that is better than the new master takes
 it, but the old master does not.
 
 The master refuses a member that cannot serve, for example because a health check fails there. With
---force, that member gets the addresses all the same. They return if it still cannot serve after 30
-s.
+--force, that member gets the addresses all the same. They move back if it still cannot serve
+after 30 s.
 
 The operator passes the request to the master's node. If the node does not carry it out within
 --timeout, the request is withdrawn.
@@ -161,8 +161,8 @@ def _check_possible(group: GroupSnapshot, to: str, *, force: bool) -> None:
         return
     target = group.member(to)
     # A status lists only 64 members. In a larger group, we leave an unlisted name to the operator.
-    knows_all_members = len(group.members) == group.member_count
-    if target is None and knows_all_members:
+    lists_all_members = len(group.members) == group.member_count
+    if target is None and lists_all_members:
         raise OperatorError(f"{name}: {unknown('member', to, [member.node for member in others])}")
     if target is not None and (reason := reasons[target.node]):
         instead = (
@@ -177,7 +177,8 @@ def _unfit_reason(group: GroupSnapshot, member: MemberSnapshot, *, force: bool) 
     """Return why the member could not take over, or None if it could."""
     if not member.ready:
         return member.message or member.reason or "not ready"
-    # In a group that follows the pods of a Service, a member without a ready pod is demoted.
+    # In a group whose health check looks for the local pods of a Service, a member without a ready
+    # pod is demoted, that is, it gets a penalty in the election.
     master = group.member(group.master)
     has_no_pod = (
         ENDPOINT_CHECK in group.health_checks
@@ -190,8 +191,8 @@ def _unfit_reason(group: GroupSnapshot, member: MemberSnapshot, *, force: bool) 
 def _request(cluster: Cluster, group: str, to: str, clock: Clock, *, force: bool) -> str:
     """Write the annotations, and return the ID of the request.
 
-    The operator ignores a request whose timestamp is too far from the present. If our clock is that
-    wrong, we repeat the request with the API server's time.
+    The operator ignores a request whose timestamp is too far from the present. If our clock is off
+    by that much, we repeat the request with the API server's time.
     """
     now = clock.time()
     server_time = cluster.annotate_group(group, _annotations(now, to, force=force))

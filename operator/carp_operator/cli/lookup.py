@@ -130,7 +130,8 @@ def _groups_with(
 ) -> list[str]:
     """Return the names of the groups that have one of the addresses.
 
-    A group without members does not run, so it counts only if no running group has the address.
+    A group without members does not run, so it is returned only if no running group has the
+    address.
     """
     address_set = set(addresses)
     matches = sorted(

@@ -1,8 +1,9 @@
 """``kubectl carp maintenance``: moves all virtual IPs off a node, and keeps them away.
 
-The command sets an annotation on the Node. The operator then demotes the node in every group, so
-that any other healthy member wins the election. The command waits for that, and reports the groups
-that no other member can take over.
+The command sets an annotation on the Node. The operator then demotes the node in every group (a set
+of virtual IPs that move together). A demotion is a penalty in the election of the group's master,
+so any other healthy member wins. The command waits for that, and reports the groups that no other
+member can take over.
 """
 
 __all__ = ["command"]
@@ -27,7 +28,7 @@ from .views import addresses
 from .waiting import Deadline
 
 _TIMEOUT_S = 30
-"""The default timeout. A handover and its report take a second, and a node may have many."""
+"""The default timeout. Moving a group takes a second, and a node may be master of many."""
 
 _HELP = """Keeps a node free of addresses while you work on it. `on` moves its addresses to other
 members, without loss, and waits until the node has none. If no other member can take an address,
@@ -104,11 +105,11 @@ class _Progress:
     """The groups that still keep a node from being free of addresses."""
 
     moving: list[str] = field(default_factory=list)
-    """The node is still their master, but another member will take over."""
+    """The groups of which the node is still master, but which another member will take over."""
     stuck: dict[str, str] = field(default_factory=dict)
-    """The node stays their master, because no other member can take over. With the reason."""
+    """The groups that no other member can take over, each with the reason."""
     not_demoted: list[str] = field(default_factory=list)
-    """The node is a backup, and could still take them over, because it is not demoted yet."""
+    """The groups that the node, a backup, could still take over, because it is not demoted yet."""
 
     @property
     def pending(self) -> list[str]:
@@ -147,7 +148,9 @@ def _stuck_reason(node: str, group: GroupSnapshot) -> str | None:
     return "no other member could take over" + (f" ({details})" if details else "")
 
 
-def _unfit_reason(group: GroupSnapshot, member: MemberSnapshot, master: Fitness) -> str | None:
+def _unfit_reason(
+    group: GroupSnapshot, member: MemberSnapshot, master_fitness: Fitness
+) -> str | None:
     """Return why a member does not take over from a master in maintenance, or None if it does.
 
     The election compares the fitness (the result of the health checks) first, and then the
@@ -157,9 +160,9 @@ def _unfit_reason(group: GroupSnapshot, member: MemberSnapshot, master: Fitness)
     # master that has no pod either.
     if not member.ready or group.lacks_pod(member):
         return group.why_unable(member)
-    if is_fitter(master, member.fitness):
+    if is_fitter(master_fitness, member.fitness):
         return member.fitness.describe("it")
-    if member.demotion < MAINTENANCE_DEMOTION or is_fitter(member.fitness, master):
+    if member.demotion < MAINTENANCE_DEMOTION or is_fitter(member.fitness, master_fitness):
         return None
     return f"demoted by at least {MAINTENANCE_DEMOTION}, such as by maintenance"
 

@@ -1,7 +1,7 @@
 """Recognizes LoadBalancer Services that no load balancer has claimed. No IO.
 
 The operator writes nothing to such a Service, because another load balancer may be about to serve
-it. So ``kubectl carp`` has to explain why it has no address.
+it. So ``kubectl carp`` has to explain why the Service has no address.
 """
 
 __all__ = ["NO_POOL", "is_unclaimed"]
@@ -16,6 +16,6 @@ NO_POOL = (
 
 
 def is_unclaimed(service: Service) -> bool:
-    """Whether the Service has no address, no foreign class, and no condition from the operator."""
+    """Whether the Service has no address, no class of another load balancer, and no condition."""
     is_for_us = service.load_balancer_class in ("", LOAD_BALANCER_CLASS)
     return is_for_us and not (service.addresses or service.is_foreign or service.condition)

@@ -2,8 +2,9 @@
 
 This is the last line of ``kubectl carp status``. Two optional features protect connections. The
 detour is a program on each node that pings the other hosts, steers new connections away from dead
-ones, and keeps open connections alive during a handover. With ``markPods``, the operator also sets
-the pods of a dead host to not ready, which every proxy and ingress controller respects.
+ones, and keeps open connections alive during a handover (a planned move of an address). With
+``markPods``, the operator also "marks" the pods of a dead host: it sets them to not ready, which
+every proxy and ingress controller respects.
 """
 
 __all__ = ["Protection", "Protections", "State", "find_protections"]
@@ -89,7 +90,8 @@ def find_protections(snapshot: Snapshot) -> Protections:
 def _current_detours(snapshot: Snapshot) -> dict[str, DetourReport]:
     """Return the detours' reports by node, without those of nodes that are not ready.
 
-    Such a report may be stale. If the user may not list Nodes, all reports count.
+    The report of a node that is not ready may be stale. If the user may not list Nodes, we use all
+    reports.
     """
     detours = {
         name: node.detour for name, node in sorted(snapshot.carp_nodes.items()) if node.reported
@@ -107,7 +109,7 @@ def _evaluate_marks(
         return Protection(State.UNKNOWN, "the operator's Lease is not visible")
     if not operator.marks_pods:
         return Protection(State.NOT_PROTECTED, "detour.markPods is off")
-    # Pods are marked only if a majority of the nodes finds their host silent.
+    # Pods are marked only if a majority of the nodes gets no answer from their host.
     probing = sum(detour.probing for detour in detours.values())
     if 2 * probing <= len(detours):
         return Protection(State.NOT_PROTECTED, "too few nodes look for dead hosts")
@@ -117,7 +119,8 @@ def _evaluate_marks(
 def _evaluate_new_connections(
     detours: Mapping[str, DetourReport], by_marks: Protection
 ) -> Protection:
-    # Every proxy avoids a pod that is not ready, so marks work without the detour's firewall rules.
+    # Every proxy avoids a pod that is not ready, so marking works without the detour's firewall
+    # rules.
     if by_marks.state is State.PROTECTED:
         return by_marks
     if off := _describe_off(detours):

@@ -2,7 +2,7 @@
 
 The operator never changes the address of a Service by itself, because its clients would have to
 follow. This command sets the reason ``Reassign`` in the Service's condition, and waits until the
-operator has replaced it with the result.
+operator has replaced that reason with the result.
 """
 
 __all__ = ["command"]
@@ -32,15 +32,15 @@ _FAILURE_REASONS = (
 )
 """If a Service keeps its address and has one of these reasons, the command has failed."""
 
-_HELP = """Gives Services another address: one of a CarpPool that is for them, if their own is not.
+_HELP = """Moves Services to a new address if theirs is not in a CarpPool that selects them.
 
 A Service keeps its address when its pool is changed or deleted. This command moves it to the pools
-as they are now. Its clients have to follow, so nothing but this command does it. A Service for
-which no address is free keeps its own; run the command again later.
+as they are now. Its clients have to switch to the new address, so this never happens automatically.
+If no address is free, the Service keeps its current one; run the command again later.
 
 If you name a Service that has an address of another load balancer, it gets one of kubecarp instead.
-A Service also leaves an address that a node has got, or that it cannot share any more, and it joins
-the Services with its text in kubecarp.io/share.
+A Service also leaves an address that now belongs to a node, or that it can no longer share. It
+joins the Services that have the same value in the annotation kubecarp.io/share.
 
 \b
 examples:

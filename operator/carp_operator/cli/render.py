@@ -3,6 +3,8 @@
 Each node gets a configuration for its sidecar, the daemon that speaks CARP, and optionally a static
 pod that runs it. This module has the options and the output. ``static/`` reads and checks the
 manifests, and runs the operator's own planner on them.
+
+The planner is the part of the operator that decides which node runs which group.
 """
 
 __all__ = ["command"]
@@ -50,12 +52,12 @@ default PREFIX is 24 (IPv6: 64), and the sidecar finds the interface if you do n
 group has a nodeSelector, use --node-file instead, with Node objects (`kubectl get nodes -o yaml`)
 or short documents with name, addresses and labels.
 
-Keys never appear in what is written: it names --key-file, which you make once and copy to every
-node. Without -o and --for: shows what would run.
+The output contains no keys. It refers to --key-file, which you create once and copy to every node.
+Without -o and --for, the command only shows what would run.
 
-The defaults of --state-dir, --metrics-address and --probe-port keep out of the way of the chart's
-agent pods, which may run on the same nodes later. Their VHIDs do not: give static groups a vhid of
-their own, and keep it out of the chart's `operator.vhidRange`.
+The defaults of --state-dir, --metrics-address and --probe-port do not collide with the chart's
+agent pods, which may run on the same nodes later. VHIDs can collide: give each static group a
+`vhid` outside the chart's `operator.vhidRange`.
 
 If the files on your nodes have `virtual_mac`, release 0.1a rendered them. To keep their port and
 their MAC, add `--metrics-address 127.0.0.1:9123 --mac-address Virtual`.
@@ -119,7 +121,7 @@ def _parse_nodes(
 )
 @click.option(
     "--format",
-    "language",
+    "file_format",
     type=click.Choice(["toml", "json"]),
     default="toml",
     metavar="FORMAT",
@@ -144,7 +146,7 @@ def _parse_nodes(
     "--image",
     default=f"kubecarp:{__version__}",
     metavar="IMAGE",
-    help=f"its image (default: kubecarp:{__version__})",
+    help=f"the static pod's image (default: kubecarp:{__version__})",
 )
 @click.option(
     "--selinux",
@@ -167,14 +169,14 @@ def _parse_nodes(
     "--metrics-address",
     default=METRICS_ADDRESS,
     metavar="HOST:PORT",
-    help=f"of its metrics (default: {METRICS_ADDRESS})",
+    help=f"where a sidecar serves its metrics (default: {METRICS_ADDRESS})",
 )
 @click.option(
     "--probe-port",
     type=click.IntRange(0, 65535),
     default=PROBE_PORT,
     metavar="PORT",
-    help=f"UDP port (default: {PROBE_PORT})",
+    help=f"UDP port on which sidecars probe each other (default: {PROBE_PORT})",
 )
 @click.option(
     "--mac-address",
@@ -199,7 +201,7 @@ def _run(
     nodes: Sequence[StaticNode],
     node_files: Sequence[str],
     key_files: Sequence[str],
-    language: str,
+    file_format: str,
     folder: Path | None,
     only: str | None,
     pods: bool,
@@ -234,18 +236,18 @@ def _run(
     if only is not None:
         if only not in rendered.documents:
             raise OperatorError(unknown("node", only, list(rendered.documents)))
-        write_document(_serialize(rendered.documents[only], language))
+        write_document(_serialize(rendered.documents[only], file_format))
     elif folder is None:
         headers = ("NODE", "GROUP", "VHID", "ADDRESSES", "PRIORITY", "INTERFACE", "MODE", "KEY")
         screen.show(compact_table(headers, _overview_rows(rendered, settings)))
         screen.say("")
         screen.say("add -o DIR to write this, or --for NODE to print the configuration of one node")
     else:
-        name = f"sidecar.{language}"
+        name = f"sidecar.{file_format}"
         pod = None
         if pods:
             pod = _make_pod(rendered, settings, image, f"{config_dir}/{name}", selinux=selinux)
-        for path in _write_files(folder, rendered, language, name, pod):
+        for path in _write_files(folder, rendered, file_format, name, pod):
             screen.say(str(path))
         for line in _next_steps(folder, rendered, name, config_dir, pods=pods):
             screen.write(f"{line}\n")
@@ -351,8 +353,8 @@ def _merge_nodes(nodes: Iterable[StaticNode]) -> list[StaticNode]:
 # ---- output --------------------------------------------------------------------------------------
 
 
-def _serialize(document: Mapping[str, Any], language: str) -> str:
-    if language == "json":
+def _serialize(document: Mapping[str, Any], file_format: str) -> str:
+    if file_format == "json":
         return json_text(document, indent=2) + "\n"
     # tomli_w does not escape the control characters above ASCII, which a terminal would execute.
     return re.sub(
@@ -400,14 +402,14 @@ def _make_pod(
 
 
 def _write_files(
-    folder: Path, rendered: Rendered, language: str, name: str, pod: Mapping[str, Any] | None
+    folder: Path, rendered: Rendered, file_format: str, name: str, pod: Mapping[str, Any] | None
 ) -> Iterator[Path]:
     """Write the files, and yield the path of each. Raises OperatorError."""
     try:
         for node, document in rendered.documents.items():
             node_folder = folder / node
             node_folder.mkdir(parents=True, exist_ok=True)
-            (node_folder / name).write_text(_serialize(document, language), encoding="utf-8")
+            (node_folder / name).write_text(_serialize(document, file_format), encoding="utf-8")
             yield node_folder / name
             if pod is not None:
                 (node_folder / POD_FILE).write_text(

@@ -1,7 +1,8 @@
-"""``kubectl carp rotate-key``: replaces the key with which a group authenticates its adverts.
+"""``kubectl carp rotate-key``: replaces the key with which a group authenticates its CARP packets.
 
 The command sets an annotation, and the operator generates the key and rolls it out. The command
-then follows the progress in the CarpNodes (see ``rotation_progress.py``). It never sees a key.
+then follows the progress in the CarpNodes, which hold each node's configuration and report (see
+``rotation_progress.py``). It never sees a key.
 """
 
 __all__ = ["command"]
@@ -39,9 +40,9 @@ members have finished the one before:
   send     every member signs with the new key, and accepts the old one too
   drop     the old key is forgotten
 
-A member that does not follow delays the rotation, and works with the others meanwhile. The rotation
-goes on when this command ends. The key of a group with `authentication.secretRef` is yours: change
-the Secret, and the same three steps follow.
+A member that lags behind delays the rotation, but keeps working with the others. The rotation
+continues if this command exits. If the group has `authentication.secretRef`, change that Secret
+instead, and the same three steps follow.
 
 {GROUP_HELP}
 

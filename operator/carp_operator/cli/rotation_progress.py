@@ -1,8 +1,9 @@
 """Works out how far the key rotation of a group has got. No IO.
 
-The spec of each CarpNode names the key that signs adverts, and the other keys that are accepted.
-Its status says which version of that spec the node runs. This module sees only the names of keys,
-which are numbered in the order of their creation.
+Each node has a CarpNode object, whose spec has an entry for each of the node's groups. The entry
+names the key that signs the group's CARP packets, and the other keys that are accepted. The status
+says which version of the entry the node runs. This module sees only the names of keys, which are
+numbered in the order of their creation.
 """
 
 __all__ = ["Phase", "Rotation", "read_rotation"]
@@ -29,7 +30,10 @@ class Phase(IntEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rotation:
-    """The most advanced stage that any node has been given, and the nodes that lag behind it."""
+    """The most advanced stage that any node has been given, and the nodes that lag behind it.
+
+    A stage is a signing key together with its phase.
+    """
 
     signing: str
     """The name of the key that signs."""
@@ -81,7 +85,7 @@ def _runs_entry(carp_node: CarpNode, group: str, entry: Mapping[str, Any]) -> bo
 
 
 def _delay_reason(carp_node: CarpNode, group: str) -> str:
-    """Return why the node may not be following, or an empty string if we do not know."""
+    """Return why the node may be lagging behind, or an empty string if we do not know."""
     if problem := carp_node.problem_of(group):
         return problem
     if not carp_node.reported:

@@ -50,7 +50,9 @@ class Session:
     namespace: str = DEFAULT_NAMESPACE
     clock: Clock = time
     connected: Cluster | None = None
+    """The cluster, or None until a command has needed it."""
     api_exit_code: int = FAILED
+    """The exit code if the API server does not answer or refuses a request."""
 
     @property
     def cluster(self) -> Cluster:

@@ -1,10 +1,19 @@
 """The state of a cluster at one moment, as typed values for ``kubectl carp``. No IO.
 
 The status of a CarpGroup is what the operator last wrote, and may be stale. So a ``Snapshot`` also
-has the reports of the nodes, and ``findings.py`` points out where the two differ.
+contains the reports of the nodes, and ``findings.py`` points out where the two differ.
 
 The plugin may be older or newer than the operator, so the readers here tolerate missing fields and
 unknown values.
+
+Terms: A group is a set of virtual IPs that move together between its member nodes, and the master
+is the member that holds them. A CarpNode is the object that holds the configuration of one node in
+its spec, and the node's report in its status. The detour is the program on each node that pings the
+other hosts and steers connections away from the pods of dead ones. A demotion is a penalty that
+makes a member less preferred in the election, whatever its priority. A member's fitness says
+whether it could serve clients, for example whether its health checks pass. To mark a pod is to set
+it to not ready because its host has stopped answering pings. A spread address is served by several
+nodes at once, and a node's share is the fraction of the clients that it serves.
 """
 
 __all__ = [
@@ -70,6 +79,7 @@ class MemberSnapshot:
     message: str
     fitness: Fitness = Fitness.ABLE
     interface_mac: bool = False
+    """Whether the member uses the MAC of its NIC instead of the group's virtual MAC."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -81,14 +91,16 @@ class GroupSnapshot:
     generation: int = 0
     observed_generation: int = 0
     addresses: tuple[str, ...] = ()
-    """The addresses that run. For a group that has never run, those in its spec."""
+    """The addresses in use, or those in the spec if the group has never run."""
     vhid: int | None = None
     interval: str = ""
     mode: Mode = Mode.STRICT
     dialect: Dialect = Dialect.COMMON
+    """The variant of classic CARP that the group speaks in Compatible mode."""
     mac_address: MacAddress = MacAddress.AUTO
     peer_mode: PeerMode = PeerMode.MULTICAST
     preempts: bool = False
+    """Whether a member with a higher priority takes over from a working master."""
     keeps_on_cordon: bool = False
     secret: str = ""
     """The name of the user's Secret with the key. It is empty if the operator made the key."""
@@ -96,14 +108,18 @@ class GroupSnapshot:
     checked_ports: tuple[int, ...] = ()
     """The ports of the httpGet health checks."""
     closes_host_ports: bool = False
+    """Whether the spec has ``hostPorts: Closed``."""
     closes_node_ports: bool = False
+    """Whether the spec has ``nodePorts: Closed``."""
     pool: str = ""
     """The CarpPool for which the operator made the group. It is empty for a user's group."""
     master: str = ""
     since: str = ""
     interface: str = ""
     successor: str = ""
+    """The member that would take over next."""
     transitions: int = 0
+    """How often the master has changed."""
     member_count: int = 0
     ready_count: int = 0
     members: tuple[MemberSnapshot, ...] = ()
@@ -122,7 +138,7 @@ class GroupSnapshot:
         return self.conditions.get(ConditionType.UNSERVED)
 
     def lacks_pod(self, member: MemberSnapshot) -> bool:
-        """Whether the group follows the pods of a Service, and the member has no ready one."""
+        """Whether the group needs a local pod of a Service, and the member has no ready one."""
         return (
             bool(self.pool)
             and ENDPOINT_CHECK in self.health_checks
@@ -205,7 +221,7 @@ class Snapshot:
     operator: OperatorLease | None = None
     """None if the Lease cannot be read, or if the operator runs without one."""
     uninstalled: bool = False
-    """Whether groups exist, but no workload of kubecarp does. A fresh Lease overrules this."""
+    """Whether groups exist, but no workload of kubecarp does. Ignore it if the Lease is fresh."""
     services: tuple[Service, ...] = ()
     """The Services of type LoadBalancer that the user may see."""
     pools: tuple[CarpPool, ...] = ()
@@ -239,7 +255,7 @@ class Snapshot:
             for name, carp_node in self.carp_nodes.items()
             if name in ready
         }
-        # A node that dies leaves its last report behind, so a silent node's report does not count.
+        # A node that dies leaves its last report behind, so we ignore the report of a silent node.
         suspects = _merge_silent_states(reports.values())
         return _merge_silent_states(
             states for name, states in reports.items() if name not in suspects

@@ -43,7 +43,10 @@ _IMAGE = f"kubecarp:{__version__}"
 _ETCD_PORT = 2381
 """The port at which kubeadm's etcd answers health checks without credentials."""
 _CHECK_TIMING = {"period": "1s", "timeout": "5s", "failure_threshold": 2}
-"""A slow server fails its check after ten seconds, and one that refuses connections after two."""
+"""The timing of the health checks.
+
+A slow server fails its check after ten seconds, and one that refuses connections after two.
+"""
 
 _HELP = f"""Gives a control plane a virtual address. Run it on each of its nodes, with the same
 arguments and the same key in {_KEY}. It writes a static pod and its configuration. It needs no
@@ -73,7 +76,7 @@ examples:
     default="/",
     type=click.Path(path_type=Path),
     metavar="DIR",
-    help="the folder that has the node's etc (default: /)",
+    help="the folder that contains the node's /etc (default: /)",
 )
 @click.option(
     "--interface",
@@ -86,17 +89,19 @@ examples:
     type=click.IntRange(1, 255),
     default=250,
     metavar="VHID",
-    help="unique on the network (default: 250)",
+    help="the group's ID, unique on the network (default: 250)",
 )
 @click.option(
     "--port",
     type=click.IntRange(1, 65535),
     default=6443,
     metavar="PORT",
-    help="of the API server (default: 6443)",
+    help="the port of the API server (default: 6443)",
 )
 @click.option("--no-etcd-check", is_flag=True, help="for nodes without an etcd of their own")
-@click.option("--image", default=_IMAGE, metavar="IMAGE", help=f"of the pod (default: {_IMAGE})")
+@click.option(
+    "--image", default=_IMAGE, metavar="IMAGE", help=f"the image of the pod (default: {_IMAGE})"
+)
 @click.option(
     "--selinux", is_flag=True, help="let the pod open its folders on nodes that enforce SELinux"
 )
@@ -140,8 +145,9 @@ def command(
 def _health_checks(port: int, *, has_etcd: bool) -> list[dict[str, Any]]:
     """Return the health checks for the API server and for etcd.
 
-    An API server without anonymous access answers 401. That shows that it runs, but the response is
-    sent before its own checks. So we check etcd separately.
+    An API server without anonymous access answers 401. That shows that it runs, but it sends that
+    response without running its own health checks, such as that of etcd. So we check etcd
+    separately.
     """
     # The API server's own check gives etcd only two seconds, which a busy node can miss.
     path = "/livez?exclude=etcd" if has_etcd else "/livez"

@@ -29,7 +29,7 @@ from .text import clean, local_time
 from .views import differences, group_line, render_status
 
 _POLL_INTERVAL_S = 1.0
-"""The ages on the screen count in seconds, so a shorter interval would show nothing new."""
+"""The interval of ``--watch``. Ages are shown in seconds, so polling faster would not help."""
 _PAUSE_FACTOR = 5
 """The pause after a poll is at least this multiple of the time that the poll took.
 
@@ -41,16 +41,16 @@ _HELP = f"""Shows all groups, or those that you name: which node has the address
 which node would take over, and what is wrong. Groups that need attention come first, and a message
 says what to do. Nodes are listed only if there is something to report about them.
 
-The information comes from the API server. If the nodes report another master than the operator's
-status names, their reports count, and the output says so. In a cluster with Services, the last line
-says which connections are protected, and which are not.
+The information comes from the API server. If the nodes and the operator's status disagree about the
+master, the nodes' reports are shown, and the output says so. In a cluster with Services, the last
+line says which connections are protected when a node dies or an address moves.
 
 \b
 columns:
   SUCCESSOR  the node that takes over if the master fails now
   MEMBERS    how many members could have the addresses, and how many there are
   SERVICES   Services of type LoadBalancer that use the addresses, if there are any
-  SPREAD     how many nodes serve a spread address, if there is one
+  SPREAD     how many nodes serve an address at once, if it is spread over several
   NOTE       a reason code for each problem that is explained below
 
 {GROUP_HELP}
@@ -203,7 +203,7 @@ def _changes(poller: _Poller, latest: _Poll) -> Iterator[tuple[list[str], _Poll]
             poll = poller.poll_again()
         except OperatorError as error:
             if str(error) != last_error:
-                lines.append(f"{error}; what is shown is of {local_time(latest.now)}")
+                lines.append(f"{error}; showing the state at {local_time(latest.now)}")
             last_error = str(error)
         else:
             if last_error is not None:

@@ -50,8 +50,8 @@ class PodProblem:
 def read_workload(body: Json) -> Workload:
     """Parse a Deployment or a DaemonSet.
 
-    The items of a list do not name their kind, so we try the fields of both. Each exists in only
-    one.
+    The items of a list do not name their kind, so we try the fields of both kinds. Each field
+    exists in only one of them.
     """
     metadata = body["metadata"]
     status = body.get("status") or {}
@@ -70,11 +70,11 @@ def find_pod_problems(
 ) -> Iterator[PodProblem]:
     """Yield the problems of a workload. ``pods`` may include those of other workloads.
 
-    ``refusals`` has the object's name and the note of each FailedCreate Event, the oldest first.
+    ``refusals`` lists the object's name and the note of each FailedCreate Event, the oldest first.
     """
     # A ReplicaSet creates the pods of a Deployment, and its name begins with the Deployment's.
     notes = [note for name, note in refusals if name.startswith(workload.name)]
-    # An Event stays for an hour, so it counts only while pods are missing.
+    # An Event stays for an hour, so we report it only while pods are missing.
     if notes and workload.made < workload.wanted:
         yield PodProblem(workload, "FailedCreate", _explain_failed_create(workload, notes[-1]))
     own_pods = [pod for pod in pods if _component(pod) == workload.component]

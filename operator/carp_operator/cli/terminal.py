@@ -140,8 +140,8 @@ class Screen:
     def progress(self) -> Iterator[Callable[[str], None]]:
         """Provide a function that shows what the command is waiting for.
 
-        A terminal shows the message beside a spinner, and erases it afterwards. Other output gets
-        nothing.
+        A terminal shows the message beside a spinner, and erases it afterwards. If the output is
+        not a terminal, nothing is printed.
         """
         if not self.is_terminal:
             yield lambda _message: None

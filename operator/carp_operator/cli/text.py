@@ -14,7 +14,7 @@ from carp_operator.api.group import parse_time
 
 _UNITS = ((86_400, "d"), (3600, "h"), (60, "m"), (1, "s"))
 _MAX_LISTED = 8
-"""``listed`` shows this many names, and counts the rest."""
+"""``listed`` shows this many names, and then says how many more there are."""
 
 
 def age(since: str, now: float) -> str:

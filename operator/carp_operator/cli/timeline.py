@@ -2,6 +2,9 @@
 
 This module fetches the logs of the members, and ``carp_common.timeline`` reconstructs the failover
 from them.
+
+To mark a pod is to set it to not ready because its host has stopped answering pings. The operator
+records that in an Event, which the timeline includes.
 """
 
 __all__ = ["command"]
@@ -119,7 +122,8 @@ def _fetch_logs(cluster: Cluster, nodes: set[str]) -> tuple[dict[str, list[str]]
             if node not in logs:
                 missing[node] = str(error)
             elif getattr(error, "reason", "") == "Unreachable":
-                # Other errors are normal, because the container "detour" is optional.
+                # Other errors are normal, because the container "detour", which steers connections
+                # away from dead hosts, is optional.
                 missing[f"the detour on {node}"] = str(error)
 
     with ThreadPoolExecutor(max_workers=16) as threads:

@@ -1,7 +1,13 @@
 """Lays out the output of ``kubectl carp status``, and the change log of ``--watch``. No IO.
 
-The parameter ``verdict`` is the ``ClusterStatus`` that ``findings.evaluate`` has made of the
-snapshot.
+The input is a ``Snapshot`` of the cluster, and the ``ClusterStatus`` in which ``findings.evaluate``
+lists what is wrong with it.
+
+Terms: A finding is one problem or note, with a level of urgency, a reason code (``word``) and a
+message (``sentence``). Its level is ``NOTE`` (information), ``LOOK`` (a warning) or ``DOWN``
+(clients are affected). A spread address is served by several nodes at once, and a node's share is
+the fraction of the clients that it serves. The sidecar is the CARP daemon on each node, and the
+agent is the program that reports the sidecar's state to Kubernetes.
 """
 
 __all__ = ["LEVEL_STYLES", "addresses", "differences", "group_line", "render_status"]
@@ -29,12 +35,16 @@ _HOW_TO_BEGIN = (
     "create a CarpGroup: `kubectl explain carp.spec`"
 )
 _NODE_HEADERS = ("NODE", "STATE", "HAS", "NOTE")
+"""The columns of the table of nodes. ``HAS`` lists the groups that the node is master of."""
 
 
 def render_status(
     verdict: ClusterStatus, snapshot: Snapshot, now: float, *, wide: bool = False
 ) -> list[RenderableType]:
-    """Return the sections: headline, groups, messages, nodes with findings, and footer."""
+    """Return the sections: headline, groups, messages, nodes with findings, and footer.
+
+    ``verdict`` is the evaluation of ``snapshot``.
+    """
     output: list[RenderableType] = [
         Text(clean(verdict.headline), style=LEVEL_STYLES[verdict.level] or "green")
     ]
@@ -87,8 +97,8 @@ def _services_cell(group: GroupSnapshot, snapshot: Snapshot, *, wide: bool) -> s
 
 def _spread_cell(group: GroupSnapshot, snapshot: Snapshot) -> str:
     """Say how many nodes serve the group's spread addresses. Empty if the master serves alone."""
-    statuses = snapshot.sharing_of(group).values()
-    spread = [status for status in statuses if status.reason is SpreadReason.SPREAD]
+    spread_statuses = snapshot.sharing_of(group).values()
+    spread = [status for status in spread_statuses if status.reason is SpreadReason.SPREAD]
     counts = sorted({sum(share.percent > 0 for share in status.shares) for status in spread})
     if not counts:
         return ""
@@ -141,6 +151,7 @@ def _node_section(status: ClusterStatus, snapshot: Snapshot) -> list[RenderableT
     """Return a table of the nodes with findings, and the messages of those findings."""
     rows: list[tuple[object, ...]] = []
     messages: list[tuple[str, str, str]] = []
+    # The nodes that do not answer pings, each as "Silent" or "Dead".
     silent = snapshot.silent_hosts()
     for name, findings in status.node_findings.items():
         state = _node_state((snapshot.nodes or {})[name], snapshot.carp_nodes.get(name))
@@ -159,7 +170,7 @@ def _node_section(status: ClusterStatus, snapshot: Snapshot) -> list[RenderableT
 
 
 def _node_state(node: Node, carp_node: CarpNode | None) -> str:
-    """Return the state as ``kubectl get nodes`` shows it, plus NoSidecar if our daemon is down."""
+    """Return the state as ``kubectl get nodes`` shows it, plus NoSidecar if the sidecar is down."""
     states = ["Ready" if node.ready else "NotReady"]
     if node.cordoned:
         states.append("SchedulingDisabled")
@@ -171,8 +182,8 @@ def _node_state(node: Node, carp_node: CarpNode | None) -> str:
 def _footer(status: ClusterStatus, snapshot: Snapshot) -> list[RenderableType]:
     """Return the dimmed lines at the bottom, with hints and background information."""
     lines = []
-    if status.wrong_groups:
-        lines.append(f"`kubectl carp describe {status.wrong_groups[0]}` says more")
+    if needing_attention := status.wrong_groups:
+        lines.append(f"`kubectl carp describe {needing_attention[0]}` says more")
     if status.unreported:
         lines.append(
             f"no agent has ever reported from {listed(status.unreported)}: no group runs there"
@@ -187,6 +198,7 @@ def _footer(status: ClusterStatus, snapshot: Snapshot) -> list[RenderableType]:
             else "no static pod of kubecarp serves it"
         )
         lines.append(f"the control plane has the address {control_plane.endpoint}; {server}")
+    # The last line says which connections are protected when a node dies or an address moves.
     protections = find_protections(snapshot)
     if protections.is_relevant:
         lines.append(protections.line)
@@ -214,8 +226,8 @@ def differences(before: ClusterStatus, now: ClusterStatus) -> list[str]:
             lines.append(f"{group.name}: new; {group_line(group, findings).partition(': ')[2]}")
             continue
         if group.master != previous.master:
-            after = f", after {previous.master}" if previous.master else ""
-            lines.append(f"{group.name}: {group.master or 'nobody'} has {addresses(group)}{after}")
+            was = f" (was {previous.master})" if previous.master else ""
+            lines.append(f"{group.name}: {group.master or 'nobody'} has {addresses(group)}{was}")
         lines += _finding_changes(group.name, before.group_findings[group.name], findings)
     lines += [f"{name}: gone" for name in sorted(old_groups)]
     for kind, earlier, later in (
@@ -242,5 +254,5 @@ def _finding_changes(name: str, before: Iterable[Finding], now: Iterable[Finding
         if finding.word not in old_codes
     ]
     if resolved := sorted(old_codes - {finding.word for finding in findings}):
-        lines.append(f"{name}: no more {', '.join(resolved)}")
+        lines.append(f"{name}: resolved: {', '.join(resolved)}")
     return lines

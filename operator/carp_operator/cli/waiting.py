@@ -24,9 +24,9 @@ class Clock(Protocol):
 
 
 _FIRST_INTERVAL_S = 0.1
-"""The first pause between two polls. A handover takes less, and its report up to a second."""
+"""The first pause between two polls. An address moves faster, but the report takes up to 1 s."""
 _LONGEST_INTERVAL_S = 1.0
-"""The pause grows to this, because after some seconds a quick answer no longer matters."""
+"""The longest pause between two polls. After some seconds, a quick answer no longer matters."""
 _TOO_MANY_REQUESTS = 429
 _SERVER_ERROR = 500
 

@@ -5,7 +5,13 @@ cluster that the planner reads. It also notes in ``Changes`` which groups and no
 planned again. That keeps a large cluster cheap: a node's report about one group affects only that
 group, and the heartbeat of a kubelet affects nothing.
 
-This module does no IO, and does not depend on kopf.
+This module does no IO, and does not depend on kopf, the operator framework.
+
+Terms: A CarpNode is the object that holds the configuration of one node in its spec, and the node's
+report in its status. An entry is the configuration of one group in the spec of a CarpNode. The
+agent is the program on each node that passes configuration and status between the API server and
+the CARP daemon. A key ring is the Secret in which the operator keeps the keys of a group. A roll
+call is the operator's request that a node confirm its report.
 """
 
 __all__ = ["Cache", "Kind", "SeenVersions", "VersionedCache"]
@@ -61,6 +67,7 @@ class SeenVersions:
 
     kind: Kind
     newest: int
+    """The highest resourceVersion of the kind."""
     versions: Mapping[str, int]
     """The version of each object, by name."""
     gone: frozenset[str]
@@ -87,8 +94,8 @@ class VersionedCache(ABC):
     """Base class of the caches that watches fill. It filters out updates that are out of date.
 
     An object can arrive from a watch, from a list, or in the response to one of our own writes, and
-    these overtake each other. So this class remembers the resourceVersion of each object. A
-    subclass decides in ``_store`` and ``_remove`` what it keeps of the objects.
+    these sources can deliver versions out of order. So this class remembers the resourceVersion of
+    each object. A subclass decides in ``_store`` and ``_remove`` what it keeps of the objects.
     """
 
     def __init__(self) -> None:
@@ -210,7 +217,7 @@ class Cache(VersionedCache):
         return changes
 
     def _update_node_ports(self) -> None:
-        """Mark the groups with closed NodePorts as changed if other ports have to be closed."""
+        """Plan the groups with ``nodePorts: Closed`` again if the NodePorts in use have changed."""
         usage = NodePortUsage.of(self.world.services.values())
         if usage != self.world.node_ports:
             self.world.node_ports = usage
@@ -235,9 +242,9 @@ class Cache(VersionedCache):
     def put_answer(self, kind: Kind, sent: Body, answer: Body) -> None:
         """Store ``answer``, the API server's response to our write of ``sent``.
 
-        An outdated CustomResourceDefinition drops the fields that it does not know. We record such
-        an altered write, because the planner would otherwise see a difference and repeat it for
-        ever.
+        An outdated CustomResourceDefinition drops the fields that it does not define, so the stored
+        object differs from the one that we sent. We record this as an "altered write", because the
+        planner would otherwise see a difference and repeat the write forever.
         """
         name = sent["metadata"]["name"]
         if kind is Kind.CARP_NODE:
@@ -254,8 +261,8 @@ class Cache(VersionedCache):
             if difference := compare(entry, stored.get(entry["name"])):
                 altered[entry["name"]] = difference
         altered_before = self.world.altered_entries.get(node, {})
-        # A group's status says whether its entry is altered, so it changes when that starts or
-        # ends.
+        # A group's status says whether its entry is altered, so the status changes when an entry
+        # becomes altered or stops being so.
         self._changes.reports |= altered.keys() ^ altered_before.keys()
         self.world.altered_entries[node] = altered
         self._log_altered("CarpNode", altered.values())
@@ -294,7 +301,7 @@ class Cache(VersionedCache):
         super().replace_all(kind, bodies, version)
 
     def _retry_altered_writes(self) -> None:
-        """Have the altered writes repeated, because the CRDs may have been upgraded meanwhile."""
+        """Schedule the altered writes again, because the CRDs may have been upgraded since."""
         for node, altered in self.world.altered_entries.items():
             if altered:
                 self.world.altered_entries[node] = {
@@ -414,13 +421,13 @@ class Cache(VersionedCache):
         if (new.host_ports, new.legacy_host_ports) != (old.host_ports, old.legacy_host_ports):
             self._refresh_statuses(name)
 
-        if _write_fields(new) != _write_fields(old):
+        if _rewrite_fields(new) != _rewrite_fields(old):
             self._changes.written.add(name)
 
-        # A roll call asks a node to confirm its reports. The answer changes no report, but proves
+        # The answer to a roll call changes no report, but proves
         # that all of them are current.
         if old.answered_roll_call is None and new.answered_roll_call is not None:
-            self._changes.written.add(name)  # This agent can get its first roll call.
+            self._changes.written.add(name)  # The agent has begun to support roll calls.
         if new.answered_roll_call is None:
             has_new_generation = new.observed_generation != old.observed_generation
             has_answered_roll_call = new.roll_call > 0 and has_new_generation
@@ -500,8 +507,8 @@ class Cache(VersionedCache):
     def _note_ring_change(self, group: str, usable: bool) -> None:
         """Record that a group's key ring has changed.
 
-        If the ring is and was ``usable``, this is only a step of a key rotation. Otherwise it
-        decides whether the group is accepted, so the whole group has to be planned again.
+        If the ring is and was ``usable``, this is only a step of a key rotation. Otherwise the
+        change decides whether the group is accepted, so the whole group has to be planned again.
         """
         (self._changes.reports if usable else self._changes.groups).add(group)
 
@@ -547,7 +554,7 @@ def _network_fields(node: CarpNode) -> tuple[object, ...]:
 
 
 def _vhids_in_use(node: CarpNode) -> list[object]:
-    """The VHIDs that a node sees on its networks. Comparing two interfaces ignores them."""
+    """The VHIDs that a node sees on its networks. ``==`` on interfaces ignores them."""
     return [interface.vhids_in_use for interface in node.interfaces]
 
 
@@ -564,7 +571,7 @@ def _service_fields(node: CarpNode) -> tuple[object, ...]:
     )
 
 
-def _write_fields(node: CarpNode) -> tuple[object, ...]:
+def _rewrite_fields(node: CarpNode) -> tuple[object, ...]:
     """The fields that decide whether the operator has to write the CarpNode."""
     return (
         node.spec_groups,
@@ -577,7 +584,7 @@ def _write_fields(node: CarpNode) -> tuple[object, ...]:
 
 
 def _membership_fields(node: Node) -> tuple[object, ...]:
-    """The fields of a Node that decide its membership and its rank in groups.
+    """The fields of a Node that decide its groups, and its place in their order of preference.
 
     Readiness is not among them, because the election reacts to a dead node without the operator.
     """

@@ -1,6 +1,7 @@
 """Finds the addresses of the API servers and of the control plane's endpoint.
 
-The operator must not give one of these to a Service, even if a pool contains it.
+The endpoint is the shared address through which clients reach any of the API servers. The operator
+must not give one of these addresses to a Service, even if an address pool contains it.
 """
 
 __all__ = ["find_api_servers", "find_control_plane"]
@@ -17,7 +18,8 @@ from carp_operator.kube.api import Api, ApiError, Json
 _RESOLVE_S = 2.0
 """The timeout of a DNS lookup.
 
-A new leader waits for the lookup, and the name server may have died with the previous leader.
+It is short, because a new leader among the operator's replicas waits for the lookup, and the name
+server may have died with the previous leader.
 """
 _MAX_NAMES = 4
 """The number of DNS names that are resolved. Each lookup occupies a worker thread."""

@@ -2,8 +2,8 @@
 
 Each handler only passes the object to the cache. The reconciler (``reconciler.py``) then makes one
 plan for the whole cluster. We do not use kopf's handlers for create, update and delete, because
-they treat each object alone, while the VHID and the order of members of one group depend on all
-other groups. As a result, kopf writes no finalizer and no annotation.
+they treat each object alone, while the VHID (a group's ID on its network) and the order of members
+of one group depend on all other groups. As a result, kopf writes no finalizer and no annotation.
 
 ``watch.py`` starts kopf with one of the registries below.
 """
@@ -42,14 +42,19 @@ SERVICES = kopf.OperatorRegistry()
 They do not run with ``--no-services``.
 """
 QUORUM = kopf.OperatorRegistry()
-"""The handlers for ``quorum.py``. With ``--mark-pods`` they run in every replica."""
+"""The handlers for ``quorum.py``, which tracks the hosts that have stopped answering pings.
+
+With ``--mark-pods`` they run in every replica, so that it can mark the pods of these hosts as not
+ready.
+"""
 
 SECRET_FIELDS = "type!=helm.sh/release.v1"  # noqa: S105  a field selector
-"""A field selector that skips Helm's Secrets, each of which has a release of up to 1 MB."""
+"""A field selector that skips Helm's Secrets, each of which stores a release of up to 1 MB."""
 SERVER_TIMEOUT_S = 300
 """The API server ends each watch after this time, and kopf starts the next one."""
 CONNECT_TIMEOUT_S = 10
 RECONNECT_S = 0.5
+"""The pause before kopf opens the next watch."""
 _BACKOFFS_S = (0.5, 1.0, 2.0, 4.0)
 """The pauses between kopf's retries of a failed request.
 
@@ -117,7 +122,7 @@ async def login(memo: Memo, **_: Any) -> kopf.AiohttpSession:
 
 @kopf.on.event(GROUP, VERSION, "carpgroups", registry=GROUPS)
 async def carp_group_changed(event: kopf.RawEvent, memo: Memo, **_: Any) -> None:
-    """A user has changed a group, or has asked for a handover or a new key."""
+    """A user has changed a group, or has asked to move its addresses or replace its key."""
     memo.deliver(Kind.GROUP, event)
 
 
@@ -131,7 +136,7 @@ async def carp_node_changed(event: kopf.RawEvent, memo: Memo, **_: Any) -> None:
 @kopf.on.event("v1", "nodes", registry=GROUPS)
 @kopf.on.event("v1", "nodes", registry=QUORUM)
 async def node_changed(event: kopf.RawEvent, memo: Memo, **_: Any) -> None:
-    """A Node's labels and cordon decide which groups it is a member of, and its rank."""
+    """A Node's labels and cordon decide which groups it is a member of, and its priority."""
     memo.deliver(Kind.NODE, event)
 
 

@@ -1,12 +1,14 @@
 """Marks the pods of a silent host: sets them to not ready, as Kubernetes would a minute later.
 
-A host is silent if it does not answer the pings of most other nodes (see ``quorum.py``). Once its
-pods are marked, every proxy and ingress controller stops sending requests to them. Only a kubelet
-sets a pod to ready again.
+A host is the machine of a node. It is silent if it does not answer the pings of most other nodes.
+Each node reports the hosts that it cannot reach, and the quorum is a snapshot of these reports (see
+``quorum.py``). Once a host's pods are marked, every proxy and ingress controller stops sending
+requests to them. Only a kubelet sets a pod to ready again.
 
-Every replica of the operator does this without holding the Lease, because the leader may run on the
-silent host. Each write carries the uid and the resourceVersion that were read. So it fails if
-another replica was faster, if the kubelet has updated the pod since, or if a new pod has the name.
+Every replica of the operator marks pods, without holding the Lease for leader election, because the
+leader may run on the silent host. Each write carries the uid and the resourceVersion that were
+read. So the write fails if another replica was faster, if the kubelet has updated the pod since, or
+if a new pod has the same name.
 
 Pods, Services and EndpointSlices are listed after a decision to mark, and are never watched. So
 they cost nothing while all hosts answer.
@@ -44,15 +46,19 @@ from carp_operator.plan.silent_hosts import MarkDecision, SilenceTracker
 from .quorum import QuorumWatch
 
 _PARALLEL_WRITES = 16
-"""This is far below what an API server allows all ServiceAccounts of a cluster together."""
+"""The number of pods that are marked at the same time.
+
+It is far below what an API server allows all ServiceAccounts of a cluster together.
+"""
 _RETRY_S = 2.0
 _RECONNECT_S = 0.5
 """The pause after a broken connection. The next connection may reach another API server."""
 _SLOW_READ_S = 3.0
 """If the lists take longer than this, the API server has probably delayed the watches too."""
 _CATCH_UP_S = 1.0
-"""How long the delayed reports of the nodes then get to arrive."""
+"""How long we wait after such slow lists, so that delayed reports of the nodes can arrive."""
 _AFTER_A_BUG_S = 60.0
+"""The pause before marking restarts after an unexpected exception."""
 
 _log = logging.getLogger(__name__)
 
@@ -61,7 +67,9 @@ class _SpecialServices(NamedTuple):
     """The Services that ``choose_pods`` treats specially, by namespace and name."""
 
     local: set[tuple[str, str]]
+    """The Services with the traffic policy ``Local``."""
     unready: set[tuple[str, str]]
+    """The Services with ``publishNotReadyAddresses``."""
 
 
 @contextlib.asynccontextmanager
@@ -220,14 +228,16 @@ class _Marker:
         self._metrics.pod_marks.labels("ok").inc()
         return True
 
-    async def _write_event(self, decision: MarkDecision, needed: int) -> None:
-        """Report the marks in an Event. ``needed`` pods were spared because a Service needs them.
+    async def _write_event(self, decision: MarkDecision, spared: int) -> None:
+        """Report the marks in an Event.
+
+        ``spared`` pods were left ready because a Service needs them.
 
         We list the pods again to count them, because other replicas have marked some.
         """
         try:
             marked = sum(pod.is_marked for pod in await self._pods_on(decision.host))
-            event = pods_marked_event(decision, self._watch.uid_of(decision.host), marked, needed)
+            event = pods_marked_event(decision, self._watch.uid_of(decision.host), marked, spared)
             _log.warning("%s: %s: %s", decision.host, event.reason, event.note)
             await self._api.create(
                 paths.events("default"),

@@ -1,6 +1,7 @@
-"""Labels each Node with the virtual IPs that it is master of (``--node-labels``).
+"""Labels each Node with the virtual IPs that it currently holds (``--node-labels``).
 
-This has a loop of its own, so that a missing permission to patch Nodes delays nothing else.
+The labels are written by a loop of their own, so that a missing permission to patch Nodes delays
+nothing else.
 """
 
 __all__ = ["NodeLabels"]
@@ -25,7 +26,8 @@ from .cache import Cache, Kind
 _PAUSE_S = 0.5
 """The pause between two rounds of writes.
 
-Many programs watch Nodes, so one write should cover all groups that move together.
+It lets one write cover all addresses that move together. Each write is costly, because many
+programs watch Nodes.
 """
 _LONGEST_PAUSE_S = 60.0
 

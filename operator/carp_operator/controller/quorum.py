@@ -1,10 +1,12 @@
 """Tracks which nodes are ready, and which hosts each node reports as silent.
 
-A host is silent if it does not answer the pings of the other nodes. Each node reports its findings
-in its CarpNode, and each finding is a vote. ``marker.py`` acts on the votes of the majority.
+A host is the machine of a node, and is silent if it does not answer pings. The pings come from the
+detour, a program on each node, whose results appear under ``status.detour`` in the node's CarpNode
+object. Each report of a silent host is a vote. If a majority of the nodes votes against a host,
+``marker.py`` marks its pods as not ready, so that proxies stop sending requests to them.
 
-Every replica of the operator needs this, but only the leader has the full cache. So this module
-runs watches of its own, with a cache that keeps only a few fields of each node.
+Every replica of the operator needs the votes, but only the leader has the full cache. So this
+module runs watches of its own, with a cache that keeps only a few fields of each node.
 """
 
 __all__ = ["QuorumCache", "QuorumWatch"]
@@ -42,6 +44,7 @@ class QuorumCache(VersionedCache):
         self._changed = changed
         self._ready_uids: dict[str, str] = {}
         self._votes: dict[str, dict[Vote, bool]] = {}
+        """The votes of each node. A vote maps to False if its host answers again."""
 
     def quorum(self) -> Quorum:
         return Quorum(frozenset(self._ready_uids), dict(self._votes))
@@ -137,10 +140,12 @@ class QuorumWatch:
         await until_one_ends(self._watches.run(), self._relist_when(needs_list))
 
     async def _relist_when(self, needs_list: asyncio.Event) -> None:
-        """List the objects after a watch has broken, to find deletions and a restored etcd.
+        """List the objects again after a watch has broken.
 
-        The quorum does not wait for these lists. A new watch continues where the broken one ended,
-        so it delivers the missed votes sooner.
+        A new watch normally resumes where the broken one ended, and delivers the missed changes.
+        The list is a safeguard for when it cannot: it reveals objects that were deleted in the gap,
+        and shows whether etcd was restored from a backup. ``quorum()`` does not wait for the list,
+        because the watch delivers the missed votes sooner.
         """
         while True:
             await needs_list.wait()

@@ -3,19 +3,23 @@
 Theory of operation
 -------------------
 
-There is one loop for all objects, because the VHID and the members of one group depend on all other
-groups. A change in the cache wakes the loop. Each round takes the accumulated changes, passes them
-to the planners in ``carp_operator.plan``, which do no IO, and carries out their plans. The response
-to each write goes straight into the cache, so the next round does not have to wait for the watch.
+A CarpGroup describes virtual IPs that fail over between nodes. A CarpNode tells one node what to
+run, with one entry for each of its groups.
+
+There is one loop for all objects, because the VHID (the ID on the network) and the members of one
+group depend on all other groups. A change in the cache wakes the loop. Each round takes the
+accumulated changes, passes them to the planners in ``carp_operator.plan``, which do no IO, and
+carries out their plans. The response to each write goes straight into the cache, so the next round
+does not have to wait for the watch.
 
 An object that cannot be written blocks no other object. The changes of a failed round are planned
 again after a backoff, and newer changes do not wait for that.
 
 The order of the writes matters:
 
-- The CarpGroups of Services come first, so that the same round can bring them to the nodes.
+- The CarpGroups generated for Services come first, so that the same round can roll them out.
 - A key ring (the Secret with a group's keys) comes before the CarpNodes that refer to its keys.
-- The CarpNode of the intended master comes before those of the other nodes.
+- The CarpNode of the node that should hold a group's addresses comes before the other CarpNodes.
 - CarpNodes come before Events and statuses, because nodes act on them and only people read the
   rest.
 - An Event comes before the status that records it, so that it is not lost if the operator dies.
@@ -78,7 +82,7 @@ A change by a user is not delayed.
 _LONG_ROUND_S = 0.5
 _LONGEST_REST_S = 5.0
 _REST_FACTOR = 2.0
-"""If users change more during a long round, we pause for this multiple of its duration.
+"""The pause after a long round in which users made more changes, as a multiple of its duration.
 
 The changes accumulate meanwhile, so a CarpNode is written once for many new Services.
 """
@@ -137,7 +141,7 @@ class Reconciler:
         self.last_step_s = time.monotonic()
         """When a round last began or a request last ended (monotonic), for the liveness probe.
 
-        Requests count too, so that a round with thousands of slow writes does not look hung.
+        Requests update it too, so that a round with thousands of slow writes does not look hung.
         """
 
     def wake(self) -> None:
@@ -196,8 +200,8 @@ class Reconciler:
         errors += await _write_each(plan.empty_groups, self._delete_group)
         newer = self._cache.take_changes()
         changes.add(newer)
-        # Our own writes above cause such changes too. That is no endless loop, because the next
-        # plan has nothing to write.
+        # Our own writes above also cause changes that concern Services. This does not loop forever,
+        # because the next plan has nothing to write.
         if newer.concern_services:
             self._plan_services_again()
         # Each plan covers all deadlines, so one timer is enough.
@@ -233,7 +237,7 @@ class Reconciler:
         errors += await _write_each(
             plan.unserved, lambda write: self._write_service(write, unserved_status_patch(write))
         )
-        # There can be one of these for each Service, so the next round does not wait for them.
+        # There can be a Normal Event for each Service, so the next round does not wait for them.
         for event in normal_events:
             self._normal_events.put_nowait(event)
         errors += await _write_each(plan.pools, self._write_pool_status)
@@ -417,7 +421,7 @@ class Reconciler:
                     Kind.CARP_NODE, self._api.store_spec, paths.carp_node(node), attempt
                 )
             except ApiError as error:
-                # Only the first match counts, because the rest of the message quotes a user's
+                # We use only the first match, because the rest of the message quotes a user's
                 # values.
                 invalid = _INVALID_ENTRY.search(str(error))
                 new_names = [entry["name"] for entry in entries if entry["name"] not in current]

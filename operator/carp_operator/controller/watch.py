@@ -1,8 +1,9 @@
 """Runs kopf to fill the cache, and lists objects to correct what the watches have missed.
 
-kopf passes events to the handlers in ``handlers.py``. But it does not tell them that a list is
-complete, that a watch has broken, or which objects were deleted in the gap. We need all three. So
-we give kopf an HTTP session of our own, and observe its requests and responses there.
+kopf, the operator framework, passes events to the handlers in ``handlers.py``. But it does not tell
+them that a list is complete, that a watch has broken, or which objects were deleted in the gap. We
+need to know all three. So we give kopf an HTTP session of our own, and observe its requests and
+responses there.
 
 kopf takes over the event loop in which it runs, so it gets a thread of its own. Everything that
 touches the cache is passed back to the main loop.
@@ -54,7 +55,7 @@ GROUPS = {
 SERVICES = {"services": Kind.SERVICE, "namespaces": Kind.NAMESPACE, "carppools": Kind.POOL}
 """The kinds that the registries GROUPS and SERVICES watch, by their plural name in URLs."""
 _FIRST_WATCH_TIMEOUT_S = 20.0
-"""The time for starting to watch a kind, from kopf's start or the last page of its list."""
+"""The timeout for the first watch of a kind, from kopf's start or the last page of its list."""
 _NEXT_WATCH_TIMEOUT_S = SERVER_TIMEOUT_S + 60.0
 """The longest time between the starts of two consecutive watches of a kind."""
 _CANCEL_S = 1.0
@@ -75,13 +76,13 @@ class Watches:
     It calls these functions in the main loop:
 
     - ``wake``, after each change of the cache.
-    - ``relist``, when the cache may have missed something. That is so after kopf has listed a kind
-      again, because kopf does not report deletions in the gap. It is also so after a broken watch,
-      because the API server may have come back with a restored etcd.
+    - ``relist``, when the cache may have missed something. That happens after kopf has listed a
+      kind again, because kopf does not report deletions in the gap. It also happens after a broken
+      watch, because the API server may have come back with a restored etcd.
     - ``streaming_changed``, when ``are_streaming`` may have changed.
 
     Namespaced objects are watched in ``namespace``, or in all namespaces if that is None.
-    ``registry`` has the handlers for the kinds in ``watched``. It is chosen automatically for
+    ``registry`` holds the handlers for the kinds in ``watched``. It is chosen automatically for
     GROUPS and SERVICES.
     """
 
@@ -121,6 +122,7 @@ class Watches:
         self._relisted: set[str] = set()
         """The kinds that kopf has listed again, but does not watch again yet."""
         self._accepted: set[str] = set()
+        """The kinds of which the API server has accepted a watch."""
         self._deadlines: dict[str, float] = {}
         """When the API server must have accepted the next watch of each kind (monotonic)."""
         self._credentials_refused = False
@@ -162,7 +164,8 @@ class Watches:
         def run() -> None:
             with runner:
                 loop.run_forever()
-                # A task of kopf that is cancelled between two requests keeps running, so we repeat.
+                # A task of kopf that is cancelled between two requests keeps running, so we cancel
+                # until no task is left.
                 while tasks := asyncio.all_tasks(loop):
                     for task in tasks:
                         task.cancel()
@@ -216,7 +219,7 @@ class Watches:
     def _note_request(self, main_loop: asyncio.AbstractEventLoop, url: URL) -> None:
         """Handle a request of kopf.
 
-        One about a watched kind means that its last watch has ended.
+        A new request about a watched kind means that the previous watch of that kind has ended.
         """
         if kind := self._watched.get(url.name):
             main_loop.call_soon_threadsafe(self._set_streaming, kind, False)
@@ -225,7 +228,7 @@ class Watches:
         """Handle a page of a list that kopf has received.
 
         We fill the cache from kopf's first list of each kind, which saves the API server a second
-        one.
+        list.
         """
         name = url.name
         if name not in self._watched:

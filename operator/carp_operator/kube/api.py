@@ -4,6 +4,8 @@
 ``paths.py``) and exchanges objects as plain dicts. Every failure is an ``ApiError``.
 
 All requests block. In a coroutine, call them in a worker thread, or use ``async_api.py``.
+
+Functions whose names end in ``_untrusted`` parse data from the network, which may be malformed.
 """
 
 __all__ = [
@@ -62,7 +64,7 @@ A client sends nothing during a watch, so without keepalive the kernel would nev
 if hasattr(socket, "TCP_USER_TIMEOUT"):
     SOCKET_OPTIONS.append((socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 10_000))
 _QUICK_SOCKET_OPTIONS = tcp_keepalive_socket_options(idle=1, interval=1, count=2)
-"""The same for a client inside the cluster, which detects a dead server after 3 s.
+"""TCP keepalive for a client inside the cluster, which detects a dead server after 3 s.
 
 That is safe, because the kernel of a server answers keepalives at once, however busy the server is.
 """
@@ -71,7 +73,7 @@ if hasattr(socket, "TCP_USER_TIMEOUT"):
 _QUICK_CONNECT_TIMEOUTS_S = (0.5, 0.5, 1.0, 1.0)
 """The timeouts of the short connection attempts that come before the usual one.
 
-The ClusterIP of the Service ``kubernetes`` leads each connection to a random API server, even to a
+The ClusterIP of the Service ``kubernetes`` routes each connection to a random API server, even to a
 dead one. Only a new connection can reach another server.
 """
 PAGE_SIZE = 500
@@ -144,7 +146,9 @@ class Listing:
 
     path: str
     fields: str = ""
+    """A field selector."""
     labels: str = ""
+    """A label selector."""
     items: list[Json] = field(default_factory=list)
     version: int = 0
     limit: str = str(PAGE_SIZE)
@@ -156,7 +160,7 @@ class Api:
     """A connection to the API server, with the credentials of one user.
 
     Inside a pod, and without ``kubeconfig`` and ``context``, it uses the pod's ServiceAccount.
-    ``quick`` gives up an unresponsive connection within seconds, which suits the operator but not a
+    ``quick`` abandons an unresponsive connection within seconds, which suits the operator but not a
     laptop on a slow network.
     """
 
@@ -286,10 +290,10 @@ class Api:
         return applied
 
     def store_spec(self, path: str, body: Mapping[str, Any]) -> Json:
-        """Create or update a custom resource, even if the installed CRD is older than we are.
+        """Create or update a custom resource, even if the installed CRD is from an older release.
 
-        Server-side apply fails as a whole if the CRD does not know a field. We then fall back to a
-        JSON patch, which drops that field and stores the rest.
+        Server-side apply fails as a whole if the CRD does not define a field. We then fall back to
+        a JSON patch, which drops that field and stores the rest.
         """
         try:
             return self.apply(path, body)
@@ -331,7 +335,7 @@ class Api:
         return merged
 
     def merge_strategic(self, path: str, body: Mapping[str, Any]) -> Json:
-        """Send a strategic merge patch, which merges lists by key. Only built-in kinds have it."""
+        """Send a strategic merge patch, which merges lists by key. Only for built-in kinds."""
         merged: Json = self.request(
             "PATCH", path, body, kind="strategic merge", query={"fieldManager": FIELD_MANAGER}
         )

@@ -38,7 +38,7 @@ class AsyncApi:
 
     def __init__(self, api: Api, threads: Executor) -> None:
         self.blocking = api.with_limits(deadline_s=_DEADLINE_S, retries=False)
-        """The client behind this one. Pass its methods to ``call``."""
+        """The underlying blocking client. Pass its methods to ``call``."""
         self._threads = threads
         self._last_response_s = 0.0
 

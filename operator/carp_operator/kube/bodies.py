@@ -1,7 +1,11 @@
 """Builds the request bodies for the planner's writes, and reads keys from Secrets. No IO.
 
 A key ring is the Secret in which the operator keeps the keys of one group. It has two keys during a
-rotation, and its entry ``sign`` names the one that signs adverts.
+rotation, and its entry ``sign`` names the key that signs the group's CARP packets.
+
+The planner computes from the cached objects what the operator has to write. A CarpNode is the
+object that holds the configuration of one node in its spec, and the node's report in its status. A
+spread address is one that several nodes serve at once.
 """
 
 __all__ = [
@@ -108,7 +112,7 @@ def pool_status_body(name: str, status: Mapping[str, Any]) -> Json:
 
 
 def service_status_patch(write: ServiceWrite) -> Json:
-    """Build the strategic merge patch that gives a Service its addresses, or releases it.
+    """Build the strategic merge patch that gives a Service its addresses, or stops managing it.
 
     It sets the addresses, our condition and our annotation, and keeps what others have written. The
     API server accepts the annotation in the same request as the status.

@@ -1,7 +1,7 @@
 """Loads kubeconfig files with our own YAML reader.
 
 The ``kubernetes`` package would decode them in the encoding of the locale. Our reader treats them
-like every other file of a user, with the same limits and error messages.
+like every other file that a user provides, with the same limits and error messages.
 """
 
 # mypy: allow-untyped-calls
@@ -59,7 +59,7 @@ class _Merger(kube_config.KubeConfigMerger):
         self.config_merged = self.config or kube_config.ConfigNode(
             path, {name: [] for name in _LISTS}, path
         )
-        # As in kubectl, the first file that has an entry of some name wins.
+        # As in kubectl, if several files have an entry of the same name, the first file wins.
         for name in _LISTS:
             merged = self.config.value[name]
             for entry in document.get(name) or []:

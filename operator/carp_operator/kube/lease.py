@@ -1,8 +1,8 @@
 """Leader election among the replicas of the operator, with a Kubernetes Lease.
 
 Two replicas that act at the same time would compute the same plan, with one exception: they could
-give the same free VHID to two new groups. The Lease prevents that. The failover of virtual IPs
-never depends on it.
+give the same free VHID (the ID of a CARP group on its network) to two new groups. The Lease
+prevents that. The failover of virtual IPs never depends on it.
 """
 
 __all__ = ["Lease"]
@@ -25,7 +25,9 @@ from .api import Api, ApiError, Json
 DURATION_S = 15
 """How long the other replicas wait after a leader has vanished without releasing the Lease."""
 RENEW_S = 5.0
+"""The interval at which the leader renews the Lease."""
 RETRY_S = 2.0
+"""The interval at which the other replicas try to acquire the Lease."""
 
 _log = logging.getLogger(__name__)
 _T = TypeVar("_T")
@@ -35,7 +37,7 @@ class Lease:
     """The operator's Lease. Call ``acquire``, then ``hold`` until that returns, then ``release``.
 
     With ``marks_pods``, an annotation tells ``kubectl carp`` that the leader runs with
-    ``--mark-pods``.
+    ``--mark-pods``, and so sets the pods of unreachable hosts to not ready.
     """
 
     def __init__(
@@ -47,7 +49,7 @@ class Lease:
         self._identity = identity
         self._annotations = {MARKS_PODS_ANNOTATION: identity} if marks_pods else {}
         self._last_message = ""
-        """A message is logged only when it changes, so that an outage takes one line."""
+        """The last message. Only a different one is logged, so that an outage takes one line."""
         self._last_change: tuple[str, float] = ("", 0.0)
         """The last resourceVersion that we read, and when we first read it (monotonic).
 
@@ -67,7 +69,7 @@ class Lease:
         """Why the last request for the Lease failed. It is empty if the API server answered."""
 
     async def acquire(self) -> None:
-        """Wait until this replica has the lease."""
+        """Wait until this replica holds the Lease."""
         while not await self._attempt():
             pause_s = RETRY_S * random.uniform(0.8, 1.2)  # noqa: S311  jitter
             await asyncio.sleep(self._retry_after_s + pause_s)

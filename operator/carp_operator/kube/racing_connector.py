@@ -1,10 +1,10 @@
 """An aiohttp connector that reaches a working API server while another one is dead.
 
-The ClusterIP of the Service ``kubernetes`` leads each connection to a random API server, and a dead
-server stays in that list for half a minute. A retransmitted SYN goes to the same server, so only a
-new connection can reach another one. We therefore start further attempts at short intervals. As in
-Happy Eyeballs (RFC 8305), the earlier attempts continue, so a server that is only slow is not given
-up.
+The ClusterIP of the Service ``kubernetes`` routes each connection to a random API server, and a
+dead server stays among its endpoints for half a minute. A retransmitted SYN goes to the same
+server, so only a new connection can reach another one. We therefore start further attempts at short
+intervals. As in Happy Eyeballs (RFC 8305), the earlier attempts continue, so a server that is only
+slow is not abandoned.
 """
 
 __all__ = ["RacingConnector"]
@@ -16,8 +16,9 @@ from aiohttp import ClientSSLError, TCPConnector
 from aiohttp.connector import Connection
 
 _STAGGER_S = 0.5
+"""The delay between the starts of two attempts."""
 _ATTEMPTS = 6
-"""If one of three API servers is dead, the chance that all attempts reach it is 1 in 729."""
+"""The most attempts. With one of three servers dead, all reach it in 1 of 729 cases."""
 
 
 class RacingConnector(TCPConnector):

@@ -1,7 +1,8 @@
 """Encrypts the keys of a node's groups, so that only this node can read them.
 
-The keys travel in the node's CarpNode, which all nodes may read. So they are sealed with HPKE for
-the public key that the node has reported. ``carp_common.sealed_keys`` describes the format.
+The keys authenticate CARP packets. They travel in the node's CarpNode object, which all nodes may
+read. So they are sealed (encrypted with HPKE, RFC 9180) for the public key that the node's agent
+has reported there. ``carp_common.sealed_keys`` describes the format.
 """
 
 __all__ = ["seal"]
@@ -35,10 +36,11 @@ def seal(node: str, keys: NodeKeys, known: SealedKeys) -> SealedKeys:
 
 
 def _seal_untrusted(node: str, keys: NodeKeys) -> str:
-    """Return the ciphertext in base64. It is empty if the node's public key is invalid."""
+    """Return the ciphertext in base64, or "" if the key that the node reported is invalid."""
     by_owner: dict[str, dict[str, str]] = {}
     for (owner, name), key in keys.keys.items():
-        # A key that is not text is passed on damaged, and the node rejects it with an error.
+        # A key that is not UTF-8 is passed on with replacement characters, and the node rejects it
+        # with an error.
         by_owner.setdefault(owner, {})[name] = key.decode(errors="replace")
     plaintext = json.dumps(by_owner).encode()
     try:

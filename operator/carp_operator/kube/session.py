@@ -1,4 +1,4 @@
-"""The aiohttp session through which kopf lists and watches objects.
+"""The aiohttp session through which kopf, the operator framework, lists and watches objects.
 
 It uses the server, the TLS settings, the proxy and the credentials of an ``Api``.
 """

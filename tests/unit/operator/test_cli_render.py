@@ -141,7 +141,8 @@ def test_a_group_with_a_secret_is_explained(kitchen: Kitchen) -> None:
     code, _, err = kitchen.run("-f", kitchen.write(manifest(authentication={"secretRef": {"name": "mine"}})), *NODES)
     assert code == 0
     assert err == (
-        "note: control-plane: there are no Secrets without a cluster; what would be in mine belongs into the key file\n"
+        "note: control-plane: there are no Secrets without a cluster; "
+        "put the key in the key file instead of the Secret mine\n"
     )
 
 
@@ -279,7 +280,7 @@ def test_nodes_from_a_file_of_node_objects(kitchen: Kitchen) -> None:
     code, out, err = kitchen.run("-f", kitchen.write(groups), "--node-file", path)
     assert code == 0
     assert [line.split()[0] for line in out.splitlines()[1:3]] == ["n1", "n3"]
-    assert "note: control-plane: n2 is no member: not selected by nodeSelector" in err
+    assert "note: control-plane: n2 is not a member: not selected by nodeSelector" in err
 
 
 def test_nodes_from_a_short_file_join_those_of_the_command(kitchen: Kitchen) -> None:
@@ -304,7 +305,7 @@ def test_a_node_without_prefix_has_the_usual_one(kitchen: Kitchen) -> None:
     assert kitchen.one("a", far, more=("--node", "a=10.0.0.1/16", "--node", "b=10.0.9.1/16"))["group"]
     bare = kitchen.refusal(far, more=("--node", "a=10.0.0.1"))
     assert "InterfaceNotFound" in bare[-2]
-    assert bare[-2].endswith("the prefix lengths of the nodes' addresses count: --node NAME=ADDRESS/PREFIX")
+    assert bare[-2].endswith("check the prefix lengths of the nodes' addresses: --node NAME=ADDRESS/PREFIX")
 
 
 def test_a_node_without_interface_may_have_any_name_but_fits_no_pattern(kitchen: Kitchen) -> None:
@@ -318,8 +319,8 @@ def test_a_node_without_interface_may_have_any_name_but_fits_no_pattern(kitchen:
 @pytest.mark.parametrize(
     "node, message",
     [
-        ("cp-1", "is no node"),
-        ("CP=10.0.0.1", "is no node"),
+        ("cp-1", "does not describe a node"),
+        ("CP=10.0.0.1", "does not describe a node"),
         ("a=ten", "'ten' is not an IP address"),
         ("a=10.0.0.1/99", "is not an IP address"),
         ("a=10.0.0.1@", "cannot be the name of an interface"),
@@ -597,7 +598,7 @@ SPOILED = {
     "aliases": (aliases(30, "[*, *, *]"), "aliases expand to more than 16 MB"),
     "merges": (aliases(30, "{<<: [*, *, *]}"), "aliases expand to more than 16 MB"),
     "chain": (aliases(200, "[*]"), "100 levels"),
-    "circle": ("&a {kind: List, items: [*a]}", "inside of what it names"),
+    "circle": ("&a {kind: List, items: [*a]}", "inside the value that it refers to"),
     "brackets": ("[" * 100_000, "100 levels"),
 }
 

@@ -328,13 +328,13 @@ def test_watching_tells_every_change_once() -> None:
     code, out, err = run(api, "status", "--watch", clock=clock)
     assert (code, err) == (130, "\n"), "the line of ^C ends"
     told = [line.partition(" ")[2] for line in out.splitlines()]
-    assert re.sub(r"of \d\d:\d\d:\d\d", "of TIME", "\n".join(told)) == textwrap.dedent("""\
+    assert re.sub(r"at \d\d:\d\d:\d\d", "at TIME", "\n".join(told)) == textwrap.dedent("""\
         intranet: node-a has 10.0.0.5
-        intranet: node-b has 10.0.0.5, after node-a
+        intranet: node-b has 10.0.0.5 (was node-a)
         web: new; node-a has 10.0.0.9
         web: NoBackup: nobody
-        web: no more NoBackup
-        the API server https://fake:6443 cannot be reached: Connection refused; what is shown is of TIME
+        web: resolved: NoBackup
+        the API server https://fake:6443 cannot be reached: Connection refused; showing the state at TIME
         the API server answers again
         web: gone
         node node-c: NotReady: Kubernetes says that the node is not ready""")
@@ -409,7 +409,7 @@ def test_a_terminal_gets_output_that_is_redrawn() -> None:
     code, drawn = on_terminal("status", "--watch")
     assert code == 130
     assert "\x1b[1A" in drawn, "it goes back up"
-    assert "intranet: node-b has 10.0.0.5, after node-a" in drawn
+    assert "intranet: node-b has 10.0.0.5 (was node-a)" in drawn
     assert "Traceback" not in drawn
 
 

@@ -108,7 +108,12 @@ def test_describe_tells_conditions_and_events_in_order() -> None:
             "made by the operator; is being replaced, step accept (1 of 3), waiting for node-a",
         ),
         ("key-2", ("key-1",), "v1", "made by the operator; is being replaced, step send (2 of 3)"),
-        ("key-2", (), "v0", "made by the operator; the newest order is not everywhere yet, waiting for node-a"),
+        (
+            "key-2",
+            (),
+            "v0",
+            "made by the operator; the newest key settings have not reached every node yet, waiting for node-a",
+        ),
         ("key-2", (), "v1", "made by the operator"),
     ],
 )

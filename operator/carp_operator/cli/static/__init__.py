@@ -1,5 +1,5 @@
-"""What ``kubectl carp render`` and ``static-pod`` use in the place of a cluster.
+"""What ``kubectl carp render`` and ``static-pod`` use instead of a cluster.
 
 These modules read manifests and nodes from files, validate them as an API server would, and run the
-operator's planner on them.
+operator's planner on them, which decides which node runs which group.
 """

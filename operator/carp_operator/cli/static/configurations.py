@@ -1,9 +1,13 @@
 """Computes the configuration of each node's sidecar (the CARP daemon) without a cluster. No IO.
 
 We build the objects that a cluster would have, with each node reporting the interfaces that the
-user has listed, and run the operator's own planner on them. So the VHIDs, the peers and the
-validation errors are the same as in a cluster. Only the order of the members differs: it follows
-from the names of the group and the nodes alone, because nothing remembers an earlier order.
+user has listed, and run the operator's own planner on them. So the VHIDs (the IDs of the groups on
+the network), the peers and the validation errors are the same as in a cluster. Only the election
+priorities of the members may differ. Here they follow from the names of the group and the nodes
+alone, because no earlier priorities are stored.
+
+Strict mode is kubecarp's own extension of CARP, and Compatible mode is classic CARP as the BSDs
+speak it. Strict mode needs a key, and Compatible mode a password.
 """
 
 __all__ = ["Rendered", "StaticSettings", "render_static"]
@@ -34,7 +38,7 @@ _Subnets = Sequence[IPv4Network | IPv6Network]
 _CLUSTER_ONLY_FIELDS = frozenset({"authentication", "handover", "version"})
 _DEFAULT_PREFIX_LENGTH = {4: 24, 6: 64}
 _DUMMY_KEYS = {Mode.STRICT: b"1" * 64, Mode.COMPATIBLE: b"any"}
-"""The planner and the parser need a key, but the output only names the file that will have it."""
+"""Placeholder keys for the planner and the parser. The output only names the real key file."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -63,6 +67,7 @@ class Rendered:
     notes: tuple[str, ...]
     """Warnings for the user."""
     key_files: Mapping[str, Mode]
+    """The path of each key file that the nodes need, with the mode of the groups that use it."""
 
 
 def render_static(
@@ -75,6 +80,7 @@ def render_static(
         groups, nodes, [subnet for manifest in manifests for subnet in manifest.subnets]
     )
     changes = Changes(groups=set(world.groups), nodes=set(world.nodes))
+    # ``balanced`` would make a group's priorities depend on the masters of the other groups.
     plan = Planner(lambda mode: _DUMMY_KEYS[mode], balanced=False).plan(world, changes, 0.0)
     _check_accepted(manifests, dict(plan.statuses))
     entries = {write.name: write.groups for write in plan.carp_nodes}
@@ -136,10 +142,12 @@ def _make_node(node: StaticNode) -> Node:
 
 def _make_carp_node(node: StaticNode, groups: Iterable[CarpGroup], subnets: _Subnets) -> CarpNode:
     """Return the CarpNode that this node would report in a cluster."""
-    # A group that names no interface finds it by its subnet, so any name will do.
+    # If no group sets an interface, we invent one called "any". Such groups select their interface
+    # by subnet, so its name does not matter.
     named_by_groups = sorted({group.interface for group in groups if group.interface}) or ["any"]
-    # The list of nodes cannot describe an interface without an address. A group that brings its own
-    # network needs no address there, so we assume that every node has its interface.
+    # The list of nodes cannot describe an interface without an address. A group with the setting
+    # ``network`` describes its subnet itself, and needs no node address on its interface. So we
+    # assume that this interface exists on every node.
     interfaces: dict[str, list[str]] = {
         group.interface: [] for group in groups if group.interface and group.config.network
     }
@@ -206,7 +214,7 @@ def _hint(group: CarpGroup, reason: str) -> str:
     if reason == Reason.INTERFACE_NOT_FOUND and group.interface_pattern:
         return "; name the interfaces of the nodes: --node NAME=ADDRESS@INTERFACE"
     if reason == Reason.INTERFACE_NOT_FOUND:
-        return "; the prefix lengths of the nodes' addresses count: --node NAME=ADDRESS/PREFIX"
+        return "; check the prefix lengths of the nodes' addresses: --node NAME=ADDRESS/PREFIX"
     if reason == Reason.NO_ELIGIBLE_NODE and group.node_selector.requirements:
         return "; labels of nodes come from --node-file"
     return ""
@@ -227,6 +235,7 @@ def _make_document(
 def _make_group(entry: Mapping[str, Any], settings: StaticSettings) -> Json:
     """Translate a group's entry in a CarpNode into the format of a configuration file."""
     planned = entry["authentication"]
+    # The dialect is the variant of classic CARP in Compatible mode.
     authentication = {key: planned[key] for key in ("mode", "dialect") if key in planned}
     authentication["key_file"] = settings.key_of(entry["name"])
     fields = {key: value for key, value in entry.items() if key not in _CLUSTER_ONLY_FIELDS}
@@ -253,18 +262,18 @@ def _notes(manifests: Iterable[Manifest], world: World) -> Iterable[str]:
             yield f"{group.name}: {notice}"
         membership = select_members(group, world)
         for node, reason in sorted(membership.refused.items()):
-            yield f"{group.name}: {node} is no member: {reason}"
+            yield f"{group.name}: {node} is not a member: {reason}"
         if len(membership.nodes) == 1:
             yield (
                 f"{group.name}: {next(iter(membership.nodes))} is its only member: "
                 "nobody takes over when it dies"
             )
         if unknown_nodes := sorted(set(group.priorities) - set(world.nodes)):
-            yield f"{group.name}: priorities names {listed(unknown_nodes)}, not among the nodes"
+            yield f"{group.name}: `priorities` lists unknown nodes: {listed(unknown_nodes)}"
         if group.secret:
             yield (
                 f"{group.name}: there are no Secrets without a cluster; "
-                f"what would be in {group.secret} belongs into the key file"
+                f"put the key in the key file instead of the Secret {group.secret}"
             )
 
 

@@ -45,7 +45,7 @@ class Document:
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """A valid CarpGroup. ``place`` is as in ``Document``."""
+    """A valid CarpGroup. ``place`` is its file, kind and name, for error messages."""
 
     place: str
     group: CarpGroup
@@ -75,8 +75,8 @@ def read_documents(paths: Iterable[str], note: Callable[[Problem], None]) -> lis
 def read_groups(documents: Sequence[Document], mac_address: str | None = None) -> list[Manifest]:
     """Return the CarpGroups among the documents. Raises ConfigError with all problems.
 
-    An earlier document counts as the older group, which wins a conflict. ``mac_address`` is the
-    default for groups that do not set ``macAddress``.
+    In a conflict between groups, the older group wins. Here, that is the one in the earlier
+    document. ``mac_address`` is the default for groups that do not set ``macAddress``.
     """
     problems: list[Problem] = []
     manifests: dict[str, Manifest] = {}

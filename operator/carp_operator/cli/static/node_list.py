@@ -44,14 +44,14 @@ class StaticNode:
     addresses: tuple[NodeAddress, ...]
     labels: Mapping[str, str] = field(default_factory=dict)
     virtual: tuple[str, ...] = ()
-    """The virtual IPs that the Node object lists because the node is their master now."""
+    """The virtual IPs that the Node object lists because the node currently holds them."""
 
 
 def parse_node(text: str) -> StaticNode:
     """Parse the value of ``--node``. Raises ValueError with a message for the user."""
     name, equals_sign, addresses = text.partition("=")
     if not equals_sign or not _NAME.fullmatch(name):
-        raise ValueError(f"{text!r} is no node; {_SYNTAX_HINT}")
+        raise ValueError(f"{text!r} does not describe a node; {_SYNTAX_HINT}")
     return StaticNode(
         name=name,
         addresses=tuple(map(_parse_address, addresses.split(","))),
@@ -76,7 +76,7 @@ def read_node_documents(
     """Parse the documents of ``--node-file``. Raises OperatorError.
 
     Each is either a Node object, as ``kubectl get nodes -o yaml`` prints it, or a short form with
-    name, addresses and labels. ``virtual`` has the addresses of all groups.
+    name, addresses and labels. ``virtual`` lists the virtual IPs of all groups.
     """
     nodes = []
     for document in documents:
@@ -103,9 +103,10 @@ def _read_node_object(document: Document, virtual: Collection[str]) -> StaticNod
             "use letters, digits, - and ."
         )
     own = [address for address in node.addresses if address not in virtual]
-    # A cloud controller lists a virtual IP among the addresses of its master, and we leave it out.
-    # But if the node has no other address of that family, it must be the node's own. We then keep
-    # it, so that the planner rejects the group.
+    # A cloud controller lists a virtual IP among the addresses of the node that holds it, and we
+    # leave it out.
+    # But if the node has no other address of that family, the address must be the node's own. We
+    # then keep it, so that the group is rejected for using a node's address.
     own_families = {":" in address for address in own}
     virtual_here = tuple(
         address

@@ -1,7 +1,8 @@
 """Builds the manifest of a static pod that runs the sidecar, kubecarp's CARP daemon. No IO.
 
 It resembles the pod of the Helm chart. But it reads a configuration file and never talks to an API
-server, so it has no agent container and no ServiceAccount token.
+server, so it needs neither a ServiceAccount token nor the agent, the container that connects the
+chart's pod to Kubernetes.
 """
 
 __all__ = [
@@ -30,6 +31,7 @@ POD_FILE = "kubecarp.yaml"
 STATE_DIR = "/var/lib/kubecarp-static"
 METRICS_ADDRESS = "127.0.0.1:10115"
 PROBE_PORT = 9113
+"""The UDP port on which sidecars check whether the others are alive."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,7 +1,11 @@
 """The CEL validation rules of the CarpGroup schema, rewritten in Python.
 
 ``kubectl carp render`` needs them because it has no API server. Each rule is identified by its
-error message. A test fails if the schema has a rule that is in neither table here.
+error message. A test fails if the schema has a rule that is in neither ``RULES`` nor
+``RULES_ABOUT_CHANGES``.
+
+Strict mode is kubecarp's own extension of CARP, and Compatible mode is classic CARP as the BSDs
+speak it. The fence is a set of firewall rules that silences a node whose CARP daemon hangs.
 """
 
 __all__ = ["RULES", "RULES_ABOUT_CHANGES"]
