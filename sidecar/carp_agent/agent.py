@@ -12,6 +12,9 @@ sidecar's state up into the status of the CarpNode::
                                             ├─► main loop ┤
     follower thread   the sidecar's status ─┘             └─► reporter thread  CarpNode.status
 
+A report is one write of that status. A handover is a planned move of a group's addresses to another
+node, which the operator requests in the spec.
+
 The main loop owns all state. Everything that waits for the API server or the sidecar runs in other
 threads, which put their results into an inbox. The inbox keeps only the latest message of each
 kind, so no backlog builds up. In each iteration, the loop handles the messages and then starts the
@@ -56,8 +59,8 @@ from carp_common.times import write_time
 
 _HEARTBEAT_S = 10.0
 """The loop wakes up at least this often, so that /healthz can detect when it hangs."""
-_REPORT_PAUSE = 5.0
-"""The pause after a report, as a multiple of its latency. A busy API server gets fewer reports."""
+_REPORT_PAUSE_FACTOR = 5.0
+"""The pause after a report, as a multiple of its latency, to spare a busy API server."""
 _LONGEST_RETRY_AFTER_S = 60.0
 """The upper limit for Retry-After. A longer wait would hide a new master for too long."""
 _STOP_S = 5.0
@@ -80,9 +83,11 @@ class Options:
     detour_folder: str = ""
     """The directory shared with ``carp-detour``. Empty if this node runs no detour."""
     detour_cluster_ips: bool = False
+    """Whether the detour also covers the ClusterIPs of all Services."""
     daemon_set: str = ""
     """The DaemonSet of this pod as NAMESPACE/NAME, if known."""
     detour_always_probe: bool = False
+    """Whether the detour pings the nodes even if no Service has an address from kubecarp."""
     kube_proxy_port: int = 0
     """The port of kube-proxy's health endpoint, or 0 if the agent should not look for it."""
 
@@ -265,14 +270,14 @@ class Agent:
         # ready. Clients are waiting for that, so such a report skips the pause.
         is_urgent = self._reporter.has_new_verdict
         report_at = self._next_urgent_report_at if is_urgent else self._next_report_at
-        # The last report skips it too, because there is little time to stop.
+        # The last report skips the pause too, because there is little time to stop.
         may_report = now >= report_at or is_stopping
         if may_report and not self._writer.busy:
             self._report(now)
-        if self._exit_code is None and self._may_end(now):
+        if self._exit_code is None and self._may_exit(now):
             self._exit_code = 0
 
-    def _may_end(self, now: float) -> bool:
+    def _may_exit(self, now: float) -> bool:
         """Return whether the loop may exit.
 
         After ``stop()``, we wait for the sidecar to exit and report that. Otherwise the status
@@ -304,11 +309,11 @@ class Agent:
     def _apply_next(self, now: float) -> None:
         """Give the applier its next job: a configuration if one is due, or else a handover."""
         node = self._rollout.node
-        sidecar_runs = self._reporter.document is not None
+        is_sidecar_running = self._reporter.document is not None
         if self._rollout.begin(self._reporter.started, now):
-            config = self._reporter.config if sidecar_runs else None
+            config = self._reporter.config if is_sidecar_running else None
             self._applier.do("applied", lambda: (self._configurator.apply(node, config), node))
-        elif node is not None and sidecar_runs:
+        elif node is not None and is_sidecar_running:
             request = self._handovers.next_untrusted(node, self._reporter.groups, time.time())
             if request:
                 self._applier.do("handed-over", lambda: (request, self._hand_over(request)))
@@ -398,9 +403,9 @@ class Agent:
         self._writer.busy = False
         retry_after_s = min(error.retry_after_s, _LONGEST_RETRY_AFTER_S) if error else 0.0
         self._next_urgent_report_at = now + retry_after_s
-        # A failed report has its own backoff, so its latency does not count. An API server that is
+        # A failed report has its own backoff, so we ignore its latency. An API server that is
         # starting takes seconds to reject a request, but is healthy a moment later.
-        pause_s = retry_after_s if error else _REPORT_PAUSE * (now - self._report_began)
+        pause_s = retry_after_s if error else _REPORT_PAUSE_FACTOR * (now - self._report_began)
         self._next_report_at = now + pause_s
         self._reporter.ended(report, error, now)
         self.stats.reports["failed" if error else "ok"] += 1

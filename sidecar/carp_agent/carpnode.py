@@ -33,7 +33,7 @@ class CarpNode:
 
     @property
     def version(self) -> tuple[str, int]:
-        """The UID and generation. A generation alone restarts at 1 if the object is recreated."""
+        """The UID and the generation. The generation alone restarts at 1 in a recreated object."""
         return self.uid, self.generation
 
     @property

@@ -2,6 +2,10 @@
 
 The agent passes configuration and status between the Kubernetes API server and the sidecar, the
 CARP daemon of its node. ``main()`` validates the options and runs ``Agent``.
+
+A CarpNode is the object that holds the configuration of one node in its spec, and the node's report
+in its status. The detour is the program on each node that pings the other hosts and steers
+connections away from the pods of dead ones.
 """
 
 __all__ = ["build_parser", "main"]
@@ -31,7 +35,10 @@ _SERVICE_ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
 _DEFAULT_CONFIG = f"{DEFAULT_STATE_DIR}/agent/sidecar.json"
 _PRIVATE_KEY = f"{DEFAULT_STATE_DIR}/agent/private.key"
 _GONE_AFTER_S = 30.0
-"""Long enough for the operator to restore a deleted CarpNode, even after a change of leader."""
+"""How long the CarpNode may be missing before all groups stop, by default.
+
+That is long enough for the operator to restore a deleted one, even after a change of leader.
+"""
 _EXIT_FAILURE = 1
 _EXIT_USAGE = 2
 _KUBERNETES_NAME = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?")
@@ -192,7 +199,7 @@ def _add_arguments(run: argparse.ArgumentParser) -> None:
     )
     help_text = (
         "the DaemonSet of this pod; "
-        "while it exists, rules and parked addresses stay for the next pod (default: none)"
+        "while it exists, firewall rules and addresses stay for the next pod (default: none)"
     )
     detour.add_argument("--daemon-set", metavar="NAMESPACE/NAME", default="", help=help_text)
 

@@ -4,8 +4,8 @@ The CarpNode is the Kubernetes object that lists the node's CARP groups. To appl
 keys of the groups, write the sidecar's configuration file, and ask the sidecar to reload it.
 
 The sidecar also starts from this file, even while the API server is down. So the file must always
-hold what the sidecar last accepted. If the sidecar rejects the new entry of a group, we write the
-previous entry back.
+hold what the sidecar last accepted. If the sidecar rejects the new entry (the settings) of a group,
+we write the previous entry back.
 """
 
 __all__ = ["Configurator", "Outcome"]
@@ -28,8 +28,9 @@ class Outcome:
     """The result of one attempt to apply a configuration."""
 
     problems: tuple[str, ...] = ()
-    """Error messages. Without any, the sidecar runs the configuration, or will when it starts."""
+    """Error messages. If empty, the sidecar runs the configuration, or will when it starts."""
     reloaded: bool = False
+    """Whether the running sidecar has loaded the file, even if it rejected some groups."""
     refused: bool = False
     """The sidecar rejected the file or some groups. A retry helps only after a key is corrected."""
 
@@ -82,7 +83,7 @@ class Configurator:
         return outcome
 
     def _needs_reload(self, node: CarpNode | None, running: Mapping[str, Any]) -> bool:
-        """Return whether the sidecar runs another generation, or loaded an older file."""
+        """Return whether the sidecar runs another CarpNode generation, or loaded an older file."""
         loaded = read_time(running.get("loaded"))
         return (
             running.get("generation") != (node.generation if node else 0)
@@ -101,7 +102,7 @@ class Configurator:
             self._restore(old_content)
             return Outcome((*problems, *error.problems), refused=True)
         except (SidecarGone, BadResponse) as error:
-            # The error has no message if the sidecar is simply not running, which is no problem.
+            # The error has no message if the sidecar is simply not running, which is not a fault.
             return Outcome((*problems, str(error)) if str(error) else problems)
         if not refused:
             return Outcome(problems, reloaded=True)

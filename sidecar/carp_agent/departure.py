@@ -4,7 +4,7 @@ During an upgrade, the sidecar (the CARP daemon) and the detour (which steers Se
 dead nodes) leave their addresses and firewall rules for the next pod, so that connections survive.
 When kubecarp is uninstalled, they must clean up instead. SIGTERM looks the same in both cases, and
 only the agent can ask the API server. So the agent checks whether its DaemonSet still exists, and
-writes the answer into a file in each container's directory.
+writes the answer, which we call the report, into a "departure file" in each container's directory.
 """
 
 __all__ = ["Departure"]
@@ -24,7 +24,7 @@ _REMOVED_STATUSES = (401, 403, 404)
 """HTTP statuses that mean the DaemonSet is gone.
 
 Uninstalling the Helm release also removes the permission to read the DaemonSet. So does a rollback
-to a version that lacks this permission.
+to a version that lacks this permission. That is why 401 and 403 are included.
 """
 _API_TIMEOUT_S = 5.0
 
@@ -53,7 +53,7 @@ class Departure:
         self._is_removed = self._loses_detour = self._has_announced = False
 
     def withdraw(self) -> None:
-        """Remove the files of a previous agent, whose container stopped while the pod lived on."""
+        """Remove the files that an earlier agent container of this pod wrote when it stopped."""
         for folder in filter(None, (self._detour_folder, self._sidecar_folder)):
             with contextlib.suppress(OSError):
                 files.remove(f"{folder}/{DEPARTURE_FILE}")

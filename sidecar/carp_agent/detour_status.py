@@ -17,12 +17,16 @@ from carp_agent import files
 from carp_common.detour_view import STATUS_FILE
 
 _POLL_S = 0.1
-"""Polling is frequent because the operator waits for this status to mark the pods of a dead node.
+"""The polling interval.
 
-Clients behind an ingress controller get errors until then.
+It is short, because the operator waits for this status before it sets the pods of a dead node to
+not ready. Clients behind an ingress controller get errors until then.
 """
 _STALE_AFTER_S = 15.0
-"""The detour writes its status every second, unless it is waiting for the kernel."""
+"""After this time without a new status, we report that the detour does not run.
+
+The detour writes its status every second, unless it is waiting for the kernel.
+"""
 _NOT_RUNNING = {
     "active": False,
     "reason": "carp-detour hangs or does not run; look at the container detour of the node's pod",

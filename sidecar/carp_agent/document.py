@@ -3,7 +3,8 @@
 The CarpNode is the Kubernetes object that lists the node's CARP groups. The conversion changes
 field names from camelCase to snake_case, and inserts the decrypted keys. So a new field needs no
 code here, and the sidecar does the validation. A group that cannot be converted keeps its previous
-entry, while the other groups change (see ``carp_protocol.config_agent``). This module does no IO.
+entry (its section of the configuration), while the other groups change (see
+``carp_protocol.config_agent``). This module does no IO.
 """
 
 __all__ = ["KeyName", "Settings", "encode", "keep_entries", "render_untrusted"]
@@ -91,7 +92,8 @@ def encode(document: dict[str, Any]) -> bytes:
 def keep_entries(document: dict[str, Any], names: Iterable[str], before: bytes | None) -> None:
     """Put the previous entries of the groups ``names`` into ``document``.
 
-    ``before`` is the content of the previous file. A group that it lacks is not changed.
+    ``before`` is the content of the previous file. A group that is not in that file is left as it
+    is.
     """
     try:
         groups = json.loads(before or b"{}").get("group", [])
@@ -109,7 +111,8 @@ def _group_untrusted(
     names = _key_names_untrusted(group)
     if any(name not in keys for name in names):
         raise BadNode("the operator has not sent the key of the group to this node yet")
-    # A handover is not a setting. The agent sends it as a command over the control socket.
+    # A handover, a request to move the addresses, is not a setting. The agent sends it as a command
+    # over the control socket.
     settings = {key: value for key, value in group.items() if key != "handover"}
     try:
         translated: dict[str, Any] = snake(settings)

@@ -26,7 +26,7 @@ from carp_common.webserver import HttpResponse, listen_when_possible
 from carp_protocol.host_port import parse_host_port
 
 _HUNG_S = 60.0
-"""The main loop wakes up every 10 s. It counts as hung if it has not done so for this long."""
+"""After this time without an iteration, the main loop is considered hung. It wakes every 10 s."""
 _BIND_RETRY_S = 10.0
 _CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
@@ -36,16 +36,19 @@ class Stats:
 
     def __init__(self, contact: ApiHealth) -> None:
         self.contact = contact
+        """Whether the API server responds, and the counts of requests to it."""
         self.beat = time.monotonic()
         """The monotonic time of the main loop's last iteration."""
         self.connected = False
         """Whether the sidecar, the CARP daemon of this node, responds on its control socket."""
         self.reports = {"ok": 0, "failed": 0}
+        """The number of writes of this node's status to the API server, by result."""
         self.applies = {"ok": 0, "failed": 0, "refused": 0}
         """The number of attempts to apply a configuration, by result."""
         self.detour: dict[str, Any] = {}
         """The last status of the detour. Empty if this node runs none."""
         self.view_is_outdated = False
+        """Whether the agent's copy of the Services and their pods is stale."""
 
 
 def handle_request(path: str, stats: Stats, now: float) -> tuple[int, str]:

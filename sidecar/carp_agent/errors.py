@@ -29,7 +29,10 @@ class BadResponse(AgentError):
 
 
 class BadNode(AgentError):
-    """A group in the CarpNode cannot be converted. The message goes into the CarpNode's status."""
+    """A group in the node's CarpNode object cannot be converted to the sidecar's format.
+
+    The message goes into the CarpNode's status.
+    """
 
 
 class ApiError(AgentError):

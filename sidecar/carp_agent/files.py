@@ -13,7 +13,7 @@ from pathlib import Path
 from carp_common import atomic_files
 
 _MAX_BYTES = 8 * 1024 * 1024
-"""The sidecar has the same limit for its configuration."""
+"""The most that we read of a file. The sidecar has the same limit for its configuration."""
 
 
 def read(path: str) -> bytes | None:

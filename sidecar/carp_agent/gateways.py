@@ -1,7 +1,8 @@
 """Finds the gateways of this host's default routes.
 
 Gateways are in the same subnets as the nodes, so an address pool may contain one by mistake. The
-agent reports them, and the operator then never assigns them to a Service.
+agent, which connects this node to Kubernetes, reports them, and the operator then never assigns
+them to a Service.
 
 We use netlink, because nothing else shows all next hops and all routing tables. Reading it needs no
 capability, and we keep only one datagram in memory at a time.
@@ -19,9 +20,12 @@ from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.netlink import DUMP, attributes, request
 
 _PAUSE_FACTOR = 200
-"""The pause after a scan, as a multiple of its CPU time. A BGP node may have a million routes."""
+"""The pause after a scan, as a multiple of its CPU time.
+
+A scan can be expensive, because a node that speaks BGP may have a million routes.
+"""
 _KUBECARP_ROUTE_PROTOCOL = 112
-"""Marks the routes that kubecarp adds. We skip them, because they change with each failover."""
+"""The protocol number of kubecarp's own routes. We skip them, as they change with each failover."""
 
 # linux/rtnetlink.h, linux/nexthop.h
 _GET_ROUTE = 26
@@ -76,7 +80,7 @@ def default_gateways() -> list[str]:
         is_default = route[_PREFIX_LENGTH] == 0
         if not is_default or route[_PROTOCOL] == _KUBECARP_ROUTE_PROTOCOL:
             continue
-        # A route names its gateway in one of three ways: directly, in a list of next hops, or
+        # A route specifies its gateway in one of three ways: directly, in a list of next hops, or
         # through the ID of a nexthop object.
         fields = dict(attributes(route[_ROUTE_SIZE:]))
         gateways.add(_gateway_in(fields))

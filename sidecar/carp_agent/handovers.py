@@ -16,8 +16,8 @@ from carp_agent.carpnode import CarpNode
 from carp_common.times import read_time
 
 _MAX_AGE_S = 120.0
-"""Older requests are refused. They occur if the agent was not running when they were made."""
-_REMEMBERED = 4096
+"""The age above which a request is refused, for example one made while the agent was down."""
+_MAX_REMEMBERED_IDS = 4096
 """How many request IDs to remember. By the time one is dropped, its request has expired."""
 
 
@@ -99,5 +99,5 @@ class Handovers:
 
     def _remember(self, group: str, request_id: str) -> None:
         self._seen[group, request_id] = None
-        if len(self._seen) > _REMEMBERED:
+        if len(self._seen) > _MAX_REMEMBERED_IDS:
             del self._seen[next(iter(self._seen))]

@@ -1,8 +1,9 @@
 """Detects whether kube-proxy runs on this node.
 
-The agent reports this, and the operator then gives the groups of Services a health check of
-kube-proxy. The detection happens only once in the life of an agent. If it were repeated, the
-failure of all kube-proxies would remove the very check that should report that failure.
+The agent reports the result. The operator then adds a health check of kube-proxy to the CARP groups
+that hold the addresses of Services. Once kube-proxy is found, the agent never looks again.
+Otherwise the failure of all kube-proxies would remove the very check that should report that
+failure.
 """
 
 __all__ = ["KubeProxyDetector"]

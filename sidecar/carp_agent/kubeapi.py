@@ -3,6 +3,8 @@
 The agent runs on every node, so it avoids large dependencies. This client reads the token for every
 request and checks the CA file for every connection, so both can be rotated at any time. Every wait
 has a timeout, and every response has a size limit.
+
+Functions whose names end in ``_untrusted`` parse data from the network, which may be malformed.
 """
 
 __all__ = ["REQUEST_TIMEOUT_S", "ApiHealth", "Connection", "Server"]
@@ -37,7 +39,7 @@ _CONNECT_TIMEOUT_S = 5.0
 _EARLY_CONNECT_TIMEOUTS_S = (0.25, 0.25, 0.5, 0.5, 1.0)
 """The timeouts of the first attempts to connect. The last attempt gets the remaining time."""
 _MAX_IDLE_S = 60.0
-"""A connection idle for longer is not reused. Servers and load balancers drop it from 90 s on."""
+"""The longest idle time before reuse. Servers and load balancers drop a connection from 90 s on."""
 _MAX_BYTES = 4 * 1024 * 1024
 """The limit for a response or a watch event. etcd stores at most 1.5 MB for an object."""
 _MAX_FILE_BYTES = 8 * MB
@@ -185,7 +187,10 @@ class Connection:
         self._user_agent = user_agent
         self._http: HTTPSConnection | None = None
         self._socket: socket.socket | None = None
-        """The socket of ``_http``, which drops its own reference on "Connection: close"."""
+        """The socket of ``_http``.
+
+        We keep it, because ``_http`` drops it on "Connection: close".
+        """
         self._last_used_at = 0.0
 
     def close(self) -> None:
@@ -353,22 +358,23 @@ def _open_socket(server: Server, deadline: float) -> socket.socket:
 
     Raises OSError.
 
-    The ClusterIP sends each connection to a random API server, which may be dead. A retransmitted
-    SYN goes to the same server, so we give up early and try a new connection instead.
+    The ClusterIP of the Service ``kubernetes`` sends each connection to a random API server, which
+    may be dead. A retransmitted SYN goes to the same server, so we give up early and try a new
+    connection instead.
     """
 
-    def left_s() -> float:
+    def remaining_s() -> float:
         return max(0.001, deadline - time.monotonic())
 
     address = (server.host, server.port)
     for timeout_s in _EARLY_CONNECT_TIMEOUTS_S:
         with contextlib.suppress(TimeoutError):
-            tcp = socket.create_connection(address, min(timeout_s, left_s()))
+            tcp = socket.create_connection(address, min(timeout_s, remaining_s()))
             break
     else:
-        tcp = socket.create_connection(address, left_s())
+        tcp = socket.create_connection(address, remaining_s())
     tcp.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    tcp.settimeout(left_s())
+    tcp.settimeout(remaining_s())
     return tcp
 
 

@@ -16,12 +16,12 @@ from carp_agent.kubeapi import Connection
 from carp_common.backoff import Backoff
 
 WATCH_S = 240
-"""The server ends each watch after this time, which bounds the harm of a silently lost watch.
+"""The server ends each watch after this time, so a silently broken watch is noticed.
 
 client-go uses 300 to 600 s.
 """
 _READ_TIMEOUT_S = 255.0
-"""A little longer than the lifetime of a watch."""
+"""The timeout for the next event, a little longer than the lifetime of a watch."""
 _FIRST_WAIT_S = 0.2
 _LONGEST_WAIT_S = 30.0
 _MAX_RETRY_AFTER_S = 60.0
@@ -45,7 +45,10 @@ class ListWatch(ABC):
         """The resourceVersion for the next watch. If it is empty, we must list first."""
 
     def once(self) -> float:
-        """List if necessary, and watch until the watch ends. Returns the seconds to wait next."""
+        """List if necessary, and watch until the watch ends.
+
+        Returns the pause that should follow.
+        """
         began = time.monotonic()
         failure = None
         try:

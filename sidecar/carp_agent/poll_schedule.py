@@ -14,13 +14,19 @@ import math
 
 _BURST = 3.0
 _EVERY_S = 1.0
-"""Allow three polls at once, because a handover is three quick changes, and then one a second."""
+"""The rate limit: three polls at once, and then one a second.
+
+A planned move of a group's addresses causes three changes in quick succession.
+"""
 _DEBOUNCE_S = 0.05
 """The longest wait after the latest change of a burst."""
 _MAX_DEBOUNCE_S = 0.25
 """The longest wait after the first change of a burst."""
 _SETTLE_S = 0.5
-"""The delay of a second poll after a change. The kernel adds addresses after a state transition."""
+"""The delay of a second poll after a change.
+
+The first poll may miss the addresses, which are added only after the state transition.
+"""
 _POLL_S = 10.0
 _LONGEST_POLL_S = 30.0
 """The range of the idle polling interval.

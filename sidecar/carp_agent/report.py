@@ -6,6 +6,9 @@ skip needless writes.
 
 Optional fields of the sidecar's status are read with ``get()``, because sidecars of earlier
 releases lack them. This module does no IO.
+
+An entry is one JSON object in the status, such as that of a group. A handover is a planned move of
+a group's addresses, and a demotion is a penalty in the group's election.
 """
 
 __all__ = ["StatusInput", "build_untrusted", "unreadable_status"]
@@ -38,7 +41,7 @@ _MAX_CHECKS = 8
 _MAX_WARNINGS = 16
 _MAX_SERVICES = 128
 _MESSAGE_CHARS = 1024
-_WORD_CHARS = 64
+_IDENTIFIER_CHARS = 64
 _NAME_CHARS = 63
 _SHORT_CHARS = 32
 _MESSAGES_BYTES = 200_000
@@ -59,7 +62,7 @@ class StatusInput:
     """The current time in RFC 3339 format."""
     agent_version: str
     generation: int = 0
-    """The generation of the CarpNode that the sidecar runs, or 0 if it runs none of this object."""
+    """The generation of the CarpNode that the sidecar runs, or 0 if it runs no version of it."""
     problems: Collection[str] = ()
     handovers: Mapping[str, Entry] = field(default_factory=dict)
     """The result of each group's last requested handover, by group name."""
@@ -118,7 +121,7 @@ def build_untrusted(given: StatusInput, previous: Mapping[str, Any]) -> Entry:
     # A new agent repeats the previous public key until it has loaded the key pair. Otherwise the
     # operator would have no key to encrypt for.
     previous_key = _as_dict(previous.get("agent")).get("publicKey", "")
-    public_key = given.public_key or _truncate(previous_key, _WORD_CHARS)
+    public_key = given.public_key or _truncate(previous_key, _IDENTIFIER_CHARS)
     agent = {"version": given.agent_version}
     if public_key:
         agent["publicKey"] = public_key
@@ -127,7 +130,7 @@ def build_untrusted(given: StatusInput, previous: Mapping[str, Any]) -> Entry:
         status["hostPorts"] = host_ports
     if given.gateways:
         status["gateways"] = [
-            _truncate(gateway, _WORD_CHARS) for gateway in given.gateways[:_MAX_GATEWAYS]
+            _truncate(gateway, _IDENTIFIER_CHARS) for gateway in given.gateways[:_MAX_GATEWAYS]
         ]
     if given.outdated_view:
         status["outdatedView"] = _truncate(given.outdated_view, _MESSAGE_CHARS)
@@ -198,7 +201,7 @@ def _group(group: Mapping[str, Any], previous: Mapping[str, Any], inputs: Status
         "vhid": group["vhid"],
         "state": state,
         "since": previous["since"] if is_unchanged else group["since"],
-        "reason": _truncate(group["reason"], _WORD_CHARS),
+        "reason": _truncate(group["reason"], _IDENTIFIER_CHARS),
         "interfaceState": _INTERFACE_STATES[group["interface_state"]],
         "advskew": group["advskew"],
         "demotion": _demotion(group["demotion"]),
@@ -211,15 +214,15 @@ def _group(group: Mapping[str, Any], previous: Mapping[str, Any], inputs: Status
         "splitBrains": int(group["split_brains"]),
     }
     missing = [
-        _truncate(address["address"], _WORD_CHARS)
+        _truncate(address["address"], _IDENTIFIER_CHARS)
         for address in group["addresses"]
         if not address["held"]
     ]
     # Only a master should have the addresses.
     if missing and state == "Master":
         entry["missingAddresses"] = missing[:_MAX_ADDRESSES]
-    # Fitness says whether this host could serve the addresses. Only the election of Strict mode
-    # uses it.
+    # Fitness says whether this host could serve the addresses. Only Strict mode, kubecarp's
+    # extension of CARP, uses it in the election.
     if group.get("fitness", "able") != "able" and group["mode"] == "Strict":
         entry["fitness"] = _truncate(group["fitness"], 16).capitalize()
     # Parked addresses stay in the kernel and keep working while the master's pod is replaced.
@@ -232,14 +235,14 @@ def _group(group: Mapping[str, Any], previous: Mapping[str, Any], inputs: Status
     if group["interface"]:
         entry["interface"] = _truncate(group["interface"], 15)
     if source := group.get("source"):
-        # In a VLAN without host addresses, all members have this source address. A handover must
-        # then name its target by the sender ID.
+        # In a VLAN without host addresses, all members send from the unspecified address. A
+        # handover must then identify its target by the sender ID in the member's packets.
         if source in _UNSPECIFIED_ADDRESSES:
             source = group.get("id") or source
-        entry["source"] = _truncate(source, _WORD_CHARS)
+        entry["source"] = _truncate(source, _IDENTIFIER_CHARS)
     if master := group["master"]:
         entry["master"] = {
-            "source": _truncate(master["source"], _WORD_CHARS),
+            "source": _truncate(master["source"], _IDENTIFIER_CHARS),
             "local": bool(master["local"]),
         }
     if group.get("wrong_key"):

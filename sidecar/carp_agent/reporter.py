@@ -1,12 +1,16 @@
 """Decides when to write the status of this node's CarpNode, and writes it.
 
 The status shows the operator what the sidecar, the node's CARP daemon, is doing. ``report.py``
-builds its content. We write it whenever it differs from the stored one, and retry until that works.
+builds its content. We write the status whenever it differs from the stored one, and retry until
+that works.
 
 One JSON patch replaces the whole status. So stale fields disappear, and there is no conflict with
 the operator, which writes the spec. A ``test`` operation on the UID keeps a report from reaching a
 recreated object of the same name. A merge patch would keep the fields that we omit, and server-side
 apply would keep those that another manager once wrote.
+
+The detour (``carp-detour``) is the container that pings the other hosts and steers traffic away
+from dead ones. Its status is part of ours.
 """
 
 __all__ = ["Report", "Reporter", "write"]
@@ -31,7 +35,7 @@ _UNREACHABLE_S = 5.0
 _ACCEPT_ONLY_METADATA = (
     "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json"
 )
-"""Without this Accept header, the response to a patch contains the whole object."""
+"""An Accept header that keeps the response to a patch from containing the whole object."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +88,7 @@ class Reporter:
         self.detour: Mapping[str, Any] = {}
         """The status of ``carp-detour``, which detects dead nodes. Empty if this node runs none."""
         self.view = ViewStatus()
+        """The state of the agent's copy of the Services and their pods."""
 
     @property
     def config(self) -> Mapping[str, Any]:
@@ -148,8 +153,9 @@ class Reporter:
         sidecar_state_is_known = self.absent or bool(self.document)
         if node is None or not sidecar_state_is_known:
             return None
-        # The operator assigns VHIDs as soon as it learns of an interface. So a new node holds back
-        # its first report while the sidecar listens for the VHIDs of foreign routers.
+        # The operator assigns VHIDs, the IDs of groups on a network, as soon as it learns of an
+        # interface. So a new node holds back its first report while the sidecar listens for the
+        # VHIDs of foreign routers.
         is_listening = self.document and self.document.get("listening_s")
         is_new = not node.groups and not self._latest.get("interfaces")
         if is_listening and is_new:
@@ -169,6 +175,7 @@ class Reporter:
             without_pods=self.view.without_pods,
             outdated_view=self.view.outdated,
         )
+        # In a roll call, the operator asks for a fresh report, and we answer by echoing its number.
         # The last status of a sidecar that hangs may say Master. So we answer a roll call only when
         # the sidecar runs this generation, or when we can report why it does not.
         may_answer = generation == node.generation or self.absent or rollout.problems
@@ -215,7 +222,7 @@ class Reporter:
 def _unresponsive_hosts(detour: Any) -> set[str]:
     """Return the unresponsive hosts in a status of the detour.
 
-    Anyone may have edited the stored status, so a malformed one simply names no hosts.
+    Anyone may have edited the stored status, so a malformed one gives an empty set.
     """
     try:
         return {

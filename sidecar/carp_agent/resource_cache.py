@@ -24,14 +24,17 @@ from carp_agent.list_watch import WATCH_S, ListWatch
 Summary = TypeVar("Summary")
 
 _FIRST_PAGE_OBJECTS = 50
-"""The first page shows how large the objects are. An EndpointSlice of 100 pods has 30 kB."""
+"""The number of objects in the first page, from which we learn how large the objects are.
+
+It is small, because an EndpointSlice of 100 pods takes 30 kB.
+"""
 _PAGE_BYTES = 1_500_000
 """The target size of the following pages."""
 _MAX_PAGE_OBJECTS = 500
 _RESUME_S = 240.0
 """An interrupted list older than this starts over, because etcd keeps history for five minutes."""
-_BEHIND_S = 30.0
-"""After failing for this long, the cache counts as stale. An API server restarts in less time."""
+_STALE_AFTER_S = 30.0
+"""The cache is stale after failing for this long. An API server restarts in less time."""
 _PARSE_ERRORS = (ValueError, TypeError, LookupError, AttributeError, RecursionError)
 
 
@@ -120,7 +123,7 @@ class ResourceCache(ListWatch, Generic[Summary]):
         now = time.monotonic()
         if self._failing_since is None:
             self._failing_since = now
-        elif now - self._failing_since >= _BEHIND_S and not self.delay:
+        elif now - self._failing_since >= _STALE_AFTER_S and not self.delay:
             self.delay = (
                 f"the agent cannot follow {self._kind}: {error}; "
                 "check the API server, and the network path from this node"
@@ -159,7 +162,7 @@ class ResourceCache(ListWatch, Generic[Summary]):
                     "GET", self._url({"limit": listing.limit, "continue": listing.continue_token})
                 )
             except ResponseTooLarge:
-                # Each object may have 256 kB of annotations, so retry with fewer objects.
+                # Each object can carry up to 256 kB of annotations, so retry with fewer objects.
                 if listing.limit == 1:
                     raise
                 listing.limit = max(1, listing.limit // 4)

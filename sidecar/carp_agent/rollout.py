@@ -32,6 +32,7 @@ _REFUSED_RETRY_S = (30.0, 300.0)
 Only a corrected key can make a retry succeed. A new generation is tried at once.
 """
 _NO_GROUPS: Version = ("", 0)
+"""The version that stands for an empty configuration, when there is no CarpNode."""
 
 
 class RetryTimer:
@@ -103,7 +104,7 @@ class Rollout:
     def begin(self, started: str, now: float) -> bool:
         """Return whether to apply the configuration now.
 
-        If so, pass the result to ``ended()``.
+        If so, apply it and pass the outcome to ``ended()``.
 
         ``started`` is the start time of the sidecar, and is empty if it is not running.
         """
@@ -150,8 +151,8 @@ class Rollout:
     def running_generation(self, config: Mapping[str, Any]) -> int:
         """Return the generation of this CarpNode that the sidecar runs.
 
-        ``config`` is that section of the sidecar's status. The result is 0 if the configuration
-        comes from no CarpNode, or from an earlier object of the same name.
+        ``config`` is the ``config`` section of the sidecar's status. The result is 0 if the
+        configuration comes from no CarpNode, or from an earlier object of the same name.
         """
         generation = config.get("generation")
         if self.node is None or self._running_uid != self.node.uid or type(generation) is not int:

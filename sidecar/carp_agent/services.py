@@ -2,7 +2,8 @@
 
 A frontend is one port at one address of a Service, with the pods behind it. The agent passes the
 frontends to the detour (``carp-detour``). While a node is dead, the detour balances new connections
-among the remaining pods in place of kube-proxy, so both must agree on every rule.
+among the remaining pods in place of kube-proxy, so the detour must choose pods exactly as
+kube-proxy does.
 
 This module does no IO. The ``read_*_untrusted`` functions take an object as parsed JSON. They raise
 ValueError, LookupError, TypeError or AttributeError for an object that should be skipped.
@@ -32,7 +33,7 @@ from carp_common.detour_view import PROTOCOLS, Endpoint, Frontend, Host, Rank, S
 _ASSIGNED_CONDITION = "kubecarp.io/AddressAssigned"
 _MAX_PODS = 2000
 _MAX_ENTRIES = 20_000
-"""The limits for one Service.
+"""The most pods, and the most entries in all frontends together, of one Service.
 
 Each address and port repeats the pods and source ranges, so a few small objects could otherwise
 fill the memory of every node.
@@ -53,7 +54,7 @@ class Address(NamedTuple):
     packed: bytes
     external: bool
     policy_local: bool
-    """Whether the traffic policy that applies to this address is Local."""
+    """Whether the traffic policy that applies to this address is ``Local``."""
     sources: tuple[IPv4Network | IPv6Network, ...] = ()
     """The loadBalancerSourceRanges. Empty if any client may connect."""
 
@@ -89,8 +90,9 @@ class _Pod(NamedTuple):
     node: str
     ready: bool
     for_nodes: list[str]
-    """The topology hints: the nodes, and below the zones, that should prefer this pod."""
+    """The nodes that should prefer this pod, from its topology hints."""
     for_zones: list[str]
+    """The zones that should prefer this pod."""
 
 
 def read_node_untrusted(body: Any) -> Host:
@@ -126,8 +128,8 @@ def _condition_untrusted(body: Any, kind: str) -> Any:
 def _is_assigned_untrusted(body: Any) -> bool:
     """Return whether the load balancer addresses of a Service come from kubecarp.
 
-    Only the presence of the condition counts, because it can be False while the Service keeps its
-    address. The operator removes the condition if another program owns the address.
+    We check only whether our condition is present, because it can be ``False`` while the Service
+    keeps its address. The operator removes the condition if another program owns the address.
     """
     return bool(_condition_untrusted(body, _ASSIGNED_CONDITION))
 
@@ -170,7 +172,7 @@ def read_service_untrusted(body: Any) -> Service:
 
 
 def _balancer_addresses_untrusted(body: Any) -> list[IPv4Address | IPv6Address]:
-    """Return the load balancer's IPs, except those in mode Proxy, which kube-proxy ignores."""
+    """Return the load balancer's IPs, except with ``ipMode: Proxy``, which kube-proxy ignores."""
     ingresses = body.get("status", {}).get("loadBalancer", {}).get("ingress") or ()
     return [
         ip_address(ingress["ip"])
@@ -277,8 +279,8 @@ def frontends(
 def without_pods(service: Service, found: Sequence[Frontend]) -> tuple[str, ...]:
     """Return the addresses assigned by kubecarp at which no port leads to a pod.
 
-    ``found`` are the frontends of the Service. A Service that is too large lists no pods, but
-    counts as having some.
+    ``found`` are the frontends of the Service. The frontends of a Service that is too large list no
+    pods, but we assume that it has some.
     """
     served = {
         frontend.address
@@ -290,7 +292,7 @@ def without_pods(service: Service, found: Sequence[Frontend]) -> tuple[str, ...]
 
 
 def with_hosts(frontend: Frontend, owners: Mapping[bytes, str]) -> Frontend:
-    """Fill in the node of each endpoint that names none but has the address of a node.
+    """Fill in the node of each endpoint that has no node name but the address of a node.
 
     The endpoints of the API servers are an example. ``owners`` maps node addresses to node names.
     """

@@ -1,8 +1,8 @@
 """The agent's client for the control socket of the sidecar, the node's CARP daemon.
 
-It sends the commands ``reload`` and ``handover``, and keeps a connection open to follow the
-sidecar's status. After each event it requests the whole status, so it does not need to interpret
-events. The manual describes the protocol under "The control socket".
+It sends the commands ``reload`` and ``handover`` (a planned move of a group's addresses), and keeps
+a connection open to follow the sidecar's status. After each event it requests the whole status, so
+it does not need to interpret events. The manual describes the protocol under "The control socket".
 """
 
 __all__ = ["ControlConnection", "StatusFollower", "handover", "reload"]
@@ -24,11 +24,11 @@ _RELOAD_S = 35.0
 _RETRY_S = 0.2
 """The pause between attempts to connect while the sidecar is down. An attempt is very cheap."""
 _RECONNECT_S = 0.01
-"""The pause before reconnecting after a break. If that works, the break is not reported."""
+"""The pause before reconnecting. If the reconnection succeeds, the disconnect is not reported."""
 _START_GRACE_S = 3.0
-"""The agent and the sidecar start together, so the sidecar counts as absent only after this."""
+"""How long a new agent waits before it reports the sidecar absent. The two start together."""
 _MAX_LINE_BYTES = 16 * 1024 * 1024
-"""The status of 255 groups takes less than 1 MB."""
+"""The size limit for a response. The status of 255 groups takes less than 1 MB."""
 
 
 class ControlConnection(Connection):
@@ -182,8 +182,8 @@ class StatusFollower:
                 document = _document_untrusted(line)
                 listening_s = document.get("listening_s")
                 if isinstance(listening_s, float) and listening_s > 0:
-                    # The sidecar is still listening for the VHIDs of foreign routers. The agent's
-                    # first report waits for that, so poll again when it ends.
+                    # The sidecar is still listening for the VHIDs (group IDs) that foreign routers
+                    # use. The agent's first report waits for that, so poll again when it ends.
                     schedule.ask_by(now + listening_s)
                 self._report(document)
                 self._last_warning = ""

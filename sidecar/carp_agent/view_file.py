@@ -83,9 +83,9 @@ class ViewFile:
 
     The file lists these frontends (a frontend is one port at one address of a Service):
 
-    * Those at the addresses that kubecarp has assigned.
-    * Those at all ClusterIPs, if ``cluster_ips`` is set.
-    * That of the Service ``kubernetes``, if the cluster has several API servers.
+    * The frontends at the addresses that kubecarp has assigned.
+    * The frontends at all ClusterIPs, if ``cluster_ips`` is set.
+    * The frontend of the Service ``kubernetes``, if the cluster has several API servers.
 
     It lists the nodes if any of these applies, or if ``always_probe`` is set.
     """
@@ -129,8 +129,8 @@ class ViewFile:
         self._covers_api = False
         """Whether the cluster has had several API servers.
 
-        This never goes back to False, because the detour is needed most just after one of them has
-        been dropped.
+        This never goes back to False, because the detour is needed most just after a server has
+        been removed from the endpoints.
         """
         self._rendered: dict[tuple[str, Service, tuple[Slice, ...], str], _Rendered] = {}
         """A cache of each Service's lines, keyed by all inputs except ``_node_by_address``."""
@@ -147,8 +147,8 @@ class ViewFile:
     def follow(self, own_groups: frozenset[str]) -> None:
         """Set the names of the CARP groups that run on this node.
 
-        A group can spread the traffic of an address over several nodes. Only its members prepare
-        for that, so the file lists only their groups.
+        A group can spread the traffic of an address over several nodes. Only the group's members
+        have to prepare for that, so the file lists the spread addresses of local groups only.
         """
         if own_groups != self._local_groups:
             self._local_groups = own_groups
@@ -231,7 +231,7 @@ class ViewFile:
             self._on_change(status)
 
     def _remove(self) -> None:
-        """Remove the file, because no view is safer than a stale one."""
+        """Remove the file, because a stale view is more dangerous than none."""
         with contextlib.suppress(OSError):
             files.remove(self._path)
         self._written = None
@@ -250,8 +250,8 @@ class ViewFile:
         3. If any frontend will be listed, or ``always_probe`` is set, we watch the Nodes. Otherwise
            the file is empty apart from its header, and the detour stays idle.
 
-        We never write a partial view. The detour would take missing pods for deleted ones, so the
-        previous file stays until all lists are complete.
+        We never write a partial view. The detour would mistake missing pods for deleted ones, so
+        the previous file stays until all lists are complete.
         """
         services = self._services.summaries()
         if services is None:

@@ -26,10 +26,10 @@ class Listener(Protocol):
         """Receive the current object."""
 
     def missing(self) -> None:
-        """Learn that the object does not exist."""
+        """Handle the absence of the object."""
 
     def reached(self) -> None:
-        """Learn that the API server has responded."""
+        """Handle a response of the API server, which shows that the server is reachable."""
 
 
 class Watcher(ListWatch):

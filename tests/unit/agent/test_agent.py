@@ -469,7 +469,7 @@ def test_an_unresponsive_host_is_reported_at_once_after_a_slow_report(world, mon
     world.api.set_node(group())
     world.start_agent()
     world.wait_running(1)
-    monkeypatch.setattr("carp_agent.agent._REPORT_PAUSE", 1e6)
+    monkeypatch.setattr("carp_agent.agent._REPORT_PAUSE_FACTOR", 1e6)
     for states in ({"b": "Silent"}, {"b": "Silent", "c": "Silent"}, {"b": "Silent", "c": "Returning"}):
         status = avoid(world, **states)
         world.api.wait_report(lambda report, status=status: report.get("detour") == status)
@@ -483,7 +483,7 @@ def test_an_unresponsive_host_is_reported_at_once_after_a_slow_report(world, mon
 
 def test_a_report_that_fails_slowly_is_repeated_after_the_backoff_alone(world, monkeypatch):
     """An API server that is starting holds a request for seconds before it refuses it."""
-    monkeypatch.setattr("carp_agent.agent._REPORT_PAUSE", 1e6)
+    monkeypatch.setattr("carp_agent.agent._REPORT_PAUSE_FACTOR", 1e6)
     world.api.failures["PATCH"] = (503, b"not ready")
     world.api.set_node(group())
     world.start_agent()

@@ -78,7 +78,7 @@ def test_a_malformed_request_is_ignored(request_: dict[str, Any]) -> None:
 
 
 def test_memory_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(handovers, "_REMEMBERED", 3)
+    monkeypatch.setattr(handovers, "_MAX_REMEMBERED_IDS", 3)
     memory = Handovers()
     for number in range(10):
         assert memory.next_untrusted(node(id=str(number)), RUNNING, NOW)

@@ -142,7 +142,7 @@ def test_a_line_of_a_watch_that_is_too_long_is_not_asked_for_again(api, tmp_path
 
 
 def test_a_view_that_stays_behind_is_reported_until_it_has_caught_up(api, tmp_path, monkeypatch):
-    monkeypatch.setattr(resource_cache, "_BEHIND_S", 0.05)
+    monkeypatch.setattr(resource_cache, "_STALE_AFTER_S", 0.05)
     api.error = ApiError("HTTP status 500", status=500)
     wait_until(lambda: api.news and "HTTP status 500" in api.news[-1].outdated, 10, "the view is reported as old")
     assert "192.0.2.1" in (tmp_path / VIEW_FILE).read_text()
