@@ -27,7 +27,7 @@ class Selector:
             operator = entry.get("operator")
             if operator not in _OPERATORS:
                 raise BadObject(
-                    f"nodeSelector has the operator {operator!r}; the operators are "
+                    f"a selector has the operator {operator!r}; the operators are "
                     f"{', '.join(_OPERATORS)}"
                 )
             requirements.append(

@@ -52,6 +52,6 @@ def test_selects(title: str, spec: dict[str, Any], selected: bool) -> None:
 
 def test_an_operator_that_does_not_exist_is_refused_with_those_that_do() -> None:
     with pytest.raises(
-        BadObject, match="nodeSelector has the operator 'Gt'; the operators are In, NotIn, Exists, DoesNotExist"
+        BadObject, match="a selector has the operator 'Gt'; the operators are In, NotIn, Exists, DoesNotExist"
     ):
         Selector.from_spec({"matchExpressions": [{"key": "cores", "operator": "Gt", "values": ["4"]}]})

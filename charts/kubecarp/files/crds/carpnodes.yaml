@@ -449,7 +449,7 @@ spec:
                         description: One entry.
                     servicePorts:
                       type: array
-                      maxItems: 1024
+                      maxItems: 128
                       description: Exceptions from node_port_ranges, such as ["192.0.2.10 TCP 32400"]. In Kubernetes, the
                         operator sets them.
                       items:
