@@ -8,6 +8,7 @@ so a static sidecar serves the address of its control plane.
 __all__ = ["StackedCluster", "retry"]
 
 import base64
+import math
 import ssl
 import subprocess
 import time
@@ -50,6 +51,9 @@ def retry(action, timeout_s=READY_S):
 
 class StackedCluster(RealCluster):
     """All nodes are Ready on return, and accept workloads. ``plane`` is the computer of the administrator."""
+
+    booted_at = -math.inf
+    """When the pods were ready after the latest boot of a node."""
 
     def _build(self, count, _names, images, say, *, packages):
         say("the images of kubecarp and of the control plane")
@@ -118,14 +122,16 @@ class StackedCluster(RealCluster):
 
     def repair(self):
         """Boot the nodes that are off, and wait until their API servers and all pods are ready."""
-        for node in self.nodes.values():
-            if not node.is_on:
-                node.power_on()
+        switched_off = [node for node in self.nodes.values() if not node.is_on]
+        for node in switched_off:
+            node.power_on()
         for node in self.nodes.values():
             for url in (f"https://127.0.0.1:{API_PORT}/readyz", "http://127.0.0.1:10256/healthz"):
                 retry(partial(node.run, "curl", "-skfm2", url), BOOT_S)
         retry(self.wait_nodes)
         wait_until(lambda: not retry(self._unready_pods), BOOT_S, "all pods are ready", 1)
+        if switched_off:
+            self.booted_at = time.monotonic()
 
     def _unready_pods(self):
         return [

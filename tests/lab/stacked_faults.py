@@ -23,7 +23,7 @@ from concurrent.futures import ThreadPoolExecutor
 from lab import ingress, survival
 from lab.api_clients import ApiClients
 from lab.keep_alive import KeepAliveClients, keep_alive_server
-from lab.namespace import wait_until
+from lab.namespace import LabError, wait_until
 from lab.real_cluster import READY_S, VIP
 from lab.stacked_cluster import retry
 from lab.web_server import web_service
@@ -31,6 +31,8 @@ from lab.web_server import web_service
 WATCH_S = 75.0
 """Kubernetes drops the pods of a dead node after about a minute, and later if the controller manager died too."""
 SOON_S = 5.0
+_PREEMPTED_S = 45.0
+"""A node that has booted takes its addresses back 30 s after its sidecar starts. Pods may look ready earlier."""
 _TRAEFIK_PORT = 8000
 _SHARED = {"metallb.io/allow-shared-ip": "web"}
 """kubecarp understands the annotation of MetalLB too."""
@@ -66,7 +68,7 @@ def workloads():
 
 
 def wait_served(cluster):
-    """Wait until no request fails on any way, and forget the unanswered SYNs of an earlier fault."""
+    """Wait until the address stays and no request fails, and forget the unanswered SYNs of an earlier fault."""
 
     def native_way_works():
         # Traefik reuses its connections to the ClusterIP, so a few requests need not reach all pods.
@@ -74,6 +76,7 @@ def wait_served(cluster):
 
     retry(lambda: ingress.wait_ways(cluster, [WAYS["Service"], WAYS["Traefik"]]))
     wait_until(native_way_works, READY_S, "Traefik reaches the ClusterIP", 0.5)
+    time.sleep(max(cluster.booted_at + _PREEMPTED_S - time.monotonic(), 0))
     for node in cluster.nodes.values():
         node.run("conntrack", "--delete", "--proto", "tcp", "--state", "SYN_SENT", check=False)
 
@@ -107,6 +110,8 @@ def _watch_services(cluster, victims, ways, seconds):
         new = {way: stack.enter_context(ingress.Requests(namespace, WAYS[way], seconds)) for way in ways}
         end = time.monotonic() + seconds
         time.sleep(1 + random.random())  # The power fails at any moment between two adverts.
+        if not set(holders := cluster.holders(VIP)) <= set(victims):  # MetalLB puts the address on no interface.
+            raise LabError(f"the address has moved to {holders} before the fault")
         died = cluster.power_off(*victims)
         time.sleep(max(end - time.monotonic(), 0))
         silences = [silence for own in active.silences(died) for silence in own]
