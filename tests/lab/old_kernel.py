@@ -42,7 +42,9 @@ def reset():
 
 def handover_and_fence():
     with Lab.simple(2) as lab, Nodes(lab, "ab") as nodes:
-        nodes.sidecars = first, second = start_cluster(lab, addresses=list(ADDRESSES), host_ports="Closed", **CALM)
+        nodes.sidecars = first, second = start_cluster(
+            lab, addresses=list(ADDRESSES), host_ports="Closed", node_ports="Closed", **CALM
+        )
         nodes.wait_ring("ab")
         connections = [nodes.connect(address) for address in ADDRESSES]
         nodes.hand_over("b")
