@@ -2,6 +2,9 @@
 
 It converts the files, writes the new configuration and the passwords, and prints a report of the
 statements that were not translated exactly.
+
+A VHID (virtual host ID) identifies one CARP group. The advskew is a host's rank in the election,
+where the lowest wins.
 """
 
 __all__ = ["convert", "import_bsd"]
@@ -46,24 +49,25 @@ def convert(
 
     ``texts`` maps file names to their content. With ``joins``, the new host becomes a backup of the
     imported host instead of replacing it. ``folder`` is where the configuration expects the
-    password files. Returns the new files, and the parsed host, whose ``left`` has the report.
+    password files. Returns the new files, and the parsed host. The attribute ``left`` of the host
+    is the report: one warning for each statement that was not translated exactly.
     """
     host = read_host(texts)
-    members = translate(host)
+    groups = translate(host)
     files = ", ".join(texts)
-    if not members:
+    if not groups:
         causes = [
             Problem(line.place, f"{keyword}: {message}")
             for line, keyword, message in sorted(host.left)
         ]
         verb = "has" if len(texts) == 1 else "have"
-        missing = "no VHID that kubecarp can share" if host.vhids else "no VHID of CARP"
+        missing = "no VHID that kubecarp can import" if host.vhids else "no VHID of CARP"
         summary = Problem(files, f"{verb} {missing}, so there is nothing to translate")
         raise ConfigError([*causes, summary])
     documents = (
-        for_kubernetes(members, host)
+        for_kubernetes(groups, host)
         if kubernetes
-        else for_host(members, host, joins=joins, folder=folder)
+        else for_host(groups, host, joins=joins, folder=folder)
     )
     documents.text = f"# Made from {printable(files)} by carp-sidecar import.\n\n{documents.text}"
     return documents, host
@@ -72,7 +76,8 @@ def convert(
 def import_bsd(texts: Mapping[str, str], arguments: Namespace) -> int:
     """Write the new files, and report what was not translated exactly.
 
-    Returns the exit code, which is 1 if there is any such statement. Raises ConfigError.
+    Returns the exit code, which is 1 if any statement was not translated exactly. Raises
+    ConfigError.
     """
     folder, configured_folder = _password_folder(arguments)
     documents, host = convert(
@@ -82,9 +87,11 @@ def import_bsd(texts: Mapping[str, str], arguments: Namespace) -> int:
     notes = []
     if host.preempts is None and any(vhid.system is not System.UCARP for vhid in vhids):
         notes.append(_NO_SYSCTL)
-    # With these options the new members get another advskew than the imported host, so no tie
-    # arises.
+    # A replacement host inherits the imported advskew, so it may tie with the other ucarp host.
+    # With ``--join`` or ``--kubernetes``, the new hosts get a different advskew and need no
+    # warning.
     if not (arguments.join or arguments.kubernetes):
+        # ``numbers`` contains only the numeric settings that the imported files set explicitly.
         notes += [
             _tie_warning(vhid)
             for vhid in vhids
@@ -95,15 +102,17 @@ def import_bsd(texts: Mapping[str, str], arguments: Namespace) -> int:
             write_secret(folder / name, content)
             notes.append(f"Wrote {folder / name} with mode 600")
     elif documents.secrets:
+        # Add a warning to the report.
         host.leave(vhids[0].lines.get("pass", vhids[0].line), "pass", _PASSWORDS_NOT_WRITTEN)
     write_configuration(documents.text, arguments.output)
     return write_report(host.left, notes)
 
 
 def _tie_warning(vhid: Vhid) -> str:
-    """Warn that both hosts of a ucarp pair often leave advskew at its default.
+    """Return the warning that this host may have the same advskew as another ucarp host.
 
-    The BSDs need no such warning, because there usually only the preferred host omits it.
+    Both hosts of a ucarp pair often keep the default advskew. The BSDs need no such warning,
+    because in a BSD setup usually only the preferred host keeps the default.
     """
     return tie_warning(f"VHID {vhid.numbers['vhid']}", "advskew", 0)
 

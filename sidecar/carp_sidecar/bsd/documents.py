@@ -3,6 +3,9 @@
 This is the last step of ``carp-sidecar import`` for the BSDs and ucarp. ``host`` is the imported
 host ("that host" in messages), and ``host.leave()`` adds a warning to the report for the user. This
 module does no IO.
+
+A ``Member`` holds the settings of one imported group. Its VHID is its number on the network, and
+its advskew is the host's rank in the election, where the lowest wins.
 """
 
 __all__ = ["Documents", "for_host", "for_kubernetes"]
@@ -94,7 +97,7 @@ def _mac_address(member: Member, *, is_unicast: bool) -> str:
     """Choose between the virtual MAC and the MAC of the interface, to match the imported host.
 
     ucarp has no virtual MAC. FreeBSD does not send unicast adverts from the virtual MAC, so a
-    switch would not notice when that MAC moves to it.
+    switch would not notice when that MAC moves to the FreeBSD host.
     """
     system = member.source.system
     if system is System.UCARP or (system is System.FREEBSD and is_unicast):
@@ -105,7 +108,8 @@ def _mac_address(member: Member, *, is_unicast: bool) -> str:
 def _peers(member: Member, host: Host, *, joins: bool) -> list[str]:
     """Return the unicast peers, and tell the user what to change on the other members.
 
-    A replacement gets the peers of the imported host. A backup also needs that host as a peer.
+    A new host that replaces the imported host gets the same peers. With ``joins``, it becomes a
+    backup, and also needs the imported host as a peer.
     """
     line = member.source.lines["peer"]
     peers = member.peers

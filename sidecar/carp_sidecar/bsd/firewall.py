@@ -1,8 +1,8 @@
 """Reads the CARP settings in the ``config.xml`` of OPNsense and pfSense.
 
-It follows the way in which their ``interfaces.inc`` passes the settings to ifconfig. The results go
-into a ``Host`` for ``carp-sidecar import``. There, ``leave()`` records a warning for the user, and
-``leave_out()`` also drops the VHID. This module does no IO.
+It mirrors how the firewalls' script ``interfaces.inc`` passes the settings to ifconfig. The results
+go into a ``Host`` for ``carp-sidecar import``. ``host.leave()`` records a warning for the user, and
+``host.leave_out()`` also drops the VHID (one CARP group). This module does no IO.
 """
 
 __all__ = ["read_firewall"]
@@ -13,11 +13,11 @@ from carp_sidecar.bsd.host import Host, System, UnreadableFile, Vhid
 from carp_sidecar.bsd.xml_tree import Element, read_xml
 
 _SECTIONS = ("virtualip", "vip", "interfaces", "hasync", "sysctl", "virtualip_carp_maintenancemode")
-_OFF = ("", "0")
+_OFF_VALUES = ("", "0")
 
 
 def read_firewall(file: str, text: str, host: Host) -> None:
-    """Add a whole configuration, or a backup of the area "Virtual IPs", to ``host``.
+    """Add a whole configuration, or a backup of only its "Virtual IPs" section, to ``host``.
 
     Raises UnreadableFile.
     """
@@ -59,18 +59,18 @@ def read_firewall(file: str, text: str, host: Host) -> None:
 def _read_settings(root: Element, host: Host) -> None:
     """Read the global settings.
 
-    Both firewalls preempt by default. Only OPNsense has a switch for that, and a sysctl tunable
-    overrides it.
+    Both firewalls preempt by default. Only OPNsense has a setting to disable preemption, and a
+    sysctl tunable overrides that setting.
     """
     hasync = root.child("hasync") or Element("hasync", root.line)
-    host.preempts = hasync.text_of("disablepreempt") in _OFF
+    host.preempts = hasync.text_of("disablepreempt") in _OFF_VALUES
     for item in root.all_in("sysctl"):
         if item.text_of("value") not in ("", "default"):
             host.set_sysctl(item.line, item.text_of("tunable"), item.text_of("value"))
     pfsync_tag = "pfsyncenabled"
     if root.tag == "opnsense" and not hasync.child("pfsyncenabled"):
         pfsync_tag = "pfsyncinterface"
-    if hasync.text_of(pfsync_tag) not in _OFF:
+    if hasync.text_of(pfsync_tag) not in _OFF_VALUES:
         host.leave_pfsync(hasync.line_of(pfsync_tag))
     if maintenance := root.child("virtualip_carp_maintenancemode"):
         message = (
@@ -81,7 +81,7 @@ def _read_settings(root: Element, host: Host) -> None:
 
 
 def _read_carp(vip: Element, interface: Element | None, host: Host) -> Vhid:
-    """Read a virtual IP of the mode CARP."""
+    """Read a virtual IP whose ``mode`` is ``carp``."""
     name = vip.text_of("interface")
     vhid = host.vhid((name, vip.text_of("vhid")), vip.line, System.FREEBSD, name)
     if interface and not interface.child("enable"):
@@ -92,7 +92,7 @@ def _read_carp(vip: Element, interface: Element | None, host: Host) -> Vhid:
     if advskew := vip.text_of("advskew"):
         host.set_number(vhid, vip.line_of("advskew"), "advskew", advskew)
     # PHP treats 0 as empty and omits the option, so FreeBSD keeps its default of 1.
-    if vip.text_of("advbase") not in _OFF:
+    if vip.text_of("advbase") not in _OFF_VALUES:
         host.set_number(vhid, vip.line_of("advbase"), "advbase", vip.text_of("advbase"))
     if password := vip.text_of("password"):
         # Both firewalls remove spaces, and apply addslashes() before they quote the password for
@@ -125,7 +125,7 @@ def _read_non_carp_vip(vip: Element, parents: dict[str, Vhid], host: Host) -> No
         )
     elif parent:
         _add_address(vip, parent, host)
-    elif vhid_text not in _OFF or "vip" in interface:
+    elif vhid_text not in _OFF_VALUES or "vip" in interface:
         host.leave(
             vip.line,
             "vip",

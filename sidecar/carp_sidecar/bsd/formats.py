@@ -1,8 +1,11 @@
 """Detects the format of each imported file, and passes the file to the right parser.
 
 This is the first step of ``carp-sidecar import`` for the BSDs, OPNsense, pfSense and ucarp. The
-content decides and not the name, because users often rename their copies. All parsers add to one
-``Host``, whose ``leave()`` records a warning for the user. This module does no IO.
+format is detected from the content and not from the file name, because users often rename their
+copies. All parsers add to one ``Host``, whose ``leave()`` records a warning for the user. This
+module does no IO.
+
+A VHID (virtual host ID) identifies one CARP group.
 """
 
 __all__ = ["Format", "read_host", "recognize"]
@@ -23,7 +26,7 @@ from carp_sidecar.bsd.units import read_units
 from carp_sidecar.importer.lines import Line
 
 _MAX_TEXT = MB
-"""The size limit for files other than XML. An rc.conf with 255 VHIDs has 25 KB."""
+"""The size limit for files other than XML. An rc.conf with 255 VHIDs is about 25 KB."""
 _TEMPLATE = re.compile(r"\{\{[^{}\n]*+\}\}|<%[^%\n]*+%>")
 _LINE_START = r"^[ \t]*+"
 
@@ -138,7 +141,8 @@ def _read_units(
 def _prepare_text(file: str, text: str, host: Host) -> str:
     """Check the size and the characters of a file, and mark its template placeholders.
 
-    Each placeholder of Jinja or ERB is replaced with ``UNKNOWN``.
+    Each placeholder of Jinja or ERB is replaced with ``UNKNOWN``, our marker for text that we
+    cannot compute.
     """
     if len(text) > _MAX_TEXT:
         raise UnreadableFile(
@@ -206,8 +210,8 @@ def _read_vip_files(
 ) -> None:
     """Read the ``vip-*.conf`` files of Red Hat's ucarp package.
 
-    A file without VIP_ADDRESS is ``vip-common.conf``, which the service reads before each of the
-    others.
+    A file without ``VIP_ADDRESS`` is ``vip-common.conf``, which the service reads before each of
+    the others.
     """
     common = dict(variables)
     address_files = [

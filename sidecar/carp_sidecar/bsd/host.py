@@ -2,7 +2,11 @@
 
 Every parser of ``carp-sidecar import`` for the BSDs and ucarp adds to one ``Host``. The host
 validates each value, and collects the report: the statements that cannot be translated exactly,
-each with advice for the user. In messages, "that host" is the imported one. This module does no IO.
+each with advice for the user.
+
+The report is the attribute ``left``, as in "left to the user". ``leave()`` and ``leave_pfsync()``
+add a warning to it. ``leave_out()`` adds a warning and also omits the CARP group from the output.
+In messages, "that host" is the imported one. This module does no IO.
 """
 
 __all__ = [
@@ -50,7 +54,7 @@ class UnreadableFile(ConfigError):
 
 
 class System(Enum):
-    """The CARP implementation of the imported host. OPNsense and pfSense use that of FreeBSD."""
+    """The CARP implementation of the imported host. OPNsense and pfSense use FreeBSD's."""
 
     FREEBSD = "FreeBSD"
     OPENBSD = "OpenBSD"
@@ -69,14 +73,14 @@ class Vhid:
     system: System
     interface: str = ""
     numbers: dict[str, int] = field(default_factory=dict)
-    """The values of ``vhid``, ``advskew`` and ``advbase``, where the files set them."""
+    """The values of ``vhid``, ``advskew`` and ``advbase``, if the files set them."""
     addresses: list[Address] = field(default_factory=list)
     password: str = field(default="", repr=False)
     password_file: str = ""
     peers: dict[int, IPv4Address | IPv6Address] = field(default_factory=dict)
     """The destination of unicast adverts, by IP version."""
     preempts: bool = False
-    """Used only for ucarp. The BSDs have one setting for the whole host."""
+    """Whether ucarp preempts. For the BSDs, see the host-wide ``Host.preempts``."""
     lines: dict[str, Line] = field(default_factory=dict)
     """The line that made each setting, by keyword."""
     is_left_out: bool = False
@@ -88,12 +92,13 @@ class Vhid:
 class Host:
     """The settings found so far, and the report of what cannot be translated exactly.
 
-    The report names a statement by its keyword and never quotes its other words, because any of
-    them may be a password.
+    The report identifies a statement by its keyword and never quotes its other words, because any
+    of them may be a password.
     """
 
     def __init__(self) -> None:
         self.vhids: dict[object, Vhid] = {}
+        """The CARP groups, by the key that the parser passed to ``vhid()``."""
         self.own_addresses: dict[str, list[Address]] = {}
         """The host's addresses that have no VHID, by interface."""
         self.preempts: bool | None = None
@@ -103,7 +108,11 @@ class Host:
         self._address_count = 0
 
     def vhid(self, key: object, line: Line, system: System, interface: str = "") -> Vhid:
-        """Return the VHID for ``key``, and create it on first use. Raises UnreadableFile."""
+        """Return the VHID for ``key``, and create it on first use. Raises UnreadableFile.
+
+        ``key`` is any hashable value that tells the groups apart in the parser's file format, such
+        as a pair of interface name and VHID number.
+        """
         if len(self.vhids) > _MAX_VHIDS:
             raise UnreadableFile(
                 line.place, f"the files have more than {_MAX_VHIDS} VHIDs; import them in parts"
@@ -111,13 +120,14 @@ class Host:
         return self.vhids.setdefault(key, Vhid(line, system, interface))
 
     def leave(self, line: Line, keyword: str, why: str) -> None:
-        """Report a statement that is not translated, or whose effect is not what it seems."""
+        """Add a warning about a statement that is not translated, or has a surprising effect."""
         self.left.add((line, keyword, why))
 
     def leave_out(self, vhid: Vhid, line: Line, keyword: str, why: str) -> None:
-        """Report a statement, and write no group for its VHID.
+        """Add a warning about a statement, and omit its VHID from the output.
 
-        A group with wrong settings or a wrong list of addresses would ignore the other members, and
+        We do not guess, because the HMAC of an advert covers the VHID, the password and the
+        addresses. A group with wrong values would reject the adverts of the other members, and
         become a second master.
         """
         vhid.is_left_out = True
@@ -129,7 +139,7 @@ class Host:
             line,
             "pfsync",
             "Linux cannot read the states of pf, "
-            "so connections through a firewall break when it takes over",
+            "so connections through the firewall break when the Linux host takes over",
         )
 
     def set_number(self, vhid: Vhid, line: Line, keyword: str, text: str) -> None:
@@ -168,7 +178,8 @@ class Host:
     def add_own_addresses(self, interface: str, line: Line, texts: Iterable[str]) -> None:
         """Record addresses that the host has without CARP.
 
-        They only help to find subnets and peers, so other words such as ``dhcp`` are ignored.
+        These addresses only help to find subnets and peers, so words that are not addresses, such
+        as ``dhcp``, are ignored.
         """
         for text in texts:
             self._count_address(line)
@@ -193,7 +204,7 @@ class Host:
             vhid.lines["peer"] = line
 
     def set_sysctl(self, line: Line, name: str, value: str) -> None:
-        """Apply or report a sysctl that affects CARP. Others are ignored."""
+        """Apply or report a sysctl that affects CARP. Other sysctls are ignored."""
         if name == "net.inet.carp.preempt" and re.fullmatch(r"[0-9]{1,9}", value):
             self.preempts = bool(int(value))
         elif name == "net.inet.carp.preempt":
@@ -209,7 +220,8 @@ class Host:
             self.leave(
                 line,
                 name,
-                "The groups are not demoted. Run `carp-sidecar demote` if they should be",
+                "That host is demoted, but the new groups are not. "
+                "Run `carp-sidecar demote` if they should be",
             )
         elif name in (
             "net.inet.carp.ifdown_demotion_factor",

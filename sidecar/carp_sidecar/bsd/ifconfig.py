@@ -26,9 +26,9 @@ _UNSUPPORTED = {
     "autoconf": "That host gets the address from a router. Write it out",
     "delete": "The line removes an address. Remove the line, and the one that adds the address",
 }
-"""Options with which kubecarp cannot join the group, and the reason for each."""
+"""Options that keep kubecarp from joining the group, each with the message for the user."""
 _PLAIN_CARP = (("carpver", "2"), ("balancing", "none"))
-"""Values of those options that mean ordinary CARP, and are therefore supported."""
+"""Exceptions from ``_UNSUPPORTED``: option values that mean ordinary CARP."""
 _NOT_TRANSLATED = {
     "lladdr": (
         "The virtual MAC of kubecarp is always 00:00:5e:00:01:VHID. "
@@ -72,7 +72,7 @@ class Call:
     has_bare_mask: bool = False
     """Whether the netmask follows the address without a keyword, as only OpenBSD allows."""
     strange: list[str] = field(default_factory=list, repr=False)
-    """The words that were not recognized."""
+    """The words that were not recognized as an option, an address or a netmask."""
 
     @property
     def is_carp(self) -> bool:
@@ -98,7 +98,7 @@ class Call:
         suffix = f"/{length}" if length else ""
         address_range = _RANGE.fullmatch(address)
         is_ipv6 = ":" in address
-        # The pattern also matches hexadecimal digits, which are no valid range in IPv4.
+        # The pattern also matches hexadecimal digits, which are not valid in an IPv4 range.
         if not address_range or not (
             is_ipv6 or (address_range["low"] + address_range["high"]).isdigit()
         ):
@@ -109,7 +109,8 @@ class Call:
         # The range runs backwards. Return it as it is, so that the caller rejects it.
         if not numbers:
             return [address]
-        # Keep one address more than a group may have, so that a huge range is rejected later.
+        # Truncate a huge range, but keep it one address over the limit, so that it is still
+        # rejected later.
         numbers = numbers[: MAX_ADDRESSES + 1]
         digits = "x" if is_ipv6 else "d"
         tail = address_range["tail"] or ""

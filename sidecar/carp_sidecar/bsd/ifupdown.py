@@ -1,7 +1,7 @@
 """Splits Debian's ``/etc/network/interfaces`` into stanzas, by the rules of ifupdown.
 
-``carp-sidecar import`` looks for the settings of ucarp in these stanzas. ``host.leave()`` records a
-warning for the user. This module does no IO.
+``carp-sidecar import`` looks for the settings of ucarp, a userspace CARP daemon, in these stanzas.
+``host.leave()`` records a warning for the user. This module does no IO.
 """
 
 __all__ = ["Entry", "Stanza", "read_stanzas"]
@@ -15,7 +15,7 @@ from carp_sidecar.bsd.host import Host, UnreadableFile
 from carp_sidecar.importer.lines import Line
 
 _MAX_INHERITED = 100
-"""The limit for the entries of a template stanza.
+"""The maximum number of entries in a template stanza.
 
 Each stanza that inherits it gets a copy, so a small file could otherwise fill the memory.
 """

@@ -1,7 +1,8 @@
 """Reads the CARP settings in OpenBSD's ``hostname.carpN`` and NetBSD's ``ifconfig.carpN``.
 
-Each line of these files has the arguments of one ifconfig call. The results go into a ``Host`` for
-``carp-sidecar import``, whose ``leave()`` records a warning for the user. This module does no IO.
+Each line of these files contains the arguments of one ifconfig call. The results go into a ``Host``
+for ``carp-sidecar import``, whose ``leave()`` records a warning for the user. This module does no
+IO.
 """
 
 __all__ = ["read_calls", "read_interface_file"]
@@ -48,7 +49,7 @@ def read_calls(
                 host.leave_pfsync(line)
     if not calls:
         return
-    # The user's copy of the file may have any name, so its content counts too.
+    # The user's copy of the file may have any name, so we also look at its content.
     is_carp = interface.startswith("carp") or any(call.is_carp for _, call in calls)
     # Only carp interfaces become groups. Any other interface just supplies the host's own
     # addresses, so we do not warn about its commands.
@@ -57,7 +58,8 @@ def read_calls(
             host.add_own_addresses(interface, line, call.address_texts())
         return
     first_line, _ = calls[0]
-    # The key includes the line, because several files may lack an interface name.
+    # The key identifies the CARP group within ``host``. It includes the file and line, because the
+    # interface name is empty for each file whose name does not show it.
     key = first_line, interface
     vhid = host.vhid(key, first_line, system or _guess_system(calls, host))
     for line, call in calls:
@@ -77,7 +79,7 @@ def _lines(file: str, text: str) -> Iterator[tuple[Line, str]]:
 def _guess_system(calls: list[tuple[Line, ifconfig.Call]], host: Host) -> System:
     """Guess the system from the options.
 
-    The fallback is NetBSD, because OpenBSD also accepts NetBSD's dialect of CARP.
+    The fallback is NetBSD, because OpenBSD also accepts NetBSD's variant of the protocol.
     """
     if any(
         call.has_bare_mask or not call.options.keys().isdisjoint(_ONLY_OPENBSD) for _, call in calls

@@ -1,8 +1,8 @@
 """Reads the CARP settings in the variables of FreeBSD's ``rc.conf`` and ``rc.conf.d``.
 
-It follows the way in which ``/etc/network.subr`` passes them to ifconfig. The results go into a
-``Host`` for ``carp-sidecar import``. There, ``leave()`` records a warning for the user, and
-``leave_out()`` also drops the VHID. This module does no IO.
+It mirrors how ``/etc/network.subr`` passes the settings to ifconfig. The results go into a ``Host``
+for ``carp-sidecar import``. ``host.leave()`` records a warning for the user, and
+``host.leave_out()`` also drops the VHID (one CARP group). This module does no IO.
 """
 
 __all__ = ["read_rc_conf"]
@@ -45,11 +45,11 @@ class _Setting(NamedTuple):
 
 
 def read_rc_conf(variables: Mapping[str, Variable], host: Host) -> None:
-    """Add the interfaces to ``host``. ``variables`` has the final values from all files."""
+    """Add the interfaces to ``host``. ``variables`` holds the final values from all files."""
     interfaces: dict[str, list[_Setting]] = {}
     for text, variable in variables.items():
         name = _NAME.fullmatch(text)
-        # The values of _name and _descr are not arguments of ifconfig.
+        # The values of the ``_name`` and ``_descr`` variables are not arguments of ifconfig.
         if name and name["suffix"] not in ("name", "descr"):
             interfaces.setdefault(name["interface"], []).append(_Setting(name, variable))
         elif text == "pfsync_enable" and variable.value.upper() == "YES":
@@ -135,7 +135,7 @@ def _alias_calls(
     """Yield the arguments for each alias, with the inconsistent quoting of ``network.subr``.
 
     That script passes all aliases through ``eval``, except the last one of each IP version. In that
-    last one, quotes and ``$`` are plain text.
+    last alias, quotes and ``$`` are plain text.
     """
     last_of_version = {
         6 if text.startswith("inet6") else 4: index for index, (_, text) in enumerate(aliases)
@@ -144,8 +144,8 @@ def _alias_calls(
         plain = text.split()
         evaluated = shell.split(setting.variable.line, text)
         words = plain if index in last_of_version.values() else evaluated
-        # If the two readings differ in the password, the kernel may not have the one that the user
-        # intended.
+        # If the password differs with and without ``eval``, the kernel may not have the password
+        # that the user intended.
         if (
             "vhid" in words
             and _password(plain) != _password(evaluated)

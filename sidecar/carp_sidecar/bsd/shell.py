@@ -1,8 +1,9 @@
 """Extracts the variables and commands of a shell script without running it.
 
-``carp-sidecar import`` needs this for rc.conf and for scripts that start ucarp. The module handles
-quoting, assignments and simple expansions. A value that only a real shell could compute, such as
-the output of a command, is replaced with the placeholder ``UNKNOWN``. This module does no IO.
+``carp-sidecar import`` needs this for rc.conf and for scripts that start ucarp, a userspace CARP
+daemon. The module handles quoting, assignments and simple expansions. A value that only a real
+shell could compute, such as the output of a command, is replaced with the placeholder ``UNKNOWN``.
+This module does no IO.
 """
 
 __all__ = ["Command", "Variable", "read_script", "split"]
@@ -15,7 +16,10 @@ from carp_sidecar.bsd.host import UNKNOWN, UnreadableFile
 from carp_sidecar.importer.lines import Line
 
 _MAX_EXPANDED = 1024 * 1024
-"""The limit for the characters that variables add to one file. Each line could double the text."""
+"""The maximum number of characters that variable expansion may add to one file.
+
+Without a limit, each line of a script could double the size of a value.
+"""
 
 # In these patterns, the alternative (?!) never matches. It works around a bug in the possessive
 # repetition of Python 3.11.2.
@@ -101,8 +105,9 @@ def read_script(
 
     Raises UnreadableFile.
 
-    Assignments update ``variables``, which may already hold those of other files. Whenever one
-    overrides another, ``replaced`` is called with the old and the new variable.
+    Assignments update ``variables``, which may already hold the variables of other files. Whenever
+    an assignment overrides an earlier one, ``replaced`` is called with the old and the new
+    variable.
     """
     expander = _Expander(variables)
     # The nesting depth of conditions and loops. We do not run them, so we cannot know whether an
@@ -150,7 +155,8 @@ def split(line: Line, text: str) -> list[str]:
     try:
         statements = [words for _, words, _ in _statements(line.file, text)]
     except UnreadableFile:
-        # Two placeholders, because an option such as "pass" may take the first one as its value.
+        # Two placeholders, because an option such as ``pass`` may consume the first one as its
+        # value.
         return [*re.split("['\"]", text, maxsplit=1)[0].split(), UNKNOWN, UNKNOWN]
     expander = _Expander({})
     fields = [

@@ -1,6 +1,7 @@
 """Finds the commands that a systemd unit starts, by the rules of systemd.
 
-``carp-sidecar import`` needs this for units that start ucarp. This module does no IO.
+``carp-sidecar import`` needs this for units that start ucarp, a userspace CARP daemon. This module
+does no IO.
 
 A unit looks like a shell script, but no shell reads it. ``&``, ``|`` and ``#`` are ordinary
 characters, backslashes work as in C even between single quotes, ``%`` begins a specifier, and all
@@ -26,7 +27,7 @@ _NAMESPACE_KEYS = ("NetworkNamespacePath", "JoinsNamespaceOf")
 _SHELLS = ("sh", "bash", "dash")
 _MAX_COMMANDS = 300
 _MAX_EXPANDED = 1024 * 1024
-"""The limit for the characters that variables add to the commands of one unit."""
+"""The maximum number of characters that variable expansion may add to one unit's commands."""
 
 _QUOTED = r"""'(?:\\.|[^'\\]|(?!))*+'|"(?:\\.|[^"\\]|(?!))*+\""""
 _WORD = re.compile(rf"""(?:{_QUOTED}|\\.?|[^ \t\n'"\\]|(?!))++|(?P<open_quote>['"])""", re.DOTALL)
@@ -82,7 +83,7 @@ class Unit:
     def commands(self, from_files: Mapping[str, Variable]) -> Iterator[Command]:
         """Yield the commands that start the service. Raises UnreadableFile.
 
-        ``from_files`` has the variables of the environment files, which override ``Environment``.
+        ``from_files`` holds the variables of the environment files, which override ``Environment``.
         """
         variables = {**self._environment(), **from_files}
         raw_commands = [
@@ -109,7 +110,10 @@ class Unit:
             yield from _through_shell(Command(line, [program, *arguments]), variables)
 
     def report(self, host: Host) -> None:
-        """Warn about lines that systemd ignores, and about settings that are not translated."""
+        """Warn about lines that systemd ignores, and about settings that are not translated.
+
+        ``host.leave()`` adds a warning to the report for the user.
+        """
         for line in self._ignored:
             host.leave(
                 line,
@@ -177,7 +181,10 @@ def read_environment_file(file: str, text: str) -> dict[str, Variable]:
 
 
 def _logical_lines(file: str, text: str) -> Iterator[tuple[Line, str]]:
-    """Yield the lines with continuations joined. A comment between them does not end the line."""
+    """Yield the lines with continuations joined.
+
+    A comment between two continued lines does not end the logical line.
+    """
     parts: list[str] = []
     first = 1
     for number, line in enumerate([*text.split("\n"), ""], 1):
@@ -223,7 +230,7 @@ def _unquote(word: str) -> str:
 
 
 def _unescape(escape: re.Match[str]) -> str:
-    """Decode a backslash escape. Like systemd, keep one that is unknown."""
+    """Decode a backslash escape. Like systemd, keep an unknown escape unchanged."""
     code = escape[0][1:]
     if len(code) == 1:
         return _ESCAPED_LETTERS.get(code, escape[0])

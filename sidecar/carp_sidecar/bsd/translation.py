@@ -4,6 +4,9 @@ This is the middle step of ``carp-sidecar import``, between parsing and writing.
 ``Vhid``, named after its virtual host ID. ``host.leave()`` records a warning for the user, and
 ``host.leave_out()`` also drops the group. In messages, "that host" is the imported one. This module
 does no IO.
+
+The advskew is a host's rank in the election, where the lowest wins. A host that has a fault demotes
+itself by sending a higher advskew in its adverts, the periodic packets of a master.
 """
 
 __all__ = ["NO_PASSWORD", "Member", "translate"]
@@ -19,9 +22,10 @@ from carp_protocol.user_text import secret_warning
 from carp_sidecar.bsd.host import UNKNOWN, Address, Host, System, Vhid
 
 _ADVSKEW_STEP = 16
-"""The distance between the imported host and a new backup, as between the nodes of a CarpGroup.
+"""How much higher the advskew of a new backup is than that of the imported host.
 
-People choose round numbers, so a third member rarely has the resulting advskew.
+The nodes of a CarpGroup in Kubernetes use the same step. People choose round numbers, so a third
+member rarely has the resulting advskew.
 """
 _DEMOTED_ADVSKEW = 240
 """The advskew of a demoted FreeBSD, NetBSD or ucarp. FreeBSD never sends a higher one."""
@@ -73,8 +77,8 @@ class Member:
     def backup_advskew(self) -> int:
         """The advskew for a backup of the imported host.
 
-        Where possible, it loses to that host while the host is healthy, and wins while the host is
-        demoted.
+        Where possible, it is chosen so that the backup loses to the imported host while that host
+        is healthy, and wins while that host is demoted.
         """
         sent = self.sent_advskew
         beats_demoted = _DEMOTED_ADVSKEW - 1
@@ -266,7 +270,7 @@ def _advbase(vhid: Vhid, host: Host) -> int:
 def _key(vhid: Vhid, host: Host) -> bytes | None:
     """Return the key that the imported host uses, or None if the files do not reveal it.
 
-    ifconfig copies the password into 20 bytes with strlcpy(), so at most 19 bytes count.
+    ifconfig copies the password into 20 bytes with strlcpy(), so at most 19 bytes are used.
     """
     line = vhid.lines.get("pass", vhid.line)
     if UNKNOWN in vhid.password or "\n" in vhid.password or "\r" in vhid.password:
@@ -291,10 +295,10 @@ def _key(vhid: Vhid, host: Host) -> bytes | None:
 
 
 def _join_sync_groups(members: list[Member], host: Host) -> None:
-    """Put the members that fail over together into sync groups.
+    """Put the groups that fail over together into sync groups, which always share one master.
 
-    A BSD demotes all its VHIDs when one link fails. Except on OpenBSD, that moves the addresses
-    only if preemption is on.
+    A BSD demotes all its VHIDs when one link fails. Except on OpenBSD, the demotion moves the
+    addresses only if preemption is on.
 
     All groups of a sync group need the same advskew. So if two hosts share the load, each half
     becomes a sync group of its own.

@@ -1,9 +1,9 @@
 """Reads the options of ucarp, a userspace CARP daemon, for ``carp-sidecar import``.
 
-The options come from a command line, or from the files from which the packages of Debian, Red Hat
-and FreeBSD build one. Each ucarp process becomes one VHID (a CARP group) of the ``Host``.
-``host.leave()`` records a warning for the user, and ``host.leave_out()`` also drops the VHID. This
-module does no IO.
+The options come from a command line, or from the configuration files that the packages of Debian,
+Red Hat and FreeBSD turn into a command line. Each ucarp process becomes one VHID (a CARP group) of
+the ``Host``. ``host.leave()`` records a warning for the user, and ``host.leave_out()`` also drops
+the VHID. This module does no IO.
 """
 
 __all__ = ["read_command", "read_debian", "read_rc_variables", "read_vip_file"]
@@ -108,8 +108,8 @@ def read_command(command: Command, host: Host) -> None:
 def read_vip_file(file: str, variables: Mapping[str, Variable], host: Host) -> None:
     """Read Red Hat's ``vip-NNN.conf``.
 
-    ``variables`` includes those of ``vip-common.conf``. Without ``ID``, the number in the file name
-    is the VHID.
+    ``variables`` includes the variables of ``vip-common.conf``. Without ``ID``, the number in the
+    file name is the VHID.
     """
     options = _from_variables(variables, _RED_HAT_NAMES)
     line = variables["VIP_ADDRESS"].line
@@ -300,7 +300,10 @@ def _long_name(start: str) -> str:
 
 
 def _add_process(first: Line, options: _Options, host: Host) -> None:
-    """Add the VHID of one ucarp process. ``first`` is the line that the report names for it."""
+    """Add the VHID of one ucarp process.
+
+    ``first`` is the line to which warnings about the whole process refer.
+    """
     interface = options.get("interface", (first, ""))[1]
     vhid = host.vhid(len(host.vhids), first, System.UCARP, interface)
     vhid.preempts = "preempt" in options

@@ -1,7 +1,8 @@
 """Reads the settings of ucarp from systemd units, for ``carp-sidecar import``.
 
-The user gives a flat list of files, so this module first matches each drop-in and environment file
-to its unit. ``host.leave()`` records a warning for the user. This module does no IO.
+ucarp is a userspace CARP daemon, and each of its processes serves one CARP group (a VHID). The user
+passes a flat list of files, so this module first matches each drop-in and environment file to its
+unit. ``host.leave()`` records a warning for the user. This module does no IO.
 """
 
 __all__ = ["read_units"]
@@ -20,7 +21,8 @@ def read_units(units: Mapping[str, str], others: Mapping[str, str], host: Host) 
 
     Raises UnreadableFile.
 
-    ``others`` are the files that could be environment files. Returns those that were used as such.
+    ``others`` are the files that could be environment files. Returns the names of the files that
+    were actually used as environment files.
     """
     used: set[str] = set()
     for unit in _with_drop_ins(units):
@@ -54,7 +56,8 @@ def _with_drop_ins(texts: Mapping[str, str]) -> list[Unit]:
 
     Raises UnreadableFile.
 
-    A ``*.conf`` file belongs to the unit that its directory names, or else to the only unit.
+    A ``*.conf`` file is a drop-in. It belongs to the unit after which its directory is named, or
+    else to the only unit.
     """
     drop_ins = sorted(
         (file for file in texts if file.endswith(".conf")), key=lambda file: PurePath(file).name
@@ -78,8 +81,8 @@ def _with_drop_ins(texts: Mapping[str, str]) -> list[Unit]:
 def _find_environment_files(unit: Unit, others: Mapping[str, str]) -> dict[str, str]:
     """Map each ``EnvironmentFile`` of the unit to the file that the user gave for it.
 
-    Files match by name. A renamed file also matches if it is the only one, and if its variables
-    change the unit's commands.
+    Files match by name. A renamed file also matches if it is the only candidate, and if its
+    variables change the unit's commands.
     """
     names = list(unit.environment_files)
     if len(names) == len(others) == 1:

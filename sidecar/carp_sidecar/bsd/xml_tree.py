@@ -1,8 +1,8 @@
 """Parses selected sections of a large XML file into a tree with line numbers.
 
-``carp-sidecar import`` reads the ``config.xml`` of OPNsense and pfSense with it. ElementTree would
-not do, because the report needs line numbers, and because we limit the memory that a file can use.
-This module does no IO.
+``carp-sidecar import`` reads the ``config.xml`` of OPNsense and pfSense with it. We do not use
+ElementTree, because our warnings need line numbers, and because we limit the memory that a file can
+use. This module does no IO.
 """
 
 __all__ = ["Element", "read_xml"]
@@ -50,7 +50,7 @@ class Element:
         return "".join(child.pieces).strip(" \t\n") if child else ""
 
     def line_of(self, tag: str) -> Line:
-        """Return the line of the child with this tag, or else that of this element."""
+        """Return the line of the child with this tag, or else the line of this element."""
         return (self.child(tag) or self).line
 
 

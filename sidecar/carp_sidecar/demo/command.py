@@ -1,7 +1,13 @@
 """The entry point of ``carp-sidecar demo``.
 
-It sets up three real or simulated hosts (a ``Stage``), and runs the steps (``SCENES``) while a
-thread displays the progress. At the end, it prints the outage that each step caused for a client.
+It sets up three real or simulated hosts that share a virtual IP, and injects one fault in each step
+while a thread displays the progress. At the end, it prints the outage that each step caused for a
+client.
+
+The names come from the theatre: a ``Scene`` is one step, the ``Stage`` provides the hosts, and the
+``Story`` records their state and all events (``tell()`` adds one). An outcome's ``remark`` is its
+error message, which is empty if the step passed. A "sidecar" is kubecarp's daemon, and a "probe" is
+one ping of the client.
 """
 
 __all__ = ["demo"]
@@ -25,7 +31,7 @@ from carp_sidecar.demo.story import DEMO_SOURCE, Story
 EVENTS_SHOWN = 16
 """How many of the last events to print after a step has failed."""
 TICK_S = 0.1
-"""The client's results change ten times a second."""
+"""The interval at which the client's results change. The display polls twice as often."""
 REAL = (
     "kubecarp: This demo runs real sidecars on three hosts, "
     "which are network namespaces on this machine."
@@ -184,7 +190,7 @@ def closing(story: Story, *, colour: bool) -> list[str]:
 def choose(cleanup: contextlib.ExitStack, *, simulate: bool) -> tuple[Stage, str]:
     """Set up real hosts if this machine allows it, and simulated ones otherwise.
 
-    Returns them with an introduction that tells the user which kind they are, and why.
+    Returns the hosts with an introduction that tells the user which kind they are, and why.
     """
     if simulate:
         reason = "To see real sidecars, leave out --simulate."
@@ -205,14 +211,14 @@ def choose(cleanup: contextlib.ExitStack, *, simulate: bool) -> tuple[Stage, str
 def demo(*, simulate: bool) -> int:
     """Run the demo, and return the exit code.
 
-    It is 0 if every step passed, 1 if one failed, and 128 plus the signal number after an
-    interruption.
+    The exit code is 0 if every step passed, 1 if one failed, and 128 plus the signal number after
+    an interruption.
     """
     interrupts = Interrupts()
     with contextlib.ExitStack() as cleanup:
         stage, introduction = choose(cleanup, simulate=simulate)
-        # Ctrl-C also kills the commands that build the hosts. The introduction would then wrongly
-        # blame this machine.
+        # Ctrl-C also kills the commands that build the hosts. We then skip the introduction, which
+        # would wrongly say that this machine cannot run real hosts.
         if not interrupts.number:
             sys.stdout.write(f"{introduction}\n{PREEMPTION}\n")
             with DisplayThread(stage.story, choose_display(sys.stdout)):

@@ -2,6 +2,10 @@
 
 The input is a ``Story``, the record of the hosts, the client's pings and the steps so far. The
 output is lines of styled text. This module does no IO.
+
+In a ``Story``, ``strip`` is the timeline of the pings, and ``answering`` is the host that currently
+replies. A host's ``trouble`` is the fault that the demo has injected. An outcome's ``remark`` is
+the error message of a failed step.
 """
 
 __all__ = ["COLUMNS", "ROWS", "paint", "render_frame"]
@@ -12,13 +16,13 @@ from carp_sidecar.demo.story import DEMO_SOURCE, LOST, SOME_LOST, Outcome, Story
 
 COLUMNS = 80
 ROWS = 24
-"""The size that every terminal has at least."""
+"""The minimum terminal size that we assume."""
 _EVENTS_SHOWN = 5
 """The number of events that fit below the steps."""
 SPINNER = "|/-\\"
 
 Span = tuple[str, str]
-"""A piece of text and its style, which is a key of STYLES or empty for plain text."""
+"""A piece of text and its style, which is a key of ``STYLES`` or empty for plain text."""
 Line = list[Span]
 
 STYLES = {
@@ -56,7 +60,7 @@ def paint(line: Line, columns: int, *, colour: bool) -> str:
 
 
 def render_frame(story: Story, columns: int = COLUMNS) -> list[Line]:
-    """Return the whole frame, which has at most ROWS lines."""
+    """Return the whole frame, which has at most ``ROWS`` lines."""
     lines = [_title(story, columns), [], *_hosts(story), [], *_client(story, columns), []]
     lines += [*_steps(story), [], *_events(story)]
     return [[(" ", ""), *line] for line in lines]

@@ -1,8 +1,12 @@
 """The steps of ``carp-sidecar demo``, and the interface to the hosts that run them.
 
-A ``Scene`` is one step. It injects a fault, and names the hosts that must be master afterwards and
-the outage to expect. A ``Stage`` provides three hosts, "a", "b" and "c", each with a CARP daemon (a
-sidecar). It has a real and a simulated implementation, and this module depends on neither.
+A ``Scene`` is one step. It injects a fault, and specifies the hosts that must be master afterwards
+and the outage to expect. A ``Stage`` provides three hosts, ``a``, ``b`` and ``c``, each with a CARP
+daemon (a sidecar). It has a real and a simulated implementation, and this module depends on
+neither.
+
+A ``Story`` records the state of the hosts and a log of events, to which ``story.tell()`` adds a
+line. A handover is a planned change of master.
 """
 
 __all__ = [
@@ -32,16 +36,18 @@ ADDRESS = "10.0.0.100"
 ADVSKEWS = {"a": 0, "b": 50, "c": 100}
 """The advskew of each host. The host with the lowest one is the preferred master."""
 INTERVAL_S = 0.2
-"""The time between two adverts, which is kubecarp's default."""
+"""The time between two adverts (the periodic packets of a master). It is kubecarp's default."""
 _SETTLE_S = 1.0
 """The wait before and after a fault.
 
-A backup needs one interval to learn which kinds of probe a healthy master answers.
+A backup detects a dead master quickly by probing it. For that, it first needs one advert interval
+to learn which kinds of probe the master answers while healthy.
 """
 TIMEOUT_S = 60.0
-"""A step fails if one wait takes this long.
+"""The timeout of each wait within a step.
 
-An idle machine needs about a second, but a busy one should not fail.
+An idle machine needs about a second. The timeout is much longer, so that the demo does not fail on
+a busy machine.
 """
 POLL_S = 0.01
 
@@ -245,4 +251,8 @@ SCENES = (
     Scene("The network splits", _split, 1000, "ab", restart="a"),
     Scene("The network heals", _heal, 0, "a"),
 )
-"""The goals are several times what an idle machine needs. The first includes Python's startup."""
+"""The steps in their order.
+
+Each ``goal_ms`` is several times the outage on an idle machine. The first goal includes Python's
+startup.
+"""

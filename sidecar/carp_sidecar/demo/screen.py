@@ -14,11 +14,17 @@ from carp_sidecar.demo.frame import COLUMNS, ROWS, paint, render_frame
 from carp_sidecar.demo.story import Story
 
 _ENTER_SCREEN = "\x1b[?1049h\x1b[?25l\x1b[?7l"
-"""Switch to the alternate screen, which preserves the scrollback, without cursor and line wrap."""
+"""Switch to the alternate screen, which preserves the scrollback.
+
+Also hide the cursor, and turn off line wrapping.
+"""
 _LEAVE_SCREEN = "\x1b[?7h\x1b[?25h\x1b[?1049l"
 _BEGIN_FRAME = "\x1b[?2026h\x1b[H"
 _END_FRAME = "\x1b[J\x1b[?2026l"
-"""Draw from the top. With synchronized output (mode 2026), a terminal shows only whole frames."""
+"""The escape codes around a frame, which draw it from the top of the screen.
+
+With synchronized output (mode 2026), a terminal shows only whole frames.
+"""
 _CLEAR_TO_END_OF_LINE = "\x1b[K"
 
 

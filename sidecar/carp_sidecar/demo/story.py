@@ -85,7 +85,7 @@ class Story:
     outcomes: list[Outcome] = field(default_factory=list)
     events: list[Event] = field(default_factory=list)
     strip: deque[str] = field(default_factory=lambda: deque(maxlen=STRIP_CELLS))
-    """The timeline: for each recent tenth of a second, the replying host, LOST or SOME_LOST."""
+    """The timeline: for each recent tenth of a second, the replying host or a loss symbol."""
     probes: list[tuple[float, str]] = field(default_factory=list)
     """The time of each probe, and the host that replied. The host is empty for a lost probe."""
     _cell_from: int = 0

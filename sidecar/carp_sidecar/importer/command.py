@@ -17,13 +17,19 @@ from carp_sidecar.keepalived.command import NO_INSTANCE, NoInstance, import_text
 from carp_sidecar.keepalived.expansion import MAX_CHARACTERS
 
 _MAX_BYTES = 32 * MB
-"""The backup of a firewall has several MB if it includes the data of its graphs."""
+"""The size limit for an input file.
+
+The backup of a firewall is several MB large if it includes the data of its graphs.
+"""
 _KEEPALIVED = re.compile(
     r"^[^#!\n]*?\bvrrp_instance\s|^[ \t]*+(?:@\S++[ \t]++)?(?:global_defs|include[rmwba]?)[ \t{]",
     re.MULTILINE,
 )
 _FIREWALL = re.compile(r"<(?:opnsense|pfsense)[\s>]")
-"""Such a file embeds the configurations of many programs, so it may have keepalived's keywords."""
+"""Recognizes the ``config.xml`` of OPNsense and pfSense.
+
+Such a file embeds the configurations of many programs, so it may contain keepalived's keywords.
+"""
 _OTHER_FORMATS = (
     "It is no file of a BSD, OPNsense, pfSense or ucarp either; "
     "`carp-sidecar import --help` lists the files to give"
@@ -33,7 +39,8 @@ _OTHER_FORMATS = (
 def import_files(arguments: Namespace) -> int:
     """Write the new configuration, and report what was not translated exactly.
 
-    Returns the exit code, which is 1 if there is any such statement. Raises ConfigError.
+    Returns the exit code, which is 1 if any statement was not translated exactly. Raises
+    ConfigError.
     """
     # Read each file only once, because it may be a pipe.
     files = dict.fromkeys([arguments.file, *arguments.more_files])
@@ -63,8 +70,8 @@ def import_files(arguments: Namespace) -> int:
 def _import_keepalived(text: str, arguments: Namespace, *, is_certain: bool) -> int:
     """Run the keepalived converter.
 
-    If ``is_certain`` is false, the format was only a guess. A file without an instance then gets an
-    error message that names the other formats too.
+    If ``is_certain`` is false, the format was only a guess. In that case, the error for a file
+    without a ``vrrp_instance`` also mentions the other formats.
     """
     if len(text) > MAX_CHARACTERS:
         raise BadFile(

@@ -19,5 +19,5 @@ class Line(NamedTuple):
 
     @property
     def place(self) -> str:
-        """The location as FILE:LINE, for messages."""
+        """The location as ``FILE:LINE``, for messages."""
         return f"{self.file}:{self.number}"

@@ -20,7 +20,10 @@ _EXIT_INCOMPLETE = 1
 
 
 def write_configuration(text: str, output: str) -> None:
-    """Write ``text`` to the file ``output``, or print it if that is empty. Raises ConfigError."""
+    """Write ``text`` to the file ``output``, or print it if ``output`` is empty.
+
+    Raises ConfigError.
+    """
     if not output:
         write_document(text)
         return
@@ -37,7 +40,7 @@ def write_secret(path: Path, content: bytes) -> None:
     Raises ConfigError.
 
     An existing file is replaced and not overwritten, because another process may have it open, or
-    it may be a link to a public place.
+    it may be a link to a file that others can read.
     """
     try:
         path.parent.mkdir(exist_ok=True)
@@ -59,8 +62,9 @@ def tie_warning(name: str, setting: str, default: int) -> str:
 def write_report(left: Collection[tuple[Line, str, str]], remarks: Iterable[str]) -> int:
     """Print the report, and return the exit code.
 
-    ``left`` has the line, keyword and explanation of each statement that was not translated
-    exactly. ``remarks`` are general notes, which follow them and do not affect the exit code.
+    ``left`` contains the warnings: the line, keyword and explanation of each statement that was not
+    translated exactly. ``remarks`` are general notes, which are printed after the warnings and do
+    not affect the exit code.
     """
     count = len({(line, keyword) for line, keyword, _ in left})
     entries = [f"{line.place}: {keyword}: {message}" for line, keyword, message in sorted(left)]

@@ -65,7 +65,10 @@ def _format_list(values: list[Any]) -> str:
 
 
 def _format_string(text: str) -> str:
-    """Choose the most readable TOML string. Single quotes need no escapes, but allow none."""
+    """Choose the most readable TOML string.
+
+    Text in single quotes is literal. It needs no escapes, but it cannot contain any either.
+    """
     as_in_json = json.dumps(text, ensure_ascii=False)
     # JSON escapes only some of the invisible characters, so we escape the rest.
     if not text.replace("\n", "").isprintable():

@@ -20,7 +20,7 @@ _MAX_THRESHOLD = 1000
 
 @dataclass
 class Check:
-    """A health check that instances can track."""
+    """A health check that a ``vrrp_instance`` can use ("track")."""
 
     document: dict[str, Any]
     """The settings of the check, as they appear in kubecarp's configuration."""
@@ -30,7 +30,7 @@ class Check:
 
 
 def read_script(block: list[Statement], report: Report) -> Check | None:
-    """Convert a ``vrrp_script``. Returns None if it names no program that kubecarp can run."""
+    """Convert a ``vrrp_script``. Returns None if it specifies no program that kubecarp can run."""
     action: dict[str, Any] = {}
     # These are keepalived's defaults.
     settings = {"period": "1s", "timeout": "", "success_threshold": 1, "failure_threshold": 1}
@@ -68,7 +68,7 @@ def read_script(block: list[Statement], report: Report) -> Check | None:
 
 
 def read_process(block: list[Statement], report: Report) -> Check | None:
-    """Convert a ``vrrp_track_process``. Returns None if it names no process."""
+    """Convert a ``vrrp_track_process``. Returns None if it specifies no process."""
     action: dict[str, Any] = {}
     settings = {"period": "1s", "timeout": "1s", "success_threshold": 1, "failure_threshold": 1}
     weight: list[str] = []

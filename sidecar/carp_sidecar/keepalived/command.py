@@ -35,7 +35,7 @@ _HEADER = f"""\
 
 
 class NoInstance(NotKeepalived):
-    """The text has no ``vrrp_instance``, but no other error. It may belong to another program."""
+    """The text has no ``vrrp_instance``, and no other error. It may belong to another program."""
 
     def __init__(self, file: str) -> None:
         super().__init__(file, NO_INSTANCE)
@@ -75,7 +75,7 @@ def convert(file: str, text: str, *, host: str, read_files: ReadFiles) -> tuple[
 
 
 def _no_instance_error(file: str, causes: list[tuple[Line, str]]) -> NotKeepalived:
-    """Build the error for a file without instances. It names the first likely cause, if any."""
+    """Build the error for a file without instances. It reports the first likely cause, if any."""
     if not causes:
         return NoInstance(file)
     line, message = causes[0]
@@ -95,7 +95,7 @@ def import_keepalived(arguments: Namespace) -> int:
 def import_text(text: str, arguments: Namespace) -> int:
     """Like ``import_keepalived``, for a file that was already read.
 
-    A pipe can be read only once.
+    The caller has read the file to detect its format, and a pipe cannot be read a second time.
     """
     host = arguments.config_id or socket.gethostname().partition(".")[0]
     toml, report = convert(arguments.file, text, host=host, read_files=_read_files)

@@ -1,8 +1,9 @@
 """Works out the values with which keepalived really runs a ``vrrp_instance``.
 
 After parsing, keepalived lets some statements override others. ``carp-sidecar import`` repeats
-these rules, so that the new group behaves like the old instance did. ``instance.leave()`` records a
-warning for the user. In VRRP, the "owner" is the host with priority 255. This module does no IO.
+these rules, so that the new CARP group behaves like the old instance did. ``instance.leave()``
+records a warning for the user. In VRRP, the "owner" is the host with priority 255. This module does
+no IO.
 """
 
 __all__ = ["complete"]
@@ -82,9 +83,12 @@ def _complete_accept(instance: Instance) -> None:
 
 
 def _track_needed_links(instance: Instance) -> None:
-    """Track the interfaces of routes and rules, because keepalived fails the instance with them.
+    """Track the interfaces of routes and rules, as keepalived does.
 
-    An interface that has virtual addresses needs no check. It gets its own group, which watches it.
+    keepalived puts the instance into the fault state when one of these interfaces goes down.
+
+    An interface that has virtual addresses needs no check. That interface gets a CARP group of its
+    own, and a group always watches its interface.
     """
     watched = {address.interface for address in instance.addresses.values()}
     for interface, line in instance.needed_links.items():

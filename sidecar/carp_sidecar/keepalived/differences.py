@@ -2,6 +2,9 @@
 
 Some are simply not needed. For the others, this module has the advice that ``carp-sidecar import``
 prints in its report. It does no IO.
+
+In the advice, the "sidecar" is kubecarp's daemon, a "group" corresponds to a ``vrrp_instance``, and
+a "hook" is the program that the daemon runs on each state change.
 """
 
 __all__ = ["explain", "is_unneeded"]
@@ -32,7 +35,7 @@ _UNNEEDED = re.compile(
     """,
     re.VERBOSE | re.ASCII,
 )
-"""Keywords that tune keepalived itself, or whose effect kubecarp has anyway."""
+"""Keywords that tune keepalived itself, or that ask for something kubecarp always does."""
 
 _LVS = (
     "kubecarp does not balance load. "
@@ -72,7 +75,7 @@ _KEEPALIVED_DEFAULTS = {
     "garp_master_refresh": "0",
     "unicast_ttl": "255",
 }
-"""A statement that sets its default value changes nothing, and needs no warning."""
+"""keepalived's defaults. A statement that sets one changes nothing, and needs no warning."""
 _ADVICE = {
     "vrrp_startup_delay": _DELAY,
     "vrrp_delay_after_boot": _DELAY,

@@ -27,7 +27,7 @@ MAX_CHARACTERS = 8 * 1024 * 1024
 _MAX_DEPTH = 20
 """The nesting limit for blocks, definitions and includes.
 
-It stops those that contain themselves.
+It stops definitions and includes that contain themselves.
 """
 _MAX_LINE = 4096
 _LIMITS = {
@@ -68,8 +68,8 @@ def expand(
 
     Raises NotKeepalived.
 
-    Each include whose directory cannot be read is added to ``unread`` with a message, because
-    keepalived itself may well find files there.
+    Each include whose directory cannot be read is added to ``unread`` with a message, instead of
+    being an error. keepalived itself may well be able to read that directory.
     """
     return _Expansion(host, read_files, unread).file(file, text, 0)
 
@@ -198,7 +198,7 @@ class _Expansion:
         self._spend(line, "characters", len(text))
 
     def _apply_conditions(self, line: Line) -> str:
-        """Return the statement after ``@host`` or ``@^host``, or "" if it is for another host."""
+        """Return the statement after ``@host`` or ``@^host``, or ``""`` for another host."""
         text = line.text
         while match := _CONDITION.fullmatch(text):
             self._count_replacement(line, text)

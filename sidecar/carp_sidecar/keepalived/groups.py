@@ -1,8 +1,10 @@
 """Builds kubecarp's CARP groups from keepalived instances, for ``carp-sidecar import``.
 
 An instance may have addresses on several interfaces, but a group has only one interface and at most
-32 addresses. So one instance can become several groups, which a sync group then keeps on the same
-host. ``report.leave()`` records a warning for the user. This module does no IO.
+32 addresses. So one instance can become several groups, which are put into one sync group so that
+they always have the same master. A group's VHID corresponds to ``virtual_router_id``, and its hook
+is the program that runs on each state change. ``report.leave()`` records a warning for the user.
+This module does no IO.
 """
 
 __all__ = ["KEY_FILE", "Group", "GroupBuilder"]
@@ -23,11 +25,11 @@ from carp_sidecar.keepalived.values import Address
 
 KEY_FILE = "/etc/kubecarp/key"
 _MAX_ADDRESSES = 32
-"""The limit for one group."""
+"""The maximum number of addresses in one group."""
 _MAX_TEXT = 4096
 """The limit for the length of one value in kubecarp's configuration."""
 _NAME_LENGTH = 50
-"""Shorter than the real limit, to leave room for a numeric suffix."""
+"""The length at which names are cut. It is below the real limit, to leave room for a suffix."""
 _LAST_VHID = 255
 
 
@@ -57,7 +59,11 @@ class GroupBuilder:
             name: _unique(_valid_name(name), self._sync_names) for name in sync_groups
         }
         self._reserved_vhids = {instance.vhid for instance in instances}
-        """All VHIDs in the file. A new one avoids them all, because groups may share a network."""
+        """All VHIDs in the file.
+
+        A newly assigned VHID must differ from all of them, because groups on different interfaces
+        may share a network.
+        """
         self._used_vhids: set[tuple[str, int]] = set()
         self._instance_by_address: dict[object, str] = {}
 
@@ -77,7 +83,7 @@ class GroupBuilder:
         first = parts[0]
         for route in instance.routes:
             part = next((part for part in parts if part.carries(route)), first)
-            # A route uses the interface of its group by default, so it need not name that one.
+            # A route uses the interface of its group by default, so that interface is omitted.
             is_on_own_interface = route.interface == part.interface
             part.routes.append(replace(route, interface=None) if is_on_own_interface else route)
         sync_group = self._sync_groups.get(instance.sync_group, "")
@@ -97,7 +103,10 @@ class GroupBuilder:
             yield group
 
     def _parts(self, instance: Instance) -> Iterator[_Part]:
-        """Split the addresses by interface and size, starting with the instance's own interface."""
+        """Split the addresses into parts, each with one interface and at most 32 addresses.
+
+        The instance's own interface comes first.
+        """
         by_interface: dict[str, list[Address]] = {instance.interface: []}
         for address in instance.addresses.values():
             owner = self._instance_by_address.setdefault(address.value.ip, instance.name)

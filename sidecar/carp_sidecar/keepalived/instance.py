@@ -1,9 +1,9 @@
 """Parses one ``vrrp_instance`` block of keepalived, for ``carp-sidecar import``.
 
 Each keyword has a small reader function, listed in the tables at the end. A reader raises
-ValueError with a message for the user if it cannot translate its statement exactly. It may have
-stored the usable part by then. The message goes into the report, and parsing continues. This module
-does no IO.
+ValueError with a message for the user if it cannot translate its statement exactly. The reader may
+already have stored the usable part of the statement. The message goes into the report of warnings
+for the user (``leave()`` adds one), and parsing continues. This module does no IO.
 """
 
 __all__ = ["OWNER_PRIORITY", "Instance", "Track", "link_track"]
@@ -27,7 +27,8 @@ OWNER_PRIORITY = 255
 class Track(NamedTuple):
     """A script, process or interface that an instance tracks, as a health check.
 
-    A failure changes the priority by ``weight``. With a weight of 0, it fails the whole instance.
+    A failure changes the priority by ``weight``. With a weight of 0, a failure puts the whole
+    instance into the fault state.
     """
 
     line: Line
@@ -73,7 +74,7 @@ class Instance:
     """The macvlan device of ``use_vmac``. Addresses and routes may name it as their interface."""
     tracks_carrier: bool = True
     accepts: bool | None = None
-    """Whether the master accepts packets for the virtual addresses. None if the file is silent."""
+    """Whether the master accepts packets for the virtual addresses. None if not specified."""
     source: str = ""
     peers: list[str] = field(default_factory=list)
     has_addresses: bool = False
@@ -88,12 +89,12 @@ class Instance:
     """The command of each keyword such as ``notify_master``."""
     health_checks: list[dict[str, Any]] = field(default_factory=list)
     commands: dict[str, list[list[str]]] = field(default_factory=dict)
-    """The commands to run for each of keepalived's events, such as MASTER."""
+    """The commands to run for each of keepalived's events, such as ``MASTER``."""
 
     def leave(self, keyword: str, why: str) -> None:
         """Report that a statement is not translated exactly.
 
-        If the instance lacks the statement, the report names the first line of the instance.
+        If the instance lacks the statement, the warning refers to the first line of the instance.
         """
         self.report.leave(self.lines.get(keyword, self.line), keyword, why)
 
@@ -118,7 +119,10 @@ class Instance:
                 self.report.leave(statement.line, statement.keyword, str(error))
 
     def _read_entries(self, statement: Statement, reader: "_Reader") -> None:
-        """Parse each line of a list such as ``virtual_ipaddress``. A bad line affects no other."""
+        """Parse each line of a list such as ``virtual_ipaddress``.
+
+        A bad line is reported, and the other lines are still read.
+        """
         if statement.value:
             self.leave(
                 statement.keyword, "The words after it are left out. Write them between braces"
@@ -323,7 +327,7 @@ def link_track(line: Line, interface: str, weight: int = 0) -> Track:
 def _read_tracked_interface(instance: Instance, entry: Statement) -> None:
     track = link_track(entry.line, values.interface(entry.keyword), values.weight(entry.words[1:]))
     if entry.keyword in (instance.interface, instance.virtual_mac_device):
-        # A group always watches its own interface.
+        # kubecarp always watches a group's own interface.
         instance.report.ignore("track_interface")
         return
     instance.tracks.setdefault(track.key, track)

@@ -17,23 +17,24 @@ _KEYWORD = re.compile(r"[A-Za-z]\w*", re.ASCII)
 class Report:
     """The warnings and notes for the user.
 
-    It names a statement only by its keyword, because the rest of a line may contain a password.
+    It identifies a statement only by its keyword, because the rest of a line may contain a
+    password.
     """
 
     def __init__(self) -> None:
         self.balances_load = False
-        """Whether the file has a ``virtual_server``. Without one, LVS has nothing to sync."""
+        """Whether the file has a ``virtual_server``. If not, ``lvs_sync_daemon`` does nothing."""
         self.sends_mail = False
         """Whether the file names a mail recipient. Without one, ``smtp_alert`` does nothing."""
         self.left: set[tuple[Line, str, str]] = set()
-        """The warnings: the line, the keyword and a message for each statement."""
+        """The warnings, or what is "left" to the user: a line, a keyword and a message each."""
         self.unneeded: dict[str, None] = {}
         """The keywords that kubecarp does not need, as an ordered set."""
         self.default_priorities: dict[str, int] = {}
         """The priority of each instance that sets none. Other hosts may then have the same one."""
 
     def leave(self, line: Line, keyword: str, why: str) -> None:
-        """Warn about a statement that is not translated, or whose effect is not what it seems."""
+        """Warn about a statement that is not translated, or that has a surprising effect."""
         self.left.add((line, keyword if _KEYWORD.fullmatch(keyword) else "statement", why))
 
     def ignore(self, keyword: str) -> None:

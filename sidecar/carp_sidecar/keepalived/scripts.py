@@ -1,6 +1,6 @@
 """Converts the commands in keepalived's ``script`` and ``notify`` statements.
 
-``carp-sidecar import`` turns the former into health checks, and the latter into a hook, the one
+``carp-sidecar import`` turns ``script`` into a health check, and ``notify`` into a hook, the one
 command that kubecarp runs on each state change. kubecarp's daemon (the sidecar) runs in a systemd
 sandbox, so this module also warns about commands that would fail there. It does no IO.
 """
@@ -28,9 +28,9 @@ _EVENTS = {
     "STOP": "*-INIT-closed",
     "FAULT": "*-INIT-*",
 }
-"""Maps keepalived's events to shell patterns for kubecarp's OLD_STATE-NEW_STATE-REASON.
+"""Maps keepalived's events to shell patterns for the hook's ``OLD_STATE-NEW_STATE-REASON``.
 
-The first pattern that matches wins. UNCHANGED catches the transitions that keepalived would not
+The first pattern that matches wins. ``UNCHANGED`` catches the transitions that keepalived would not
 report.
 """
 
@@ -44,7 +44,7 @@ _SIGNAL_0_BY_PID_FILE = re.compile(
 _TCP = re.compile(r"(?:bash -c )?< ?/dev/tcp/([\w.:-]+)/([0-9]{1,5})", re.ASCII)
 _PING = re.compile(r"ping(?: -[nq]| -[cwW] ?1)* (\w[\w.:-]*)(?: -[nq]| -[cwW] ?1)*", re.ASCII)
 _COMM_LENGTH = 15
-"""The kernel truncates the name of a process to this length."""
+"""The length to which the kernel truncates the name of a process."""
 
 
 def command(statement: Statement, report: Report) -> list[str]:
@@ -140,7 +140,8 @@ def action(words: list[str]) -> dict[str, Any]:
             return process_runs(match[2])
         words = ["pgrep", match[2]]
     elif text.startswith(("sh -c ", "bash -c ")):
-        # Without "task", the test would find /proc itself if the PID file is missing.
+        # We test ``/proc/PID/task``. If the PID file is missing, the PID is empty, and a test of
+        # ``/proc/PID`` would wrongly pass.
         words = [_SIGNAL_0_BY_PID_FILE.sub(r"test -d /proc/\1/task", word) for word in words]
     return {"exec": {"command": words}}
 
@@ -153,7 +154,7 @@ def process_runs(name: str) -> dict[str, Any]:
 def hook(commands: Mapping[str, Sequence[list[str]]]) -> list[str]:
     """Return a hook that runs the ``commands`` for each of keepalived's events.
 
-    kubecarp passes the old state, the new state and the reason as the arguments 4 to 6.
+    kubecarp passes the old state, the new state and the reason as ``$4``, ``$5`` and ``$6``.
     """
     scripts = {
         pattern: "\n    ".join(map(_shell_line, commands.get(event, ()))) or ":"

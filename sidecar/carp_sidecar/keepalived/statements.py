@@ -1,7 +1,7 @@
 """Parses the preprocessed lines of a keepalived configuration into a tree of statements.
 
-It knows only words and braces. The other modules of ``carp-sidecar import`` give the keywords their
-meaning. This module does no IO.
+It recognizes only words and braces. The other modules of ``carp-sidecar import`` give the keywords
+their meaning. This module does no IO.
 """
 
 __all__ = ["Statement", "parse"]
@@ -65,7 +65,7 @@ def parse(lines: Iterable[Line]) -> tuple[list[Statement], list[Line]]:
             if word["brace"] == "{":
                 siblings = open_blocks[-1].block
                 # There is no previous statement. A placeholder takes the block, so that its closing
-                # brace does not close another one.
+                # brace does not close another block.
                 if not siblings:
                     unmatched.append(line)
                     siblings.append(Statement(line, ["{"]))

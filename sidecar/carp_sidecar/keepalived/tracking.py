@@ -4,10 +4,10 @@ For ``carp-sidecar import``, they become health checks and a fixed priority. Thi
 
 The two programs treat a failed check differently. keepalived adds weights to the priority. So the
 address moves only if the sum falls below the priority of another host, and only if that host
-preempts. In kubecarp, a failed check demotes the host, and demotions are compared before
-priorities, so the address always moves. The file of one host does not show whether both rules give
-the same result. So we warn the user with ``leave()``, and name the priority that another host would
-need.
+preempts. In kubecarp, a failed check gives the host a penalty, called a demotion. Demotions are
+compared before priorities, so the address always moves. The file of one host does not show whether
+both rules give the same result. So we warn the user with ``leave()``, and state the priority that
+another host would need.
 """
 
 __all__ = ["apply_tracks"]
@@ -18,8 +18,9 @@ from carp_sidecar.keepalived.instance import OWNER_PRIORITY, Instance, Track
 def apply_tracks(instance: Instance, shared: list[Track], *, allows_weights: bool) -> None:
     """Set the instance's health checks, and the priority that it has while they all pass.
 
-    ``shared`` are the tracks of its sync group. ``allows_weights`` is false in a sync group that
-    lacks ``sync_group_tracking_weight``.
+    A track is one tracked script, process or interface. ``shared`` are the tracks of the instance's
+    ``vrrp_sync_group``. ``allows_weights`` is false in a sync group that lacks
+    ``sync_group_tracking_weight``.
     """
     tracks = [
         track
@@ -39,15 +40,15 @@ def apply_tracks(instance: Instance, shared: list[Track], *, allows_weights: boo
         )
         instance.leave("priority", message)
     for track in tracks:
-        cost = abs(track.weight)
+        priority_loss = abs(track.weight)
         is_shared = track in shared
-        if cost:
-            _report_difference(instance, track, total - cost, is_shared=is_shared)
+        if priority_loss:
+            _report_difference(instance, track, total - priority_loss, is_shared=is_shared)
         # The groups of a sync group share their demotions, so only the first one runs the shared
         # checks.
         if not is_shared or instance.is_first_member:
             # Without a weight, a failed check takes the host out of the election.
-            demotion = cost or "Exclude"
+            demotion = priority_loss or "Exclude"
             instance.health_checks.append(track.check | {"demotion": demotion})
 
 
@@ -82,7 +83,7 @@ def _merge_tracks(instance: Instance, own: list[Track], shared: list[Track]) -> 
     for track in shared:
         if track.key not in tracks or tracks[track.key].weight:
             tracks[track.key] = track
-    # A group always watches its own interface.
+    # kubecarp always watches a group's own interface, so that needs no check.
     return [
         track
         for track in tracks.values()

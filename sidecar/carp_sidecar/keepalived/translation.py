@@ -4,6 +4,9 @@ This is the central step of ``carp-sidecar import`` for keepalived. It reads the
 the checks, the instances and the sync groups, and then combines them. The ``leave()`` methods
 record a warning for the user about a statement that is not translated exactly. This module does no
 IO.
+
+A "track" is a script, process or interface that an instance monitors. It becomes a health check.
+The ``notify`` scripts become a "hook", the program that kubecarp runs on each state change.
 """
 
 __all__ = ["translate"]
@@ -46,7 +49,8 @@ def translate(statements: Sequence[Statement], report: Report) -> list[Group]:
     sync_groups: list[_SyncGroup] = []
     instances: dict[str, Instance] = {}
     names = {statement.value for statement in statements if statement.keyword == "vrrp_instance"}
-    # Whether a statement needs a warning can depend on later ones, so find these two facts first.
+    # Whether a statement needs a warning can depend on later statements, so first find out whether
+    # the file uses LVS and mail.
     report.balances_load = any(statement.keyword == "virtual_server" for statement in statements)
     report.sends_mail = any(
         entry.keyword == "notification_email" and entry.block
@@ -187,7 +191,7 @@ def _apply_sync_group(sync_group: _SyncGroup, standalone: dict[str, Instance]) -
             "so keepalived ignores it here",
         )
     tracks = list(shared.tracks.values())
-    # The priority of an address owner is fixed, so keepalived clears the weights.
+    # The priority of an address owner (255 in VRRP) is fixed, so keepalived clears the weights.
     if any(member.priority == OWNER_PRIORITY for member in members):
         tracks = [track._replace(weight=0) for track in tracks]
     first = members[0]

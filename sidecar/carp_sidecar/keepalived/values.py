@@ -92,7 +92,8 @@ def read_address(words: Sequence[str], default_interface: str) -> Address:
             options[word] = ""
         else:
             raise ValueError(f"{value.ip}: {word!r} has no counterpart")
-    # kubecarp adds a prefix route only for an address with a prefix length, so drop the length.
+    # To honour ``noprefixroute``, we drop the prefix length, because kubecarp adds a prefix route
+    # only for an address that has one.
     if options.pop("noprefixroute", None) is not None:
         value = ip_interface(value.ip)
     device = interface(options.pop("dev")) if "dev" in options else default_interface
@@ -116,16 +117,16 @@ def read_route(words: Sequence[str]) -> Route:
     """Parse a route, in keepalived's form ``src A to B gw C`` or in that of ``ip route``."""
     rest = list(words)
     device = []
-    # An interface may be named gw or nat, so set it aside while we translate the keywords.
+    # An interface may be named ``gw`` or ``nat``, so set it aside while we translate the keywords.
     if "dev" in rest:
         index = rest.index("dev")
         device = rest[index : index + 2]
         del rest[index : index + 2]
-    # The word inet6 is dropped below, so the destination has to show the IP version.
+    # The word ``inet6`` is dropped below, so the destination has to show the IP version.
     if "inet6" in rest and "default" in rest:
         rest[rest.index("default")] = "::/0"
-    # kubecarp's routes have none of these flags. The caller handles no_track, and warns about
-    # append.
+    # kubecarp's routes support none of these flags. The caller handles ``no_track``, and warns
+    # about ``append``.
     rest = [_ROUTE_SYNONYMS.get(word, word) for word in rest if word not in _ROUTE_FLAGS]
     if kind := next((word for word in rest if word in _ROUTE_KINDS), ""):
         raise ValueError(f"A group has no {kind} routes. Add this one in a hook")

@@ -1,6 +1,7 @@
 """The client of ``carp-sidecar demo``, which pings the virtual IP every millisecond.
 
-Each demo host sends with its own TTL, so the TTL of a reply shows which host sent it.
+Each demo host sends with its own TTL, so the TTL of a reply shows which host sent it. The results
+go into the ``Story``, the record that the demo displays.
 """
 
 __all__ = ["TTLS", "pinging"]

@@ -32,7 +32,7 @@ from typing import Any, TypeVar
 T = TypeVar("T")
 
 COMMAND_TIMEOUT_S = 20.0
-"""Commands such as ip and nft take milliseconds, but a busy machine may need seconds."""
+"""The timeout of a command. It is generous, because a busy machine may need seconds."""
 CLONE_NEWUSER = 0x10000000
 CLONE_NEWNET = 0x40000000
 _HOLDER_SCRIPT = 'hostname "$0"; ip link set lo up; echo ready; exec cat > /dev/null'
@@ -180,7 +180,7 @@ class Namespace:
     ) -> "subprocess.Popen[str]":
         """Start a program in the namespace.
 
-        It is killed when our process dies.
+        The program is killed when our process dies.
 
         The returned process is the program itself, not a wrapper. Its output goes to ``log``. With
         ``pipe``, its standard output goes to a pipe instead.
@@ -223,8 +223,8 @@ class Namespace:
     def kill_all(self) -> None:
         """Kill all processes in the namespace at once, as a power failure would.
 
-        They are all stopped first, because a CARP daemon that sees its supervisor die would still
-        hand its addresses over.
+        All of them get SIGSTOP first. Otherwise a CARP daemon could see its supervisor die, and
+        still hand its addresses over before it is killed itself.
         """
         stopped: set[int] = set()
         # Repeat, because a process may have forked during the scan.

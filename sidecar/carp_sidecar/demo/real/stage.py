@@ -3,6 +3,10 @@
 The hosts and the switch are network namespaces, which have no connection to the machine's own
 network. If the machine cannot provide them, ``Unavailable`` tells the user why, and the demo falls
 back on a simulation.
+
+The names come from the theatre: a ``Scene`` is one step of the demo, and a ``Stage`` is the set of
+hosts on which the steps run. The ``story`` records the state of the hosts and a log of events, to
+which ``story.tell()`` adds a line.
 """
 
 __all__ = ["real_stage"]
@@ -52,7 +56,11 @@ _PACKAGES = {
 }
 """The programs that we need, and the package that provides each."""
 _MAX_FOLDER_BYTES = 60
-"""The control sockets are below the temporary directory, and their paths may have 107 bytes."""
+"""The longest path that we accept for the system's temporary directory.
+
+The path of a Unix socket is limited to 107 bytes. The rest is left for the demo's own
+subdirectories and the name of each control socket.
+"""
 
 
 @contextlib.contextmanager
@@ -62,10 +70,10 @@ def real_stage() -> Iterator[Stage]:
     Raises Unavailable if this machine does not allow it.
     """
     # We find our namespaces by PID in /proc. If /proc belongs to another PID namespace, we might
-    # enter those of other programs.
+    # enter the network namespaces of other programs.
     if Path("/proc/self").resolve().name != str(os.getpid()):
         raise Unavailable(
-            "Real sidecars need a /proc that shows this process. To see them, mount one."
+            "Real sidecars need a /proc that shows this process. To run them, mount one."
         )
     advice = _privilege_advice()
     try:
@@ -77,12 +85,12 @@ def real_stage() -> Iterator[Stage]:
         if not shutil.which(program):
             raise Unavailable(
                 f"Real sidecars need the program `{program}`. "
-                f"To see them, install the package {package}."
+                f"To run them, install the package {package}."
             )
     if not find_spec("pyroute2"):
         raise Unavailable(
             "Real sidecars need the Python package pyroute2. "
-            "To see them, install kubecarp with pip."
+            "To run them, install kubecarp with pip."
         )
     with contextlib.ExitStack() as cleanup:
         try:
@@ -92,7 +100,7 @@ def real_stage() -> Iterator[Stage]:
             if ip_version.returncode != 0:
                 raise Unavailable(
                     "Real sidecars need a complete `ip`, which BusyBox lacks. "
-                    "To see them, install the package iproute2."
+                    "To run them, install the package iproute2."
                 )
             stage = _RealStage(cleanup)
         except _ERRORS as error:
@@ -104,13 +112,13 @@ def real_stage() -> Iterator[Stage]:
 
 def _privilege_advice() -> str:
     if os.geteuid() == 0:
-        return "If this is a container, start it with `--privileged` to see them."
+        return "If this is a container, start it with `--privileged` to run them."
     program = Path(sys.argv[0]).absolute()
     command = "the demo with sudo"
     # sudo has its own PATH, which lacks the user's virtual environment.
     if program.name == "carp-sidecar":
         command = f"`sudo {shlex.quote(str(program))} demo`"
-    return f"To see them, run {command}, or use a machine that allows user namespaces."
+    return f"To run them, run {command}, or use a machine that allows user namespaces."
 
 
 class _RealStage(Stage):
@@ -140,9 +148,12 @@ class _RealStage(Stage):
         cleanup.enter_context(pinging(self.story, self._switch))
 
     def play(self, scene: Scene) -> Outcome:
-        """Run a step. After a failure, record the errors in the logs before those are removed."""
+        """Run a step. If it fails, copy the errors from the sidecars' logs into ``story``.
+
+        The log files are deleted when the demo exits.
+        """
         outcome = super().play(scene)
-        if outcome.remark:
+        if outcome.remark:  # This is the error message of a failed step.
             for name, host in self._hosts.items():
                 for error in host.errors()[-_ERRORS_SHOWN:]:
                     self.story.tell(name, f"error: {error}")
@@ -171,8 +182,8 @@ class _RealStage(Stage):
         status.state = ""
 
     def cut_power(self, name: str) -> None:
-        # Disconnect first. Otherwise the guardian process could still tell the backups to take
-        # over.
+        # Disconnect first. Otherwise the guardian, the process that supervises the sidecar, could
+        # still tell the backups to take over.
         self.cut_off(name)
         self._hosts[name].power_off()
         # The kernel removes the veth pair with the namespace, but perhaps not before the host
@@ -211,5 +222,5 @@ def _temporary_folder() -> "tempfile.TemporaryDirectory[str]":
     except OSError as error:
         raise Unavailable(
             "Real sidecars need temporary files. "
-            "To see them, set TMPDIR to a writable folder with a short path."
+            "To run them, set TMPDIR to a writable folder with a short path."
         ) from error

@@ -1,10 +1,14 @@
 """A simulated host that runs the real election engine of one CARP group.
 
-The engine does no IO. This module takes the place of the daemon around it, and of the kernel. It
-also checks the invariants on which the real daemon relies.
+The engine is the state machine that elects the master. It does no IO, but returns the actions
+("effects") that it wants carried out. ``Ownership`` wraps the engine, and tracks whether the kernel
+has the addresses. An advert is the periodic packet of a master.
 
-The caller passes in the time. A stalled host gets neither packets nor timers. When it wakes up, it
-gets the queued packets first.
+This module takes the place of the daemon around the engine, and of the kernel. It also checks the
+invariants on which the real daemon relies.
+
+The caller passes in the time. A stalled (frozen) host gets neither packets nor timers. When it
+wakes up, it gets the queued packets first.
 """
 
 __all__ = ["Host", "InvariantViolation", "KernelBehaviour"]
@@ -35,11 +39,11 @@ from carp_protocol.packet import HEADER_LENGTH, decode_untrusted
 Input = Callable[[Engine, float], object]
 
 _MAX_ROUNDS = 50
-"""An engine that sets its timer to the same instant this often is in an endless loop."""
-_LEASE_FACTOR = 2.75
-"""A master that is silent for this many intervals must have released its addresses."""
+"""How often the engine's timer may fire at one instant before we assume an endless loop."""
+_MAX_SILENT_INTERVALS = 2.75
+"""After how many advert intervals without an advert a master must have released its addresses."""
 _HANDOVER_S = 0.5
-"""The same limit during a handover, in seconds."""
+"""The same limit during a handover (a planned change of master), in seconds."""
 
 
 class InvariantViolation(AssertionError):
@@ -66,7 +70,7 @@ class Host:
     dice: random.Random
     identity: Identity
     version: type[Engine] = Engine
-    """The engine class to run. Tests substitute those of other releases."""
+    """The engine class to run. Tests substitute the engines of other releases."""
     engine: Engine | None = None
     """None while the daemon is not running."""
     ownership: Ownership | None = None
@@ -100,9 +104,10 @@ class Host:
         return self.state is State.MASTER
 
     def boot(self, now: float, identity: Identity, up_since: float | None = None) -> None:
-        """Start the daemon with the stored ``identity``.
+        """Start the daemon with the stored ``identity``: its sender ID and its count of starts.
 
-        ``up_since`` is set if the host was already up, and only the group is new on it.
+        ``up_since`` is the time at which the host came up. It is set only if the host was already
+        running, and the group has just been added to it.
         """
         self.die(host=False)
         self.alive = True
@@ -202,14 +207,14 @@ class Host:
             # master that found no successor, because that master never released the addresses.
             self.spoke_at = now
         elif isinstance(effect, IdentityChanged):
-            # A twin is another host with the same sender ID, so this host picks a new one.
+            # ``twin`` means that another host uses the same sender ID, so this host picks a new ID.
             sender_id = self.dice.getrandbits(64) if effect.twin else self.identity.sender_id
             self.identity = Identity(sender_id, effect.epoch)
         else:
             self.pending.append(effect)
 
     def _check_before_sending(self, engine: Engine, packet: bytes, now: float) -> None:
-        """Check that only a master sends adverts, and that a late one has released its addresses.
+        """Check that only a master sends adverts, and that a late master released its addresses.
 
         A bow-out, the advert with which a master resigns, is always allowed.
         """
@@ -220,8 +225,10 @@ class Host:
         if not is_advert or header.is_bow_out:
             return
         silence_s = now - self.spoke_at
-        lease_s = max(_LEASE_FACTOR * self.config.advertisement_interval_s, _HANDOVER_S)
-        if silence_s > lease_s and self.holds:
+        max_silence_s = max(
+            _MAX_SILENT_INTERVALS * self.config.advertisement_interval_s, _HANDOVER_S
+        )
+        if silence_s > max_silence_s and self.holds:
             raise InvariantViolation(
                 f"host {self.number} advertises {silence_s:.3f} s after its last advert and never "
                 "let go"

@@ -24,7 +24,7 @@ class Impairments:
     loss: float = 0.0
     duplication: float = 0.0
     reordering: float = 0.0
-    """The share of packets that take ``reorder_s`` longer than the others."""
+    """The fraction of packets that take ``reorder_s`` longer than the others."""
     delay_s: float = 0.0002
     jitter_s: float = 0.0002
     reorder_s: float = 0.05
@@ -41,6 +41,7 @@ class Network:
 
     dice: random.Random
     weather: Impairments = Impairments()
+    """The current loss, duplication, reordering and delay."""
     cut: set[tuple[int, int]] = field(default_factory=set)
     """The (sender, receiver) pairs between which nothing arrives."""
     recorded: list[tuple[int, bytes]] = field(default_factory=list)
@@ -51,11 +52,11 @@ class Network:
         return (sender, receiver) not in self.cut
 
     def survives(self) -> bool:
-        """Draw whether one packet escapes random loss."""
+        """Decide at random whether one packet is delivered instead of lost."""
         return self.dice.random() >= self.weather.loss
 
     def delay_s(self) -> float:
-        """Draw the delay of one packet."""
+        """Return a random delay for one packet."""
         late = self.weather.reorder_s if self.dice.random() < self.weather.reordering else 0.0
         return self.weather.delay_s + self.dice.random() * self.weather.jitter_s + late
 

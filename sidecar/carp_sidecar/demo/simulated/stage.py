@@ -2,6 +2,10 @@
 
 The simulation is slowed down to real time, so that the user can watch it. Each method simulates
 what the real daemon (the sidecar) or its host would do.
+
+A ``Stage`` is the set of hosts on which the demo's steps run, and its ``story`` is the record that
+the demo displays. ``World`` is the simulation. Each host in it runs the "engine", the real election
+state machine, whose outputs are called effects. A probe is one ping of the client.
 """
 
 __all__ = ["SimulatedStage"]
@@ -30,7 +34,7 @@ from carp_sidecar.demo.story import PROBE_EVERY_S
 from carp_sidecar.runtime.event_text import describe_change
 
 AHEAD_S = 0.01
-"""The simulation pauses when it is this far ahead of the wall clock."""
+"""How far the simulation may run ahead of the wall clock before it pauses."""
 
 
 class SimulatedStage(Stage):
@@ -105,7 +109,7 @@ class SimulatedStage(Stage):
         """Do nothing, because a simulated host boots when its sidecar starts."""
 
     def hand_over(self, name: str) -> None:
-        """Start a handover, as ``carp-sidecar handover`` does."""
+        """Start a planned change of master, as ``carp-sidecar handover`` does."""
         self._world.do(self._hosts[name].number, lambda engine, now: engine.handover(now))
 
     def terminate(self, name: str) -> None:
@@ -117,7 +121,7 @@ class SimulatedStage(Stage):
         self._world.crash(number, host=False)
 
     def kill(self, name: str) -> None:
-        """Stop the engine at once, and let the guardian process clean up."""
+        """Stop the engine at once, and simulate the cleanup by the daemon's supervisor."""
         self._world.kill(self._hosts[name].number)
 
     def cut_off(self, name: str) -> None:

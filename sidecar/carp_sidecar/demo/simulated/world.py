@@ -1,8 +1,11 @@
 """A deterministic discrete-event simulation of one CARP group on one network.
 
-Each simulated host runs the real election engine. The clock advances only in ``run()``, and one
-seed decides all delays and losses, so every run can be repeated. The demo and the simulation tests
-use it.
+Each simulated host runs the real election engine, the state machine that decides who is master. The
+clock advances only in ``run()``, and one seed decides all delays and losses, so every run can be
+repeated. The demo and the simulation tests use it.
+
+``dice`` is the seeded random number generator, and ``weather`` describes the loss and delay of the
+network. The guardian is the process that supervises a daemon, and cleans up after a crash.
 """
 
 # ruff: noqa: S311 - the random numbers decide delays and losses, not secrets
@@ -69,8 +72,8 @@ class World:
 
         A daemon stores its sender ID and an epoch, which counts its starts. With ``lost``, it
         starts without that state. With ``rolled_back``, it keeps its ID but has an old epoch, as
-        after a restore from backup. ``up_since`` is passed to the engine if the host was already
-        up.
+        after a restore from backup. ``up_since`` is the time at which the host came up, if it was
+        already running.
         """
         for number in numbers or self.hosts:
             host = self.hosts[number]
