@@ -31,7 +31,7 @@ def _plain_machine(monkeypatch):
     for name in _PROXIES:
         monkeypatch.delenv(name, raising=False)
         monkeypatch.delenv(name.upper(), raising=False)
-    monkeypatch.setattr("carp_sidecar.check.unit._show", dict)
+    monkeypatch.setattr("carp_sidecar.check.unit._unit_properties", dict)
     monkeypatch.setattr("carp_sidecar.check.command.read_links", lambda: None)
 
 

@@ -278,7 +278,7 @@ def unit(config, monkeypatch):
     shown = {"LoadState": "loaded", "ActiveState": "inactive", "User": "carp"}
     shown["ExecStart"] = f"{{ path=carp-sidecar ; argv[]=carp-sidecar run --config={config} ; ignore_errors=no }}"
     shown["ExecReload"] = "{ path=carp-sidecar ; argv[]=carp-sidecar reload ; ignore_errors=no }"
-    monkeypatch.setattr("carp_sidecar.check.unit._show", lambda: shown)
+    monkeypatch.setattr("carp_sidecar.check.unit._unit_properties", lambda: shown)
     return shown
 
 

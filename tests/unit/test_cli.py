@@ -221,7 +221,7 @@ def test_handover_that_nobody_takes_is_exit_code_1(served: Served, run: Run, mon
     group = master(served)
     served.daemon.on_handover = lambda: group.update(transitions=7)
     assert run("handover", "*") == (1, "intranet: still master: no other host took over\n", "")
-    monkeypatch.setattr(client_module, "_HANDOVER_S", 0.1)
+    monkeypatch.setattr(client_module, "_HANDOVER_TIMEOUT_S", 0.1)
     served.daemon.on_handover = lambda: group.update(state="HANDOVER", transitions=8)
     group["state"] = "MASTER"
     assert run("handover", "intranet")[0] == 1

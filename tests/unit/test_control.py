@@ -298,7 +298,7 @@ async def test_a_client_that_waits_for_its_response_is_not_evicted(tmp_path, mon
 
 @pytest.mark.usefixtures("virtual_time")
 async def test_an_idle_client_is_dropped_and_a_watcher_is_not(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(control, "_IDLE_S", 0.1)
+    monkeypatch.setattr(control, "_IDLE_TIMEOUT_S", 0.1)
     path, daemon = tmp_path / "control.sock", FakeDaemon()
     async with opened(path, daemon), connect(path) as watcher, connect(path) as silent:
         await watcher.ask(command="watch")
@@ -313,7 +313,7 @@ async def test_a_hung_reload_is_answered(tmp_path: Path, monkeypatch: pytest.Mon
             await asyncio.sleep(DEADLINE_S * 10)
             return []
 
-    monkeypatch.setattr(control, "_RELOAD_S", 0.02)
+    monkeypatch.setattr(control, "_RELOAD_TIMEOUT_S", 0.02)
     async with client_of(tmp_path, Hung()) as client:
         assert "took more than" in (await client.ask(command="reload"))["error"]
 

@@ -108,7 +108,7 @@ async def test_the_master_endpoint_reports_the_state() -> None:
 
 
 async def test_a_hung_loop_is_unhealthy(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(endpoints, "_LOOP_ANSWER_S", 0.05)
+    monkeypatch.setattr(endpoints, "_LOOP_TIMEOUT_S", 0.05)
     answers: list[tuple[int, str]] = []
     async with served(FakeDaemon()) as address:
         asker = threading.Thread(target=lambda: answers.append(exchange(address, b"GET /healthz HTTP/1.0\r\n\r\n")))

@@ -87,7 +87,7 @@ STRUCTURES = {
     "carp_detour.kernel.uplink._ADDRESS": "ifaddrmsg ifa_prefixlen ifa_index",
     "carp_detour.kernel.uplink._LINK": "ifinfomsg ifi_index",
     "carp_sidecar.kernel.bound_sockets._REQUEST": "inet_diag_req_v2 sdiag_family sdiag_protocol idiag_states",
-    "carp_sidecar.kernel.bound_sockets._ANSWER": "inet_diag_msg id.idiag_sport id.idiag_src id.idiag_if",
+    "carp_sidecar.kernel.bound_sockets._REPLY": "inet_diag_msg id.idiag_sport id.idiag_src id.idiag_if",
     "carp_sidecar.kernel.host_ports._MULTIPORT": "xt_multiport_v1 count ports",
     "carp_sidecar.kernel.host_ports._EXTENSION": "xt_entry_match u.user.match_size u.user.name",
     "carp_sidecar.kernel.requests._LINK": "ifinfomsg ifi_family ifi_type ifi_index ifi_flags ifi_change",

@@ -7,7 +7,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from carp_sidecar.kernel.socket_options import _MOST_ADDRESSES, attach, frame_filter
+from carp_sidecar.kernel.socket_options import _MAX_ADDRESSES, attach, frame_filter
 
 MAC = bytes.fromhex("020000000001")
 OTHER_MAC = bytes.fromhex("0200000000ff")
@@ -59,7 +59,7 @@ def claim(claimed: str, to: bytes = OTHER_MAC) -> bytes:
     return to + OTHER_MAC + b"\x86\xdd" + header + struct.pack("!BBHI16s", 136, 0, 0, 0, address.packed)
 
 
-@pytest.mark.parametrize("ipv4, ipv6", [(0, 0), (1, 1), (_MOST_ADDRESSES, 0), (0, _MOST_ADDRESSES), (20, 8), (12, 20)])
+@pytest.mark.parametrize("ipv4, ipv6", [(0, 0), (1, 1), (_MAX_ADDRESSES, 0), (0, _MAX_ADDRESSES), (20, 8), (12, 20)])
 def test_adverts_replies_and_claims_of_watched_addresses_pass(ipv4: int, ipv6: int) -> None:
     watched = addresses(ipv4, ipv6)
     adverts, claims = [advert(source) for source in OTHER_HOSTS], [claim(address) for address in watched]

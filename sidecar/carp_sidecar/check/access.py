@@ -18,12 +18,12 @@ from carp_sidecar.runtime.sandbox import Sandbox, folder_around
 
 _ROOT = 0
 _MAX_SYMLINKS = 40
-"""Linux follows no more symlinks than this in one path."""
+"""The maximum number of symlinks that Linux follows in one path."""
 _LETTERS = {os.R_OK: "r", os.W_OK: "w", os.X_OK: "x"}
 
 
 def access_problem(file: Path, access: int, sandbox: Sandbox, *, better_place: str) -> str:
-    """Return why the service cannot read or run a file and what to do about it, or "" if it can.
+    """Return why the service cannot read or run a file, with advice, or ``""`` if it can.
 
     ``access`` is a mask as for ``os.access``. ``better_place`` is the directory to which the
     message suggests moving the file.
@@ -31,7 +31,8 @@ def access_problem(file: Path, access: int, sandbox: Sandbox, *, better_place: s
     if hidden := first_hidden_folder(file, sandbox):
         return f"the systemd unit hides {hidden}; move the file to {better_place}"
     blocker = first_inaccessible(file, access, sandbox)
-    # We suggest no change to another directory, because its owner may need it as it is.
+    # We never suggest changing a directory outside ``better_place``, because its owner may need it
+    # as it is.
     if blocker and blocker.is_dir() and not blocker.is_relative_to(os.path.realpath(better_place)):
         return (
             f"{blocker} is closed to root under the systemd unit; move the file to {better_place}"
@@ -40,13 +41,13 @@ def access_problem(file: Path, access: int, sandbox: Sandbox, *, better_place: s
 
 
 def first_hidden_folder(path: Path, sandbox: Sandbox) -> str:
-    """Return the first hidden directory that the path leads through or to, or "" if none is."""
+    """Return the first hidden directory on the way to ``path``, or ``""`` if there is none."""
     folders = (folder_around(str(step), sandbox.hidden) for step in _resolution_steps(path))
     return next(filter(None, folders), "")
 
 
 def permission_problem(path: Path, access: int, sandbox: Sandbox) -> str:
-    """Return which owner or mode stops the service and how to fix it, or "" if none does."""
+    """Return which owner or mode stops the service and how to fix it, or ``""`` if none does."""
     blocker = first_inaccessible(path, access, sandbox)
     if not blocker:
         return ""

@@ -1,6 +1,8 @@
 """Warns about configured addresses that are probably mistakes, and about unusable interfaces.
 
 Typical mistakes are an address that was copied from an example, and the host's own address.
+
+A group is a set of virtual IPs that fail over together. The warnings are called notes.
 """
 
 __all__ = ["address_notes", "read_links"]
@@ -15,14 +17,15 @@ from carp_protocol.errors import Problem
 from carp_sidecar.kernel.address_plan import NoInterface, choose_interface, own_subnets
 from carp_sidecar.kernel.links import Links
 
-_POINT_TO_POINT = 31
-"""A subnet with this prefix length or a longer one has no broadcast address."""
+_POINT_TO_POINT_PREFIX = 31
+"""The shortest IPv4 prefix length at which a subnet has no broadcast address."""
 
 
 def read_links() -> Links | None:
     """Return the interfaces and addresses of this host, or None if they cannot be read.
 
-    The command ``check`` also runs on a laptop, which may have no netlink.
+    They may be unreadable because the command ``check`` also runs on systems without netlink, such
+    as a laptop.
     """
     if sys.platform != "linux":
         return None
@@ -70,8 +73,8 @@ def address_notes(groups: Sequence[GroupConfig], links: Links) -> Iterator[Probl
                 yield Problem(
                     setting, f"{address} is the broadcast address of {subnet}; choose a free one"
                 )
-        # The first address selects the interface, and any other one needs a route. So each address
-        # outside the host's subnets is worth a note.
+        # The group's first address selects its interface by subnet. Any further address outside the
+        # host's subnets needs a route. So each address outside the host's subnets is worth a note.
         outside = [
             address
             for address in group.addresses
@@ -93,8 +96,8 @@ def _subnet_with_broadcast(
 ) -> IPv4Network | None:
     """Return the subnet whose broadcast address this is, if there is one.
 
-    Only the widest subnet counts, because within it the last address of a smaller subnet is an
-    ordinary address.
+    Only the widest subnet is considered, because within it the last address of a smaller subnet is
+    an ordinary address.
     """
     widest = min(
         (subnet for subnet in subnets if address in subnet),
@@ -103,7 +106,7 @@ def _subnet_with_broadcast(
     )
     if (
         isinstance(widest, IPv4Network)
-        and widest.prefixlen < _POINT_TO_POINT
+        and widest.prefixlen < _POINT_TO_POINT_PREFIX
         and address == widest.broadcast_address
     ):
         return widest

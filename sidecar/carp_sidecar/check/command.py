@@ -1,6 +1,8 @@
 """The command ``carp-sidecar check``, which prints the problems and notes about a configuration.
 
-A problem would keep the daemon from starting. A note is a warning, and does not fail the command.
+A problem would keep the daemon from starting. A note (``notices`` in the configuration object and
+in JSON) is a warning, and does not fail the command. The "unit" is the installed systemd service,
+and its "sandbox" is the set of restrictions under which it runs the daemon.
 """
 
 __all__ = ["check"]
@@ -36,7 +38,7 @@ def check(path: str, *, as_json: bool) -> int:
         _show_problems(path, error.problems, as_json=as_json)
         return _EXIT_UNUSABLE
     if as_json:
-        _show_document(config)
+        _show_json(config)
     else:
         _show_table(config)
     return 0
@@ -50,7 +52,8 @@ def _load_and_check(path: str) -> SidecarConfig:
     unit = installed_unit()
     file_of_unit = unit.configuration if unit else DEFAULT_PATH
     if _is_same_file(path, file_of_unit):
-        # The service opens the file and its keys by this path, even if the user has named a link.
+        # The service opens the file and its keys by this path, even if the user has passed a
+        # symlink to it.
         path = file_of_unit
         sandbox = unit.sandbox if unit else SHIPPED
     else:
@@ -59,8 +62,8 @@ def _load_and_check(path: str) -> SidecarConfig:
     key_files: list[str] = []
     config = load(path, on_key_file=key_files.append)
     problems_at_start = list(start_problems(config, dict.fromkeys([path, *key_files]), sandbox))
-    # Only the file of the installed unit is sure to fail. Any other file may be meant for a
-    # container, or for `carp-sidecar run` in a terminal.
+    # These problems are errors only for the file that the installed unit reads. Any other file may
+    # be meant for a container, or for `carp-sidecar run` in a terminal.
     if unit and problems_at_start:
         raise ConfigError(problems_at_start)
     notes = [*config.notices, *problems_at_start, *program_problems(config, sandbox)]
@@ -74,15 +77,15 @@ def _load_and_check(path: str) -> SidecarConfig:
 def _is_same_file(first: str, other: str) -> bool:
     try:
         return Path(first).samefile(other)
-    except (OSError, ValueError):  # Reading the file reports why.
+    except (OSError, ValueError):  # Loading the file will report the error.
         return False
 
 
 def _sandbox_for_other_file(path: str) -> Sandbox:
-    """Return the restrictions worth a note for a file that the unit does not read from its place.
+    """Return the sandbox against which to check a file that is not the unit's configuration.
 
-    The user will have to move the file anyway. So it does not matter that its present directory is
-    hidden from the service, or that it belongs to that user.
+    To use the file with the service, the user has to move it anyway. So it does not matter that its
+    present directory is hidden from the service, or that it belongs to that user.
     """
     own_folder = folder_around(str(Path(path).absolute()), SHIPPED.hidden)
     hidden = tuple(folder for folder in SHIPPED.hidden if folder != own_folder)
@@ -92,20 +95,20 @@ def _sandbox_for_other_file(path: str) -> Sandbox:
 
 def _show_problems(path: str, problems: Sequence[Problem], *, as_json: bool) -> None:
     if as_json:
-        _print_json({"problems": _documents(problems)})
+        _print_json({"problems": _problems_as_json(problems)})
         return
     count = "1 problem" if len(problems) == 1 else f"{len(problems)} problems"
     _print([*problems, f"{count} in {path}"])
 
 
-def _show_document(config: SidecarConfig) -> None:
+def _show_json(config: SidecarConfig) -> None:
     names = [group.name for group in config.groups]
     side_effects = expected_side_effects(config.groups)
     _print_json(
         {
             "problems": [],
             "groups": names,
-            "notices": _documents(config.notices),
+            "notices": _problems_as_json(config.notices),
             "side_effects": side_effects,
         }
     )
@@ -125,7 +128,7 @@ def _show_table(config: SidecarConfig) -> None:
     )
 
 
-def _documents(problems: Iterable[Problem]) -> list[dict[str, str]]:
+def _problems_as_json(problems: Iterable[Problem]) -> list[dict[str, str]]:
     return [{"place": problem.place, "message": problem.message} for problem in problems]
 
 

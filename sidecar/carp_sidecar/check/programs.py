@@ -1,7 +1,8 @@
 """Finds the hooks and health check programs that the daemon could not run as a systemd service.
 
-The service would still start. But a health check that always fails keeps the addresses away from
-this host.
+The service would still start. But a health check that always fails keeps this host from taking over
+the virtual IPs. A hook is a program that the daemon runs when its state changes. ``sandbox``
+describes the restrictions that the systemd unit puts on the daemon.
 """
 
 __all__ = ["program_problems"]
@@ -18,10 +19,10 @@ from carp_protocol.errors import Problem
 from carp_sidecar.check.access import access_problem, first_hidden_folder, first_inaccessible
 from carp_sidecar.runtime.sandbox import HOMES, Sandbox, folder_around, paths_in
 
-_BETTER_PLACE = "/usr/local/bin"
+_SUGGESTED_FOLDER = "/usr/local/bin"
 _INTERPRETER = re.compile(rb"#![ \t]*([^ \t\n\0]+)")
 _FIRST_LINE_BYTES = 256
-"""Linux reads no more than this of a script to find its interpreter."""
+"""How many bytes of a script Linux reads to find its interpreter."""
 
 
 class _CannotExecute(Exception):
@@ -58,7 +59,7 @@ def _check_program(program: str, sandbox: Sandbox) -> None:
     """Raise _BadCommand if the service cannot find or execute the program.
 
     The daemon starts programs in the root directory and with its own PATH, so the user's working
-    directory and PATH do not count.
+    directory and PATH are irrelevant.
     """
     location = program if "/" in program else shutil.which(program, path=sandbox.search_path)
     if not location:
@@ -75,12 +76,12 @@ def _check_program(program: str, sandbox: Sandbox) -> None:
 
 
 def _check_executable(path: Path, sandbox: Sandbox) -> None:
-    if reason := access_problem(path, os.X_OK, sandbox, better_place=_BETTER_PLACE):
+    if reason := access_problem(path, os.X_OK, sandbox, better_place=_SUGGESTED_FOLDER):
         raise _CannotExecute(reason)
     try:
         mode = path.stat().st_mode
     except PermissionError:
-        return  # The user who runs the check may not examine it.
+        return  # The user who runs the check lacks permission to examine it.
     except (OSError, ValueError) as error:
         raise _CannotExecute("it does not exist; install it, or correct the path") from error
     if not stat.S_ISREG(mode):
@@ -93,7 +94,7 @@ def _check_interpreter(script: Path, sandbox: Sandbox) -> None:
         with script.open("rb") as file:
             shebang = _INTERPRETER.match(file.read(_FIRST_LINE_BYTES))
     except OSError:
-        return  # The user who runs the check may not read it.
+        return  # The user who runs the check lacks permission to read it.
     if not shebang:
         return
     if shebang[1].endswith(b"\r"):
@@ -109,18 +110,19 @@ def _check_arguments(arguments: Sequence[str], sandbox: Sandbox) -> None:
     """Raise _BadCommand if an argument names a file that the service cannot access.
 
     The script itself may be an argument, as in ``sh /root/check.sh``. We use ``os.path`` here,
-    because the methods of ``Path`` raise an error in a directory without permission.
+    because the methods of ``Path`` raise an error if we lack permission for a directory.
     """
     for path in paths_in(arguments):
-        # An argument that does not exist may not be a file at all. Or the command may create it,
-        # which works in the unit's private /tmp too.
+        # We skip a path that does not exist, unless it is in a home directory. The argument might
+        # not be a file at all, or the command might create the file, which also works in the unit's
+        # private /tmp.
         is_needed = os.path.exists(path) or folder_around(path, HOMES)  # noqa: PTH110
         if not is_needed:
             continue
         if hidden := first_hidden_folder(Path(path), sandbox):
             raise _BadCommand(
                 f"names {path}, but the systemd unit hides {hidden}; "
-                f"move the file to {_BETTER_PLACE}"
+                f"move the file to {_SUGGESTED_FOLDER}"
             )
         access = os.R_OK if os.path.isfile(path) else os.F_OK  # noqa: PTH113
         if blocker := first_inaccessible(Path(path), access, sandbox):

@@ -1,8 +1,8 @@
 """Finds settings that work for the user who runs ``check``, but not for the systemd service.
 
 The unit runs the daemon in a sandbox, in which some directories are hidden or read-only. In several
-places this module uses ``os.path``, because the methods of ``Path`` raise an error in a directory
-without permission.
+places this module uses ``os.path``, because the methods of ``Path`` raise an error if we lack
+permission for a directory.
 """
 
 __all__ = ["start_problems", "unit_notes"]
@@ -27,7 +27,7 @@ _CONFIGURATION_FOLDER = "/etc/kubecarp"
 _RUNTIME_FOLDER = Path(DEFAULT_CONTROL_SOCKET).parent
 """The unit's RuntimeDirectory, which systemd creates at each start."""
 _REMOVE_SETTING = "remove the setting"
-_CONNECT_S = 1.0
+_CONNECT_TIMEOUT_S = 1.0
 
 
 class _UnusablePath(Exception):
@@ -101,7 +101,7 @@ def unit_notes(config: SidecarConfig, unit: Unit) -> Iterator[Problem]:
 
 def _is_listening(path: Path) -> bool:
     with socket.socket(socket.AF_UNIX) as client:
-        client.settimeout(_CONNECT_S)
+        client.settimeout(_CONNECT_TIMEOUT_S)
         try:
             client.connect(str(path))
         except OSError:
@@ -110,7 +110,7 @@ def _is_listening(path: Path) -> bool:
 
 
 def _is_missing(path: str) -> bool:
-    """Return whether the path does not exist. A path that we may not examine is not missing."""
+    """Return whether the path does not exist. If we lack permission to tell, return False."""
     try:
         Path(path).stat()
     except OSError as error:
@@ -121,8 +121,8 @@ def _is_missing(path: str) -> bool:
 def _is_prepared_by_systemd(folder: Path) -> bool:
     """Return whether systemd will create the state directory, or fix its ownership.
 
-    systemd does that only for the default directory. It gives the files in it to root only if the
-    directory itself belongs to another user.
+    systemd manages only the default directory. It changes the owner of the files there to root only
+    if the directory itself belongs to another user.
     """
     if folder != Path(DEFAULT_STATE_DIR):
         return False
@@ -143,7 +143,7 @@ def _check_state_dir(folder: Path, sandbox: Sandbox) -> None:
         return
     lock = folder / "lock"
     has_lock = os.path.exists(lock)  # noqa: PTH110
-    is_read_only = os.path.isdir(folder) and _read_only_around(folder, sandbox)  # noqa: PTH112
+    is_read_only = os.path.isdir(folder) and _read_only_ancestor(folder, sandbox)  # noqa: PTH112
     _check_folder(folder, os.R_OK if has_lock or is_read_only else os.W_OK, sandbox)
     if not has_lock or first_hidden_folder(lock, sandbox):
         return
@@ -158,7 +158,7 @@ def _check_control_socket(path: Path, state_dir: Path, sandbox: Sandbox) -> None
     """
     if path.parent == _RUNTIME_FOLDER:
         return
-    with contextlib.suppress(OSError):  # The path is missing, or we may not examine it.
+    with contextlib.suppress(OSError):  # The path is missing, or we lack permission.
         if not stat.S_ISSOCK(path.lstat().st_mode) and not folder_around(str(path), sandbox.hidden):
             raise _UnusablePath(f"{path} exists and is not a socket; {_REMOVE_SETTING}")
     if path == _RUNTIME_FOLDER or state_dir.is_relative_to(path):
@@ -174,7 +174,7 @@ def _check_folder(folder: Path, access: int, sandbox: Sandbox) -> None:
         if hidden in HOMES:
             raise _UnusablePath(f"the systemd unit hides {hidden}; {_REMOVE_SETTING}")
         return  # The service has a private /tmp, in which it can create the directory.
-    if access == os.W_OK and (read_only := _read_only_around(folder, sandbox)):
+    if access == os.W_OK and (read_only := _read_only_ancestor(folder, sandbox)):
         raise _UnusablePath(f"the systemd unit makes {read_only} read-only; {_REMOVE_SETTING}")
     # A dangling symlink counts as existing, because no directory can be created in its place.
     nearest = next(path for path in (folder, *folder.parents) if os.path.lexists(path))
@@ -189,8 +189,8 @@ def _check_folder(folder: Path, access: int, sandbox: Sandbox) -> None:
         raise _UnusablePath(reason)
 
 
-def _read_only_around(path: Path, sandbox: Sandbox) -> str | None:
-    """Return the directory around ``path`` that the unit makes read-only, if there is one."""
+def _read_only_ancestor(path: Path, sandbox: Sandbox) -> str | None:
+    """Return the directory containing ``path`` that the unit makes read-only, if there is one."""
     target = os.path.realpath(path)
     exceptions = [*sandbox.made, *filterfalse(_is_missing, sandbox.writable)]
     read_only = folder_around(target, map(os.path.realpath, sandbox.read_only))

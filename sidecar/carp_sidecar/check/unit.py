@@ -11,9 +11,9 @@ from carp_sidecar.daemon.config_file import DEFAULT_PATH
 from carp_sidecar.runtime.sandbox import Sandbox, read_sandbox
 
 _SHOW_UNIT = ("systemctl", "show", "carp-sidecar.service")
-_SYSTEMCTL_S = 10.0
-_NAMED_FILE = re.compile(r"carp-sidecar run (?:-c ?|--config[ =])?([^\s;-]\S*) ;")
-_PLAIN_RELOAD = "carp-sidecar reload ;"
+_SYSTEMCTL_TIMEOUT_S = 10.0
+_CONFIG_ARGUMENT = re.compile(r"carp-sidecar run (?:-c ?|--config[ =])?([^\s;-]\S*) ;")
+_RELOAD_WITHOUT_OPTIONS = "carp-sidecar reload ;"
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,6 +21,7 @@ class Unit:
     """The settings of the installed unit, including its drop-ins."""
 
     sandbox: Sandbox
+    """The restrictions under which the unit runs the daemon, such as hidden directories."""
     configuration: str
     """The path of the configuration file that the unit passes to the daemon."""
     is_stopped: bool
@@ -29,21 +30,21 @@ class Unit:
 
 
 def installed_unit() -> Unit | None:
-    """Return the installed unit, or None if systemd does not know it."""
-    properties = _show()
+    """Return the installed unit, or None if it is not installed."""
+    properties = _unit_properties()
     if properties.get("LoadState") != "loaded":
         return None
     sandbox = read_sandbox(properties)
-    file_argument = _NAMED_FILE.search(properties.get("ExecStart", ""))
+    file_argument = _CONFIG_ARGUMENT.search(properties.get("ExecStart", ""))
     return Unit(
         sandbox,
         posixpath.join(sandbox.working_folder, file_argument[1]) if file_argument else DEFAULT_PATH,
         is_stopped=properties.get("ActiveState") in ("inactive", "failed"),
-        reloads_at_default_socket=_PLAIN_RELOAD in properties.get("ExecReload", ""),
+        reloads_at_default_socket=_RELOAD_WITHOUT_OPTIONS in properties.get("ExecReload", ""),
     )
 
 
-def _show() -> dict[str, str]:
+def _unit_properties() -> dict[str, str]:
     """Return the properties of the unit. They are empty if systemctl is missing or hangs."""
     try:
         process = subprocess.run(
@@ -51,7 +52,7 @@ def _show() -> dict[str, str]:
             capture_output=True,
             text=True,
             errors="replace",
-            timeout=_SYSTEMCTL_S,
+            timeout=_SYSTEMCTL_TIMEOUT_S,
             check=False,
         )
     except (OSError, subprocess.TimeoutExpired):

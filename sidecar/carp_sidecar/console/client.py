@@ -2,6 +2,11 @@
 
 They send requests over the daemon's control socket, and block until the response arrives. Each
 takes the parsed command line and returns the exit code. ``views`` formats the output.
+
+Terms: the "sidecar" is the daemon, and its "guardian" is the parent process that restarts it. A
+group is a set of virtual IPs that fail over together, and its members are the hosts that can serve
+it. A handover passes a group to another member on purpose. A demotion makes a member less eligible
+as master. "Compatible" mode is the protocol of the BSDs.
 """
 
 __all__ = ["Client", "CommandFailed", "act", "handover", "reload", "status", "watch"]
@@ -23,24 +28,27 @@ from carp_sidecar.console import views
 from carp_sidecar.console.demotion_effects import demotion_effects
 from carp_sidecar.console.tables import truncate
 
-_ANSWER_S = 5.0
+_RESPONSE_TIMEOUT_S = 5.0
 """Seconds that the daemon may take to respond. A hung daemon must not hang the command."""
-_RELOAD_S = 35.0
-"""This is longer than the daemon's own timeout for a reload."""
-_PREPARE_S = 40.0
+_RELOAD_TIMEOUT_S = 35.0
+"""Seconds that ``reload`` may take. This is longer than the daemon's own timeout for it."""
+_PREPARE_TIMEOUT_S = 40.0
 """Seconds that ``handover`` and ``demote`` may take.
 
-The successor may first run its ``prepare`` program for up to 30 s.
+The member that takes over may first run its ``prepare`` program for up to 30 s.
 """
-_HANDOVER_S = 10.0
-"""Seconds that ``handover`` waits for a new master: three dead times at the default interval."""
-_CORRECTION_S = 0.5
-"""A BSD host takes over at once, whatever its priority. A better member preempts it this soon."""
+_HANDOVER_TIMEOUT_S = 10.0
+"""Seconds that ``handover`` waits for a new master.
+
+At the default advert interval, this is three times as long as a backup waits for a silent master.
+"""
+_PREEMPTION_WAIT_S = 0.5
+"""Seconds that a member with a higher priority needs to preempt a BSD host after a handover."""
 _POLL_S = 0.05
 _REDRAW_S = 1.0
 """Seconds between redraws of ``watch`` when nothing changes, so that its times keep counting."""
 _MAX_RESPONSE_BYTES = 64 * 1024 * 1024
-"""No daemon has a larger status than this."""
+"""The size limit for a response. It exceeds the largest possible status."""
 _SHOWN_CHANGES = 6
 
 
@@ -52,7 +60,7 @@ class Client(Connection):
     """A connection to the control socket. All its errors are raised as CommandFailed."""
 
     def __init__(self, path: str) -> None:
-        super().__init__(path, _ANSWER_S, _MAX_RESPONSE_BYTES)
+        super().__init__(path, _RESPONSE_TIMEOUT_S, _MAX_RESPONSE_BYTES)
 
     def _unreachable(self, error: OSError | ValueError) -> Exception:
         return CommandFailed(_why_no_connection(self._path, error))
@@ -173,7 +181,7 @@ def _demote(arguments: Namespace, fields: dict[str, Any]) -> int:
 
 
 def _groups_if_known(path: str) -> dict[str, dict[str, Any]]:
-    """Return the status of all groups, or nothing if the request fails.
+    """Return the status of all groups, or an empty dict if the request fails.
 
     The status only helps to explain a demotion, so an error must not make the command fail.
     """
@@ -188,7 +196,7 @@ def reload(arguments: Namespace) -> int:
     The exit code is 2 if the file has problems, as it is for ``check``.
     """
     with Client(arguments.socket) as client:
-        response = client.ask(_RELOAD_S, command="reload")
+        response = client.ask(_RELOAD_TIMEOUT_S, command="reload")
         running = len(client.request(command="status")["groups"]) if response.get("ok") else 0
     if arguments.output == "json":
         _print_json(response)
@@ -208,7 +216,9 @@ def _run_command(
     arguments: Namespace, fields: dict[str, Any], confirmations: dict[str, str]
 ) -> int:
     """Send the request ``fields``, and print the JSON response or the command's confirmation."""
-    timeout_s = _PREPARE_S if arguments.command in {"handover", "demote"} else _ANSWER_S
+    timeout_s = (
+        _PREPARE_TIMEOUT_S if arguments.command in {"handover", "demote"} else _RESPONSE_TIMEOUT_S
+    )
     with Client(arguments.socket) as client:
         response = client.ask(timeout_s, **fields)
     if arguments.output == "json":
@@ -234,12 +244,12 @@ def handover(arguments: Namespace) -> int:
         before = _groups(client, arguments.group)
         masters = [name for name, group in before.items() if group["state"] == "MASTER"]
         # The response says only that the handover has begun.
-        result_of(client.ask(_PREPARE_S, **fields))
+        result_of(client.ask(_PREPARE_TIMEOUT_S, **fields))
         after = _wait_until_settled(client, arguments.group, before, masters)
         if any(before[name].get("mode") == "Compatible" for name in masters):
             # A BSD host takes over at once, whatever its priority. We report the master that
             # remains after a better member has had time to preempt it.
-            time.sleep(_CORRECTION_S)
+            time.sleep(_PREEMPTION_WAIT_S)
             after = _groups(client, arguments.group)
     # A reload may have removed a group meanwhile.
     outcomes = {name: after[name] for name in masters if name in after}
@@ -252,7 +262,7 @@ def _wait_until_settled(
     client: Client, group: str, before: dict[str, dict[str, Any]], masters: list[str]
 ) -> dict[str, dict[str, Any]]:
     """Return the groups' status when the handovers of all ``masters`` are over, or on timeout."""
-    deadline = time.monotonic() + _HANDOVER_S
+    deadline = time.monotonic() + _HANDOVER_TIMEOUT_S
     while True:
         after = _groups(client, group)
         waiting = [
@@ -318,32 +328,32 @@ def watch(arguments: Namespace) -> int:
 def _watch_live(client: Client, document: dict[str, Any], *, wide: bool) -> None:
     """Redraw the table in place at every change and every second."""
     changes: deque[str] = deque(maxlen=_SHOWN_CHANGES)
-    drawn = 0
+    drawn_lines = 0
     while True:
-        drawn = _draw(document, changes, drawn, wide=wide)
+        drawn_lines = _draw(document, changes, drawn_lines, wide=wide)
         line = client.read(_REDRAW_S)
         client.send(command="status")
         while line is None or "event" in line:
             if line is not None:
                 changes.append(views.change_line(line))
-            line = client.read(_ANSWER_S)
+            line = client.read(_RESPONSE_TIMEOUT_S)
         document = result_of(line)
 
 
-def _draw(document: dict[str, Any], changes: deque[str], drawn: int, *, wide: bool) -> int:
-    """Replace the last ``drawn`` lines of the terminal with the table, and return its height."""
+def _draw(document: dict[str, Any], changes: deque[str], drawn_lines: int, *, wide: bool) -> int:
+    """Overwrite the last ``drawn_lines`` lines with the table, and return its height."""
     columns, rows = shutil.get_terminal_size()
     lines = views.status_table(
         document, wide=wide, paint=views.paint_status if _use_colour() else None
     )
-    room = max(1, rows - 2 - _SHOWN_CHANGES)
-    if len(lines) > room:
-        lines = [*lines[:room], f"... and {len(lines) - room} more"]
+    max_rows = max(1, rows - 2 - _SHOWN_CHANGES)
+    if len(lines) > max_rows:
+        lines = [*lines[:max_rows], f"... and {len(lines) - max_rows} more"]
     if changes:
         lines += ["", *changes]
     # A line that wraps would make the number of lines to erase wrong.
     lines = [truncate(line, columns - 1) for line in lines]
-    cursor_up = f"\x1b[{drawn}A\r" if drawn else ""
+    cursor_up = f"\x1b[{drawn_lines}A\r" if drawn_lines else ""
     erase_below = "\x1b[J"
     sys.stdout.write(cursor_up + erase_below + "".join(f"{line}\n" for line in lines))
     sys.stdout.flush()

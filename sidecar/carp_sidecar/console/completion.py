@@ -24,12 +24,12 @@ _ZSH = """\
 # zsh completion for {program}; use it with: source <({program} completion zsh)
 autoload -U +X bashcompinit && bashcompinit
 {bash}"""
-_PATHS = {"FILE": "-f", "PATH": "-f", "DIR": "-d"}
+_COMPGEN_OPTIONS = {"FILE": "-f", "PATH": "-f", "DIR": "-d"}
 """The option of ``compgen`` that completes a value, by the value's metavar."""
 
 
 def script(shell: str, program: str, parsers: dict[str, argparse.ArgumentParser]) -> str:
-    """Return the script for ``bash`` or ``zsh``. zsh runs that of bash in a compatibility mode."""
+    """Return the script for ``bash`` or ``zsh``. zsh runs the bash script in an emulation."""
     cases = "".join(
         f'        {name}) COMPREPLY=($(compgen {_candidates(parser, program)} -- "$current"));;\n'
         for name, parser in parsers.items()
@@ -63,7 +63,7 @@ def _value_cases(command: str, parser: argparse.ArgumentParser) -> str:
         if action.choices:
             candidates = f'-W "{" ".join(action.choices)}"'
         else:
-            candidates = _PATHS.get(str(action.metavar), '-W ""')
+            candidates = _COMPGEN_OPTIONS.get(str(action.metavar), '-W ""')
         patterns = "|".join(f'"{command} {option}"' for option in action.option_strings)
         cases.append(
             f'        {patterns}) COMPREPLY=($(compgen {candidates} -- "$current")); return;;\n'

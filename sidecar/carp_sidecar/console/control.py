@@ -3,6 +3,10 @@
 The protocol is newline-delimited JSON over a Unix socket. Each request gets one response. After a
 ``watch`` request, the client (a "watcher") also receives a line for each change. The socket has
 mode 0600, or 0660 if it is shared with the agent.
+
+Terms: the "sidecar" is this daemon. The node agent is the program that connects it to Kubernetes. A
+group is a set of virtual IPs that fail over together. A handover passes a group to another host
+(the successor) on purpose. A demotion makes this host less eligible as master.
 """
 
 __all__ = [
@@ -36,27 +40,27 @@ from carp_protocol.errors import CarpError
 from carp_sidecar.runtime.permissions import CannotShare, give_to_group, share_folder
 
 DEFAULT_DEMOTION = 128
-"""What ``demote`` adds if no amount is given. A failing health check has the same default."""
+"""The amount of ``demote`` if none is given. A failing health check has the same default."""
 _MAX_DEMOTION = 254
 _MAX_LINE_BYTES = 65_536
-"""The limit for a request. The longest useful one has a few hundred bytes."""
+"""The size limit for a request. The longest useful one has a few hundred bytes."""
 _MAX_CLIENTS = 32
-"""This many clients may watch, and as many others may be connected."""
+"""The maximum number of watchers, and separately the maximum number of other clients."""
 _WATCHER_BACKLOG_BYTES = 1_048_576
-"""A watcher that leaves more than this unread is disconnected.
+"""How many bytes a watcher may leave unread before it is disconnected.
 
-It is enough for the status of 255 groups and some thousand events.
+It is enough for the status of 255 groups and a few thousand events.
 """
-_IDLE_S = 300.0
+_IDLE_TIMEOUT_S = 300.0
 """Seconds after which an idle client is disconnected, unless it is a watcher."""
-_SEND_S = 10.0
+_SEND_TIMEOUT_S = 10.0
 """Seconds that a client may take to read a response."""
-_RELOAD_S = 30.0
+_RELOAD_TIMEOUT_S = 30.0
 """Seconds that a reload may take. It reads files, and moves the addresses of up to 255 groups."""
-_KERNEL_S = 2.0
+_KERNEL_TIMEOUT_S = 2.0
 """Seconds that a status request waits for the kernel."""
 _GROUPS_AT_ONCE = 8
-"""We build the status of this many groups, and then let the event loop handle packets again."""
+"""For how many groups we build the status before the event loop may handle packets again."""
 SOCKET_PATH_BYTES = 107
 """The longest path of a Unix socket. On Linux, sun_path has 108 bytes including the final NUL."""
 
@@ -93,8 +97,9 @@ class StatusSource(Protocol):
     def status(self, names: Collection[str] | None = None) -> dict[str, Any]:
         """Return the status document.
 
-        With ``names``, only the entry ``groups`` is needed, for those of the names that exist. With
-        an empty ``names``, the document has everything except the groups.
+        If ``names`` lists groups, the result only has to contain the key ``groups``, with an entry
+        for each listed group that exists. If ``names`` is empty, the result contains everything
+        except the groups' entries.
         """
 
 
@@ -126,19 +131,19 @@ class Daemon(StatusSource, Protocol):
     async def handover(
         self, group: str | None, to: str | None, *, force: bool = False
     ) -> str | None:
-        """Begin to hand the group over, as soon as its successor has prepared.
+        """Begin to hand the group over, once the successor has run its ``prepare`` program.
 
         With ``force``, the successor may be a member that cannot serve clients.
         """
 
     async def demote(self, group: str | None, amount: int | None) -> str | None:
-        """Demote the group for maintenance, and return when the demotion would survive a restart.
+        """Demote the group for maintenance, and return once the demotion is saved to disk.
 
         An ``amount`` of None takes the group out of the election.
         """
 
     async def undemote(self, group: str | None) -> str | None:
-        """Undo ``demote`` and ``resign``, and return when that would survive a restart."""
+        """Undo ``demote`` and ``resign``, and return once the change is saved to disk."""
 
     def resign(self, group: str | None) -> str | None:
         """Step down at once and stay out of the election until ``undemote`` or a restart."""
@@ -149,7 +154,11 @@ class Daemon(StatusSource, Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """A validated request. For ``demote``, an ``amount`` of None means ``exclude``."""
+    """A validated request. For ``demote``, an ``amount`` of None means ``exclude``.
+
+    An excluded host does not take part in the election at all. ``to`` is the successor in a
+    ``handover``.
+    """
 
     command: str
     group: str | None = None
@@ -236,8 +245,8 @@ class ControlSocket:
     """The server of the control socket.
 
     Call ``open`` once and early, because it also proves that no other daemon uses the path.
-    ``group`` is a Unix group that may connect besides the owner. Requests wait until ``ready`` is
-    set, so that none of them misses a CARP group that is still starting.
+    ``group`` is a Unix group that may connect in addition to the socket's owner. Requests wait
+    until ``ready`` is set, so that none of them misses a CARP group that is still starting.
     """
 
     def __init__(
@@ -256,7 +265,7 @@ class ControlSocket:
         self._clients: dict[asyncio.Task[None], asyncio.StreamWriter] = {}
         self._watchers: set[asyncio.StreamWriter] = set()
         self._idle: dict[asyncio.StreamWriter, None] = {}
-        """The clients whose next request we are waiting for, without watchers, the oldest first."""
+        """The clients, except watchers, whose next request we await. The oldest is first."""
         self._unsubscribe: Callable[[], None] | None = None
         self._inode: int | None = None
 
@@ -351,7 +360,7 @@ class ControlSocket:
         while True:
             if writer not in self._watchers:
                 self._idle[writer] = None
-            async with asyncio.timeout(None if writer in self._watchers else _IDLE_S):
+            async with asyncio.timeout(None if writer in self._watchers else _IDLE_TIMEOUT_S):
                 try:
                     line = await reader.readuntil(b"\n")
                 except asyncio.IncompleteReadError as error:
@@ -372,7 +381,7 @@ class ControlSocket:
         self, writer: asyncio.StreamWriter, response: Mapping[str, Any] | bytes
     ) -> None:
         writer.write(response if isinstance(response, bytes) else _line(response))
-        async with asyncio.timeout(_SEND_S):
+        async with asyncio.timeout(_SEND_TIMEOUT_S):
             await writer.drain()
 
     async def _answer(self, line: bytes, writer: asyncio.StreamWriter) -> dict[str, Any] | bytes:
@@ -412,7 +421,8 @@ class ControlSocket:
         )
         match request.command:
             case "handover":
-                # A Daemon that was written for 0.2.0 does not accept the argument ``force``.
+                # We pass ``force`` only if it is set, because an implementation of ``Daemon`` that
+                # was written for kubecarp 0.2.0 does not accept this argument.
                 options = {"force": True} if request.force else {}
                 if error_message := await self._daemon.handover(
                     request.group, request.to, **options
@@ -436,7 +446,7 @@ class ControlSocket:
             )
 
     async def _catch_up(self) -> None:
-        if not await self._daemon.catch_up(_KERNEL_S):
+        if not await self._daemon.catch_up(_KERNEL_TIMEOUT_S):
             log_event(
                 _log,
                 logging.WARNING,
@@ -463,11 +473,11 @@ class ControlSocket:
 
     async def _reload(self) -> dict[str, Any]:
         try:
-            async with asyncio.timeout(_RELOAD_S):
+            async with asyncio.timeout(_RELOAD_TIMEOUT_S):
                 problems = await self._daemon.reload()
         except TimeoutError:
             return _error_response(
-                f"the reload took more than {_RELOAD_S:g} s; "
+                f"the reload took more than {_RELOAD_TIMEOUT_S:g} s; "
                 "it goes on, and the log says how it ended"
             )
         if problems:
@@ -520,7 +530,7 @@ def _bind(path: Path, group: int | None) -> socket.socket:
 
 
 def _remove_stale(path: Path) -> None:
-    """Remove the socket of a dead process. Raise ControlSocketError for anything else there."""
+    """Remove the socket of a dead process. Raise ControlSocketError if the path is in use."""
     try:
         mode = path.lstat().st_mode
     except FileNotFoundError:

@@ -1,8 +1,11 @@
 """Tells the user of ``carp-sidecar demote`` which addresses will move to another host.
 
-It compares the status before and after the demotion. The other members decide whether to take over,
-and this host does not know everything about them. So each message names the condition under which
-the addresses move.
+A demotion makes this host less eligible as the master of a group of addresses. A host that is
+"excluded" does not take part in the election at all.
+
+This module compares the daemon's status before and after the demotion. The group's other hosts (its
+members) decide whether to take over, and this host does not know everything about them. So each
+message states the condition under which the addresses move.
 """
 
 __all__ = ["demotion_effects"]
@@ -22,7 +25,7 @@ def demotion_effects(
     """Yield a line for each demoted group of which this host was the master.
 
     ``named`` is the group in the command, or ``*`` for all. Further groups are demoted with it if
-    they are in the same sync group.
+    they are in the same sync group, which is a set of groups that always share one master.
     """
     for name, old in before.items():
         new = after.get(name)

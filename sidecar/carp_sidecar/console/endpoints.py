@@ -25,21 +25,21 @@ from carp_sidecar.console.metrics import render
 from carp_sidecar.runtime.measurements import Measurements
 from carp_sidecar.runtime.timers import in_slices
 
-_LOOP_ANSWER_S = 2.0
+_LOOP_TIMEOUT_S = 2.0
 """Seconds after which an event loop that does not respond counts as hung.
 
-This is far longer than any delay that a master survives as master.
+A master whose loop stalls for this long has already lost its role to a backup.
 """
-_KERNEL_ANSWER_S = 0.5
+_SCRAPE_KERNEL_TIMEOUT_S = 0.5
 """Seconds that a scrape waits for the kernel."""
-_KERNEL_LIMIT_S = 1.0
+_HEALTHZ_WAIT_S = 1.0
 """Seconds within which /healthz expects a response from the thread that changes addresses."""
 _BIND_RETRY_S = 10.0
 """Seconds between attempts to bind. The address may belong to an interface that appears later."""
 _STOP_S = 2.0
 """Seconds that ``close`` waits for the thread."""
 
-_MASTER = re.compile(r"/groups/([^/]+)/master")
+_MASTER_PATH = re.compile(r"/groups/([^/]+)/master")
 
 _log = logging.getLogger(__name__)
 _T = TypeVar("_T")
@@ -51,7 +51,8 @@ class ServedDaemon(StatusSource, Protocol):
     async def catch_up(self, timeout_s: float) -> bool:
         """Bring the status up to date with the kernel.
 
-        Return False if the kernel does not answer, so that no address can be added or removed.
+        Return False if the kernel does not answer. In that case, no address can be added or
+        removed.
         """
 
 
@@ -62,7 +63,7 @@ class LoopHangs(Exception):
 def parse_address(text: str) -> tuple[str, int] | None:
     """Parse ``HOST:PORT`` or ``[IPV6]:PORT``. Raises ConfigError.
 
-    An empty text turns the endpoints off, and gives None.
+    Return None for an empty string, which turns the endpoints off.
     """
     if not text:
         return None
@@ -100,7 +101,7 @@ class Endpoints:
         """The address and the port, as soon as the server is listening."""
 
     def start(self) -> None:
-        """Start serving, unless that has been done. Call this in the daemon's event loop."""
+        """Start serving, unless already started. Call this in the daemon's event loop."""
         if self._address is None or self._thread is not None:
             return
         self._loop = asyncio.get_running_loop()
@@ -142,7 +143,7 @@ class Endpoints:
             "/healthz": self._healthz,
             "/readyz": self._readyz,
         }
-        group = _MASTER.fullmatch(path)
+        group = _MASTER_PATH.fullmatch(path)
         handler = (lambda _: self._master(group[1])) if group else handlers.get(path)
         if handler is None:
             return HttpResponse(
@@ -159,11 +160,11 @@ class Endpoints:
             return HttpResponse(500, b"internal error; the log of the sidecar says more\n")
 
     def _healthz(self, _accept: str) -> HttpResponse:
-        if self._call_in_loop(partial(self._daemon.catch_up, _KERNEL_LIMIT_S)):
+        if self._call_in_loop(partial(self._daemon.catch_up, _HEALTHZ_WAIT_S)):
             return HttpResponse(200, b"ok\n")
         return HttpResponse(
             503,
-            f"the kernel did not answer netlink requests within {_KERNEL_LIMIT_S:g} s\n".encode(),
+            f"the kernel did not answer netlink requests within {_HEALTHZ_WAIT_S:g} s\n".encode(),
         )
 
     def _readyz(self, _accept: str) -> HttpResponse:
@@ -177,8 +178,8 @@ class Endpoints:
 
         async def snapshot() -> tuple[bool, list[dict[str, Any]]]:
             # Waiting for the kernel also lets the loop run its timers first. If the process was
-            # paused, those timers end its time as master.
-            kernel_answers = await self._daemon.catch_up(_KERNEL_ANSWER_S)
+            # paused, those timers make it step down as master.
+            kernel_answers = await self._daemon.catch_up(_SCRAPE_KERNEL_TIMEOUT_S)
             return kernel_answers, self._daemon.status([name])["groups"]
 
         kernel_answers, groups = self._call_in_loop(snapshot)
@@ -188,7 +189,7 @@ class Endpoints:
 
     def _metrics(self, accept: str) -> HttpResponse:
         async def snapshot() -> tuple[dict[str, Any], Measurements]:
-            if not await self._daemon.catch_up(_KERNEL_ANSWER_S):
+            if not await self._daemon.catch_up(_SCRAPE_KERNEL_TIMEOUT_S):
                 log_event(
                     _log,
                     logging.WARNING,
@@ -217,10 +218,12 @@ class Endpoints:
             raise LoopHangs("the sidecar is not running")
         future = asyncio.run_coroutine_threadsafe(coroutine(), self._loop)
         try:
-            return future.result(_LOOP_ANSWER_S)
+            return future.result(_LOOP_TIMEOUT_S)
         except concurrent.futures.TimeoutError as error:
             future.cancel()
-            raise LoopHangs(f"the event loop did not answer within {_LOOP_ANSWER_S:g} s") from error
+            raise LoopHangs(
+                f"the event loop did not answer within {_LOOP_TIMEOUT_S:g} s"
+            ) from error
         except concurrent.futures.CancelledError as error:
             raise LoopHangs("the sidecar is stopping") from error
 
@@ -228,7 +231,8 @@ class Endpoints:
 def _readiness_problems(status: dict[str, Any]) -> list[str]:
     """Return why the daemon cannot do its work yet.
 
-    A refused reload is not among the reasons, because the old configuration keeps running.
+    A rejected configuration reload is not such a reason, because the old configuration keeps
+    running.
     """
     return [
         f"group {group['name']}: {group['warnings'][0]}"
@@ -248,7 +252,8 @@ def _describe_master(group: dict[str, Any], *, kernel_answers: bool) -> HttpResp
         text = f"MASTER, but the kernel does not have {', '.join(missing)}\n"
         return HttpResponse(503, text.encode())
     text = state
-    # During a handover, the status still names this host as the master.
+    # During a handover, a planned change of master, the status still reports this host as the
+    # master.
     if master and master["source"] and state != "HANDOVER":
         text += f": the master is {master['source']}"
     return HttpResponse(200 if state == "MASTER" else 503, f"{text}\n".encode())

@@ -1,4 +1,11 @@
-"""Renders the daemon's status document and its measurements as Prometheus metrics."""
+"""Renders the daemon's status document and its measurements as Prometheus metrics.
+
+Terms: a group is a set of virtual IPs that fail over together, and a member is a host that can
+serve it. An advert is the periodic CARP packet of a master. A demotion makes a member less eligible
+as master. The fence is a set of nftables rules that block the addresses when the daemon stops
+renewing a timeout (the lease). The client list contains the master's TCP connections. Backups copy
+it, so that they can notify ("wake") idle clients after a failover.
+"""
 
 __all__ = ["render"]
 
@@ -27,7 +34,7 @@ _Samples = Iterable[tuple[tuple[str, ...], float]]
 
 @dataclass(frozen=True, slots=True)
 class _Family:
-    """A metric that each group has.
+    """A metric that is reported once per group.
 
     ``samples`` takes the status entry of a group, and returns pairs of label values and a number.
     """
@@ -56,7 +63,8 @@ _FAMILIES = (
         CounterMetricFamily,
         "carp_transitions",
         "State changes, by reason.",
-        # "stalled" starts at 0, so that an alert can see its first increase.
+        # The reason ``stalled`` is exported even while its count is 0, so that an alert can see its
+        # first increase.
         lambda group: [
             ((reason,), count)
             for reason, count in ({"stalled": 0} | group["transitions_by_reason"]).items()
@@ -200,7 +208,7 @@ class _StatusCollector(Collector):
         self._measurements = measurements
 
     def collect(self) -> Iterator[Metric]:
-        yield from self._process()
+        yield from self._daemon_metrics()
         for family in (*_FAMILIES, *_OLD_FAMILIES):
             metric = family.kind(family.name, family.help_text, labels=("group", *family.labels))
             for group in self._status["groups"]:
@@ -222,7 +230,7 @@ class _StatusCollector(Collector):
             steps.add_metric([name], histogram.cumulative(), histogram.total)
         yield steps
 
-    def _process(self) -> Iterator[Metric]:
+    def _daemon_metrics(self) -> Iterator[Metric]:
         config = self._status["config"]
         build = {"version": self._status["version"], "python": platform.python_version()}
         yield InfoMetricFamily("carp_build", "Version of the sidecar and of its Python.", build)

@@ -1,4 +1,7 @@
-"""Describes what a CARP group changes on its host besides its addresses, even as a backup.
+"""Describes what a CARP group changes on its host apart from adding its addresses.
+
+These changes apply even while the host is a backup. Most come from the virtual MAC, which is the
+MAC that moves with the addresses. It needs a macvlan device, whose name begins with ``carp``.
 
 The commands ``check`` and ``status`` show these messages.
 """
@@ -19,7 +22,7 @@ def side_effects(
     """
     if config.has_virtual_mac:
         condition = (
-            "if Auto chooses the virtual MAC"
+            'if mac_address = "Auto" chooses the virtual MAC'
             if config.mac_address is MacAddress.AUTO
             else "because of the virtual MAC"
         )
@@ -32,11 +35,12 @@ def side_effects(
             "arp_announce 2)"
         )
         yield (
-            f"{condition}, requests arrive on a device carp*, "
-            f"so firewall rules and servers that name {interface} miss them"
+            f"{condition}, client traffic arrives on a device carp*, "
+            f"so firewall rules and servers that are bound to {interface} miss it"
         )
     for name in neighbors:
         yield (
             f"{name} may be on the same segment, "
-            "so it answers ARP only for its own addresses (arp_ignore 1, arp_announce 2)"
+            "so kubecarp makes it answer ARP only for its own addresses "
+            "(arp_ignore 1, arp_announce 2)"
         )

@@ -62,7 +62,10 @@ def format_duration(seconds: float) -> str:
 
 
 def format_interval(seconds: float) -> str:
-    """Format a short time with three digits: ``250us``, ``1.2ms``, ``1s`` or ``1m30s``."""
+    """Format a short time with three significant digits.
+
+    Examples are ``250us``, ``1.2ms``, ``1s`` and ``1m30s``.
+    """
     if seconds >= 60:
         return format_duration(seconds)
     if seconds >= 1 or seconds == 0:

@@ -1,4 +1,7 @@
-"""The command ``carp-sidecar timeline``, which shows the last failover from the members' logs."""
+"""The command ``carp-sidecar timeline``, which shows the last failover from the members' logs.
+
+The members are the hosts that can serve a group of virtual IPs.
+"""
 
 __all__ = ["timeline"]
 
@@ -16,8 +19,14 @@ from carp_common.user_files import MB, BadFile, read_text
 from carp_sidecar.console.client import CommandFailed
 from carp_sidecar.console.tables import format_table
 
-_JOURNAL = ("journalctl", "--unit=carp-sidecar", "--output=cat", "--no-pager", "--lines=100000")
-_JOURNAL_S = 60.0
+_JOURNAL_COMMAND = (
+    "journalctl",
+    "--unit=carp-sidecar",
+    "--output=cat",
+    "--no-pager",
+    "--lines=100000",
+)
+_JOURNAL_TIMEOUT_S = 60.0
 _MAX_LOG_BYTES = 128 * MB
 
 
@@ -30,7 +39,7 @@ def timeline(arguments: Namespace) -> int:
     if arguments.logs:
         logs = dict(zip(names, map(_read, arguments.logs), strict=True))
     else:
-        logs = {socket.gethostname(): _journal()}
+        logs = {socket.gethostname(): _read_journal()}
     failover = last_failover(arguments.group, logs)
     if failover is None:
         where = ", ".join(arguments.logs) or "the journal"
@@ -47,7 +56,7 @@ def timeline(arguments: Namespace) -> int:
 
 
 def _explain_no_failover(group: str, where: str, logged_groups: set[str]) -> str:
-    """Return the error message for logs that have no failover of the group."""
+    """Return the error message for logs that contain no failover of the group."""
     if not logged_groups:
         return (
             f"no failover of group {group} in {where}; "
@@ -80,21 +89,22 @@ def _read(name: str) -> list[str]:
         raise CommandFailed(f"{name} {error.sentence}") from error
 
 
-def _journal() -> list[str]:
+def _read_journal() -> list[str]:
     try:
         process = subprocess.run(
-            _JOURNAL,
+            _JOURNAL_COMMAND,
             capture_output=True,
             text=True,
             errors="replace",
-            timeout=_JOURNAL_S,
+            timeout=_JOURNAL_TIMEOUT_S,
             check=False,
         )
     except FileNotFoundError:
         raise CommandFailed("there is no journal here; name the log files of the members") from None
     except subprocess.TimeoutExpired:
         raise CommandFailed(
-            f"journalctl did not answer within {_JOURNAL_S:g} s; name the log files of the members"
+            f"journalctl did not answer within {_JOURNAL_TIMEOUT_S:g} s; "
+            "name the log files of the members"
         ) from None
     if process.returncode:
         raise CommandFailed(f"journalctl failed: {process.stderr.strip()}")

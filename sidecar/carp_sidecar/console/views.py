@@ -1,6 +1,11 @@
 """Formats status documents, change events and configurations as lines for the terminal.
 
 The status may come from a daemon of an earlier release, so newer fields are treated as optional.
+
+Terms: a group is a set of virtual IPs that fail over together, and its VHID is its number on the
+network. An advert is the periodic CARP packet of a master. A demotion makes a host less eligible as
+master. "Strict" mode is kubecarp's own authenticated protocol, and "Compatible" mode is the
+protocol of the BSDs. The "sidecar" is the daemon.
 """
 
 __all__ = [
@@ -180,8 +185,9 @@ def _notes(group: _Group) -> list[str]:
         other = "another key" if group["mode"] == "Strict" else "another key or other addresses"
         notes.append(f"{sighting['host']} sends adverts with {other}")
     if sighting := group.get("other_owner"):
-        # A master with another key does send adverts, and is probably the same host as this one. We
-        # cannot be sure, because we know one by its MAC and the other by its IP address.
+        # If some host sends adverts with a wrong key, it is probably also the host that has the
+        # address, so we omit "without sending adverts". We cannot be sure, because we know the
+        # owner of the address only by its MAC, and the sender only by its IP.
         silently = "" if group.get("wrong_key") else ", without sending adverts"
         notes.append(f"{sighting['host']} has an address of the group, too{silently}")
     demotion = group["demotion"]
@@ -197,7 +203,11 @@ def _notes(group: _Group) -> list[str]:
 
 
 def _provisional(group: _Group) -> list[str]:
-    """Return a note if the master is still provisional, which means not yet established."""
+    """Return a note if the master is still provisional.
+
+    A host that found no other master at its start is provisional for some minutes. During that
+    time, it yields to an established master even if its own priority is higher.
+    """
     if not group.get("provisional_s"):
         return []
     return [f"provisional for another {format_duration(group['provisional_s'])}"]
@@ -230,7 +240,7 @@ def group_detail(status: Mapping[str, Any], group: _Group) -> list[str]:
         ("Adverts", _adverts_detail(group["adverts"])),
         ("Takeover", _takeover_detail(group["takeover_s"])),
     ]
-    if "client_list" in group:  # A sidecar of an earlier version has none.
+    if "client_list" in group:  # Earlier releases do not report it.
         facts.append(("Clients", _clients_detail(group["client_list"])))
     lines = [f"{name + ':':<14}{printable(value)}" for name, value in facts]
     lines += _section(
@@ -337,7 +347,7 @@ def check_table(
 ) -> list[str]:
     """Return the table of ``carp-sidecar check``: what would run on a host with these interfaces.
 
-    ``missing`` has the programs that cannot be executed on that host.
+    ``missing`` lists the programs that cannot be executed on that host.
     """
     headers = (
         "GROUP",
@@ -372,7 +382,7 @@ def check_table(
 
 
 def expected_side_effects(groups: Sequence[GroupConfig]) -> list[str]:
-    """Return what a configuration would change on a host besides the addresses.
+    """Return what a configuration would change on a host apart from adding addresses.
 
     Groups on the same interface have the same effects, so duplicates are removed.
     """

@@ -1,7 +1,8 @@
 """Tests whether this host can reach the TCP port at which other members share their client list.
 
-A master keeps a list of its clients' TCP connections, and the backups fetch a copy. After a
-failover, the new master uses the copy to tell idle clients that their connection is dead.
+The members are the hosts that can serve a virtual IP. The master among them keeps a list of its
+clients' TCP connections, and the backups fetch a copy. After a failover, the new master uses the
+copy to tell idle clients that their connection is dead.
 """
 
 __all__ = ["check_client_port"]
@@ -13,15 +14,15 @@ from concurrent.futures import ThreadPoolExecutor
 from carp_protocol.config import SidecarConfig
 
 _PORT = SidecarConfig.probe_port
-_CONNECT_S = 2.0
-"""Long enough for TCP to retransmit a lost SYN."""
+_CONNECT_TIMEOUT_S = 2.0
+"""The timeout of a connection attempt. It is long enough for TCP to retransmit a lost SYN."""
 
 
 def check_client_port(members: Sequence[tuple[str, str]]) -> list[str]:
     """Return a note if a firewall blocks the port on any member, and otherwise an empty list.
 
-    ``members`` has the name and the address of each other host. A blocked port is only a note and
-    not a problem, because a group also works without the client list.
+    ``members`` contains the name and the address of each other host. A blocked port is only a note
+    and not a problem, because a group also works without the client list.
     """
     with ThreadPoolExecutor(max(1, len(members))) as threads:
         results = list(threads.map(_is_filtered, [address for _, address in members]))
@@ -42,8 +43,8 @@ def check_client_port(members: Sequence[tuple[str, str]]) -> list[str]:
 
 def _is_filtered(address: str) -> bool:
     try:
-        socket.create_connection((address, _PORT), _CONNECT_S).close()
-    except ConnectionRefusedError:  # The packet has arrived, and no sidecar runs there yet.
+        socket.create_connection((address, _PORT), _CONNECT_TIMEOUT_S).close()
+    except ConnectionRefusedError:  # The packet has arrived, but no daemon runs there yet.
         return False
     except OSError:
         return True

@@ -1,6 +1,7 @@
 """The command ``carp-sidecar doctor``, which tests the network before a CARP group is set up.
 
-The user runs it on all future members at the same time, with the address that the group will have.
+The user runs it at the same time on all hosts that will serve the group (its members), and passes
+the virtual IP that the group will have.
 """
 
 __all__ = ["doctor"]
@@ -18,7 +19,7 @@ from carp_sidecar.doctor.client_port import check_client_port
 from carp_sidecar.doctor.diagnosis import diagnose
 from carp_sidecar.doctor.exchange import exchange, interface_ioctl
 
-_TEST_S = 3.0
+_TEST_DURATION_S = 3.0
 # linux/sockios.h
 _SIOCGIFADDR = 0x8915
 _SIOCGIFNETMASK = 0x891B
@@ -35,14 +36,20 @@ def doctor(arguments: Namespace) -> int:
     Raises CannotTest.
     """
     interface, source = _find_interface(arguments.address)
-    # If this host has the address, we must not announce it, because it has to keep its MAC.
+    # If this host already has the address, we send no test announcements (gratuitous ARP) for it,
+    # because they could change the MAC that other hosts have stored for it.
     announced = "" if _is_own_address(arguments.address) else arguments.address
     if arguments.output == "table":
         sys.stdout.write(f"testing {interface}; run the same command on the other hosts now\n")
         sys.stdout.flush()
     try:
         reports = exchange(
-            interface, source, announced, arguments.vhid, wait_s=arguments.wait, test_s=_TEST_S
+            interface,
+            source,
+            announced,
+            arguments.vhid,
+            wait_s=arguments.wait,
+            test_s=_TEST_DURATION_S,
         )
     except PermissionError:
         raise CannotTest("this test sends Ethernet frames, so run it as root") from None
@@ -77,7 +84,8 @@ def doctor(arguments: Namespace) -> int:
 def _find_interface(address: str) -> tuple[str, str]:
     """Return the interface whose subnet contains the address, and the host's own address on it.
 
-    The macvlan of a running group has the address itself, and is skipped.
+    If the group is already running, its macvlan device has exactly this address. That device is
+    skipped.
     """
     virtual_ip = IPv4Address(address)
     is_own = False

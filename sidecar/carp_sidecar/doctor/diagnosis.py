@@ -3,6 +3,9 @@
 Each host that takes part in the test (a member) reports which test frames it has received. The
 message for a problem says what happens, and what to change. The manual says more about each
 hypervisor and switch.
+
+A group is a set of virtual IPs that fail over together. Its VHID is its number on the network, like
+the VRID of VRRP. Its virtual MAC is a MAC that moves with the addresses.
 """
 
 __all__ = ["VIRTUAL_MACS", "FrameKind", "Report", "diagnose"]
@@ -20,7 +23,7 @@ VIRTUAL_MACS = "00:00:5e:00:01:"
 
 
 class FrameKind(StrEnum):
-    """The kinds of test frame. Each except HELLO imitates traffic that a group needs."""
+    """The kinds of test frame. Each except ``HELLO`` imitates traffic that a group needs."""
 
     HELLO = "hello"
     """A broadcast from the interface's own MAC, which introduces the sender to the others."""
@@ -31,7 +34,7 @@ class FrameKind(StrEnum):
     FROM_VIRTUAL_MAC = "from-virtual-mac"
     """A broadcast from a virtual MAC."""
     TO_VIRTUAL_MAC = "to-virtual-mac"
-    """The reply to FROM_VIRTUAL_MAC. A member passes this test if any other's reply arrives."""
+    """The reply to ``FROM_VIRTUAL_MAC``. One reply from any member is enough to pass."""
     ANNOUNCEMENT = "announcement"
     """Gratuitous ARP for the address of a group."""
     LARGE = "large"
@@ -50,7 +53,7 @@ class Report:
     announces: bool = False
     """Whether the member sends gratuitous ARP for the group's address to the others."""
     owner: str = ""
-    """The MAC of another host that answers ARP for the group's address, or "" if none does."""
+    """The MAC of another host that answers ARP for the group's address, or ``""`` if none does."""
     has_address: bool = True
     """Whether the group's address is configured on this member, as it is on a master."""
     clock_s: float = 0.0
@@ -117,7 +120,7 @@ class Report:
 
 
 _MessageTemplate = Callable[[str, str, str], str]
-"""Builds a message from the names of the senders, those of the receivers, and a detail.
+"""Builds a message from the senders' names, the receivers' names and a detail.
 
 The detail is the group's address or the list of MTUs.
 """
@@ -164,7 +167,8 @@ _MESSAGES: dict[FrameKind, _MessageTemplate] = {
 def _other_users(reports: Sequence[Report], vhid: int) -> set[str]:
     """Return the addresses of the routers that already use the VHID for something else.
 
-    CARP adverts from a member of this test may belong to the group itself, but VRRP adverts cannot.
+    CARP adverts from a member of this test are ignored, because the group itself may already be
+    running. VRRP adverts are a conflict even if a member sends them.
     """
     advertisers = set().union(*(report.vhid_users for report in reports))
     members = {report.source for report in reports}
@@ -220,7 +224,10 @@ def diagnose(reports: Sequence[Report], address: str = "", vhid: int = 0) -> lis
 
 
 def _names(reports: Sequence[Report]) -> dict[str, str]:
-    """Return the display name of each member by MAC. Equal host names get the address added."""
+    """Return the display name of each member by MAC.
+
+    A duplicate name gets the IP address appended.
+    """
     counts = Counter(report.name for report in reports)
     return {
         report.mac: f"{report.name} ({report.source})" if counts[report.name] > 1 else report.name
@@ -253,7 +260,7 @@ def _lost_frames(
 def _lost_pairs(kind: FrameKind, members: Mapping[str, Report]) -> set[tuple[str, str]]:
     """Return the MACs of sender and receiver wherever a frame of this kind did not arrive.
 
-    If even HELLO is lost between two members, the other kinds tell nothing new and are not
+    If even ``HELLO`` is lost between two members, the other kinds tell nothing new and are not
     reported.
     """
     expected = {
@@ -264,7 +271,7 @@ def _lost_pairs(kind: FrameKind, members: Mapping[str, Report]) -> set[tuple[str
     if kind is FrameKind.TO_VIRTUAL_MAC:
         # These frames are replies, so only a member whose frames from a virtual MAC have arrived
         # can expect one. A reply from any member is enough. So there is no sender to blame, and the
-        # pair names the receiver twice.
+        # pair contains the receiver twice.
         arrived = expected - _lost_pairs(FrameKind.FROM_VIRTUAL_MAC, members)
         answered = {sender for sender, _ in arrived}
         return {(mac, mac) for mac in answered if not members[mac].received.get(kind)}

@@ -1,9 +1,11 @@
 """Exchanges the test frames of ``carp-sidecar doctor``, and collects what each host has received.
 
 All hosts under test (the members) run this at the same time. Four times a second, each sends one
-frame of each ``FrameKind``. The HELLO frame carries the sender's whole report, so in the end every
-member knows what all the others have received. The virtual MAC in the test is that of VHID 0. No
-group can have that VHID, so the test disturbs no running group.
+frame of each ``FrameKind``. The ``HELLO`` frame carries the sender's whole report, so in the end
+every member knows what all the others have received.
+
+A CARP group is identified by a number, its VHID, which also determines its virtual MAC. The test
+uses the virtual MAC of VHID 0. No group can have that VHID, so the test disturbs no running group.
 """
 
 __all__ = ["exchange", "interface_ioctl"]
@@ -43,16 +45,16 @@ _VHID_0_HEADER = bytes([0x21, 0, 0, 0, 0, 0, 0, 0])
 _MESSAGE_PREFIX = b'{"kubecarp-doctor":'
 _INTERVAL_S = 0.25
 _ARP_PROBES = 3
-"""We announce the address only after this many ARP probes for it have had no reply."""
-_FRAME_LIMIT = 1 << 16
+"""How many ARP probes for the address must go unanswered before we announce it."""
+_MAX_FRAME_BYTES = 1 << 16
 
 # With these limits, a report fits into one frame.
 _MAX_MEMBERS = 48
 _MAX_VHID_USERS = 4
 _UDP_PROTOCOL = 17
-_IP_HEADER = 20
+_IP_HEADER_BYTES = 20
 _UDP_HEADER = struct.Struct("!HHHH")
-_ETHERNET_HEADER = 14
+_ETHERNET_HEADER_BYTES = 14
 _SPANNING_TREE = b"\x42\x42\x03"
 _SPANNING_TREE_MAC = bytes.fromhex("0180c2000000")
 _IPV4 = b"\x08\x00"
@@ -60,7 +62,7 @@ _ARP_REPLY = b"\x00\x02"
 # The positions of fields in a frame.
 _ETHERTYPE = slice(12, 14)
 _IP_SOURCE = slice(26, 30)
-_VHID_AT = _ETHERNET_HEADER + _IP_HEADER + 1
+_VHID_AT = _ETHERNET_HEADER_BYTES + _IP_HEADER_BYTES + 1
 _ARP_OPERATION = slice(20, 22)
 _ARP_SENDER_MAC = slice(22, 28)
 _ARP_SENDER = slice(28, 32)
@@ -82,8 +84,8 @@ def exchange(
 ) -> list[Report]:
     """Run the test, and return the reports of all members, beginning with our own.
 
-    The test ends ``test_s`` after the last member has appeared. If no other member appears within
-    ``wait_s``, only our own report is returned.
+    The test ends ``test_s`` seconds after the last member has appeared. If no other member appears
+    within ``wait_s``, only our own report is returned.
 
     ``source`` is the IPv4 address of ``interface``. ``address`` is the group's address, which is
     announced to the members if no host has it. It may be empty. Raises OSError.
@@ -160,7 +162,7 @@ class _Exchange:
         own = self._own
         self._send_advert(FrameKind.UNICAST, mac_to_bytes(other.mac), other.source)
         large = self._message(FrameKind.LARGE)
-        padding = bytes(own.mtu - _IP_HEADER - _UDP_HEADER.size - len(large))
+        padding = bytes(own.mtu - _IP_HEADER_BYTES - _UDP_HEADER.size - len(large))
         self._send_udp(own.mac, other.mac, other.source, large + padding)
         if own.announces:
             # The gratuitous ARP is unicast, because a broadcast would attract clients to this host.
@@ -169,10 +171,10 @@ class _Exchange:
 
     def receive_until(self, until_s: float) -> None:
         """Process received frames until the monotonic time ``until_s``."""
-        while (left_s := until_s - time.monotonic()) > 0:
-            self._socket.settimeout(left_s)
+        while (remaining_s := until_s - time.monotonic()) > 0:
+            self._socket.settimeout(remaining_s)
             try:
-                frame = self._socket.recv(_FRAME_LIMIT)
+                frame = self._socket.recv(_MAX_FRAME_BYTES)
             except TimeoutError:
                 return
             self._receive_untrusted(frame)
@@ -214,22 +216,23 @@ class _Exchange:
         with contextlib.suppress(BadPacket):
             if isinstance(advert := decode_frame_untrusted(frame), ReceivedAdvert):
                 self.vhid_users.receive_untrusted(advert, time.monotonic())
-        if frame[_ETHERNET_HEADER : _ETHERNET_HEADER + 3] == _SPANNING_TREE:
+        if frame[_ETHERNET_HEADER_BYTES : _ETHERNET_HEADER_BYTES + 3] == _SPANNING_TREE:
             own.spanning_tree = True
         elif frame[_ETHERTYPE] == _IPV4 and len(frame) > _VHID_AT:
-            # Besides our own UDP port, the only IPv4 packets that pass the filter are CARP and
-            # VRRP.
+            # Apart from datagrams to our own UDP port, the only IPv4 packets that pass the filter
+            # are CARP and VRRP.
             if frame[_VHID_AT] == self._vhid and len(own.vhid_users) < _MAX_VHID_USERS:
                 own.vhid_users.add(socket.inet_ntoa(frame[_IP_SOURCE]))
-        # The filter also passes ARP, and adverts over IPv6. Those adverts have 112 where ARP has
-        # its operation, so they never match here.
+        # The filter also passes ARP, and adverts over IPv6. Those adverts have the protocol number
+        # 112 at the offset of the ARP operation, so they never match here.
         elif (
             self._address
             and frame[_ARP_OPERATION] == _ARP_REPLY
             and frame[_ARP_SENDER] == socket.inet_aton(self._address)
         ):
-            # A member or a virtual MAC may be the group itself. Any other host should not have the
-            # address, so we never overwrite the record of such a host.
+            # ``owner`` stores one MAC that answers for the address. A member or a virtual MAC is
+            # harmless, because the group itself may be running. Any other MAC is a conflict, so
+            # once we have stored one, we keep it.
             is_virtual = own.owner.startswith(VIRTUAL_MACS)
             if is_virtual or own.owner in ("", *self.reports):
                 own.owner = mac_from_bytes(frame[_ARP_SENDER_MAC])

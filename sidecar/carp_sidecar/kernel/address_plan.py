@@ -1,11 +1,16 @@
 """Chooses the interface of a CARP group, and prepares the requests that add its addresses there.
 
 A takeover has to be fast, so the netlink requests are encoded long before they are needed. An
-``AddressPlan`` holds them. A group with a virtual MAC has its addresses on a macvlan above its
-interface, and any other group has them on the interface itself.
+``AddressPlan`` holds them. A group with a virtual MAC (a MAC that moves with the addresses) puts
+its addresses on a macvlan on top of its interface. Any other group puts them on the interface
+itself.
 
 This module also finds what a killed sidecar (the CARP daemon) has left in the kernel. It does no
 I/O, but works on a ``Links`` snapshot of the host's interfaces and addresses.
+
+Terms: the "fence" is the set of nftables rules that blocks the addresses of a master whose sidecar
+hangs. Addresses are "parked" if a sidecar leaves them in service on purpose while it restarts. An
+"advert" is the periodic CARP packet of a master.
 """
 
 __all__ = [
@@ -73,7 +78,10 @@ _parse_subnet = lru_cache(256)(ip_interface)
 _MAX_NESTING = 8  # MAX_NEST_DEV of linux/netdevice.h
 _LOOPBACK_MAC = "00:00:00:00:00:00"
 _LINK_LOCAL = Route(to=IPv6Network("fe80::/64"), metric=1024)
-"""The high metric ranks this route below those that the kernel creates for other interfaces."""
+"""The route for replies from a link-local virtual IP.
+
+Its high metric ranks it below the routes that the kernel creates for other interfaces.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,10 +120,7 @@ class AddressPlan:
     down: tuple[bytes, ...]
     """The request that sets the macvlan down, if there is one."""
     fenced: FencedGroup | None
-    """The group as the fence needs it, or None while there is no device.
-
-    The fence is the set of nftables rules that silences a master whose sidecar hangs.
-    """
+    """The data for the group's rules in the fence, or None while there is no device."""
 
     @property
     def macvlan(self) -> int | None:
@@ -199,8 +204,9 @@ def routes_of(group: GroupConfig, device: int, parent: Link, snapshot: Links) ->
 def find_device(group: GroupConfig, parent: Link, snapshot: Links, own: str) -> Link | None:
     """Return the device on which the group's addresses belong.
 
-    Without a virtual MAC, that is ``parent``. Otherwise it is the macvlan whose alias names this
-    group and the sidecar ``own``, or None if there is no suitable one.
+    Without a virtual MAC, that is ``parent``. Otherwise it is the macvlan that belongs to this
+    group and this sidecar, or None if there is no suitable one. ``own`` is the string that
+    identifies this sidecar in the aliases of macvlans.
     """
     if not group.has_virtual_mac:
         return parent
@@ -217,7 +223,7 @@ def find_device(group: GroupConfig, parent: Link, snapshot: Links, own: str) -> 
 def takeover_error(plan: AddressPlan, errnos: Sequence[int]) -> str:
     """Return a message about the first request of ``plan.take`` that the kernel refused.
 
-    ``errnos`` has the result of each request. The message is empty if all of them succeeded.
+    ``errnos`` contains the result of each request. The message is empty if all of them succeeded.
     """
     link_requests = len(plan.take) - len(plan.addresses)
     subjects = [plan.device_name] * link_requests + list(plan.addresses)
@@ -245,7 +251,7 @@ def _ipv6_advice(plan: AddressPlan, address: str, code: int) -> str:
 
 
 def held_addresses(snapshot: Links, plan: AddressPlan) -> frozenset[str]:
-    """Return those addresses of the plan that the kernel really has on a device that is up."""
+    """Return the addresses of the plan that are actually configured on a device that is up."""
     device = snapshot.get(plan.device) if plan.device is not None else None
     if device is None or not device.up:
         return frozenset()
@@ -291,16 +297,17 @@ def find_leftovers(
 ) -> Leftovers:
     """Find the macvlans, addresses and routes that an earlier run of this sidecar has left.
 
-    ``wanted`` has each configured group whose interface exists, with that interface. A macvlan that
-    suits one of these groups is kept, but down and without addresses, because the group starts as
-    BACKUP.
+    ``wanted`` contains each configured group whose interface exists, with that interface. A macvlan
+    that suits one of these groups is kept, but down and without addresses, because the group starts
+    as BACKUP.
 
     An address on a shared interface does not show which sidecar added it. We remove the addresses
     of the configured groups, and those that are in the nftables rules of the earlier run
-    (``was_fenced``). If that run had no such rules, its other addresses expire after two seconds.
+    (``was_fenced``). If the earlier run used no fence, its other addresses expire by themselves
+    after two seconds.
 
-    ``parked`` has removal requests that must not be sent. They concern addresses that the earlier
-    run left in service on purpose, so that they keep answering during a restart.
+    ``parked`` contains the removal requests of the parked addresses. These requests are omitted
+    from the result, so that the addresses keep answering during the restart.
     """
     groups = list(wanted)
     our_owner = owner(state_dir)
@@ -359,7 +366,8 @@ def _left_on_interfaces(
 ) -> Iterator[tuple[Link, Address]]:
     """Yield the addresses of an earlier run that are not on one of our macvlans.
 
-    Other addresses that a sidecar added there may belong to another sidecar of this host.
+    Only configured or fenced addresses are yielded. Any other virtual IP on such an interface may
+    belong to another sidecar of this host.
     """
     expected = {(parent.index, str(ip)) for group, parent in groups for ip in group.addresses}
     for link in snapshot:
@@ -375,7 +383,8 @@ def _left_on_interfaces(
 def _route_removals(snapshot: Links, groups: Iterable[tuple[GroupConfig, Link]]) -> Iterator[bytes]:
     """Yield requests that remove the routes of the groups from the interface and the macvlan.
 
-    They may be on either device, because the earlier run may have chosen the MAC automatically.
+    The routes may be on either device, because the earlier run may have chosen the MAC
+    automatically.
     """
     for group, parent in groups:
         yield from routes_of(group, parent.index, parent, snapshot).drop
@@ -389,7 +398,7 @@ def parked_removals(
     """Return the requests that remove the parked addresses and routes of a group.
 
     An earlier run parks addresses by leaving them in service during a restart. The result is empty
-    if they have expired.
+    if the addresses have expired.
     """
     with_virtual_mac = replace(group, mac_address=MacAddress.VIRTUAL)
     macvlan = find_device(with_virtual_mac, parent, snapshot, owner(state_dir))
@@ -468,7 +477,8 @@ def choose_advert_interface(
 ) -> Link | NoInterface:
     """Return the interface for the adverts of a group that has its addresses on ``link``.
 
-    ``current`` is the interface that has carried them so far. The group keeps it if it was renamed.
+    ``current`` is the interface that has carried the adverts so far. The group stays on it if it
+    was renamed.
     """
     if group.advert_interface is None:
         return link
@@ -528,7 +538,7 @@ def config_changes_interface(
 ) -> bool:
     """Return whether a new configuration moves the group from ``link`` to another interface.
 
-    A setting that selects the same interface in another way is no move.
+    A setting that selects the same interface in another way does not move the group.
     """
     old_selection = (former.interface, former.interface_pattern, former.addresses)
     if (group.interface, group.interface_pattern, group.addresses) == old_selection:
@@ -554,13 +564,17 @@ def should_switch_interface(
     network: IPv4Network | IPv6Network | None,
     spares: Collection[int] = (),
 ) -> bool:
-    """Return whether the name, pattern or subnet of a group on ``link`` now selects another one.
+    """Return whether a group that runs on ``link`` should move to another interface.
+
+    It should if its configured interface name, its pattern or its subnet now selects another
+    interface.
 
     ``network`` is the subnet in which the group has run. If it is None, the group has not found a
-    subnet yet, and any subnet that contains its address counts.
+    subnet yet, and any subnet that contains its address qualifies.
 
     ``spares`` are the indices of interfaces that had the subnet at the same time as ``link``, such
-    as Wi-Fi beside a cable. The subnet has not moved to those.
+    as Wi-Fi in addition to a cable. Finding the subnet on a spare does not mean that it has moved,
+    so the group stays.
     """
     if group.interface is not None:
         # If no interface has the name, ours was renamed, and the group stays on it.
@@ -594,7 +608,10 @@ def should_switch_interface(
 
 
 def _is_ethernet(link: Link) -> bool:
-    """Recognise Ethernet by its MAC length. InfiniBand's is longer, and some tunnels' shorter."""
+    """Recognise Ethernet by its MAC length.
+
+    InfiniBand has longer hardware addresses, and some tunnels have shorter ones.
+    """
     return len(link.mac) == len(_LOOPBACK_MAC)
 
 
@@ -626,7 +643,10 @@ def _by_subnet(
 def own_subnets(
     snapshot: Links, link: Link, families: Collection[int] = (4, 6)
 ) -> Iterator[IPv4Interface | IPv6Interface]:
-    """Yield the host's own addresses on an interface that have a subnet. Virtual IPs never do."""
+    """Yield the host's own addresses on an interface, except /32 and /128 addresses.
+
+    Virtual IPs are never included.
+    """
     if link.mac == _LOOPBACK_MAC or is_ours(link):
         return
     for entry in snapshot.host_addresses(link.index):
@@ -639,7 +659,7 @@ def others_in_subnet(
 ) -> Iterator[Link]:
     """Yield those ``links`` that may be on the same segment as the group's interface.
 
-    ``holder`` is the index of that interface. A link counts if one of its subnets contains an
+    ``holder`` is the index of that interface. A link is included if one of its subnets contains an
     address of the group, or if it is a NIC without an IPv4 subnet. Such links matter because by
     default Linux answers ARP on every interface for every address of the host.
     """
@@ -650,7 +670,7 @@ def others_in_subnet(
         if link.index == holder:
             continue
         subnets = [*own_subnets(snapshot, link, (4,))]
-        # Only hardware and the loopback interface have no kind.
+        # ``kind`` is empty only for hardware and for the loopback interface.
         is_nic = not link.kind and link.mac != _LOOPBACK_MAC
         is_unconfigured_nic = is_nic and not subnets
         if is_unconfigured_nic or any(

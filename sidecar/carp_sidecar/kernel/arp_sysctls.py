@@ -1,9 +1,12 @@
-"""Manages arp_ignore and arp_announce of the interfaces below our macvlans.
+"""Manages ``arp_ignore`` and ``arp_announce`` of the interfaces below our macvlans.
+
+A CARP group with a virtual MAC keeps its addresses on a macvlan. The interface below must not
+answer ARP for them, which these two sysctls prevent.
 
 Several sidecars (CARP daemons) may use one interface, and any of them may be killed. So the changed
 settings are tied to the macvlans, not to a process. The sidecar that creates the first macvlan
-changes them, and the sidecar that removes the last one restores them. The alias of each macvlan
-records the original values.
+changes them, and the sidecar that removes the last one restores them. The alias (the free-text
+description) of each macvlan records the original values.
 """
 
 __all__ = ["ArpSysctls"]
@@ -55,9 +58,9 @@ class ArpSysctls:
     def changed(self, index: int, link: Link | None) -> tuple[bytes, ...]:
         """Handle a change of an interface, and return the requests that reapply our settings.
 
-        ``link`` is None if the interface is gone. A person may have changed the settings. So may
-        another sidecar, which removed its last macvlan and did not see ours yet. We adopt the
-        values that they wrote as the ones to restore in the end.
+        ``link`` is None if the interface is gone. A person may have changed the settings. Or
+        another sidecar may have restored them, because it removed its last macvlan before it saw
+        ours. In both cases, the new values become the ones that we restore in the end.
         """
         if link is None:
             self._original.pop(index, None)
@@ -73,7 +76,7 @@ class ArpSysctls:
         return (_request(index, _REQUIRED),)
 
     def yield_back(self, group: str, keep: Collection[int] = ()) -> None:
-        """Release the group's claims, except those on the interfaces in ``keep``.
+        """Record that the group no longer uses any interface, except the indices in ``keep``.
 
         The group must have no macvlan on the released interfaces. Call ``put_back`` afterwards.
         """
@@ -87,9 +90,10 @@ class ArpSysctls:
         An interface is skipped if a remaining macvlan on it records the same original values,
         because the owner of that macvlan will restore them.
 
-        An alias with other values is from a sidecar that started just after our last macvlan was
-        removed, and mistook our settings for the host's. That sidecar notices our request, corrects
-        its record, and reapplies the settings that it needs.
+        An interface is not skipped if the alias records other values. Such an alias comes from a
+        sidecar that started just after our last macvlan was removed, and mistook our settings for
+        the host's. That sidecar notices our request, corrects its record, and reapplies the
+        settings that it needs.
         """
         idle = {
             index: before for index, before in self._original.items() if not self._users.get(index)

@@ -1,7 +1,7 @@
 """Lists the server sockets of this host that are bound to an interface (SO_BINDTODEVICE).
 
-Such a server misses requests that arrive on the macvlan of a virtual MAC. /proc/net does not show
-the binding, so we use sock_diag(7).
+Such a server misses the traffic for a virtual IP if that IP is on a macvlan device, as it is when a
+CARP group uses a virtual MAC. /proc/net does not show the binding, so we use sock_diag(7).
 """
 
 __all__ = ["BoundSocket", "bound_sockets"]
@@ -20,9 +20,11 @@ from carp_common.kernel.netlink import DUMP, request
 _NETLINK_SOCK_DIAG = 4
 _BY_FAMILY = 20
 _REQUEST = struct.Struct("=BB2xI48x")
-_ANSWER = struct.Struct("=4x2s2x16s16xI")
+_REPLY = struct.Struct("=4x2s2x16s16xI")
 _SERVER_STATES = {"TCP": (socket.IPPROTO_TCP, 1 << 10), "UDP": (socket.IPPROTO_UDP, 1 << 7)}
-"""By protocol name, its number and the bit of the state in which servers wait (LISTEN or CLOSE).
+"""Maps each protocol name to its number and to a bit mask of socket states.
+
+The mask selects the state in which servers wait: ``LISTEN`` for TCP, and ``CLOSE`` for UDP.
 
 With this filter the kernel skips established connections, of which a host may have a million.
 """
@@ -30,7 +32,7 @@ _ADDRESS_SIZES = {socket.AF_INET: 4, socket.AF_INET6: 16}
 
 
 class BoundSocket(NamedTuple):
-    """A socket that receives only from one interface. ``interface`` is the index of that one."""
+    """A socket that receives only from one interface. ``interface`` is that interface's index."""
 
     interface: int
     protocol: str
@@ -53,7 +55,7 @@ def bound_sockets() -> list[BoundSocket]:
 def _dump(kernel: Netfilter, protocol: str, family: socket.AddressFamily) -> Iterator[BoundSocket]:
     body = _REQUEST.pack(family, *_SERVER_STATES[protocol])
     for reply in kernel.dump(request(_BY_FAMILY, DUMP, body), skip=0):
-        port, padded_address, index = _ANSWER.unpack_from(reply)
+        port, padded_address, index = _REPLY.unpack_from(reply)
         if index:
             address = ip_address(padded_address[: _ADDRESS_SIZES[family]])
             yield BoundSocket(index, protocol, address, int.from_bytes(port))

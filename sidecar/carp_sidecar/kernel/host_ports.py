@@ -1,8 +1,8 @@
 """Reads from the firewall which hostPorts of pods are open at every address of this host.
 
-A virtual IP is a local address on its master, so these ports are open there too. The CNI plugin
-portmap writes the rules with one of three backends: iptables over nftables, iptables-legacy, or
-native nftables. Both kinds of iptables store the ports in the same structure.
+A virtual IP is a local address on the host that currently serves it, so these ports are open there
+too. The CNI plugin portmap writes the rules with one of three backends: iptables over nftables,
+iptables-legacy, or native nftables. Both kinds of iptables store the ports in the same structure.
 
 A rule that excludes a destination is ignored, because an administrator has added that condition to
 keep the hostPorts away from the virtual IPs.
@@ -30,9 +30,12 @@ _MULTIPORT = struct.Struct("=xB15H")
 
 # linux/netfilter/x_tables.h, linux/netfilter_ipv4/ip_tables.h, linux/netfilter_ipv6/ip6_tables.h
 _EXTENSION = struct.Struct("=H29sx")
-"""The header of a match or a target: its size and its name. Its data follow."""
-_RULES = {nft.IPV4: struct.Struct("=80xHxB4xHH20x"), nft.IPV6: struct.Struct("=128xH2xB7xHH24x")}
-"""The header of a rule, which its matches follow.
+"""The header of a match or a target: its size and its name. The data comes after it."""
+_RULE_HEADERS = {
+    nft.IPV4: struct.Struct("=80xHxB4xHH20x"),
+    nft.IPV6: struct.Struct("=128xH2xB7xHH24x"),
+}
+"""The header of a rule, by address family. The rule's matches come after it.
 
 We read the protocol, the negation flags, and the offsets of the target and of the next rule.
 """
@@ -41,12 +44,12 @@ _LARGEST_TABLE_BYTES = 16 << 20
 
 
 class HostPort(NamedTuple):
-    """A port that portmap forwards to a pod. ``protocol`` is "TCP", "UDP" or "SCTP"."""
+    """A port that portmap forwards to a pod. ``protocol`` is ``TCP``, ``UDP`` or ``SCTP``."""
 
     protocol: str
     port: int
     is_legacy: bool
-    """Whether its rule is in iptables-legacy, where ``nft_portmap`` cannot exempt addresses."""
+    """Whether its rule is in iptables-legacy, where we cannot close it for virtual IPs."""
 
 
 def read_host_ports() -> list[HostPort]:
@@ -66,7 +69,7 @@ def _ports_of_nft_rule(rule: bytes) -> list[HostPort]:
     """Return the hostPorts in one of portmap's nftables rules.
 
     Such a rule compares only addresses, a protocol and a port. So the length of a compared value
-    shows which of them it is.
+    shows whether it is an address, the protocol or the port.
     """
     protocol = 0
     ports: list[int] = []
@@ -96,13 +99,13 @@ def _ports_of_legacy_table(family: int, table: bytes) -> Iterator[HostPort]:
     """Yield the hostPorts in portmap's chain of a binary iptables table.
 
     The table is one flat list of rules. Each user-defined chain begins with a pseudo-rule whose
-    target is ERROR, and whose target data are the name of the chain.
+    target is ``ERROR``, and whose target data are the name of the chain.
     """
     portmap_chain = IPTABLES_CHAIN[1].encode()
     # This check saves decoding the thousands of rules of kube-proxy.
     if portmap_chain not in table:
         return
-    header = _RULES[family]
+    header = _RULE_HEADERS[family]
     chain = b""
     start = 0
     while start < len(table):

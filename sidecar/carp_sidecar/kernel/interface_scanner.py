@@ -1,8 +1,10 @@
 """Scans in the background for the sockets and firewall rules that are tied to an interface.
 
-They would miss the traffic of a virtual MAC, which arrives on a macvlan instead. A scan can take a
-second on a Kubernetes node. So it has its own thread, because a takeover needs both the event loop
-and the netlink thread.
+If a CARP group uses a virtual MAC, its traffic arrives on a macvlan instead of the interface, so
+these sockets and rules miss it.
+
+A scan can take a second on a Kubernetes node. It runs in its own thread, so that it blocks neither
+the event loop nor the netlink thread, both of which a failover needs.
 """
 
 __all__ = ["InterfaceScanner"]
@@ -21,10 +23,10 @@ from carp_sidecar.kernel.rule_sets import Nftables, RuleSet, legacy_iptables, po
 _log = logging.getLogger(__name__)
 
 _SCAN_INTERVAL_S = 3.0
-_REST_PER_WORK = 500
-"""After a scan, a source pauses for 500 times the processor time that the scan took.
+_PAUSE_FACTOR = 500
+"""The pause after a scan, as a multiple of the processor time that the scan took.
 
-So it uses at most 0.2 % of a core.
+Each ``_Source`` therefore uses at most 0.2 % of a core.
 """
 
 _T = TypeVar("_T")
@@ -48,7 +50,7 @@ class _Source(Generic[_T]):
             self.result = self._read()
         except (OSError, *DECODE_ERRORS) as error:
             _log.debug("%s failed, so its last result stays: %r", self._read.__qualname__, error)
-        self._due = time.monotonic() + (time.thread_time() - began) * _REST_PER_WORK
+        self._due = time.monotonic() + (time.thread_time() - began) * _PAUSE_FACTOR
 
 
 class InterfaceScanner:

@@ -21,8 +21,8 @@ _IFA_F_TENTATIVE = 0x40
 _IFA_F_PERMANENT = 0x80
 _IFA_F_NOPREFIXROUTE = 0x200
 
-_LEASED = _IFA_F_DEPRECATED | _IFA_F_NOPREFIXROUTE
-"""The flags that the sidecar's virtual IPs have (see ``Address.ours``)."""
+_VIRTUAL_IP_FLAGS = _IFA_F_DEPRECATED | _IFA_F_NOPREFIXROUTE
+"""The flags of the virtual IPs that this daemon adds (see ``Address.ours``)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,7 +44,7 @@ class Link:
     port_of: int | None = None
     """The index of the bridge, bond or team that receives all packets of this device."""
     is_switch_port: bool = False
-    """Whether it is a port of Open vSwitch. The kernel does not say of which bridge."""
+    """Whether it is a port of Open vSwitch. The kernel does not report its bridge."""
     vrf: int | None = None
     """The index of the VRF to which the device belongs, or None if it uses the host's routes."""
     mtu: int = 1500
@@ -78,7 +78,7 @@ class Address:
     """4 or 6."""
     flags: int = 0
     protocol: int = 0
-    """IFA_PROTO, which is 112 for our addresses. It is always 0 before Linux 5.18."""
+    """``IFA_PROTO``: who added the address. It is 112 for ours, and always 0 before Linux 5.18."""
     has_peer: bool = False
     """Whether it is a point-to-point address, whose prefix describes the other end."""
 
@@ -91,13 +91,17 @@ class Address:
         """
         if self.protocol:
             return self.protocol == PROTOCOL_CARP
-        return self.flags & (_LEASED | _IFA_F_PERMANENT) == _LEASED and self.is_single
+        return (
+            self.flags & (_VIRTUAL_IP_FLAGS | _IFA_F_PERMANENT) == _VIRTUAL_IP_FLAGS
+            and self.is_single
+        )
 
     @property
     def is_single(self) -> bool:
         """Whether it is a /32 or /128 address.
 
-        Every virtual IP is one, even if another program added it before the sidecar did.
+        Every virtual IP has this prefix length, even if another program added it before the daemon
+        did, so that ``ours`` is false.
         """
         return self.prefix == (32 if self.family == 4 else 128)
 
@@ -132,7 +136,7 @@ class ChangeKind(Enum):
     """A field other than ``running`` has changed, such as the name, the MAC or the alias."""
     LINK_GONE = "link-gone"
     SETTINGS_CHANGED = "settings-changed"
-    """A sysctl of the device has changed. Of ours, the kernel reports only rp_filter."""
+    """A sysctl of the device has changed. Of those we set, only ``rp_filter`` is reported."""
     ADDRESS_ADDED = "address-added"
     ADDRESS_REMOVED = "address-removed"
 
@@ -165,7 +169,7 @@ class Links:
     _addresses: dict[int, dict[tuple[str, int], Address]] = field(default_factory=dict)
     _host_addresses: dict[int, dict[tuple[str, int], Address]] = field(default_factory=dict)
     _cards: dict[int, Link] = field(default_factory=dict)
-    """The NICs and the loopback interface."""
+    """The network cards (NICs) and the loopback interface."""
     _by_mac: dict[tuple[int | None, str], dict[int, Link]] = field(default_factory=dict)
     _subnets: dict[tuple[int, int], dict[int, set[Address]]] = field(default_factory=dict)
     """The host's own addresses, by family and subnet size, then by the subnet's first address."""
@@ -182,7 +186,10 @@ class Links:
         return self._by_name.get(name)
 
     def with_mac(self, mac: str, beside: Link) -> Iterable[Link]:
-        """Return the devices with this MAC among the NIC of ``beside`` and that NIC's macvlans."""
+        """Return the devices that have this MAC and share a NIC with the device ``beside``.
+
+        The candidates are the NIC itself and its macvlans.
+        """
         return self._by_mac.get((beside.below_macvlans, mac), {}).values()
 
     def addresses(self, index: int) -> Iterable[Address]:
@@ -282,7 +289,7 @@ class Links:
         else:
             self._host_addresses.setdefault(address.index, {})[key] = address
             self._index_subnet(address)
-        # The kernel also reports a new lifetime, which is no change for us.
+        # The kernel also reports a new lifetime, which we do not treat as a change.
         if previous is not None and previous.flags == address.flags:
             return None
         return Change(
@@ -322,7 +329,7 @@ class Links:
         new_keys = {(item.index, item.address, item.prefix) for item in addresses}
         old_addresses = [item for of_link in self._addresses.values() for item in of_link.values()]
         # Addresses are removed before their links, because ``drop_link`` would remove them without
-        # a change for each.
+        # returning a ``Change`` for each.
         changes = [
             self.drop_address(item)
             for item in old_addresses

@@ -1,9 +1,9 @@
 """Names, creates and removes the macvlan device that carries a CARP group's virtual MAC.
 
-Each macvlan is tagged with an interface alias (``DeviceAlias``). The alias says which sidecar (CARP
-daemon) created the device, for which group, and which ARP settings the lower interface had before.
-The kernel keeps the alias as long as the device, whatever happens to the process, and every sidecar
-of the host can read it.
+Each macvlan is tagged with an interface alias, the kernel's free-text description of a device (see
+``DeviceAlias``). The alias says which sidecar (CARP daemon) created the device, for which group,
+and which ARP settings the lower interface had before. The alias lasts as long as the device,
+whatever happens to the process, and every sidecar of the host can read it.
 
 The functions that take ``routes``, a pyroute2 socket, block. They run in the netlink thread.
 """
@@ -42,15 +42,18 @@ SYSCTLS = {Sysctl.ARP_IGNORE: 1, Sysctl.ARP_ANNOUNCE: 2, Sysctl.ARP_FILTER: 0, S
 """The settings of each macvlan. They make it answer ARP only for its own addresses.
 
 Replies to its clients leave through the lower interface, so a strict reverse path filter would drop
-the traffic. An rp_filter of 2 (loose) on the device overrules a 1 (strict) for "all".
+the traffic. An ``rp_filter`` of 2 (loose) on the device overrides a 1 (strict) in ``conf/all``.
 """
 
 _NAME_LIMIT = 15  # bytes
 _OWNER_LIMIT = 127
-"""In bytes. With a group name of at most 63, the alias stays below the kernel's limit of 255."""
-_PATTERN = re.compile(re.escape(_ALIAS_PREFIX) + r"(.*):(\d+),(\d+):([^:]*)")
+"""The maximum length of the owner in an alias, in bytes.
+
+With a group name of at most 63 bytes, the alias stays below the kernel's limit of 255.
+"""
+_ALIAS_PATTERN = re.compile(re.escape(_ALIAS_PREFIX) + r"(.*):(\d+),(\d+):([^:]*)")
 _QUEUE_LENGTH = 999
-"""Any value but the default of 1000 would do.
+"""The ``txqlen`` that we set together with the alias. Any value but the default of 1000 works.
 
 If a device is down, the kernel reports a new alias only together with a new queue length.
 """
@@ -72,8 +75,8 @@ class ArpSettings(NamedTuple):
 class DeviceAlias(NamedTuple):
     """The parsed alias of one of our macvlans.
 
-    ``owner`` identifies the sidecar. ``before`` has the ARP settings that the lower interface had
-    before any sidecar changed them.
+    ``owner`` identifies the sidecar. ``before`` contains the ARP settings that the lower interface
+    had before any sidecar changed them.
     """
 
     owner: str
@@ -90,7 +93,7 @@ class DeviceAlias(NamedTuple):
     @classmethod
     def read(cls, alias: str) -> Self | None:
         """Parse an alias. Return None if no sidecar wrote it."""
-        match = _PATTERN.fullmatch(alias)
+        match = _ALIAS_PATTERN.fullmatch(alias)
         return cls(match[1], match[4], ArpSettings(int(match[2]), int(match[3]))) if match else None
 
     def is_of(self, other: "DeviceAlias") -> bool:
@@ -101,8 +104,8 @@ class DeviceAlias(NamedTuple):
 def owner(state_dir: str) -> str:
     """Return the text that identifies a sidecar in aliases.
 
-    It is the state directory, which differs between the sidecars of a host, or a hash of a long
-    one.
+    It is the path of the state directory, which differs between the sidecars of a host. A path that
+    is too long is replaced by its hash.
     """
     fits = len(state_dir.encode()) <= _OWNER_LIMIT
     return state_dir if fits else hashlib.sha256(state_dir.encode()).hexdigest()[:16]
@@ -125,8 +128,8 @@ def device_name(vhid: int, parent: int) -> str:
 def interface_of(device: Link) -> int | None:
     """Return the index of the interface on which a device was created.
 
-    For our macvlans, we take it from the name. If that interface is itself a macvlan, the kernel
-    reports the device below it as the parent.
+    For our macvlans, we take the index from the device's name. The kernel's ``parent`` would be
+    wrong if that interface is itself a macvlan, because the kernel then reports the NIC below both.
     """
     suffix = device.name.rpartition("-")[2]
     return int(suffix) if is_ours(device) and suffix.isdigit() else device.parent
@@ -136,7 +139,7 @@ def make(routes: IPRoute, parent: Link, name: str, mac: str, alias: str) -> None
     """Create the macvlan, set its alias, and leave it down.
 
     We use bridge mode. In private mode, a macvlan that is up would swallow every broadcast of
-    another host with the same MAC, including its adverts.
+    another host with the same MAC, including that host's CARP advertisements.
 
     Raises NetlinkError, with EEXIST if another program has a device of this name.
     """
@@ -171,7 +174,9 @@ def _find(routes: IPRoute, name: str) -> Link | None:
 
 
 def make_decoy(index: int, parent: Link, alias: str, routes: IPRoute) -> None:
-    """Create the decoy interface that ``carp_sidecar.host.calico`` describes.
+    """Create the decoy, which keeps Calico from mistaking a virtual IP for the node's address.
+
+    ``carp_sidecar.host.calico`` explains how that works.
 
     The decoy is a macvlan in "source" mode, so it receives nothing even if another program sets it
     up. It has VHID 0, which no group can have. The name of a macvlan ends with the index of the
@@ -199,8 +204,8 @@ def remove_if_alias_matches(index: int, alias: str, routes: IPRoute) -> None:
 def set_down(index: int, routes: IPRoute, *, unless: Callable[[], bool] = lambda: False) -> None:
     """Set the device down, which takes the kernel 15 ms.
 
-    The call may wait in a queue first. So ``unless`` is asked at the last moment whether the device
-    is needed again.
+    The call may wait in a queue first. So ``unless`` is called at the last moment, and the device
+    stays up if it returns True.
     """
     if not unless():
         routes.link("set", index=index, state="down")

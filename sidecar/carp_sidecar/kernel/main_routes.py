@@ -15,7 +15,10 @@ from carp_common.kernel.netlink import DUMP, attribute, request, split
 from carp_sidecar.kernel.reports import destination_of, kind_of
 
 _MAX_TABLE_BYTES = 1 << 14
-"""This is 128 routes. We assume that a host with more routes has the one that we look for."""
+"""How much of ``/proc/net/route`` we read. It is enough for 128 routes.
+
+We assume that a host with more routes has the route that we look for.
+"""
 _FIRST_ROUTES_BYTES = 1 << 10
 # The columns of /proc/net/route.
 _NAME = 0
@@ -84,7 +87,9 @@ def _rows(table: bytes) -> Iterator[list[bytes]]:
 
 
 def destinations_over(index: int, version: int) -> Iterator[IPv4Network | IPv6Network]:
-    """Yield the destinations of the routes via an interface, from all tables except our own routes.
+    """Yield the destinations of the routes via an interface, from all routing tables.
+
+    Routes that kubecarp added are omitted.
 
     The kernel filters by interface here, whereas pyroute2 would decode every route of the host.
     Blocks, and raises OSError.

@@ -7,10 +7,10 @@ A netlink call can block for a long time, for example while another program hold
 lock. So one background thread makes all calls, and the event loop only exchanges queues with it.
 The thread works in this order of priority:
 
-- Urgent batches (``submit``). These requests add and remove addresses, and have to leave within a
+- Urgent batches (``submit``). These requests add and remove addresses, and have to be sent within a
   millisecond. They are encoded in advance by ``carp_sidecar.kernel.requests``.
 - Notifications of the kernel about links and addresses. The thread only forwards the bytes, and the
-  event loop applies them to the snapshot.
+  event loop applies them to the snapshot, which is our in-memory copy of the links and addresses.
 - Tasks (``run``). These are slower calls of pyroute2, such as creating a macvlan.
 
 Notifications and results both reach the event loop through this thread, in a defined order. The
@@ -59,23 +59,26 @@ log = logging.getLogger(__name__)
 
 _START_TIMEOUT_S = 10.0
 _JOIN_TIMEOUT_S = 3.0  # This is longer than one reply may take.
-_ANSWER_TIMEOUT_S = 2  # SO_RCVTIMEO gets this as whole seconds.
+_REPLY_TIMEOUT_S = 2  # SO_RCVTIMEO gets this as whole seconds.
 _RETRY_PAUSE_S = 0.1
 """The pause before a failed dump of the links and addresses is repeated."""
 _QUEUE_LIMIT = 8192
 """How many batches may wait for a kernel that does not answer: 16 for each of 512 groups."""
 _BACKLOG_THRESHOLD = 256
-"""With more unanswered requests than this, ``is_behind`` is true.
+"""The number of unanswered requests above which ``is_behind`` is true.
 
 The kernel processes this many in a fraction of the time that a takeover may wait, even on a device
 with thousands of addresses.
 """
 _SEND_LIMIT = 2048
-"""The most requests in one send. If all fail, their errors of 768 bytes fit into the buffer."""
+"""The maximum number of requests in one send.
+
+Even if all of them fail, their error messages of 768 bytes each fit into the receive buffer.
+"""
 _SEND_BUFFER = 1 << 20  # bytes
 _RECEIVE_BUFFER = 4 << 20  # bytes
 _READ_SIZE = 48 << 10
-"""In bytes. The kernel sends at most 32 KiB at once.
+"""The size of one read, in bytes. The kernel sends at most 32 KiB at once.
 
 From 64 KiB on, the malloc in our container image would map new pages for each read.
 """
@@ -92,7 +95,7 @@ _SOL_NETLINK = 270
 _NETLINK_CAP_ACK = 10
 _SKIP_STATISTICS = 8  # RTEXT_FILTER_SKIP_STATS
 _RTMGRP_IPV4_NETCONF = 1 << 23  # the bit for RTNLGRP_IPV4_NETCONF
-_GROUPS = (
+_MULTICAST_GROUPS = (
     rtnl.RTMGRP_LINK | rtnl.RTMGRP_IPV4_IFADDR | rtnl.RTMGRP_IPV6_IFADDR | _RTMGRP_IPV4_NETCONF
 )
 
@@ -130,19 +133,23 @@ class Netlink:
         self.unreadable = 0
         """How many messages of the kernel were skipped because they could not be decoded."""
         self._loop = loop
-        self._steps = IdleQueue(loop)
-        """A separate queue, so that a takeover's result need not wait behind unrelated work."""
+        self._idle_queue = IdleQueue(loop)
+        """Schedules ``_run_callbacks`` in the event loop.
+
+        This queue is not shared, so that a takeover's result need not wait behind unrelated work.
+        """
         self._urgent: deque[_Batch] = deque()
         self._unanswered = 0
         """The number of requests whose callback has not run yet."""
         self._tasks: deque[tuple[Task, Callable[[int], None] | None]] = deque()
         self._after_notifications: deque[Callable[[], None]] = deque()
         """Callbacks to run when the snapshot has caught up with the kernel."""
-        self._answers: deque[Callable[[], None]] = deque()
+        self._results: deque[Callable[[], None]] = deque()
         self._notifications: deque[Callable[[], None]] = deque()
-        """This queue and ``_answers`` carry callbacks from the thread to the loop.
+        """This queue and ``_results`` carry callbacks from the thread to the loop.
 
-        The loop runs all answers first, because later notifications may contradict them.
+        The loop runs all results of requests first, because later notifications may contradict
+        them.
         """
         self._waking = self._started = self._stopping = False
         self._wakeup: socket.socket | None = None
@@ -239,7 +246,7 @@ class Netlink:
             self._wakeup = None
 
     def _wake(self) -> None:
-        """Wake the thread once per iteration of the loop, so that its requests leave together."""
+        """Wake the thread once per iteration of the loop, so that requests are sent together."""
         if not self._waking:
             self._waking = True
             self._loop.call_soon(self._wake_now)
@@ -254,22 +261,22 @@ class Netlink:
     # ---- callbacks that run in the event loop ----
 
     def _run_callbacks(self) -> None:
-        """Run answers for one time slice, or one notification, and then yield to the loop.
+        """Process results for one time slice, or else one notification, and then yield.
 
         Otherwise a timer of an election might have to wait for hundreds of callbacks.
         """
-        if not (queue := self._answers or self._notifications):
+        if not (queue := self._results or self._notifications):
             return
         ends_at = self._loop.time() + URGENT_SLICE_S
         try:
             queue[0]()
-            while queue is self._answers and len(queue) > 1 and self._loop.time() < ends_at:
+            while queue is self._results and len(queue) > 1 and self._loop.time() < ends_at:
                 queue.popleft()
                 queue[0]()
         finally:
             queue.popleft()
-            if self._answers or self._notifications:
-                self._steps.call(self._run_callbacks)
+            if self._results or self._notifications:
+                self._idle_queue.call(self._run_callbacks)
             if len(self._notifications) == _MAX_NOTIFICATIONS // 2:
                 self._wake_now()  # The thread may read notifications again.
 
@@ -341,8 +348,9 @@ class Netlink:
         with IPRoute() as routes, self._monitor, contextlib.closing(_Channel()) as channel:
             self._read_all(channel)
             while True:
-                # We never get far ahead of the loop. Otherwise this thread would take the GIL
-                # whenever the loop releases it to send an advert.
+                # We stop reading while the loop has too many notifications to process. Otherwise
+                # this thread would take the GIL whenever the loop releases it to send a CARP
+                # advertisement.
                 may_read = len(self._notifications) < _MAX_NOTIFICATIONS
                 if self._urgent:
                     self._send(channel)
@@ -367,7 +375,7 @@ class Netlink:
         in_time = [batch for batch in batches if batch.expires is None or now <= batch.expires]
         late = [batch for batch in batches if batch.expires is not None and now > batch.expires]
 
-        # All requests leave together, and their errnos come back in the same order. Each batch
+        # All requests are sent together, and their errnos come back in the same order. Each batch
         # takes as many errnos as it has requests.
         all_requests = [request for batch in in_time for request in batch.requests]
         errnos = iter(channel.exchange(all_requests))
@@ -376,7 +384,7 @@ class Netlink:
         callbacks = [
             partial(self._complete_batch, done, result) for done, result in answers if done
         ]
-        self._hand_to_loop(self._answers, *callbacks)
+        self._hand_to_loop(self._results, *callbacks)
 
     def _run_next_task(self, routes: IPRoute) -> None:
         task, done = self._tasks.popleft()
@@ -462,7 +470,7 @@ class Netlink:
         """Queue callbacks for the event loop, and wake it if necessary."""
         queue.extend(items)
         # If both queues were empty before, the loop is not working on them and has to be told.
-        if 0 < len(self._answers) + len(self._notifications) <= len(items):
+        if 0 < len(self._results) + len(self._notifications) <= len(items):
             with contextlib.suppress(RuntimeError):  # The loop is closed.
                 self._loop.call_soon_threadsafe(self._run_callbacks)
 
@@ -493,7 +501,7 @@ def _dump(request: Any, kind: int) -> _Dump:
     with socket.socket(
         socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.NETLINK_ROUTE
     ) as kernel:
-        kernel.settimeout(_ANSWER_TIMEOUT_S)
+        kernel.settimeout(_REPLY_TIMEOUT_S)
         kernel.send(request.data)
         while True:
             datagrams.append(kernel.recv(_READ_SIZE))
@@ -522,7 +530,7 @@ class _Channel:
         enlarge_buffers(channel, receive=_RECEIVE_BUFFER, send=_SEND_BUFFER)
         # We use the kernel's timeout, because Python's would add a poll to each read.
         channel.setsockopt(
-            socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("@ll", _ANSWER_TIMEOUT_S, 0)
+            socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("@ll", _REPLY_TIMEOUT_S, 0)
         )
         channel.bind((0, 0))
         return channel
@@ -560,19 +568,24 @@ class _Channel:
             default_errno = (
                 errno.ETIMEDOUT if error.errno == errno.EAGAIN else error.errno or errno.EIO
             )
-            # Otherwise a late acknowledgement would be taken for that of a later request.
+            # We close the socket, because otherwise a late acknowledgement would be attributed to a
+            # later request.
             self.close()
         return [errnos.get(position, default_errno) for position in range(len(batch))]
 
 
 def _open_monitor() -> socket.socket:
-    """Open the socket for notifications. A filter drops those about renewals of our addresses."""
+    """Open the socket for notifications.
+
+    Our virtual IPs have a limited lifetime that we keep renewing. A filter drops the notifications
+    about these renewals.
+    """
     kind = socket.SOCK_RAW | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK
     monitor = socket.socket(socket.AF_NETLINK, kind, socket.NETLINK_ROUTE)
     try:
         enlarge_buffers(monitor, receive=_RECEIVE_BUFFER)
         attach(monitor, kernel_change_filter(requests.LIFETIME_S, requests.FENCED_LIFETIME_S))
-        monitor.bind((0, _GROUPS))
+        monitor.bind((0, _MULTICAST_GROUPS))
     except OSError:
         monitor.close()
         raise

@@ -7,14 +7,15 @@ Theory of operation
 ===================
 
 The kernel of a master whose daemon hangs would go on answering for the virtual IPs. So each group
-has a *lease*, which is an element of the set ``lease`` that expires after 2.5 advertisement
-intervals. Without its lease, no packet to or from the group's addresses passes.
+(a set of virtual IPs that fail over together) has a *lease*, which is an element of the set
+``lease`` that expires after 2.5 advertisement intervals. Without its lease, no packet to or from
+the group's addresses passes.
 
 A packet renews the lease, because an nftables transaction would have to wait until other programs
-have finished theirs. After each advert, the daemon sends a packet to its own loopback interface.
-The payload is the length of the lease in milliseconds, and the firewall mark is the number of the
-group. A rule sees the packet and updates the element. Only a process with NET_RAW and NET_ADMIN can
-send such a packet.
+have finished theirs. After each CARP advertisement, the daemon sends a packet to its own loopback
+interface. The payload is the length of the lease in milliseconds, and the firewall mark is the
+number of the group. A rule sees the packet and updates the element. Only a process with NET_RAW and
+NET_ADMIN can send such a packet.
 
 A set belongs to one family, so there are two tables of the same name, and each renewal passes both:
 
@@ -27,12 +28,13 @@ A set belongs to one family, so there are two tables of the same name, and each 
   not, and switches would learn from them that the MAC is on this host.
 
 The table ``inet`` also closes ports. For a group with closed host ports, it rejects the packets
-that would reach the programs of this host, and ``nft_portmap`` keeps them from the hostPorts of
-pods. Packets for closed NodePorts are dropped before kube-proxy translates them.
+that would reach the programs of this host, and ``nft_portmap`` keeps those packets from reaching
+the hostPorts of pods. Packets for closed NodePorts are dropped before kube-proxy translates them.
 
 A backup has a lease that never ends, so that it can route packets to the addresses as if there were
-no fence. During a handover, the old master still answers IP packets, but neither ARP nor neighbor
-discovery. Those answers would mislead clients and switches that already know the successor.
+no fence. During a handover (a planned change of master), the old master still answers IP packets,
+but neither ARP nor neighbor discovery. Those answers would mislead clients and switches that
+already know the successor.
 
 The comment above each rule is the line that ``nft list`` prints for it, for IPv4 and without the
 values of counters.
@@ -59,9 +61,12 @@ OPEN = 0
 HANDOVER = 1
 """IP packets still pass for a short time, but ARP and neighbor discovery do not."""
 _HANDOVER_MS = round(1250 * HANDOVER_LIMIT_S)
-"""This is longer than an old master waits for its successor."""
+"""The length of the lease during a handover. It exceeds an old master's wait for its successor."""
 _ENDLESS_MS = 10 * 365 * 86_400_000
-"""Ten years. An element that is created without a timeout could not be given one later."""
+"""The timeout of a lease that never ends: ten years.
+
+An element that is created without a timeout could not be given one later.
+"""
 _MAX_LEASES = 0xFFFF
 
 _RENEWAL = struct.Struct("!BBHHHBBH4s4sI")
@@ -71,11 +76,11 @@ _RENEWAL = struct.Struct("!BBHHHBBH4s4sI")
 _ARP_FAMILY = 3
 _INGRESS = {nft.NETDEV: 0, nft.INET: 5}  # NF_NETDEV_INGRESS, NF_INET_INGRESS
 _INGRESS_PRIORITY = {nft.NETDEV: -500, nft.INET: -499}
-"""A renewal has to pass the table ``netdev`` before the table ``inet`` drops it."""
+"""The hook priorities, which let a renewal pass the table ``netdev`` before ``inet`` drops it."""
 _RAW = -300
 _AFTER_MANGLE = -140
 _AFTER_IPVS = 150
-"""IPVS takes its packets at priorities up to 100."""
+"""A hook priority after those of IPVS, which takes its packets at priorities up to 100."""
 _NEWTABLE = 0
 _NEWSET = 9
 _GETELEMENT = 13
@@ -156,7 +161,10 @@ _IPV6 = _IpVersion(
 
 
 class FencedGroup(NamedTuple):
-    """What the rules need to know about a group. They are written long before it is master."""
+    """What the rules need to know about a group.
+
+    The rules are written long before this host becomes the group's master.
+    """
 
     number: int
     """An ID that is unique on this host: 256 times the index of the interface, plus the VHID."""
@@ -165,7 +173,10 @@ class FencedGroup(NamedTuple):
     addresses: tuple[bytes, ...]
     """The packed virtual IPs of both families."""
     lease_ms: int
-    """The length of its lease. With 0, the lease never ends, and only handovers use the rules."""
+    """The length of its lease.
+
+    With 0, the lease never ends, and the rules act only during a handover.
+    """
     closed: bool = False
     """Whether the programs of this host must be unreachable at the addresses."""
     reply_mark: int = 0
@@ -215,18 +226,19 @@ class Tables:
         self._inet = nft.Table(nft.INET, self.name)
         self._tables = self._netdev, self._inet
         self._encoded: dict[FencedGroup, dict[nft.Table, _EncodedGroup]] = {}
-        """A cache, without which one new address would make us encode thousands again."""
+        """The encoded rules of each group, cached so that a change re-encodes only that group."""
         self._removals = [*self._netdev.remove(), *self._inet.remove()]
         self.remove = nft.transaction(self._removals)
         """The transaction that removes both tables, whether they exist or not."""
         arp = nft.Table(_ARP_FAMILY, self.name)
         self.find_old = arp.find()
-        """A request that fails unless an early release has left its tables ``arp`` and ``inet``.
+        """A request that succeeds only if the obsolete tables of an early release exist.
 
-        It never waits for a transaction.
+        That release used the families ``arp`` and ``inet``. The request never waits for a
+        transaction.
         """
         self.remove_old = nft.transaction([*arp.remove(), *self._inet.remove()])
-        """The transaction that removes those tables.
+        """The transaction that removes the obsolete tables.
 
         It is separate, because a kernel without the family ``arp`` refuses the whole transaction.
         """
@@ -234,8 +246,8 @@ class Tables:
     def build(self, groups: Sequence[FencedGroup], masters: Iterable[int]) -> bytes:
         """Return the transaction that replaces both tables.
 
-        ``masters`` has the numbers of the groups whose addresses this host holds. Their leases
-        begin to run at once, and those of all other groups never end.
+        ``masters`` contains the numbers of the groups whose addresses this host holds. Their leases
+        begin to run at once, and the leases of all other groups never end.
         """
         self._encoded = {group: self._encoded.get(group) or self._encode(group) for group in groups}
         masters = set(masters)
@@ -250,11 +262,11 @@ class Tables:
         return nft.transaction([*self._removals, *additions])
 
     def park(self, group: FencedGroup, interface: str) -> bytes:
-        """Return the transaction that parks a group, leaving it in service without a daemon.
+        """Return the transaction that parks a group: it stays in service without a daemon.
 
         The rules let the kernel begin a handover by itself when another host announces an address
         of the group. A host without a daemon sends no announcements, so a switch that reflects the
-        host's own frames cannot trigger them.
+        host's own frames cannot trigger these rules.
         """
         chain = f"parked-{group.number}"
         # update @handover { meta mark & NUMBER | NUMBER timeout 1m }
@@ -279,7 +291,7 @@ class Tables:
     def find(self, numbers: Iterable[int]) -> list[bytes]:
         """Return requests that fail if a table is gone, or lacks the lease of one of these groups.
 
-        They never wait for a transaction.
+        The requests never wait for another program's transaction.
         """
         keys = [_mark(number) for number in numbers]
         return [_find_elements(table, "lease", keys) for table in self._tables]

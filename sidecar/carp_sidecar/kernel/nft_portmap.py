@@ -1,16 +1,20 @@
 """Keeps the hostPorts of pods away from the virtual IPs of groups that close their host ports.
 
-The CNI plugin portmap translates a hostPort at every local address, and a virtual IP is local on
-its master. The nat chains of portmap have the same priority as those of kube-proxy. So the program
-that started last sees a packet first, and the first translation is final. A chain of our own could
-only skip both programs or neither. Nor can the address stop being local, because NodePorts and our
-own steering of Service traffic (the detour) depend on that too.
+A group is a set of virtual IPs that fail over together. If it "closes its host ports", the programs
+of the host and the hostPorts of pods must be unreachable at those IPs.
 
-So we insert rules at the top of portmap's chains, which return for our addresses. kube-proxy then
+The CNI plugin portmap translates a hostPort at every local address, and a virtual IP is local on
+the host that serves it. The nat chains of portmap have the same priority as those of kube-proxy. So
+the program that started last sees a packet first, and the first translation is final. A chain of
+our own could only exempt an address from both portmap and kube-proxy, or from neither. Nor can the
+address stop being local, because NodePorts and our own steering of Service traffic (the package
+``carp_detour``) need a local address too.
+
+So we insert ``return`` rules for our addresses at the top of portmap's chains. kube-proxy then
 translates the ports of its Services, and the rules in ``carp_sidecar.kernel.nft`` reject the rest.
-portmap appends its rules and deletes only its own, so ours stay first. They contain only an address
-and a comment, because iptables refuses a whole table if it cannot parse one rule in it. We create
-no table and no chain.
+portmap appends its rules and deletes only its own, so ours stay first. Our rules contain only an
+address and a comment, because iptables refuses a whole table if it cannot parse one rule in it. We
+create no table and no chain.
 """
 
 __all__ = ["IPTABLES_CHAIN", "NFTABLES_CHAIN", "Chain", "Exemptions"]
@@ -79,7 +83,7 @@ _CHAINS = [
 class Exemptions:
     """The rules that one daemon keeps in portmap's chains. Their comments contain ``name``.
 
-    Its method blocks, and only one thread may call it.
+    ``keep`` blocks, and only one thread may call it.
     """
 
     def __init__(self, name: str) -> None:

@@ -1,7 +1,8 @@
 """Decodes the kernel's rtnetlink messages about links, addresses and routes. It does no I/O.
 
-A takeover causes one notification for each address, and a host may have thousands. pyroute2 decodes
-every attribute of a message, which takes ten times as long as reading the few that we need.
+We decode them by hand for speed. A failover causes one notification for each virtual IP, and a host
+may have thousands. pyroute2 decodes every attribute of a message, which takes ten times as long as
+reading the few that we need.
 """
 
 __all__ = [
@@ -75,7 +76,7 @@ _RUNNING = _IFF_UP | _IFF_RUNNING | _IFF_LOWER_UP
 
 
 def kind_of(message: bytes) -> int:
-    """Return the type of a message, such as NEWLINK, after checking its length."""
+    """Return the type of a message, such as ``NEWLINK``, after checking its length."""
     size, kind, *_ = netlink.HEADER.unpack_from(message)
     if size != len(message):
         raise ValueError(f"it has {len(message)} of {size} bytes")
@@ -99,8 +100,8 @@ def link_of(message: bytes) -> Link | None:
         index=index,
         name=_text(fields[_IFLA_IFNAME]),
         mac=fields.get(_IFLA_ADDRESS, b"").hex(":"),
-        # Every complete message has the MTU. So a partial one raises here, and never replaces
-        # what we know about the link.
+        # Every complete message has the MTU. So a partial message raises KeyError here, and never
+        # replaces what we know about the link.
         mtu=_NUMBER.unpack(fields[_IFLA_MTU])[0],
         kind=_text(link_info.get(_IFLA_INFO_KIND, b"")),
         alias=_text(fields.get(_IFLA_IFALIAS, b"")),
@@ -149,7 +150,7 @@ def destination_of(message: bytes) -> IPv4Network | IPv6Network | None:
 def settings_index_of(message: bytes) -> int:
     """Return the index of the interface in a netconf message, which reports changed sysctls.
 
-    Negative numbers stand for "all" and "default".
+    Negative numbers stand for ``conf/all`` and ``conf/default``.
     """
     return int(_NUMBER.unpack(_attributes(message, _NETCONF_SIZE)[_NETCONFA_IFINDEX])[0])
 

@@ -1,4 +1,4 @@
-"""Encodes the rtnetlink requests that have to leave within a millisecond. It does no I/O.
+"""Encodes the rtnetlink requests that have to be sent within a millisecond. It does no I/O.
 
 pyroute2 needs 0.3 ms to encode an address, which the kernel then adds in 5 us, and a host may
 become master of a thousand addresses. So we encode these few messages by hand, and callers do that
@@ -35,13 +35,17 @@ from carp_common.kernel.netlink import ACK, CREATE, HEADER, REPLACE, attribute, 
 LIFETIME_S = 2
 """The lifetime of a virtual IP, so that it expires if the daemon hangs and stops renewing it.
 
-The kernel counts whole seconds, and takes up to one more to act. With 1, an address could expire
-between two renewals.
+The kernel counts whole seconds, and takes up to one more to act. With a lifetime of 1 s, an address
+could expire between two renewals.
 """
 FENCED_LIFETIME_S = 240
-"""The lifetime if nftables rules (the "fence") silence a host whose daemon hangs.
+"""The lifetime of a virtual IP when fencing is enabled.
 
-It is long, because the kernel reports each renewal to every program that watches addresses.
+Fencing means that nftables rules block the address if the daemon hangs, so the address need not
+expire quickly.
+
+The lifetime is long, because the kernel reports each renewal to every program that watches
+addresses.
 """
 PROTOCOL_CARP = 112
 """The IFA_PROTO of our addresses, by which a restarted daemon recognises them.
@@ -80,7 +84,8 @@ _IFLA_INET_CONF = 1
 _NO_ROUTE = (errno.ESRCH, errno.ENOENT, errno.ENODEV, errno.EOPNOTSUPP, errno.EAFNOSUPPORT)
 """The errors which mean that a route or rule does not exist.
 
-The last two come from a kernel without policy routing or without IPv6, which never had it.
+The last two mean that the kernel lacks policy routing or IPv6, so the route or rule cannot have
+been added.
 """
 _GONE = {_DELADDR: (errno.EADDRNOTAVAIL, errno.ENODEV), _DELROUTE: _NO_ROUTE, _DELRULE: _NO_ROUTE}
 
@@ -129,7 +134,7 @@ def _add(address_body: bytes, flags: int, lifetime_s: int) -> bytes:
 
 
 def encode_address_del(index: int, address: IPv4Address | IPv6Address) -> bytes:
-    """Encode a request that removes an address of ``encode_address_add``."""
+    """Encode a request that removes an address added by ``encode_address_add``."""
     return _message(_DELADDR, 0, _address_body(index, address, address.max_prefixlen))
 
 
@@ -146,7 +151,7 @@ def encode_tentative_add(index: int, address: IPv6Interface, lifetime_s: int) ->
 
 
 def encode_tentative_del(index: int, address: IPv6Interface) -> bytes:
-    """Encode a request that removes an address of ``encode_tentative_add``."""
+    """Encode a request that removes an address added by ``encode_tentative_add``."""
     return _message(_DELADDR, 0, _address_body(index, address.ip, address.network.prefixlen))
 
 
@@ -158,7 +163,7 @@ def encode_link_up(index: int) -> bytes:
 def encode_link_down(index: int) -> bytes:
     """Encode a request that sets a device down, which takes the kernel 15 ms.
 
-    The guardian, the process that cleans up after a daemon that has died, sends it.
+    The request is sent by the guardian, the process that cleans up after a dead daemon.
     """
     return _message(_NEWLINK, 0, _LINK.pack(0, 0, index, 0, _IFF_UP))
 
@@ -184,7 +189,8 @@ def join_requests(requests: Sequence[bytes]) -> bytearray:
     """Join requests into one datagram, each with its position as its sequence number.
 
     The kernel processes them in order, and reports each one that fails. Only the last one asks for
-    an acknowledgement, because each would cost the kernel a buffer and us a system call.
+    an acknowledgement, because each acknowledgement would cost the kernel a buffer and us a system
+    call.
     """
     datagram = bytearray().join(requests)
     offset = 0

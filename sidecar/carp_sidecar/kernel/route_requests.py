@@ -1,5 +1,8 @@
 """Encodes the routes and policy rules that a group's master adds, before they are needed.
 
+A group is a set of virtual IPs that fail over together, and its master is the host that serves
+them.
+
 Our routes never replace or remove those of the host. A route of a group takes precedence over the
 host's route to the same network, and the host's route applies again when ours is removed. Ours have
 the protocol 112, so ``ip route show table all proto 112`` lists them.
@@ -33,9 +36,13 @@ from carp_sidecar.kernel.links import Link, Links
 from carp_sidecar.kernel.requests import PROTOCOL_CARP
 
 _SUBNET_METRIC = 1024
-"""Higher than the metric of a connected subnet, which wins if the host gets an address there."""
+"""The metric of our route to the subnet of a virtual IP.
+
+It is higher than the metric of a connected route, so the host's own route wins if the host gets an
+address in that subnet.
+"""
 _BEST_METRIC = 1
-"""The default for IPv6.
+"""The metric of an IPv6 route for which the user has set none.
 
 The kernel would treat 0 as 1024, and balance the packets among all routes with that metric.
 """
@@ -48,7 +55,7 @@ _ON_LINK = 4
 _UNIVERSE = 0
 _LINK = 253
 _ANY_SCOPE = 255
-_LAST_SHORT_TABLE = 255
+_MAX_ONE_BYTE_TABLE = 255
 
 _NO_GATEWAY = (
     "; no subnet of that interface has the gateway. "
@@ -76,7 +83,8 @@ class RoutePlan:
     def problem(self, errnos: Sequence[int]) -> str:
         """Return a message about the first route or rule that could not be added.
 
-        ``errnos`` has the result of each request in ``add``. The message is empty if all is well.
+        ``errnos`` contains the result of each request in ``add``. The message is empty if all is
+        well.
         """
         for name, code in zip(self.names, errnos, strict=True):
             if code:
@@ -98,15 +106,15 @@ def plan_routes(
 ) -> RoutePlan:
     """Return the plan for a group whose addresses are on ``device``.
 
-    ``device`` is the index of the interface ``parent`` or of a macvlan on it. ``own`` has the
-    subnets in which ``parent`` has an address of the host. The group adds no route to those.
+    ``device`` is the index of the interface ``parent`` or of a macvlan on it. ``own`` contains the
+    subnets of the host's own addresses on ``parent``. The group adds no route to these subnets.
     """
     pairs: list[tuple[bytes, bytes]] = []
     names: list[str] = []
     missing = ""
     for route in (*_subnet_routes(group, own), *group.routes, *_reply_routes(group, parent)):
         if route.interface in (None, parent.name):
-            index = parent.index if _is_behind_parent(route, own) else device
+            index = parent.index if _must_use_parent(route, own) else device
             on_link = True  # A macvlan has no subnet in which the kernel could find the gateway.
         elif link := snapshot.named(str(route.interface)):
             index = link.index
@@ -123,8 +131,8 @@ def plan_routes(
         pairs.append(_encode_rule(rule, rule.version))
         names.append(f"rule {rule}")
     for version, rule in _reply_rules(group, parent):
-        # A reply uses a route of the main table, unless that is the default route. Only then does
-        # it reach the table of the group.
+        # A reply uses a route of the main table, unless that is the default route. Only in that
+        # case is it looked up in the table of the group.
         main_first = replace(rule, table=MAIN_TABLE, priority=RULE_PRIORITY - 1)
         pairs += [
             _encode_rule(main_first, version, without_default=True),
@@ -139,8 +147,8 @@ def plan_routes(
 def reply_table(group: GroupConfig, parent: Link) -> int:
     """Return the number of the routing table for the group's replies, or 0 if it needs none.
 
-    The number is also their firewall mark. The bits 0xff00 stay clear, because kube-proxy and
-    Cilium act on them.
+    The number is also the firewall mark of the replies. The bits 0xff00 stay clear, because
+    kube-proxy and Cilium act on them.
     """
     return 0x4000_0000 | (parent.index & 0x3FFF) << 16 | group.vhid if group.network else 0
 
@@ -148,7 +156,8 @@ def reply_table(group: GroupConfig, parent: Link) -> int:
 def _reply_routes(group: GroupConfig, parent: Link) -> Iterator[Route]:
     """Yield the routes of the reply table, for the IP versions that the group has.
 
-    An address pool gives the routes of both versions to each of its groups.
+    The configuration may contain others, because in Kubernetes each group inherits the routes of
+    both IP versions from its address pool.
     """
     for route in (*(Route(to=subnet) for subnet in group.network.subnets), *group.network.routes):
         if any(address.version == route.to.version for address in group.addresses):
@@ -161,11 +170,13 @@ def _reply_rules(group: GroupConfig, parent: Link) -> Iterator[tuple[int, Rule]]
         for version in sorted({address.version for address in group.addresses}):
             yield version, Rule(table=table, mark=table)
         for address in group.addresses:
-            if not address.is_link_local:  # Another interface of the host may have the same one.
+            if (
+                not address.is_link_local
+            ):  # Another interface of the host may have the same address.
                 yield address.version, Rule(table=table, source=ip_network(address))
 
 
-def _is_behind_parent(route: Route, own: Collection[IPv4Network | IPv6Network]) -> bool:
+def _must_use_parent(route: Route, own: Collection[IPv4Network | IPv6Network]) -> bool:
     """Return whether the route must use the lower interface instead of the macvlan.
 
     The kernel refuses an IPv6 route on the macvlan if the gateway is in a subnet of that interface.
@@ -267,7 +278,7 @@ def _encode(
     attributes: Mapping[str, str | int | None],
 ) -> bytes:
     # The header has only one byte for the table. The attribute below has the whole number.
-    header = {"family": _FAMILIES[version], "table": table if table <= _LAST_SHORT_TABLE else 0}
+    header = {"family": _FAMILIES[version], "table": table if table <= _MAX_ONE_BYTE_TABLE else 0}
     for name, value in {**header, **fields}.items():
         message[name] = value
     present = [(name, value) for name, value in attributes.items() if value is not None]

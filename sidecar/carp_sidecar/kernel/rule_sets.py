@@ -1,7 +1,8 @@
 """Finds which interfaces the policy routing rules and the firewalls of this host refer to.
 
-With a virtual MAC, requests arrive on a macvlan instead of the interface itself, so a rule that
-names the interface no longer matches them. The daemon uses this information to detect that.
+If a CARP group uses a virtual MAC, its traffic arrives on a macvlan instead of the interface
+itself, so a rule that names the interface no longer matches that traffic. The daemon uses this
+module to detect such rules.
 
 All functions that read from the kernel block, and raise OSError.
 """
@@ -31,7 +32,7 @@ Pattern = bytes | int
 class RuleSet:
     """The interfaces that one firewall table, or the policy rules of one IP version, refer to.
 
-    ``title`` describes the rules in messages, and ``versions`` has the IP versions that they
+    ``title`` describes the rules in messages, and ``versions`` lists the IP versions that they
     affect.
     """
 
@@ -71,6 +72,7 @@ def policy_rules() -> list[RuleSet]:
     }
     with contextlib.closing(Netfilter(socket.NETLINK_ROUTE)) as kernel:
         dump_request = request(_GETRULE, DUMP, _RULE_HEADER.pack(socket.AF_UNSPEC))
+        # ``skip=0`` strips no bytes from a reply, so it begins with the address family.
         for rule in kernel.dump(dump_request, skip=0):
             name = dict(attributes(rule[_RULE_HEADER.size :])).get(_FRA_IIFNAME)
             if name and rule[0] in by_family:
@@ -83,7 +85,11 @@ def policy_rules() -> list[RuleSet]:
 _GETRULE_OF_NFT = 7
 _GETGEN = 16
 _FAMILIES = {nft.INET: ("inet", (4, 6)), nft.IPV4: ("ip", (4,)), nft.IPV6: ("ip6", (6,))}
-"""The families netdev and bridge are omitted, because they see a packet before the macvlan does."""
+"""The name and the IP versions of each nftables family that we examine.
+
+The families ``netdev`` and ``bridge`` are omitted, because they see a packet before the macvlan
+does.
+"""
 _OUR_TABLES = "kubecarp-"
 # The keys of the expression "meta" that load an interface.
 _IIF = 4
@@ -93,7 +99,10 @@ _OIFNAME = 7
 _MAY_LOAD_INTERFACE = re.compile(
     b"|".join(re.escape(nft.number(nft.META_KEY, key)) for key in (_IIF, _OIF, _IIFNAME, _OIFNAME))
 )
-"""A quick prefilter. Few of kube-proxy's thousands of rules match it and have to be decoded."""
+"""A quick prefilter for rules that may refer to an interface.
+
+Only matching rules are decoded, which excludes most of kube-proxy's thousands of rules.
+"""
 _GENERATION_ID = 1
 _INTERVAL_END = 1
 _NAME_SIZE = 16
@@ -136,6 +145,7 @@ def _comparisons_by_table(
     kernel: Netfilter,
 ) -> dict[nft.Table, set[tuple[int, bytes | _SetLookup]]]:
     comparisons = defaultdict[nft.Table, set[tuple[int, bytes | _SetLookup]]](set)
+    # ``skip=0`` keeps the 4-byte netfilter header, whose first byte is the family.
     for reply in kernel.dump(nft.message(_GETRULE_OF_NFT, nft.DUMP, socket.AF_UNSPEC), skip=0):
         if reply[0] in _FAMILIES and _MAY_LOAD_INTERFACE.search(reply):
             rule = dict(attributes(reply[4:]))
@@ -208,14 +218,15 @@ def _interfaces_in_set(
 ) -> Iterator[bytes]:
     """Yield the interface names or indices in a set.
 
-    A set stores "eth*" as a range that begins at "eth". So in a set with ranges, we treat each name
-    as a prefix.
+    A set stores ``eth*`` as a range that begins at ``eth``. So in a set with ranges, we treat each
+    name as a prefix.
     """
     try:
         replies = kernel.dump(table.list_elements(lookup.name))
         lists = [dict(attributes(reply)).get(nft.SET_ELEM_LIST_ELEMENTS, b"") for reply in replies]
     except FileNotFoundError:
-        # Another program has just removed the set, so the next scan reads everything again.
+        # Another program has just removed the set. That changed the generation of the ruleset, so
+        # the next call of ``Nftables.read`` reads everything again.
         return
     elements = [dict(attributes(item)) for items in lists for _, item in attributes(items)]
     # The end of a range is an element of its own. With a concatenated key, it is instead a second
@@ -260,7 +271,10 @@ _LEGACY = {
     socket.AF_INET6: _Legacy("ip6tables-legacy", struct.Struct("=64x 16s16s16s16s 14xH")),
 }
 _LARGEST_TABLE = 4 << 20
-"""In bytes. The kernel returns only whole tables, and kube-proxy's grows with each Service."""
+"""The size of the largest table that we read, in bytes.
+
+The kernel returns only whole tables, and kube-proxy's table grows with each Service.
+"""
 
 
 def legacy_iptables() -> list[RuleSet]:

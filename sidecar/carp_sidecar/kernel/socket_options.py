@@ -53,8 +53,8 @@ _NETLINK_ATTRIBUTE = 0xFFFFF000 + 12
 _VLAN_TAG = 0xFFFFF000 + 44  # SKF_AD_OFF + SKF_AD_VLAN_TAG
 
 _MAX_JUMP = 255  # A conditional jump skips at most this many instructions.
-_MOST_ADDRESSES = 32
-"""A filter lists at most this many addresses.
+_MAX_ADDRESSES = 32
+"""The maximum number of addresses that a filter lists.
 
 Before Linux 6.8, a socket has only 20 KB (net.core.optmem_max) for its current filter and the one
 that replaces it.
@@ -178,7 +178,9 @@ def _keep_arp_reply_to(mac: bytes) -> _Program:
 
 
 def _keep_any_of(offset: int, version: int, addresses: Collection[str]) -> _Program:
-    """Keep the packet if the address at ``offset`` ends like one of these, of this IP version.
+    """Keep the packet if the address at ``offset`` matches one of ``addresses``.
+
+    Only the addresses of IP version ``version`` are used.
 
     We compare only the last four bytes, and the receiver of the packet compares the rest. The
     kernel expands each load into a dozen instructions, so one load serves all addresses.
@@ -225,10 +227,10 @@ def frame_filter(mac: bytes, addresses: Collection[str]) -> _Program:
     host claims one of ``addresses``. Such a claim is an ARP packet with the address as its sender,
     or a neighbor advertisement for it. Frames of VLANs are left to the sockets of those VLANs.
 
-    The kernel limits the length of a filter. So with more than ``_MOST_ADDRESSES`` addresses, it
+    The kernel limits the length of a filter. So with more than ``_MAX_ADDRESSES`` addresses, it
     accepts every gratuitous ARP and every neighbor advertisement.
     """
-    if len(addresses) <= _MOST_ADDRESSES:
+    if len(addresses) <= _MAX_ADDRESSES:
         arp_claim = _keep_any_of(_ARP_SENDER_AT, 4, addresses)
         neighbor_advert = [
             *_when_bytes(_DESTINATION_MAC_AT, mac, [_KEEP]),
@@ -261,9 +263,9 @@ def frame_filter(mac: bytes, addresses: Collection[str]) -> _Program:
         *_when_ethertype(_ETH_P_IPV6, _when_icmpv6(_NEIGHBOR_SOLICITATION, [_KEEP])),
     ]
     return [
-        # A tag with VLAN ID 0 only carries a priority, so such a frame is ours.
+        # A tag with VLAN ID 0 only carries a priority, so such a frame belongs to this interface.
         *_when(_instruction(_LOAD_WORD, _VLAN_TAG), _VLAN_ID_BITS, [_DROP], _IF_ANY_BIT),
-        # Receiving our own probes shows that the switch reflects frames.
+        # Receiving our own probes shows that the switch sends our frames back to us.
         *_when_bytes(_SOURCE_MAC_AT, mac, probes),
         *_when_ethertype(_ETH_P_IP, ipv4),
         *_when_ethertype(_ETH_P_ARP, arp),
@@ -293,9 +295,9 @@ def _as_loaded(layout: str, value: int) -> int:
 def kernel_change_filter(*lifetimes_s: int) -> _Program:
     """Return a filter for rtnetlink notifications about links, addresses and sysctls.
 
-    It drops those about bridge ports, and those about the renewal of an address with one of these
-    lifetimes, because the daemon may renew hundreds of addresses twice a second. We recognise a
-    renewal by an update time that differs from the creation time.
+    It drops notifications about bridge ports. It also drops notifications about the renewal of an
+    address with one of these lifetimes, because the daemon may renew hundreds of addresses twice a
+    second. We recognise a renewal by an update time that differs from the creation time.
     """
     # These loads expect the offset of the attribute IFA_CACHEINFO in X.
     valid_lifetime = _instruction(_LOAD_WORD_AT_X, 8)

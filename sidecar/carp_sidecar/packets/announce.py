@@ -19,12 +19,16 @@ The early repetitions correct switches that a late packet of the previous master
 later ones make up for lost packets.
 """
 _OVERDUE_S = 0.1
-"""Repetitions that are this late are merged into one.
+"""The delay beyond which overdue repetitions are merged into one.
 
-With thousands of addresses, catching up on each of them would only flood the other hosts.
+With thousands of addresses, sending every overdue repetition would only flood the other hosts.
 """
 _REFRESH_S = 60.0
-"""This is below the 300 s after which switches forget a MAC, and a router's ARP cache of 20 min."""
+"""The interval between announcements after the burst.
+
+It is shorter than the 300 s after which switches forget a MAC, and than the 20 min for which a
+router caches an ARP entry.
+"""
 
 
 class Announcer:
@@ -47,8 +51,9 @@ class Announcer:
     def start(self, frames: Mapping[str, Sequence[bytes]], news: Collection[str]) -> None:
         """Announce the addresses in ``news`` in a burst, and all addresses every minute.
 
-        ``frames`` has the pre-encoded announcements of each address. If a burst is still running,
-        its addresses join the new burst.
+        ``news`` contains the addresses that this host has just acquired. ``frames`` maps each
+        address to its pre-encoded announcements. If a burst is still running, its addresses join
+        the new burst.
         """
         now = self._loop.time()
         if frames.keys() <= set(news):

@@ -1,15 +1,16 @@
 """Tests whether the network carries virtual MACs, so that a group can choose its MAC automatically.
 
-Many hypervisors and switches drop frames whose MAC is not the one that they know for the port.
+A virtual MAC moves from host to host together with the virtual IPs of a CARP group. Many
+hypervisors and switches drop frames whose MAC is not the one that they know for the port.
 
-We first look for another member, with a broadcast datagram that the kubecarp daemons on the segment
-answer. Then we send that member an ARP probe from a random MAC. If the reply arrives, the network
-carries frames from and to such a MAC. An ARP probe claims no address (RFC 5227), and no group uses
-the MAC, so the test disturbs no other host.
+We first look for another member (a host that runs kubecarp), with a broadcast datagram that the
+kubecarp daemons on the segment answer. Then we send that member an ARP probe from a random MAC. If
+the reply arrives, the network carries frames from and to such a MAC. An ARP probe claims no address
+(RFC 5227), and no group uses the MAC, so the test disturbs no other host.
 
 Both members may be guests of one hypervisor that filters only at its uplink. So we also probe the
-default gateway. Some routers ignore ARP probes, so the gateway's silence counts only if it answers
-the same probe from the interface's own MAC.
+default gateway. Some routers ignore ARP probes, so a missing reply from the gateway fails the test
+only if it answers the same probe from the interface's own MAC.
 """
 
 __all__ = ["NO_OTHER_MEMBER", "check_virtual_macs"]
@@ -32,10 +33,13 @@ _PASSED = ""
 _NOT_CARRIED = "the network does not carry frames from or to a virtual MAC (tested with {})"
 _ROUNDS = 5
 _ROUND_S = 0.05
-"""A member replies within a millisecond. One that is just starting may need a few rounds."""
+"""How long we wait for a reply in each round.
+
+A member replies within a millisecond, but one that is just starting may need a few rounds.
+"""
 _MAX_MEMBERS = 3
 _MAX_FRAMES = 64
-"""We read at most this many replies per iteration of the loop, so that a flood cannot block it."""
+"""How many replies we read per iteration of the event loop, so that a flood cannot block it."""
 _NO_ADDRESS = "0.0.0.0"
 
 # Where an ARP reply has the address of the replying host, and the address that the request came
@@ -50,7 +54,7 @@ class _TestFailed(Exception):
 
 
 async def check_virtual_macs(interface: str, own: str, responder: Responder) -> str:
-    """Return why groups on ``interface`` should not use virtual MACs, or "" if these work.
+    """Return why groups on ``interface`` should not use virtual MACs, or ``""`` if they work.
 
     ``own`` is the host's IPv4 address on the interface. ``responder`` finds the other members.
     """
@@ -70,7 +74,7 @@ async def check_virtual_macs(interface: str, own: str, responder: Responder) -> 
     except OSError as error:  # The interface has just been removed.
         return f"virtual MACs cannot be tested here ({error.strerror})"
     finally:
-        # Closing a packet socket takes the kernel up to 16 ms, which must not delay any adverts.
+        # Closing a packet socket takes the kernel up to 16 ms, which must not delay the event loop.
         Thread(target=sock.close).start()
     return _PASSED
 
@@ -152,8 +156,9 @@ async def _repeat_until(done: asyncio.Event, action: Callable[[], None]) -> bool
 def _is_probe_reply(reply: bytes, hosts: set[str], mac: bytes) -> bool:
     """Return whether an ARP reply answers our probe from ``mac``.
 
-    The kernel also sends requests from the interface's own MAC, but those have a sender address.
-    And a reply to the random MAC may still be waiting in the socket.
+    Two other kinds of reply must be ignored. One answers the kernel's ordinary ARP requests, which
+    unlike probes have a sender address. The other is a late reply to the random MAC, which may
+    still be in the socket when we probe from the interface's own MAC.
     """
     if len(reply) < _TARGET.stop:
         return False

@@ -29,7 +29,7 @@ _ONLY_REPLIES = {
     socket.AF_INET6: (socket.IPPROTO_ICMPV6, _block_all_except(129, words=8)),
 }
 """By address family, the socket option level and the filter that passes only echo replies."""
-_MAX_REPLY_BYTES = 256  # A reply to our request has at most 84.
+_MAX_REPLY_BYTES = 256  # A reply to our request has at most 84 bytes.
 _TOKEN_LENGTH = 16
 
 
@@ -54,7 +54,8 @@ async def ping(host: str, interface: str = "") -> None:
         while True:
             if (await loop.sock_recv(sock, _MAX_REPLY_BYTES)).endswith(token):
                 return
-            # That was a reply to another program. We yield, so that a flood cannot delay adverts.
+            # The reply was meant for another program. We yield, so that a flood of replies cannot
+            # block the event loop.
             await asyncio.sleep(0)
 
 

@@ -1,9 +1,10 @@
 """Probes a CARP master whose advert is late, and answers the probes of other members.
 
-In plain CARP, a backup takes over only after the dead time of about three advert intervals. Probes
-let it decide sooner. An ARP request or a neighbor solicitation shows whether the master's host is
-alive. A UDP datagram shows whether its daemon (the sidecar) is: the daemon replies, or the kernel
-reports that the port is closed.
+An advert is the packet that a master sends periodically, and the members are the hosts that can
+become master. In plain CARP, a backup takes over only after the dead time of about three advert
+intervals. Probes let it decide sooner. An ARP request or a neighbor solicitation shows whether the
+master's host is alive. A UDP datagram shows whether its daemon (the sidecar) is alive: the daemon
+replies, or the kernel reports that the port is closed.
 
 The datagram is not signed. A forged reply can only make a backup wait for the dead time, as plain
 CARP does anyway.
@@ -35,7 +36,7 @@ _MAGIC = b"carp"
 _REQUEST = 0
 _REPLY = 1
 _MIN_GAP_S = 0.0015
-"""The least time between two probes of a host.
+"""The minimum time between two probes of a host.
 
 All groups with the same master probe it at the same moment, and one probe serves them all.
 """
@@ -49,11 +50,17 @@ Any host may send requests, and the pause limits the cost of a flood to a third 
 _MAX_TARGETS = 64
 """How many hosts can be probed at a time. The least recently probed one is evicted."""
 _RECEIVE_BUFFER = 1 << 20
-"""In bytes. A host with hundreds of interfaces searches for members on all of them at once."""
+"""The size of the responder's receive buffer, in bytes.
+
+It is large, because a host with hundreds of interfaces searches for members on all of them at once.
+"""
 _REOPEN_S = 10.0
 """The time between attempts to bind a port that another program uses."""
 _RETIRED_S = 600.0
-"""How long the old port stays open after a change, so that all members can get the new setting."""
+"""How long the old port stays open after the setting ``probe_port`` has changed.
+
+This gives all members time to get the new setting.
+"""
 _IP_PKTINFO = 8  # linux/in.h
 _PKTINFO = struct.Struct("=i4s4s")
 """``struct in_pktinfo``: the interface index, the local address and the destination address."""
@@ -85,7 +92,8 @@ class _Target:
             family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
         )
         address = (source, port, 0, index) if family == socket.AF_INET6 else (source, port)
-        # Without a route, the socket never gets a reply. Silence on it proves nothing anyway.
+        # ``connect`` fails if there is no route. The socket then never gets a reply, which is
+        # harmless because a missing UDP reply proves nothing.
         with contextlib.suppress(OSError):
             self._socket.connect(address)
         loop.add_reader(self._socket, self._read)
@@ -136,7 +144,7 @@ class Prober:
         """Probe the host at ``source`` and its daemon. ``own`` is our address on this interface."""
         try:
             target = self._targets.get(source) or self._new_target(source)
-        except OSError as error:  # For example, IPv6 is off. The dead time then decides.
+        except OSError as error:  # For example, IPv6 is off. The backup waits for the dead time.
             _log.debug("%s cannot be asked whether it lives: %s", source, error.strerror)
             return
         now = self._loop.time()
@@ -189,14 +197,15 @@ class Prober:
 class Responder:
     """Answers the UDP probes of other members, each from the address at which it arrived.
 
-    It can also discover the other kubecarp daemons on a segment. Port 0 turns both off.
+    It can also discover the other kubecarp daemons on a segment. Port 0 turns off both answering
+    and discovery.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, port: int) -> None:
         self._loop = loop
         self.port = port
         self._finders: dict[bytes, Callable[[str], None]] = {}
-        """By the token of each running search, the callback for the daemons that reply to it."""
+        """Maps the token of each running search to the callback for the daemons that reply."""
         self._sockets: list[socket.socket] = []
         self._reopen: asyncio.TimerHandle | None = None
         if port:
@@ -229,7 +238,7 @@ class Responder:
             del self._finders[token]
 
     def _open(self, families: Sequence[socket.AddressFamily], *, again: bool) -> None:
-        """Bind the port in these families, and retry later where another program uses it."""
+        """Bind the port in these families. Retry later in those where the port is in use."""
         in_use = []
         for family in families:
             try:

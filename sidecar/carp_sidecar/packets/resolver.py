@@ -11,7 +11,10 @@ import socket
 from concurrent.futures import Future, ThreadPoolExecutor
 
 _threads = ThreadPoolExecutor(256, "names")
-"""Threads start on demand. No sensible configuration has more than 256 names."""
+"""The pool for lookups. Threads start on demand.
+
+No sensible configuration has more than 256 names.
+"""
 _lookups: dict[str, Future[list[str] | OSError | UnicodeError]] = {}
 """The latest lookup of each name."""
 

@@ -1,10 +1,11 @@
 """The raw sockets through which the daemon sends and receives CARP adverts on one interface.
 
-A packet socket with a BPF filter receives adverts, ARP and neighbor discovery, and sends complete
-frames. It sees a frame before everything else does: before the host's firewall, and before one of
-our macvlans that has the same MAC as the sender. Raw IP sockets send unicast adverts.
+An advert is the packet that a CARP master sends periodically. A packet socket with a BPF filter
+receives adverts, ARP and neighbor discovery, and sends complete frames. It sees a frame before
+everything else does: before the host's firewall, and before one of our macvlans that has the same
+MAC as the sender. Raw IP sockets send unicast adverts.
 
-Nothing here blocks, and sending or receiving never raises an error of the network.
+Nothing here blocks, and sending or receiving never raises an exception for a network error.
 """
 
 __all__ = [
@@ -61,14 +62,21 @@ _DRAIN_LIMIT = 64
 Each takes some microseconds, so this delays timers by less than a millisecond.
 """
 _OTHER_FRAME_COST = 1 / 8
-"""Any other frame counts as this fraction of an advert towards ``_DRAIN_LIMIT``.
+"""How much a frame that is not an advert counts towards ``_DRAIN_LIMIT``.
 
-A master may announce thousands of addresses at once, and adverts wait behind those frames.
+The cost is low so that we read such frames quickly. A master may announce thousands of addresses at
+once, and adverts wait behind those frames.
 """
 _RECEIVE_BUFFER = 1 << 20
-"""In bytes. It holds a burst of 1000 adverts, of which the default of 212992 lost two thirds."""
-_FRAME_LIMIT = 1 << 14
-"""In bytes. Adverts have fewer than 200. A frame above the limit is rejected as truncated."""
+"""The size of the receive buffer in bytes, which holds a burst of 1000 adverts.
+
+With the kernel's default of 212992 bytes, two thirds of such a burst were lost.
+"""
+_MAX_FRAME_BYTES = 1 << 14
+"""The size of the largest frame that we read. A larger one is rejected as truncated.
+
+Adverts are shorter than 200 bytes.
+"""
 CONTROL_PRIORITY = 7  # TC_PRIO_CONTROL: adverts leave before the bulk traffic of a busy host
 
 _ETH_P_ALL = 0x0003
@@ -81,9 +89,13 @@ _IP_PKTINFO = 8
 _SOLICITED_NODE = IPv6Address("ff02::1:ff00:0").packed[:13]
 
 _FILES_PER_INTERFACE = 5
-"""Three sockets of this module, one for probes of the master, and one for IPv6 multicast groups."""
+"""How many file descriptors one interface needs.
+
+These are the three sockets of ``PacketSockets``, one socket for probing the master, and one for
+IPv6 multicast groups.
+"""
 _OTHER_FILES = 192
-"""This many file descriptors are reserved for clients, health checks and hooks."""
+"""How many file descriptors are reserved for clients, health checks and hooks."""
 _RAISE_FILE_LIMIT = (
     "raise the hard limit of open files (LimitNOFILE in systemd), or use fewer interfaces"
 )
@@ -178,7 +190,7 @@ class PacketSockets:
         work = 0.0
         while work < _DRAIN_LIMIT:
             try:
-                frame = self._packets.recv(_FRAME_LIMIT)
+                frame = self._packets.recv(_MAX_FRAME_BYTES)
             except BlockingIOError:
                 return
             except OSError as error:  # We get ENETDOWN once when the interface goes down.
@@ -254,8 +266,8 @@ class PacketSockets:
             self._loop = None
         for raw in self._raw.values():
             raw.close()
-        # The kernel needs 10 ms to close a packet socket, but no longer for many in parallel. So we
-        # close it in a thread.
+        # The kernel needs 10 ms to close a packet socket, and can close many in parallel in the
+        # same time. So we close it in a thread.
         try:
             threading.Thread(target=self._packets.close, name="close", daemon=True).start()
         except RuntimeError:  # The host allows no further thread.
@@ -362,8 +374,9 @@ def join_solicited_nodes(name: str, index: int, addresses: Collection[str]) -> s
     Return the socket that holds the memberships, or None if none are needed.
 
     We join on the interface itself, so that the MLD reports have its own MAC. The macvlan with the
-    virtual MAC must not report. If the daemon died, the kernel would go on reporting from that MAC,
-    and switches would send the packets for the new master to the old one.
+    virtual MAC, which moves from master to master, must not send reports. If the daemon died, the
+    kernel would go on reporting from that MAC, and switches would send the packets for the new
+    master to the old one.
     """
     groups = {
         _SOLICITED_NODE + IPv6Address(address).packed[-3:]

@@ -1,4 +1,9 @@
-"""Pre-encodes the frames of a CARP group: the headers of its adverts, and its gratuitous ARP."""
+"""Pre-encodes the frames of a CARP group: the headers of its adverts, and its gratuitous ARP.
+
+An advert is the packet that a master sends periodically. The virtual MAC is a MAC that moves from
+master to master together with the group's addresses. "Strict" mode is kubecarp's own protocol, and
+"Compatible" mode is that of carp(4) in the BSDs.
+"""
 
 __all__ = ["FrameTemplates", "backup_templates", "forwards_ipv6", "make_templates"]
 
@@ -27,7 +32,10 @@ class FrameTemplates:
     """
 
     sources: Sequence[str]
-    """The source address of adverts in each family. It is unspecified if the host has none."""
+    """The source address of adverts in each family.
+
+    It is ``0.0.0.0`` or ``::`` if the host has no address in that family.
+    """
     announcements: Mapping[str, Sequence[bytes]]
     """The gratuitous ARP or unsolicited neighbor advertisements of each virtual IP."""
     is_router: bool
@@ -46,15 +54,16 @@ class FrameTemplates:
     def frames_of_compatible(self, packets: Sequence[bytes], *, master: bool) -> list[bytes]:
         """Return the frames for packets in Compatible mode, the protocol of the BSDs.
 
-        Only the first frame has the virtual MAC. A BSD may take over as soon as it receives that
-        frame, and a later frame from the virtual MAC would attract the traffic back to this host.
+        Only the first frame has the virtual MAC. A BSD host may take over as soon as it receives
+        that frame, and a later frame from the virtual MAC would attract the traffic back to this
+        host.
         """
         first = self.frames(packets[0], master=master)[0]
         _, *others = (frame for packet in packets for frame in self.frames(packet, master=False))
         return [first, *others]
 
     def lost_header(self, newer: "FrameTemplates") -> AdvertHeader | None:
-        """Return the header of an address family in which ``newer`` no longer sends, if any."""
+        """Return the header of an address family that these templates use but ``newer`` lacks."""
         remaining = {6 if ":" in source else 4 for source in newer.sources}
         return next((header for header in self._as_backup if header.family not in remaining), None)
 
@@ -72,11 +81,12 @@ def make_templates(
 ) -> FrameTemplates:
     """Encode the frames of a group.
 
-    ``link`` has the addresses, and ``advert_link`` carries the adverts. They may be the same.
+    ``link`` holds the addresses, and ``advert_link`` carries the adverts. They may be the same.
     """
     versions = dict.fromkeys(address.version for address in config.addresses)
     if config.authentication.mode is Mode.STRICT:
-        # A Strict advert covers all addresses, whereas carp(4) expects one in each family.
+        # One Strict advert covers all addresses, whereas carp(4) expects an advert in each address
+        # family.
         versions = {config.addresses[0].version: None}
     vips = set(plan.addresses)
     sources = [
