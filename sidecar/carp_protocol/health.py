@@ -7,7 +7,8 @@ A check that fails again soon after it has recovered is *flapping*. It then has 
 *probation* time before it counts as passing, and that time doubles with each further failure.
 Without this, a check of something that all members share would fail on one host after another, and
 the virtual address would follow it. Each move breaks connections. If the checks of all members are
-equally bad, the master keeps the address.
+equally bad, the master keeps the address. Probation does not help if a check fails only on the
+current master, as under an overload that follows the address.
 """
 
 __all__ = ["HealthStatus", "Thresholds", "health_demotions", "health_fitness"]

@@ -358,11 +358,11 @@ def test_a_daemon_that_ends_ends_the_watch(served: Served) -> None:
 
 
 def test_a_closed_pipe_is_quiet(served: Served) -> None:
-    served.daemon.document["groups"] = [group_status(f"group-{number}") for number in range(2000)]
-    with started(["status", "-s", str(served.path)], subprocess.PIPE) as process:
-        assert process.stdout
-        process.stdout.close()
-        process.stdout = None
+    served.daemon.document["groups"] = [group_status(f"group-{number}") for number in range(200)]
+    reader, writer = os.pipe()
+    os.close(reader)
+    with started(["status", "-s", str(served.path)], writer) as process:
+        os.close(writer)
         _, errors = process.communicate(timeout=DEADLINE_S)
         assert (process.returncode, errors) == (141, b"")
 
