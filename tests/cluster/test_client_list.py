@@ -10,9 +10,9 @@ from lab.namespace import wait_until
 from lab.real_cluster import READY_S
 from lab.services import assigned
 from lab.silent_clients import KINDS, Clients, Server, ask, wait_outcome
-from lab.survival import hand_over, power_off, wait_detours
+from lab.survival import hand_over, power_off, wait_detours, wait_node_ports
 from lab.web_server import PORT as POD_PORT
-from lab.web_server import wait_served, wait_web_servers, web_server, web_service
+from lab.web_server import wait_web_servers, web_server, web_service
 from tools.programs import find
 
 from .conftest import API_ADDRESS
@@ -48,7 +48,7 @@ def test_a_slow_request_and_a_download_are_reset_whichever_node_dies(web, dying,
     web.apply(silent_server(), web_service("web"))
     wait_web_servers(web)
     (address,) = assigned(web.api)
-    wait_served(web, address)
+    wait_node_ports(web, "web")  # It only connects. This server would answer a GET with an endless download.
     wait_detours(web, address)
     with Clients(web.client.namespace) as clients:
         idle = {clients.connect(address, node): node for node in web.nodes}
