@@ -6,6 +6,9 @@
 
 A quorum ("jury" in that release) is a snapshot of the ready nodes and their votes. Each vote is one
 node's report that a host has stopped answering pings.
+
+The suffix ``_untrusted`` marks a function that parses input from outside the process. In this
+module, malformed input causes no exception.
 """
 
 __all__ = ["JuryWatch", "QuickApi", "open_quick_api"]

@@ -27,6 +27,13 @@ state when the server is back. Stopping the agent does not affect the sidecar ei
 A pod may also run ``carp-detour``, which steers Service traffic away from the pods on dead nodes.
 The agent then writes the view file, from which the detour learns of nodes, Services and endpoints,
 and includes the detour's status in its reports.
+
+When the pod stops, the other containers need to know whether a new pod will replace it (an upgrade)
+or whether they must clean up. ``Departure`` finds that out, and writes the answer into a file for
+each of them.
+
+Methods whose names end in ``_untrusted`` parse input from outside the agent: the CarpNode or the
+sidecar's status.
 """
 
 __all__ = ["Agent", "Options"]
@@ -64,7 +71,10 @@ _REPORT_PAUSE_FACTOR = 5.0
 _LONGEST_RETRY_AFTER_S = 60.0
 """The upper limit for Retry-After. A longer wait would hide a new master for too long."""
 _STOP_S = 5.0
-"""How long the agent keeps reporting after SIGTERM, because the sidecar may be stopping too."""
+"""How long the agent keeps reporting after SIGTERM.
+
+The sidecar may be stopping too, and the status must not keep showing it as a master.
+"""
 _USER_AGENT = f"carp-agent/{__version__}"
 
 
@@ -74,6 +84,7 @@ class Options:
 
     server: Server
     settings: Settings
+    """The options that the agent copies into the sidecar's configuration."""
     _: KW_ONLY
     config: str
     """The path of the sidecar's configuration file."""
@@ -166,7 +177,7 @@ class Agent:
 
     def stop(self) -> None:
         """Ask the loop to exit after a last report, which shows whether the sidecar stopped too."""
-        self._departure.report()
+        self._departure.report()  # Tell the other containers whether a new pod follows.
         self._inbox.put("stop")
 
     def serve(self, endpoints: Endpoints) -> None:
@@ -187,12 +198,13 @@ class Agent:
         start_thread("follower", self._status_follower.run, self._inbox, self._log)
         if self._options.kube_proxy_port:
             start_thread("kube-proxy", self._kube_proxy.run, self._inbox, self._log)
-        self._departure.withdraw()
+        self._departure.withdraw()  # Remove the answer that a previous agent container wrote.
         if self._options.detour_folder:
             self._view_file.start()
             start_thread("detour", self._detour_status.run, self._inbox, self._log)
         while self._exit_code is None:
             messages = self._inbox.take(self._wait_s(time.monotonic()))
+            # ``beat`` is the time of the last iteration, which /healthz checks.
             now = self.stats.beat = time.monotonic()
             for kind, value in messages.items():
                 self._handle(kind, value, now)
@@ -245,9 +257,10 @@ class Agent:
                 self._reporter.view = value
                 self.stats.view_is_outdated = bool(value.outdated)
             case "applied", (outcome, node):
-                # Tell the sidecar that the agent will report why the pod stops. On a new node this
-                # fails until the sidecar has made its directory writable for the agent, so we try
-                # again after each configuration.
+                # Tell the sidecar in advance to wait for the departure file when the pod stops.
+                # Otherwise it would assume that no pod follows. On a new node this fails until the
+                # sidecar has made its directory writable for the agent, so we try again after each
+                # configuration.
                 self._departure.announce()
                 self._on_applied(outcome, node, now)
             case "handed-over", (request, error):
@@ -267,7 +280,8 @@ class Agent:
         if not is_stopping and not self._applier.busy:
             self._apply_next(now)
         # When the detour finds a host unresponsive, the operator marks the pods on that host as not
-        # ready. Clients are waiting for that, so such a report skips the pause.
+        # ready. Clients are waiting for that, so a report skips the pause if the set of
+        # unresponsive hosts has changed (a new "verdict").
         is_urgent = self._reporter.has_new_verdict
         report_at = self._next_urgent_report_at if is_urgent else self._next_report_at
         # The last report skips the pause too, because there is little time to stop.
@@ -287,7 +301,8 @@ class Agent:
             return False
         has_nothing_to_report = self._rollout.node is None or self._reporter.settled
         has_reported = has_nothing_to_report and not self._writer.busy
-        return now >= self._stop_at or (self._reporter.absent and has_reported)
+        is_sidecar_gone = self._reporter.absent
+        return now >= self._stop_at or (is_sidecar_gone and has_reported)
 
     # ---- applying the configuration --------------------------------------------------------------
 
@@ -301,7 +316,7 @@ class Agent:
         if self._rollout.node is not None:
             self._log.warning(
                 "the CarpNode is gone; "
-                f"unless it comes back, no group runs here in {self._options.gone_after_s:g} s",
+                f"unless it comes back, all groups stop after {self._options.gone_after_s:g} s",
                 node=self._options.settings.node,
             )
         self._rollout.missing(now)
@@ -310,7 +325,8 @@ class Agent:
         """Give the applier its next job: a configuration if one is due, or else a handover."""
         node = self._rollout.node
         is_sidecar_running = self._reporter.document is not None
-        if self._rollout.begin(self._reporter.started, now):
+        sidecar_start_time = self._reporter.started
+        if self._rollout.begin(sidecar_start_time, now):
             config = self._reporter.config if is_sidecar_running else None
             self._applier.do("applied", lambda: (self._configurator.apply(node, config), node))
         elif node is not None and is_sidecar_running:
@@ -369,6 +385,7 @@ class Agent:
 
     def _receive_status(self, document: dict[str, Any] | None) -> None:
         was_connected = self.stats.connected
+        # The report also lists this host's default gateways, and reading them can fail.
         logged_problem = self._reporter.gateways.problem
         try:
             self._reporter.receive_untrusted(document)
@@ -403,8 +420,9 @@ class Agent:
         self._writer.busy = False
         retry_after_s = min(error.retry_after_s, _LONGEST_RETRY_AFTER_S) if error else 0.0
         self._next_urgent_report_at = now + retry_after_s
-        # A failed report has its own backoff, so we ignore its latency. An API server that is
-        # starting takes seconds to reject a request, but is healthy a moment later.
+        # We ignore the latency of a failed report, because an API server that is starting takes
+        # seconds to reject a request, but is healthy a moment later. ``Reporter`` already delays
+        # the retry by a backoff.
         pause_s = retry_after_s if error else _REPORT_PAUSE_FACTOR * (now - self._report_began)
         self._next_report_at = now + pause_s
         self._reporter.ended(report, error, now)

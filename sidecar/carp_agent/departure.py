@@ -5,6 +5,9 @@ dead nodes) leave their addresses and firewall rules for the next pod, so that c
 When kubecarp is uninstalled, they must clean up instead. SIGTERM looks the same in both cases, and
 only the agent can ask the API server. So the agent checks whether its DaemonSet still exists, and
 writes the answer, which we call the report, into a "departure file" in each container's directory.
+
+The suffix ``_untrusted`` marks a function that parses input from outside the process. In this
+module, malformed input causes no exception.
 """
 
 __all__ = ["Departure"]

@@ -5,6 +5,9 @@ field names from camelCase to snake_case, and inserts the decrypted keys. So a n
 code here, and the sidecar does the validation. A group that cannot be converted keeps its previous
 entry (its section of the configuration), while the other groups change (see
 ``carp_protocol.config_agent``). This module does no IO.
+
+The suffix ``_untrusted`` marks a function that parses input from outside the process. The only
+exception that malformed input can cause is ``BadNode``.
 """
 
 __all__ = ["KeyName", "Settings", "encode", "keep_entries", "render_untrusted"]

@@ -4,6 +4,9 @@ A handover moves a group's addresses from its master to another member on purpos
 requests one by adding it to the group's entry in the CarpNode, the Kubernetes object of this node.
 The request stays there afterwards, so we must run each one only once, and never an old one. This
 module does no IO, and the caller passes in the time.
+
+The suffix ``_untrusted`` marks a function that parses input from outside the process. In this
+module, malformed input causes no exception.
 """
 
 __all__ = ["HandoverRequest", "Handovers"]

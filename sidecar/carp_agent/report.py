@@ -9,6 +9,9 @@ releases lack them. This module does no IO.
 
 An entry is one JSON object in the status, such as that of a group. A handover is a planned move of
 a group's addresses, and a demotion is a penalty in the group's election.
+
+The suffix ``_untrusted`` marks a function that parses input from outside the process. The only
+exception that malformed input can cause is ``BadResponse``.
 """
 
 __all__ = ["StatusInput", "build_untrusted", "unreadable_status"]

@@ -11,6 +11,9 @@ apply would keep those that another manager once wrote.
 
 The detour (``carp-detour``) is the container that pings the other hosts and steers traffic away
 from dead ones. Its status is part of ours.
+
+The suffix ``_untrusted`` marks a function that parses input from outside the process. The only
+exception that malformed input can cause is ``BadResponse``.
 """
 
 __all__ = ["Report", "Reporter", "write"]

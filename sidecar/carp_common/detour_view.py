@@ -8,6 +8,9 @@ The file is in JSON Lines format: a header line, followed by one line for each f
 an address of a Service). A pod that starts changes only a few lines, and both programs process only
 the changed lines. The file exists only as long as the pod in which both programs run, so the writer
 and the reader always have the same version.
+
+The suffix ``_untrusted`` marks a function that parses input from outside the process. The only
+exception that malformed input can cause is ``ValueError``.
 """
 
 __all__ = [

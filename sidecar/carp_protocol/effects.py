@@ -8,7 +8,8 @@ them into requests to the kernel, such as ``AddAddresses``.
 
 Terms: The *master* is the member of a CARP group that has the virtual addresses and sends periodic
 *adverts*. Its *successor* is the member that takes over in a planned handover. A *demotion* is a
-penalty in the election. The *sender ID* is a random number that identifies a member.
+penalty in the election. The *sender ID* is a random number that identifies a member. The ``Engine``
+is the state machine of one member's election.
 """
 
 __all__ = [
@@ -104,7 +105,10 @@ class AddressesHeld:
 
 @dataclass(frozen=True, slots=True)
 class LeaveToSuccessor:
-    """Keep serving clients, but leave ARP and neighbor discovery to the successor."""
+    """Keep serving clients, but stop answering ARP and neighbor discovery.
+
+    The successor answers them from now on.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,7 +153,11 @@ class ProbeAddress:
 
 @dataclass(frozen=True, slots=True)
 class ProbeMaster:
-    """Probe the host at ``source`` by ARP or neighbor discovery, and its CARP process by UDP."""
+    """Check whether the master at ``source`` is alive.
+
+    Probe its host by ARP or neighbor discovery. Probe its daemon at kubecarp's UDP probe port,
+    which is separate from CARP.
+    """
 
     source: str
 
@@ -185,7 +193,8 @@ class SplitBrain:
     race: bool = False
     """Whether the other member became master just after this one, and only for a moment.
 
-    Its hook (the user's program for state changes) may then have run after ours.
+    Its hook (the user's program for state changes) may then have run after ours and undone its
+    work, so the caller should run our hook again.
     """
 
 
@@ -216,9 +225,10 @@ class SuccessorReady:
 
 @dataclass(frozen=True, slots=True)
 class IdentityChanged:
-    """The identity of this member (``counter.Identity``) has changed, and has to be stored."""
+    """This member's identity (its sender ID and its epoch) has changed, and has to be stored."""
 
     epoch: int
+    """The upper part of the packet counter, by which peers detect replays. It only grows."""
     twin: bool
     """Whether the sender ID has changed too, which happens when a cloned machine uses the old one.
     """

@@ -40,6 +40,9 @@ Further terms:
 - A *bid* announces that a backup is about to take over, so that worse backups wait.
 - A *vacancy* records when the master left, so that a backup can tell whether it missed its turn.
 - The groups of a *sync group* have to stay on one host.
+
+The suffix ``_untrusted`` marks a function that parses input from outside the process. In this
+module, malformed input causes no exception.
 """
 
 __all__ = ["Engine"]

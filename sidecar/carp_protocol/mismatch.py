@@ -7,6 +7,9 @@ changed.
 
 *Compatible* mode is the CARP of the BSDs, and *Strict* mode is kubecarp's own variant. The VHID is
 the number of a group.
+
+The suffix ``_untrusted`` marks a function that parses input from outside the process. In this
+module, malformed input causes no exception.
 """
 
 __all__ = ["has_two_digests", "search_untrusted"]

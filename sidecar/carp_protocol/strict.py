@@ -15,6 +15,9 @@ Terms: An *advert* is the periodic packet of the master, and the *rank* in it sa
 candidate the sender is. The rank includes the *fitness* (whether the member can serve), the
 *demotion* (a penalty) and the *advskew* (the inverted priority). A master is *provisional* if it
 found no other master at its start, and so may have been cut off.
+
+The suffix ``_untrusted`` marks a function that parses input from outside the process. The only
+exception that malformed input can cause is ``BadPacket``.
 """
 
 __all__ = ["Extension", "Peer", "StrictCodec"]

@@ -12,10 +12,15 @@ from typing import Any
 from carp_protocol.config import GroupConfig
 from carp_protocol.config_kinds import Choice, Kind, ListOf, Scope, Table
 from carp_protocol.config_reader import read_group
-from carp_protocol.config_table import GROUP
+from carp_protocol.config_table import GROUP as GROUP_SCHEMA
 from carp_protocol.document import Fields, Problems
 
 _PLACEHOLDER_KEYS = {"Strict": "01" * 32, "Compatible": "any"}
+"""A valid key for each authentication mode.
+
+``Strict`` is kubecarp's own protocol, with a key in hex. ``Compatible`` is the CARP of the BSDs,
+with a password.
+"""
 
 
 def read_config(name: str, spec: Mapping[str, Any]) -> tuple[GroupConfig, tuple[str, ...]]:
@@ -24,7 +29,7 @@ def read_config(name: str, spec: Mapping[str, Any]) -> tuple[GroupConfig, tuple[
     The VHID (the group's number on the network), the keys and the peers are placeholders, because
     the operator decides them later.
     """
-    document = {"name": name, "vhid": 1} | _to_file_format(spec, GROUP, "spec")
+    document = {"name": name, "vhid": 1} | _to_file_format(spec, GROUP_SCHEMA, "spec")
     document.pop("peers", None)
     authentication = document.setdefault("authentication", {})
     authentication["key"] = _PLACEHOLDER_KEYS[authentication.get("mode", "Strict")]
@@ -38,6 +43,8 @@ def read_config(name: str, spec: Mapping[str, Any]) -> tuple[GroupConfig, tuple[
     }
     for spec_check, check in zip(spec["healthChecks"], document["health_checks"], strict=True):
         if spec_check.get("onFailure") == "Exclude":
+            # In the file, ``demotion`` is the election penalty for a failing check. ``Exclude``
+            # takes the member out of the election instead.
             check["demotion"] = "Exclude"
         if "http_get" in check:
             check["http_get"]["headers"] = spec_check["httpGet"].get("httpHeaders") or []
@@ -50,10 +57,12 @@ def read_config(name: str, spec: Mapping[str, Any]) -> tuple[GroupConfig, tuple[
 def _to_file_format(value: Any, kind: Kind, path: str) -> Any:
     """Convert a value of the spec to the file format, dropping fields that only Kubernetes has.
 
-    Raise ValueError for an enum value that only a later release supports.
+    Raise ValueError for an unknown enum value. The API server has already rejected typos, so such a
+    value means that the CRD is from a later release than this operator.
     """
     match kind:
         case Table():
+            # ``within`` selects the settings that a CarpGroup can have.
             present = [
                 setting
                 for setting in kind.within(Scope.CARP_GROUP)
@@ -70,6 +79,7 @@ def _to_file_format(value: Any, kind: Kind, path: str) -> Any:
                 _to_file_format(item, kind.item, f"{path}[{index}]")
                 for index, item in enumerate(value)
             ]
+        # The keys of ``by_word`` are the allowed values, as users write them.
         case Choice() if value not in kind.by_word:
             raise ValueError(
                 f"{path} is {value!r}, but this version supports only {', '.join(kind.by_word)}"

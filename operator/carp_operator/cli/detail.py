@@ -5,6 +5,9 @@ member that holds them. A finding is one problem or note, with a level of urgenc
 (``word``) and a message (``sentence``). A spread address is served by several nodes at once, and a
 node's share is the fraction of the clients that it serves. An advert is the packet that a group's
 master sends at regular intervals.
+
+A demotion is a penalty that ranks a member lower in the election. A group is unserved while clients
+get no answer at its addresses, or from one of its Services.
 """
 
 __all__ = ["Detail", "capture_command", "render_detail"]
@@ -49,11 +52,12 @@ class Detail:
     findings: tuple[Finding, ...]
     events: tuple[EventSnapshot, ...]
     rotation: Rotation | None
+    """How far the replacement of the group's key has got, or None if no node runs the group."""
     nodes: Mapping[str, Node]
     services: Mapping[str, list[str]] = field(default_factory=dict)
     """The Services that use each address, as namespace/name."""
     spread: Mapping[str, SpreadStatus] = field(default_factory=dict)
-    """For each spread address, which several nodes serve at once, the share of each node."""
+    """Maps each spread address to the shares of the nodes that serve it."""
 
 
 def render_detail(detail: Detail, now: float) -> list[RenderableType]:
@@ -67,6 +71,7 @@ def render_detail(detail: Detail, now: float) -> list[RenderableType]:
         ]
         output += _section("What to look at:", message_table(messages))
     if group.members:
+        # A ready member is one that is eligible to become master.
         ready = f"{group.ready_count} of {group.member_count} could have the addresses"
         headers = ("  NODE", "STATE", "FOR", "PRIORITY", "DEMOTION", "INTERFACE", "WHY")
         rows = [_member_row(member, detail, now) for member in group.members]
@@ -105,7 +110,7 @@ def _event_section(events: tuple[EventSnapshot, ...], now: float) -> list[Render
 
 
 _MAC_TEXTS = {
-    MacAddress.AUTO: "{}, or that of the interface where the network does not carry it",
+    MacAddress.AUTO: "{}, or the interface's MAC if the network drops the virtual MAC",
     MacAddress.VIRTUAL: "{}",
     MacAddress.INTERFACE: "that of the interface",
 }
@@ -125,7 +130,8 @@ def _summary(detail: Detail, now: float) -> Iterator[tuple[str, str]]:
     if group.preempts:
         preemption = "a better member takes the addresses back"
     else:
-        preemption = "a member that comes back leaves them there, except in the first minutes"
+        # A master that found no other master at its start is established only after five minutes.
+        preemption = "a returning member does not displace an established master"
     yield "Preemption", preemption
     yield "On cordon", "stays on the node" if group.keeps_on_cordon else "hands over"
     if group.health_checks:
@@ -150,9 +156,11 @@ def _describe_key(group: GroupSnapshot, rotation: Rotation | None) -> str:
     source = f"from your Secret {group.secret}" if group.secret else "made by the operator"
     if rotation is None or rotation.settled:
         return source
+    # A rotation has the steps ``accept``, ``send`` and ``drop`` (see ``plan/keys.py``). The phase
+    # is already ``SETTLED`` while the nodes drop the old key.
     progress = {
-        Phase.ACCEPT: "is being replaced, step accept (1 of 3)",
-        Phase.SEND: "is being replaced, step send (2 of 3)",
+        Phase.ACCEPT: "is being replaced, step 1 of 3 (accept the new key)",
+        Phase.SEND: "is being replaced, step 2 of 3 (sign with the new key)",
         Phase.SETTLED: "the newest key settings have not reached every node yet",
     }[rotation.phase]
     waiting = f", waiting for {listed(rotation.waiting)}" if rotation.waiting else ""
@@ -163,6 +171,7 @@ def _member_row(member: MemberSnapshot, detail: Detail, now: float) -> list[obje
     style = _STATE_STYLES.get(member.state, "")
     node = detail.nodes.get(member.node)
     flags = []
+    # A user sets the annotation ``kubecarp.io/maintenance`` to move the addresses off a node.
     if node and node.maintenance:
         flags.append("maintenance")
     if node and node.cordoned:
@@ -206,7 +215,8 @@ def _share_sections(spread: Mapping[str, SpreadStatus]) -> Iterator[RenderableTy
 
 def _condition_row(condition: ConditionSnapshot, now: float) -> list[object]:
     bad = condition.status == ("True" if condition.type in _BAD_WHEN_TRUE else "False")
-    style = LEVEL_STYLES[Level.LOOK] if bad else ""
+    warning_style = LEVEL_STYLES[Level.LOOK]
+    style = warning_style if bad else ""
     reason = f"{condition.reason}: {condition.message}" if condition.message else condition.reason
     return [
         f"  {condition.type}",

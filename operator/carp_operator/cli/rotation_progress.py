@@ -1,9 +1,12 @@
 """Works out how far the key rotation of a group has got. No IO.
 
 Each node has a CarpNode object, whose spec has an entry for each of the node's groups. The entry
-names the key that signs the group's CARP packets, and the other keys that are accepted. The status
-says which version of the entry the node runs. This module sees only the names of keys, which are
-numbered in the order of their creation.
+names the key that signs the group's CARP packets, and the other keys that are accepted. The
+CarpNode's status says which version of the entry the node has applied. This module sees only the
+names of keys, which are numbered in the order of their creation.
+
+Two containers on each node take part. The *sidecar* is the CARP daemon. The *agent* passes the
+entries to the sidecar, and writes the status.
 """
 
 __all__ = ["Phase", "Rotation", "read_rotation"]
@@ -18,7 +21,11 @@ from carp_operator.plan.world import key_number
 
 
 class Phase(IntEnum):
-    """The phases that a signing key goes through, in this order."""
+    """The phases in the life of one signing key, in this order.
+
+    A rotation involves two keys. It begins with ``ACCEPT`` of the old key, and continues with
+    ``SEND`` and ``SETTLED`` of the new key.
+    """
 
     SEND = 0
     """The key signs, and the previous key is still accepted."""

@@ -1,11 +1,15 @@
 """Decides what one group should run: on which nodes, with which ranks and with which keys.
 
 The result is one *entry* for each member: the configuration of the group in the spec of that node's
-CarpNode. A member's *rank* is its CARP advskew, and the lowest one wins the election. If the newest
-version of a group is refused, the entries of the previous version stay in place.
+CarpNode. A member's *rank* is its CARP advskew, and the lowest one wins the election.
+
+A *version* of a group is a revision of its spec. (The field ``version`` of an entry is something
+else: a digest of that entry.) The operator *refuses* a version that it cannot run, and the entries
+of the previous version then stay in place. The members of that version are not chosen anew, so if
+they fail, further nodes are added as *substitutes*.
 
 A *key ring* holds the keys with which a group signs its adverts. A *demotion* is a penalty in the
-election. A refused group can get *substitutes*, further nodes that stand in for failing members.
+election. The ``World`` is a snapshot of all objects that the operator watches.
 """
 
 __all__ = ["Decision", "decide", "keep_running_version"]
@@ -70,7 +74,8 @@ def decide(
 
     ``before`` is the previous decision, which is used to restore what a person has edited or
     deleted. ``leader`` is the decision for another group of the same sync group. The groups of a
-    sync group fail over together, so this group copies the leader's ranks.
+    sync group fail over together, so this group copies the leader's ranks. ``balance`` counts how
+    often each node ranks first or second in a group, so that the masters can be distributed evenly.
     """
     actual = world.entries(group)
     stored = {node: entry["advskew"] for node, entry in actual.items() if "advskew" in entry}
@@ -79,8 +84,8 @@ def decide(
     if leader:
         # An advskew is 255 minus the priority, so these priorities reproduce the leader's ranks.
         priorities = {node: 255 - member.advskew for node, member in leader.members.items()}
-    # A node with a priority is a member even if the group limits its size. That does not apply to
-    # priority 0, which never becomes master.
+    # A user can give nodes a priority, and can limit the number of members. A node with a priority
+    # is a member despite that limit, unless the priority is 0 (never become master).
     prioritized = [node for node, priority in priorities.items() if priority]
     chosen = choose_members(
         world, group, membership.nodes, [*current_ranks, *prioritized], balance or RankBalancer()
@@ -90,7 +95,7 @@ def decide(
         chosen,
         priorities,
         before=current_ranks,
-        waiting=membership.waiting,
+        waiting=membership.waiting,  # Nodes that have not reported their interfaces yet.
         balance=balance,
     )
     members = {
@@ -109,8 +114,8 @@ def decide(
     entries = {}
     if ring:
         entries = entries_for(group, vhid, members, ring, world.nodes, actual, world.node_ports)
-    # This is the key from the user's Secret, or None if we generate the key. The result is never a
-    # Refusal here, because the group is accepted.
+    # ``source_key`` returns the key from the user's Secret, or None if we generate the key. The
+    # result is never a Refusal here, because the group is accepted.
     user_key = source_key(group, world.secrets)
     changed_ring = next_ring(
         group,
@@ -131,9 +136,9 @@ def _known_ranks(
 ) -> dict[str, int]:
     """Return the current ranks of the group.
 
-    A rank that another operator has written is adopted, but a manual edit is reverted. The two can
-    be told apart, because only an entry written by an operator has a ``version`` digest that
-    matches its content.
+    A rank that another operator process has written is adopted, but a manual edit is reverted. The
+    two can be told apart, because only an entry written by an operator has a ``version`` digest
+    that matches its content.
     """
     if before is None:
         return dict(stored)
@@ -173,7 +178,8 @@ def keep_running_version(
         balance.note(group.name, first, second)
     if not entries:
         return Decision(refusal, ranked, entries, None)
-    # If the Secret with the keys was deleted, we restore it, unless a user's Secret has its name.
+    # If the Secret with the key ring was deleted, we return the previous ring, so that the Secret
+    # is written again. We do not if a user has created another Secret with the same name.
     last_ring = before.ring if before and refusal.reason is not Reason.SECRET_TAKEN else None
     return Decision(refusal, ranked, entries, world.rings.get(group.name, last_ring))
 
@@ -182,9 +188,9 @@ def _running_entries(world: World, group: CarpGroup) -> Mapping[str, Mapping[str
     """Return the entries of the running version, for its members and for their substitutes."""
     actual = world.entries(group)
     if group.is_ours:
-        # A group that was generated for Services drops an address only if the Service is gone, or
-        # if another group is waiting to take the address over. So the removal is applied even to
-        # the running version.
+        # The operator itself has generated this group for LoadBalancer Services. Such a group drops
+        # an address only if the Service is gone, or if another group is waiting to take the address
+        # over. A removal is thus always intended, so we apply it even to the running version.
         actual = {
             node: reduced
             for node, entry in actual.items()
@@ -193,17 +199,19 @@ def _running_entries(world: World, group: CarpGroup) -> Mapping[str, Mapping[str
     joining = substitute_members(world, group, actual) if group.name in world.rings else set()
     if not joining:
         return actual
-    placement = placement_of_entry(actual[min(actual)])
+    interface_selector = placement_of_entry(actual[min(actual)])
     priorities = {node: 255 - entry.get("advskew", 0) for node, entry in actual.items()}
     members = {
         node: Member(
             node=node,
             advskew=advskew,
-            interface=find_interface(placement, world.carp_nodes[node].interfaces),
+            interface=find_interface(interface_selector, world.carp_nodes[node].interfaces),
         )
         for node, advskew in rank_members(group.name, [*actual, *joining], priorities).items()
     }
-    return with_members(replace(group, addresses=placement.addresses), actual, members, world.nodes)
+    return with_members(
+        replace(group, addresses=interface_selector.addresses), actual, members, world.nodes
+    )
 
 
 def _key_names_in_use(world: World, group: str) -> frozenset[str]:

@@ -39,12 +39,14 @@ SETTLE_S = 1.0
 """How long two claims may coexist before a roll call. In a handover, two masters overlap for
 milliseconds, and each node reports at most once a second."""
 ROLL_CALL_TIMEOUT_S = 5.0
-"""How long to wait for the answer to a roll call. A live node answers within about a second. Until
-the timeout expires, the newest claim is accepted without an answer."""
+"""How long to wait for the answer to a roll call. A live node answers within about a second. While
+we wait, the node with the newest claim is provisionally shown as master.
+"""
 _LONG_AGO = float("-inf")
 _LINK_LOCAL = "fe80:"
 _NO_ADDRESS = ("0.0.0.0", "::")
 _STEPPED_DOWN = {"Handover", "Backup"}
+"""The states of a former master. In ``Handover``, it has resigned and waits for its successor."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,8 +54,9 @@ class MasterClaims:
     """What ``find_masters`` remembers between evaluations. Losing it costs one more roll call."""
 
     said: tuple[tuple[str, str], ...] = ()
-    """Each node that claims to be master, with the timestamp in its report. The claim that the
-    operator saw most recently comes first."""
+    """All claims: each node that has said that it is master, with the timestamp in its report. The
+    claim that the operator saw most recently comes first.
+    """
     masters: tuple[str, ...] = ()
     """The nodes whose claims are still credible, in the same order."""
     changed_at: float = _LONG_AGO
@@ -120,7 +123,8 @@ def find_masters(
     again_in_s = settled_in_s if is_settling else None
     if not claims.masters:
         external = _external_master(advert_sources, nodes, carp_nodes)
-        # An advert without a source address may come from a node that has not reported yet.
+        # A member that has no address of its own on the interface sends adverts from ``0.0.0.0`` or
+        # ``::``. The sender may thus be a node whose report has not arrived yet.
         may_be_a_node = external in _NO_ADDRESS and is_settling
         if external and not may_be_a_node:
             return MasterStatus(external=external, claims=claims)
@@ -142,7 +146,7 @@ def _decide_by_roll_call(
     # A roll call is written into a CarpNode, which the operator does only if the Node exists.
     reachable = [name for name in claims.masters if name in carp_nodes and name in nodes]
     claims = _advance_roll_call(claims, {name: carp_nodes[name] for name in reachable}, now)
-    # The write may fail, so every plan repeats it until the CarpNode shows the counter.
+    # The write may fail, so each evaluation requests it again until the CarpNode shows the counter.
     roll_calls = {
         name: counter
         for name, (counter, _) in claims.calls.items()
@@ -267,8 +271,9 @@ def _advance_roll_call(
         and carp_nodes[name].roll_call >= counter
         and carp_nodes[name].has_answered(counter)
     }
-    # Earlier answers are kept, because with the node agent of an earlier release, any later change
-    # of the CarpNode makes the roll call look unanswered again.
+    # We remember each answer, because ``has_answered`` can turn false again. Nodes that run an old
+    # release do not echo the counter, and count as having answered only while their report matches
+    # the CarpNode's current generation.
     return replace(claims, calls=calls, answered=claims.answered | answered)
 
 

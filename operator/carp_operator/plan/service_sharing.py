@@ -1,7 +1,7 @@
 """Decides whether two LoadBalancer Services can have the same address.
 
-They need the same *sharing key* (the annotation ``kubecarp.io/share``), different ports, and the
-same externalTrafficPolicy.
+They need the same namespace, the same *sharing key* (the annotation ``kubecarp.io/share``),
+different ports, and the same externalTrafficPolicy.
 """
 
 __all__ = ["can_share", "common_port", "may_stay_together", "why_not_shared"]
@@ -18,10 +18,12 @@ def can_share(one: Service, other: Service) -> bool:
 def may_stay_together(one: Service, other: Service) -> bool:
     """Return whether two Services that already share an address may both keep it.
 
-    Users edit one object at a time, so the Services keep the address even while their settings
-    conflict, as long as both have a sharing key. MetalLB also permits sharing across namespaces, so
-    Services in different namespaces may keep a shared address too, but only if their keys, ports
-    and traffic policies are compatible.
+    Users edit one object at a time, so a change to both Services passes through a state in which
+    their settings conflict. They keep the address meanwhile, as long as both have a sharing key.
+
+    Services in different namespaces never get the same address from us, but may have got it from
+    MetalLB before a migration. They may keep it, but only if their keys, ports and traffic policies
+    are compatible.
     """
     if one.namespace != other.namespace:
         return not _conflict(one, other)
@@ -32,12 +34,18 @@ def why_not_shared(one: Service, other: Service) -> str:
     """Explain why two Services cannot work at the same address, or return "" if they can."""
     if conflict := _conflict(one, other):
         return conflict
-    if one.endpoint_port and not one.selector:
+    if _is_local(one) and not one.selector:
         return (
             "they have the externalTrafficPolicy Local and no selector, so their endpoints can be "
             "on different nodes"
         )
     return ""
+
+
+def _is_local(service: Service) -> bool:
+    """Return whether the Service's externalTrafficPolicy is ``Local``."""
+    # ``endpoint_port``, the healthCheckNodePort, is set only with the traffic policy ``Local``.
+    return bool(service.endpoint_port)
 
 
 def _conflict(first: Service, second: Service) -> str | None:
@@ -46,11 +54,10 @@ def _conflict(first: Service, second: Service) -> str | None:
         return f"their values of {SHARE_ANNOTATION} differ"
     if port := common_port(first, second):
         return f"both have port {port}"
-    # ``endpoint_port``, the healthCheckNodePort, is set only with the traffic policy ``Local``.
-    if bool(first.endpoint_port) != bool(second.endpoint_port):
+    if _is_local(first) != _is_local(second):
         return "their externalTrafficPolicy differs"
     # With the policy ``Local``, the node that has the address must have pods of both Services.
-    if first.endpoint_port and first.selector != second.selector:
+    if _is_local(first) and first.selector != second.selector:
         return "they have the externalTrafficPolicy Local and different selectors"
     return None
 

@@ -1,6 +1,8 @@
 """Building blocks for the detour's nftables rules, for tables of the families ``ip`` and ``ip6``.
 
-The detour is the program on each node that redirects the connections of Services.
+The detour is a program on each node. It steers new connections of Services away from the pods of
+dead hosts. After a virtual IP has moved, it also forwards the packets of open connections to their
+old node, by sending that node a copy. This module has nothing to do with ``ip rule``.
 
 Each function returns encoded nftables expressions as bytes, and a rule is their concatenation.
 Expressions pass values to each other in a register: one loads a value, and the next compares or
@@ -132,7 +134,7 @@ The copy's TTL is lower by one, and conntrack ignores the copy.
 """
 LOAD_ETHER_TYPE = nft.meta(_META_PROTOCOL)
 ETHER_TYPE = nft.Type(code=10, size=2)
-"""The key type of a set that works as a switch.
+"""The key type of a set that works as an on/off flag for rules.
 
 All packets of a table have the same EtherType, so the set matches either all or none of them, and a
 timeout can turn it off.
@@ -183,7 +185,7 @@ class Version(NamedTuple):
         )
 
     def frontend(self) -> bytes:
-        """Load the destination address, the protocol and the destination port as one key."""
+        """Load the key of a Service's frontend: destination address, protocol and port."""
         _, protocol, port = nft.registers(self.address, nft.PROTOCOL, nft.PORT)
         return (
             self.destination()
@@ -205,8 +207,8 @@ class Version(NamedTuple):
         """Set the TTL or hop limit."""
         if not self.checksum_at:
             return constant(bytes([ttl])) + store(nft.NETWORK_HEADER, self.ttl_at, 1)
-        # The checksum is computed over pairs of bytes, so the protocol is rewritten together with
-        # the TTL.
+        # The checksum is computed over pairs of bytes, so we write two: the new TTL, and the
+        # adjacent protocol byte with its value unchanged.
         pair = nft.masked(
             nft.payload(nft.NETWORK_HEADER, self.ttl_at, 2), b"\0\xff", bytes([ttl, 0])
         )
@@ -373,7 +375,10 @@ def _fib(result: int, flags: int) -> bytes:
 
 
 def copy_to(gateway: bytes, copier: Copier) -> bytes:
-    """Send a copy of the packet to the gateway. ``nft`` prints both ways as ``dup to GATEWAY``."""
+    """Send a copy of the packet to the gateway.
+
+    With either ``copier``, the command ``nft list`` shows the rule as ``dup to GATEWAY``.
+    """
     if copier is Copier.DUP:
         return constant(gateway) + SEND_COPY
     info = nft.attribute(_TARGET_INFO, gateway.ljust(_TEE_INFO_BYTES, b"\0"))

@@ -6,6 +6,9 @@ connections at that address. The nodes ping each other, and each reports its cla
 A reply has no room for a list, so each address is represented by one of 512 bits. The addresses of
 a pool are consecutive, and therefore get different bits. If two addresses do share a bit, a packet
 may visit a node needlessly, and no node counts as the master of either address.
+
+The suffix ``_untrusted`` marks a function that parses input from outside the process. In this
+module, malformed input causes no exception.
 """
 
 __all__ = [

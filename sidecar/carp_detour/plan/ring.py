@@ -1,27 +1,66 @@
 """Decides to which nodes this node forwards a packet whose connection it does not know.
 
-After a virtual IP has moved, the packets of open connections arrive at the new master (the node
-that now has the address), but only the old node has their conntrack entries. Such a packet is
+This module is part of the *detour*, a program on every node that keeps the connections of Services
+working. After a virtual IP has moved, the packets of open connections arrive at the new master (the
+node that now has the address), but only the old node has their conntrack entries. Such a packet is
 therefore forwarded from node to node until one recognizes it. The nodes that do this form the
 *ring*, and each address family has its own. This module computes the ring, and
 ``kernel/ring_rules.py`` turns it into nftables rules.
 
-A packet visits only the *claimants* of its address. A node is a claimant if it reports open
-connections at the address (``claims.py``), answers pings, and has passed the *path probe*, which
-tests whether packets with a client's source address reach it (``probe_tracker.py``). If there is no
-claimant, the packet stays here and its client is reset, as it would be without the ring.
-Uncertainty about a node therefore costs clients no time, with two limited exceptions:
+There are two inputs. The *view* lists the cluster's nodes, and the *frontends* of its Services
+(address, protocol and port) with their pods. The ``HostSnapshot``, which the public functions call
+``verdicts``, holds what this node has learned by pinging the other nodes.
+
+Claims and bits
+---------------
+
+Each detour reports its *claims* in its replies to pings (``claims.py``). A reply has no room for a
+list of addresses, so the claims are two masks of 512 bits. ``bit_of(address)`` derives the bit of a
+Service address from its last two bytes.
+
+- ``connections`` has the bits of the addresses at which the node has open connections or accepts
+  new ones. We say that the node *claims* these addresses.
+- ``master`` has the bits of the addresses of which the node is master.
+
+Two addresses can share a bit. In ``connections``, that only sends a packet to a node needlessly. In
+``master``, a shared bit does not show which address is meant, so we ignore it.
+
+Claimants
+---------
+
+A packet visits only the *claimants* of its address. A claimant is a node that claims the address,
+has not been silent for too long, and has passed the *path probe*. That probe tests whether a packet
+with a client's source address gets to the node and back (``probe_tracker.py``). It is sent from the
+*probe source*, this node's own address in the network of the clients. A node that has passed is
+``reached``, one that has failed is ``filtered``, and one without a result is neither.
+
+If there is no claimant, the packet stays here and its client is reset, as it would be without the
+ring. So when we are unsure of a node, its clients reconnect at once instead of hanging. There are
+two exceptions, both limited in time:
 
 - A silent node that is not the master stays a claimant for half a second, in case it has only
   stalled.
-- The clients of a *spread* address are divided among several nodes (``slots.py``). Without that
-  feature, their connections would not depend on those nodes. While one of the nodes is silent, for
-  at most ``resetAfter``, the address is therefore *awaited*: unknown packets are dropped instead of
+- The clients of a *spread* address are divided among several nodes (``slots.py``). A short stall of
+  one of these nodes should not break connections that would have survived on the master. While such
+  a node is silent, the address is therefore *awaited*: unknown packets are dropped instead of
   reset, and the clients retransmit them.
 
-The *detour* is this program, which runs on every node. The *view* lists the cluster's nodes and
-Services. The parameter ``verdicts`` is the snapshot of which hosts answer pings. ``resetAfter`` is
-the setting for how long a host may be silent before it counts as dead.
+Stages of silence
+-----------------
+
+``Silence`` says for how long a node has not answered pings. Its values compare in this order:
+
+- ``NONE``: The node answers.
+- ``ENDED``: The node answers again, but other nodes may not have noticed yet. Its spread addresses
+  are still awaited.
+- ``MISSING``: The node has missed five pings in a row. It is no longer a claimant of the addresses
+  of which it is master. Its other spread addresses are awaited.
+- ``OVERDUE``: The silence is longer than a brief stall. The node is no longer a claimant at all.
+- ``EXPIRED``: The silence has lasted as long as the setting ``resetAfter``. We stop waiting for the
+  node, unless the address has no pod left to which a client could reconnect.
+
+``Silence`` ignores whose fault the silence is. A host ``is_unresponsive`` only if the fault appears
+to be its own, and not that of this node.
 """
 
 __all__ = ["Ring", "addresses_with_lost_connections", "handover_warnings", "ring_of"]
@@ -56,7 +95,7 @@ class Ring(NamedTuple):
     routed: frozenset[bytes] = frozenset()
     """The Service addresses that are in no subnet of this node."""
     ports: frozenset[FrontendKey] = frozenset()
-    """The TCP ports of Services. If this is empty, any port may belong to a Service."""
+    """The TCP frontends of Services. If there are none, any port may belong to a Service."""
     sources: frozenset[bytes] = frozenset()
     """The addresses from which this node sends path probes."""
     nodes: int = 1
@@ -77,9 +116,11 @@ class _RingNode(NamedTuple):
 def ring_of(view: View, verdicts: HostSnapshot, size: int, *, is_last: bool = False) -> Ring | None:
     """Compute the ring for the addresses of ``size`` bytes (4 or 16).
 
-    Returns None if there is no Service address or no InternalIP of that family. Pass ``is_last``
-    for the rules that stay in the kernel while this pod is replaced. They include all nodes,
-    because any of them may claim an address in the meantime.
+    Returns None if there is no Service address or no InternalIP of that family.
+
+    Pass ``is_last`` for the last ring before the detour exits for an upgrade. Its rules stay in the
+    kernel, and nothing updates them until the next detour starts. Any node may claim an address in
+    the meantime, so this ring treats every node as if it claimed every address.
     """
     services = frozenset(
         packed(address) for address in view.addresses if address_length(address) == size
@@ -88,14 +129,15 @@ def ring_of(view: View, verdicts: HostSnapshot, size: int, *, is_last: bool = Fa
     if not services or own is None:
         return None
     nodes = _ring_nodes(view, verdicts, size)
+    # The probe source of each Service address, where "" stands for this node's InternalIP. An
+    # address that is in no subnet of this node is omitted. No path probe can be sent for such an
+    # address, so it gets no claimants.
     sources = {address: source for address, source in view.sources().items() if address in services}
 
-    @cache  # Many addresses may have the same bit.
+    @cache  # Addresses that share a bit and a probe source have the same claimants.
     def split(bit: int, source: str) -> tuple[tuple[bytes, ...], list[bytes]]:
         return _split_claiming(nodes, verdicts, bit, source, is_last=is_last)
 
-    # An address without a source is in no subnet of this node. No path probe can be sent for it, so
-    # it gets no claimants.
     claimants = {}
     lost = set[tuple[bytes, bytes]]()
     for address, source in sources.items():
@@ -103,7 +145,6 @@ def ring_of(view: View, verdicts: HostSnapshot, size: int, *, is_last: bool = Fa
         if usable:
             claimants[address] = usable
         lost.update((address, node) for node in unusable)
-    # An empty source stands for the InternalIP.
     probe_sources = frozenset(packed(source or own) for source in sources.values())
     return Ring(
         own=packed(own),
@@ -125,8 +166,9 @@ def _split_claiming(
     """Split the nodes that claim an address into those that can get its packets, and the rest."""
     reached, filtered = snapshot.probes.trials(source)
     if is_last and not source:
-        # A node without a claim has had no path probe. It is in our own subnet, so it would most
-        # likely pass one.
+        # Nodes without a claim have had no path probe. The probe source is our InternalIP here, so
+        # the probe would stay in the nodes' own subnet and most likely pass. We therefore accept
+        # each node that takes part in forwarding (``in_ring``), unless it has failed a probe.
         reached = snapshot.probes.in_ring - filtered
     usable = []
     unusable = []
@@ -158,7 +200,8 @@ def _tcp_ports(view: View, services: frozenset[bytes]) -> frozenset[FrontendKey]
 def _ring_nodes(view: View, snapshot: HostSnapshot, length: int) -> list[_RingNode]:
     """Return the other nodes in the ring, in ascending order of their addresses."""
     claims = snapshot.probes.claims
-    unambiguous_mask = unambiguous_bits(
+    # A bit in ``master`` identifies an address only if no other address shares that bit.
+    unshared_bits = unambiguous_bits(
         packed(address) for address in view.addresses if address_length(address) == length
     )
     others = {
@@ -168,8 +211,8 @@ def _ring_nodes(view: View, snapshot: HostSnapshot, length: int) -> list[_RingNo
     }
     nodes = []
     for address, name in others.items():
-        trusted = claims[address]._replace(master=claims[address].master & unambiguous_mask)
-        nodes.append(_RingNode(packed(address), address, name, trusted))
+        node_claims = claims[address]._replace(master=claims[address].master & unshared_bits)
+        nodes.append(_RingNode(packed(address), address, name, node_claims))
     return sorted(nodes)
 
 
@@ -191,7 +234,7 @@ def _awaited_addresses(
         return
     reached = {node.name: node for node in nodes if node.address in snapshot.probes.reached}
     unfiltered = {node.name for node in nodes if node.address not in snapshot.probes.filtered}
-    returned = snapshot.hosts_where(lambda host: host.silence is Silence.ENDED) & unfiltered
+    answering_again = snapshot.hosts_where(lambda host: host.silence is Silence.ENDED) & unfiltered
     briefly_silent = snapshot.hosts_where(
         lambda host: Silence.MISSING <= host.silence < Silence.EXPIRED
     )
@@ -208,8 +251,9 @@ def _awaited_addresses(
         # is replaced at once.
         silent_nodes = [reached[name] for name in may_return.intersection(candidates.nodes)]
         is_in_doubt = any(not node.claims.master & bit_of(address) for node in silent_nodes)
-        # Until all nodes count a returned node as a claimant again, a packet may skip it.
-        is_settling = not returned.isdisjoint(candidates.nodes)
+        # A node has just begun to answer again. Other nodes may not list it as a claimant yet, so a
+        # packet could bypass it, and a connection that still exists there would be reset.
+        is_settling = not answering_again.isdisjoint(candidates.nodes)
         # A client that is reset reconnects, which helps only if a pod is left.
         has_unresponsive_node = not unresponsive.isdisjoint(candidates.nodes)
         is_reset_useless = has_unresponsive_node and address not in with_living_pod
@@ -257,9 +301,9 @@ def handover_warnings(
     }
     if unreached:
         yield (
-            f"open connections of {_format_names(unreached)} are reset if an address moves from "
-            "there to this node, because packets with the source address of a client do not get "
-            "there and back; check source filters, and the firewall and rp_filter of both nodes "
+            f"open connections of {_format_names(unreached)} are reset if an address moves to "
+            "this node, because packets with a client's source address cannot travel between "
+            "the nodes; check source filters, and the firewall and rp_filter of both nodes "
             "(docs/explanation/detour.md)"
         )
     # Only the master of an address reports the next two faults, or every node would repeat them.
@@ -267,7 +311,7 @@ def handover_warnings(
         addresses = _format_names(str(ip_address(address)) for address in outside)
         yield (
             f"open connections to {addresses} are reset in a move, because this node has no "
-            "address in that subnet; give the nodes one"
+            "IP address of its own in the same subnet; give the nodes one"
         )
     elif held and not nodes and verdicts.hosts_where(lambda host: host.is_responsive):
         version = ip_address(ring.own).version

@@ -2,7 +2,9 @@
 
 A problem would keep the daemon from starting. A note (``notices`` in the configuration object and
 in JSON) is a warning, and does not fail the command. The "unit" is the installed systemd service,
-and its "sandbox" is the set of restrictions under which it runs the daemon.
+and its "sandbox" is the set of restrictions under which it runs the daemon. ``SHIPPED`` is the
+sandbox of the unit file that comes with kubecarp. A "side effect" is a change that the daemon would
+make to the host, such as a sysctl.
 """
 
 __all__ = ["check"]
@@ -52,8 +54,8 @@ def _load_and_check(path: str) -> SidecarConfig:
     unit = installed_unit()
     file_of_unit = unit.configuration if unit else DEFAULT_PATH
     if _is_same_file(path, file_of_unit):
-        # The service opens the file and its keys by this path, even if the user has passed a
-        # symlink to it.
+        # The user may have passed a symlink. Continue with ``file_of_unit``, because the service
+        # uses that path to open the configuration and to find its key files.
         path = file_of_unit
         sandbox = unit.sandbox if unit else SHIPPED
     else:
@@ -84,11 +86,14 @@ def _is_same_file(first: str, other: str) -> bool:
 def _sandbox_for_other_file(path: str) -> Sandbox:
     """Return the sandbox against which to check a file that is not the unit's configuration.
 
-    To use the file with the service, the user has to move it anyway. So it does not matter that its
-    present directory is hidden from the service, or that it belongs to that user.
+    To use the file with the service, the user has to move the file anyway. So we do not report that
+    the sandbox hides the file's present directory.
     """
-    own_folder = folder_around(str(Path(path).absolute()), SHIPPED.hidden)
-    hidden = tuple(folder for folder in SHIPPED.hidden if folder != own_folder)
+    containing_folder = folder_around(str(Path(path).absolute()), SHIPPED.hidden)
+    hidden = tuple(folder for folder in SHIPPED.hidden if folder != containing_folder)
+    # The service runs as root, but cannot override file permissions (``obeys_permissions``). We
+    # check those only if root runs this command, because an ordinary user's files would belong to
+    # that user for now.
     is_root = os.name == "posix" and os.geteuid() == 0
     return replace(SHIPPED, hidden=hidden, obeys_permissions=is_root)
 
@@ -116,6 +121,7 @@ def _show_json(config: SidecarConfig) -> None:
 
 def _show_table(config: SidecarConfig) -> None:
     interfaces = {name for _, name in socket.if_nameindex()}
+    # ``hook`` runs at each change of state, and ``prepare`` before a planned handover.
     programs = [
         command[0] for group in config.groups for command in (group.hook, group.prepare) if command
     ]

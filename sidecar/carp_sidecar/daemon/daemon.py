@@ -817,7 +817,7 @@ class Daemon:
         """Undo ``demote`` and ``resign``. Return an error message if that could not be saved."""
         for runner in self._select(group):
             self._store.state.demotions.pop(runner.config.name, None)
-            runner.engine.restraint.lift()
+            runner.engine.hold_off.lift()
             runner.demote(_MANUAL, 0)
             runner.demote(_RESIGNED, 0)
             # The user may have just repaired a sysctl, and the kernel does not notify us.

@@ -10,6 +10,10 @@ lower in the election. A member's *fitness* says whether it can serve clients, a
 demotions. The *fence* is a set of nftables rules that silences a master whose daemon hangs.
 *Strict* mode is kubecarp's own authenticated protocol, and *Compatible* mode is the CARP of the
 BSDs. *Parked* addresses are those that an exiting daemon leaves in the kernel for the next one.
+
+A runner's ``placement`` chooses the group's interface. Its ``link`` is the interface for the
+addresses, and its ``advert_link`` is the one for adverts. Its ``wanted`` is the desired state of
+the kernel, and its ``plan`` lists the addresses to install.
 """
 
 __all__ = [
@@ -109,12 +113,13 @@ def group_status(
     config = runner.config
     engine = runner.engine
     statistics = runner.statistics
+    # Unlike ``runner.link``, this is also set before the group starts and after it closes.
     link = runner.placement.reported_link
     in_state_s = max(0.0, now - engine.since)
     held = held_addresses(snapshot, runner.plan) if runner.plan else frozenset()
     suspended = _preemption_suspended(runner, now)
-    # A problem begins with its location. In the agent's configuration, the location contains the
-    # group's name.
+    # Each problem is a message that begins with a location in the configuration file. If the agent
+    # wrote that file, the location contains the group's name.
     own_problems = [problem for problem in problems if problem.startswith(f"group[{config.name}]")]
     return {
         "name": config.name,
@@ -135,6 +140,8 @@ def group_status(
         "virtual_mac": config.virtual_mac_address if config.has_virtual_mac else None,
         "preemption": config.preemption.enabled and not suspended,
         "preemption_suspended": suspended,
+        # A master that found no other master at its start is provisional at first, and gives way to
+        # an established one. This is the time that remains.
         "provisional_s": engine.provisional_s(now),
         "parked": runner.addresses.parking.is_parked,
         "fitness": engine.demotions.fitness.name.lower(),
@@ -156,6 +163,7 @@ def group_status(
         "address_conflicts": statistics.address_conflicts,
         "masters_seen": _masters_seen(runner, now),
         "wrong_key": _sighting_entry(statistics.wrong_key, now),
+        # Another host that has recently answered for one of the group's addresses.
         "other_owner": _sighting_entry(statistics.other_owner, now),
         "adverts": {
             "sent": statistics.sent,
@@ -177,20 +185,23 @@ def _interface_state(link: Link | None) -> str:
 
 
 def _side_effects(runner: GroupRunner) -> list[str]:
+    """Describe the changes that the group makes to the host, such as sysctls."""
     desired = runner.wanted
     if desired is None:
         return []
-    neighbors = [link.name for link in desired.silent if link.index != desired.link.index]
-    return [*side_effects(runner.config, desired.link.name, neighbors)]
+    # ``silent`` lists the interfaces that must be kept from answering ARP for the addresses.
+    other_interfaces = [link.name for link in desired.silent if link.index != desired.link.index]
+    return [*side_effects(runner.config, desired.link.name, other_interfaces)]
 
 
 def _preemption_suspended(runner: GroupRunner, now: float) -> str:
-    """Return the field ``preemption_suspended``, which is "" unless preemption is held off.
+    """Return the field ``preemption_suspended``, which is "" unless preemption is suspended.
 
-    The message completes the sentence "preemption is suspended because ...".
+    The message completes the sentence "preemption is suspended because ...". The engine's
+    ``hold_off`` tracks the reasons why a better backup must not take over yet.
     """
     preemption = runner.config.preemption
-    hold_off = runner.engine.restraint
+    hold_off = runner.engine.hold_off
     if not preemption.enabled or runner.engine.state is not State.BACKUP:
         return ""
     match hold_off.suspension(preemption.delay_s, now):
@@ -205,6 +216,7 @@ def _preemption_suspended(runner: GroupRunner, now: float) -> str:
                 f"it resumes in {hold_off.refused_until - now:.0f} s"
             )
         case Suspension.DELAY:
+            # The reader sees "... because of `preemption.delay`".
             return (
                 "of `preemption.delay`; "
                 f"it resumes in {hold_off.steady_since + preemption.delay_s - now:.0f} s"
@@ -216,13 +228,15 @@ def _preemption_suspended(runner: GroupRunner, now: float) -> str:
 def fence_status(config: GroupConfig, fence_problem: str) -> dict[str, str]:
     """Return the field ``fence``: which mechanism silences this member if it hangs as master.
 
-    That is either nftables rules or the lifetime of the addresses. In the second case, ``reason``
-    says why.
+    Normally that is the nftables fence. The fallback is a short lifetime of the addresses: a daemon
+    that hangs stops renewing them, so the kernel removes them. ``reason`` says why the fallback is
+    in use.
     """
     reason = fence_problem
     if config.fence is Fence.LIFETIME:
         reason = "as configured"
     elif not config.may_be_fenced:
+        # The fence relies on a timeout in the kernel, whose clock may tick only every 10 ms.
         reason = (
             f"an advertisement interval below {SHORTEST_FENCED_S * 1000:g} ms is too short for "
             "the kernel's clock"
@@ -279,7 +293,7 @@ def _peers(runner: GroupRunner, now: float) -> list[dict[str, Any]]:
             "id": f"{peer.sender_id:016x}",
             "advskew": peer.advskew,
             "demotion": peer.demotion,
-            "generation": peer.generation,
+            "generation": peer.generation,  # The version number of the peer's configuration.
             "seen_s_ago": round(now - peer.seen_at, 3),
         }
         for peer in runner.engine.strict.peers.values()
@@ -299,6 +313,7 @@ def _masters_seen(runner: GroupRunner, now: float) -> int:
 
 
 def _sighting_entry(sighting: Sighting | None, now: float) -> dict[str, str] | None:
+    """Return the entry for a host that interferes with the group, if it was seen recently."""
     if sighting and sighting.is_recent(now):
         return {"host": sighting.host, "since": iso_time(sighting.since)}
     return None
@@ -314,7 +329,8 @@ def _warnings(runner: GroupRunner, held: frozenset[str], now: float) -> list[str
         missing = sorted({str(address) for address in runner.config.addresses} - held)
         warnings.append(f"master, but the kernel does not hold {', '.join(missing)}")
     fallback_reason = placement.mac_choice.current.fallback_reason
-    has_fallen_back = placement.given.mac_address is MacAddress.AUTO and fallback_reason
+    configured_mac = placement.given.mac_address
+    has_fallen_back = configured_mac is MacAddress.AUTO and fallback_reason
     # A tunnel never has a virtual MAC, so it needs no warning.
     if has_fallen_back and runner.link and not runner.link.is_tunnel:
         warnings.append(f"answers from the MAC of the interface, because {fallback_reason}")
@@ -324,8 +340,8 @@ def _warnings(runner: GroupRunner, held: frozenset[str], now: float) -> list[str
         warnings.append(
             f"this member never becomes master: its fence is Required, and {runner.fence_problem}"
         )
-    # The fence's nftables rules also mark the replies of Services, so that these take the routes of
-    # the group's ``network`` setting.
+    # The setting ``network`` gives a group its own routes to its clients. Reply packets of
+    # Kubernetes Services take those routes only if the fence's nftables rules mark them.
     if runner.config.network and runner.fence_problem:
         warnings.append(
             "replies of Services take the default route of this host, "
@@ -337,6 +353,7 @@ def _warnings(runner: GroupRunner, held: frozenset[str], now: float) -> list[str
         warnings.append(
             "this host is recovering: its health checks pass again, but not for long enough yet"
         )
+    # A mismatch is a setting that differs between this member and another one.
     if mismatch := runner.mismatches.warning(now):
         warnings.append(mismatch)
     # In Compatible mode only the master sends, so only a backup can compare the settings.
@@ -369,12 +386,14 @@ def _unable_master_warnings(runner: GroupRunner) -> list[str]:
         name = "this host"
         fitness = engine.demotions.fitness
     elif engine.master and engine.master.rank.fitness:
+        # A master without an address of its own sends adverts from the unspecified address.
         name = "its host" if engine.master.source in ("0.0.0.0", "::") else engine.master.source
         fitness = engine.master.rank.fitness
     else:
         return []
     if not fitness.is_unable:
         return []
+    # ``describe`` returns a clause about the named host that says what is wrong with it.
     return [f"the master cannot serve, and no backup has taken over: {fitness.describe(name)}"]
 
 

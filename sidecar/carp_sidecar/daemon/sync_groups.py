@@ -173,7 +173,7 @@ class SyncGroups:
         are_all_strict = all(runner.engine.strict is not None for runner in runners)
         for runner in runners:
             runner.engine.count_fitness(are_all_strict)
-            runner.engine.restraint.waits_for_first = (
+            runner.engine.hold_off.waits_for_first = (
                 runner is not runners[0] and not states[0].is_master
             )
         amounts = sync_group.shared_demotions(states, interval_s, now)
@@ -196,7 +196,7 @@ def _apply_demotions(
 
 def _state_of(runner: GroupRunner, now: float) -> SyncedGroupState:
     engine = runner.engine
-    has_recently_failed = now < engine.restraint.refused_until and not engine.state.holds_addresses
+    has_recently_failed = now < engine.hold_off.refused_until and not engine.state.holds_addresses
     return SyncedGroupState(
         demotions={
             name: amount or 0 for name, amount in engine.demotions.items() if name != SYNC_GROUP

@@ -2,13 +2,17 @@
 
 This happens if the user mistakenly configures a host's own address as a virtual IP. That host
 cannot run the group. If it simply stayed silent, another member would become master and cut the
-host off the network. The other members cannot rely on an ARP reply either, because ARP is not
-signed, and the kernel of a master whose daemon hangs replies too.
+host off the network. An ARP reply does not prove to the other members that the address is a host's
+own. ARP is not signed, and a master with a hung daemon also answers ARP for the virtual IPs.
 
 So the affected member stays out of the election, but keeps sending signed packets that contain its
-address: solicitations (requests to the other members) and replies. The protocol calls this an
-*objection*. The other members leave that address out for as long as they receive the objection.
-This works only in the authentication mode ``Strict``, kubecarp's own extension of CARP.
+address. The protocol calls this an *objection*. The other members omit that address from the
+group's virtual IPs for as long as they receive the objection. This works only in the authentication
+mode ``Strict``, kubecarp's own extension of CARP.
+
+Two kinds of packets carry the objection: *solicitations*, which ask whether there is a master
+(``question`` in the code), and replies to the challenges of other members. A *challenge* is a
+random number that the recipient must echo to prove that its packet is not a replay.
 """
 
 __all__ = ["OwnAddressGuard"]
@@ -48,11 +52,13 @@ class OwnAddressGuard:
         self._own_address: OwnAddress | None = None
 
     def make(self, own: OwnAddress | None) -> None:
-        """Start to object to ``own``, or withdraw the objection if it is None."""
+        """Make an objection for the address ``own``, or withdraw the objection if that is None."""
         if own == self._own_address or not self._strict:
             return
         self._strict.own_address = own.address if own else None
-        self.repeat()  # Tell the others at once, so that they need not wait for it to expire.
+        # If we were objecting, tell the others of the change at once. Otherwise they would keep the
+        # old objection until it expires.
+        self.repeat()
         self._sender.close()
         self._own_address = own
         if own:
@@ -73,16 +79,19 @@ class OwnAddressGuard:
     def receive_packet(self, payload: bytes, origin: Origin) -> None:
         """Reply to another member's packet while this member objects.
 
-        The reply to a challenge proves that the objection is not a replay. A member that is
-        starting gets a challenge, and so learns of the objection before it takes over.
+        If the other member challenges us, our reply proves that the objection is not a replay. If
+        it is starting, we send it a challenge of our own. That packet carries the objection, so the
+        member learns of it before taking over.
         """
         if not (self._own_address and self._strict):
             return
         now = self._group.now()
         with contextlib.suppress(BadPacket):
+            # This verifies the signature and decodes the packet, or raises BadPacket.
             message = self._strict.receive_untrusted(payload, origin, now)
             if message.challenge:
                 self._sender.send(self._strict.reply(self._rank(), message, None, now))
+            # Without a ``peer_id``, a solicitation is for all members, as when its sender starts.
             if message.kind is Kind.SOLICIT and not message.peer_id:
                 self._sender.send(self._strict.challenge(self._rank(), message, now))
 
@@ -98,4 +107,5 @@ class OwnAddressGuard:
         return self.taken != previous
 
     def _rank(self) -> Rank:
+        # This member cannot serve, so it reports the highest demotion (penalty in the election).
         return own_rank(self._group.config, UNABLE_DEMOTION, 0)

@@ -445,7 +445,7 @@ class Placement:
         if result.fallback_reason == UNVERIFIED:
             # The master may still change its MAC. This member must see the change before it
             # preempts.
-            group.engine.restraint.patient_until = group.now() + _MAC_SWITCH_S
+            group.engine.hold_off.patient_until = group.now() + _MAC_SWITCH_S
         choice.current = result
         self.reconcile()
 

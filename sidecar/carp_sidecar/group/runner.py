@@ -212,7 +212,7 @@ class GroupRunner:
         self._last_sync_state = ()
         if not config.sync_group:
             self.engine.set_demotion(SYNC_GROUP, 0, self._now())
-            self.engine.restraint.waits_for_first = False
+            self.engine.hold_off.waits_for_first = False
         self.health.update(config.health_checks)
         self._apply_health()
         self.engine.reconfigure(self.config, self._now())
@@ -537,7 +537,7 @@ class GroupRunner:
         sync_state = (
             engine.state,
             engine.master is None,
-            engine.restraint.refused_until,
+            engine.hold_off.refused_until,
             self.placement.lacks_link,
             engine.demotions.own_fitness,
             *engine.demotions.items(),

@@ -2,6 +2,10 @@
 
 A hostPort answers on every address of the node, including virtual IPs. The operator uses this list
 to report such conflicts.
+
+The status document is the JSON that the daemon returns for ``carp-sidecar status``. The hostPorts
+are read from the node's NAT rules. ``legacy`` means that a rule is in iptables-legacy, where we
+cannot close the port for virtual IPs.
 """
 
 __all__ = ["HostPorts"]
@@ -40,8 +44,8 @@ class HostPorts:
 
     async def _poll(self) -> None:
         while True:
-            # Another program may be replacing the rules just now. If nftables is missing,
-            # ``fence.py`` reports that.
+            # We ignore an error and keep the previous list. Either another program is replacing the
+            # NAT rules just now, or nftables is missing, which ``fence.py`` already reports.
             with contextlib.suppress(OSError):
                 self._ports = await asyncio.to_thread(read_host_ports)
             await asyncio.sleep(_POLL_S)

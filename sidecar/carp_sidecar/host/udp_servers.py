@@ -1,8 +1,9 @@
 """Finds the servers among the UDP sockets in /proc/net/udp. This module does no IO.
 
 UDP has no listen(), and the kernel does not show whether a program chose its port. A client that
-sends without connect(), as HAProxy does for its log, looks exactly like a server. So the port has
-to decide: a socket is a server if the kernel would not have given its port to a client.
+sends without connect(), as HAProxy does for its log, looks exactly like a server. So we go by the
+port: a socket is a server if its port is outside the ephemeral range, from which the kernel assigns
+ports to clients.
 """
 
 __all__ = ["ClientPorts", "UdpServer", "udp_servers"]

@@ -43,6 +43,7 @@ class BoundSocket(NamedTuple):
 def bound_sockets() -> list[BoundSocket]:
     """Return the bound TCP and UDP sockets that wait for clients. Blocks, and raises OSError."""
     sockets: set[BoundSocket] = set()
+    # Despite its name, ``Netfilter`` is a socket for any netlink protocol.
     with contextlib.closing(Netfilter(_NETLINK_SOCK_DIAG)) as kernel:
         for protocol in _SERVER_STATES:
             for family in _ADDRESS_SIZES:
@@ -54,6 +55,7 @@ def bound_sockets() -> list[BoundSocket]:
 
 def _dump(kernel: Netfilter, protocol: str, family: socket.AddressFamily) -> Iterator[BoundSocket]:
     body = _REQUEST.pack(family, *_SERVER_STATES[protocol])
+    # These replies have no netfilter header, so no bytes are skipped at their start.
     for reply in kernel.dump(request(_BY_FAMILY, DUMP, body), skip=0):
         port, padded_address, index = _REPLY.unpack_from(reply)
         if index:

@@ -16,6 +16,8 @@ The thread works in this order of priority:
 Notifications and results both reach the event loop through this thread, in a defined order. The
 callback of a task runs only when the snapshot shows the effect of that task. If the kernel had to
 drop notifications, the thread reads all links and addresses again.
+
+The module ``reports`` decodes the kernel's notifications and dumps.
 """
 
 __all__ = ["Netlink", "NetlinkFailed", "Task"]
@@ -67,8 +69,8 @@ _QUEUE_LIMIT = 8192
 _BACKLOG_THRESHOLD = 256
 """The number of unanswered requests above which ``is_behind`` is true.
 
-The kernel processes this many in a fraction of the time that a takeover may wait, even on a device
-with thousands of addresses.
+A takeover fails if its request to add the addresses times out. The kernel processes this many
+requests in a fraction of that timeout, even on a device with thousands of addresses.
 """
 _SEND_LIMIT = 2048
 """The maximum number of requests in one send.
@@ -80,7 +82,8 @@ _RECEIVE_BUFFER = 4 << 20  # bytes
 _READ_SIZE = 48 << 10
 """The size of one read, in bytes. The kernel sends at most 32 KiB at once.
 
-From 64 KiB on, the malloc in our container image would map new pages for each read.
+We stay below 64 KiB, because for a buffer that large, the malloc in our container image would call
+mmap on each read.
 """
 _MAX_NOTIFICATIONS = 256
 """How many notifications may wait for the event loop.
@@ -136,7 +139,9 @@ class Netlink:
         self._idle_queue = IdleQueue(loop)
         """Schedules ``_run_callbacks`` in the event loop.
 
-        This queue is not shared, so that a takeover's result need not wait behind unrelated work.
+        An ``IdleQueue`` runs its callbacks for one time slice in each iteration of the loop, so it
+        does not wait for the loop to be idle. This queue is not shared, so that a takeover's result
+        need not wait behind unrelated work.
         """
         self._urgent: deque[_Batch] = deque()
         self._unanswered = 0
@@ -148,8 +153,9 @@ class Netlink:
         self._notifications: deque[Callable[[], None]] = deque()
         """This queue and ``_results`` carry callbacks from the thread to the loop.
 
-        The loop runs all results of requests first, because later notifications may contradict
-        them.
+        The loop runs the callbacks in ``_results`` first. A notification may report a later change,
+        such as the removal of an address that a request added. In the other order, the outdated
+        result would be the last thing that the caller hears.
         """
         self._waking = self._started = self._stopping = False
         self._wakeup: socket.socket | None = None
@@ -241,7 +247,8 @@ class Netlink:
             self._wake_now()
             self._thread.join(_JOIN_TIMEOUT_S)
             self._wakeup.close()
-            # The thread does not close this socket, because it may end before we wake it.
+            # The thread may exit before we wake it. If the thread closed ``_work`` itself, our send
+            # to ``_wakeup`` would then fail, so we close ``_work`` here.
             self._work.close()
             self._wakeup = None
 
@@ -261,9 +268,10 @@ class Netlink:
     # ---- callbacks that run in the event loop ----
 
     def _run_callbacks(self) -> None:
-        """Process results for one time slice, or else one notification, and then yield.
+        """Process results for one time slice or, if there are none, one notification.
 
-        Otherwise a timer of an election might have to wait for hundreds of callbacks.
+        We then return to the event loop. Otherwise a timer of an election might have to wait for
+        hundreds of callbacks.
         """
         if not (queue := self._results or self._notifications):
             return
@@ -326,6 +334,8 @@ class Netlink:
                 return snapshot.put_address(address)
             return snapshot.drop_address(address)
         if kind not in (reports.NEWLINK, reports.DELLINK):
+            # The only other kind is a netconf message, which says that an interface's sysctls
+            # changed.
             index = reports.settings_index_of(message)
             return Change(ChangeKind.SETTINGS_CHANGED, index, snapshot.get(index))
         if not (link := reports.link_of(message)):
@@ -406,7 +416,7 @@ class Netlink:
             return False
         except OSError as error:
             log.info(
-                "reports of the kernel were lost (%s), so all links and addresses are read again",
+                "kernel notifications were lost (%s), so all links and addresses are read again",
                 error.strerror,
             )
             self._read_all(channel)
@@ -464,7 +474,7 @@ class Netlink:
             except BlockingIOError:
                 return
             except OSError as error:
-                log.debug("reports of the kernel were lost (%s)", error.strerror)
+                log.debug("kernel notifications were lost (%s)", error.strerror)
 
     def _hand_to_loop(self, queue: deque[Callable[[], None]], *items: Callable[[], None]) -> None:
         """Queue callbacks for the event loop, and wake it if necessary."""
@@ -546,6 +556,7 @@ class _Channel:
         answers: list[int] = []
         for start in range(0, len(batch), _SEND_LIMIT):
             answers += self._exchange_once(batch[start : start + _SEND_LIMIT])
+        # ``effective_errno`` turns "already exists" and "already gone" into success.
         return [
             requests.effective_errno(request, error) if error else 0
             for request, error in zip(batch, answers, strict=True)
@@ -578,7 +589,8 @@ def _open_monitor() -> socket.socket:
     """Open the socket for notifications.
 
     Our virtual IPs have a limited lifetime that we keep renewing. A filter drops the notifications
-    about these renewals.
+    about these renewals, which it recognizes by the lifetime. ``FENCED_LIFETIME_S`` is the longer
+    lifetime that is used if nftables rules (the fence) would block the address of a hung daemon.
     """
     kind = socket.SOCK_RAW | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK
     monitor = socket.socket(socket.AF_NETLINK, kind, socket.NETLINK_ROUTE)

@@ -338,7 +338,7 @@ def test_a_deleted_object_stops_the_groups_only_after_a_while(world: World) -> N
     world.api.delete_node()
     wait_for(lambda: world.document["group"] == [])
     wait_for(lambda: world.sidecar.daemon.document["groups"] == [])
-    assert "no group runs here in 0.5 s" in world.log()
+    assert "all groups stop after 0.5 s" in world.log()
 
 
 def test_an_outage_is_never_taken_for_a_deletion(world: World) -> None:

@@ -105,9 +105,9 @@ def test_describe_tells_conditions_and_events_in_order() -> None:
             "key-1",
             ("key-2",),
             "v0",
-            "made by the operator; is being replaced, step accept (1 of 3), waiting for node-a",
+            "made by the operator; is being replaced, step 1 of 3 (accept the new key), waiting for node-a",
         ),
-        ("key-2", ("key-1",), "v1", "made by the operator; is being replaced, step send (2 of 3)"),
+        ("key-2", ("key-1",), "v1", "made by the operator; is being replaced, step 2 of 3 (sign with the new key)"),
         (
             "key-2",
             (),

@@ -1,4 +1,4 @@
-"""Reads manifests from YAML or JSON files, and validates CarpGroups as an API server would.
+"""Reads objects from YAML or JSON files, and validates CarpGroups as an API server would.
 
 Each error names the file, the object and the field.
 """
@@ -45,7 +45,10 @@ class Document:
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """A valid CarpGroup. ``place`` is its file, kind and name, for error messages."""
+    """A CarpGroup that was read from a file and has passed validation.
+
+    ``place`` is its file, kind and name, for error messages.
+    """
 
     place: str
     group: CarpGroup
@@ -56,8 +59,8 @@ class Manifest:
 def read_documents(paths: Iterable[str], note: Callable[[Problem], None]) -> list[Document]:
     """Return all objects in these files and folders. Raises ConfigError or OperatorError.
 
-    The path ``-`` means stdin, and a List is replaced by its items. ``note`` is called for each
-    line with a character that is probably a mistake.
+    The path ``-`` means stdin, and a List is replaced by its items. ``note`` receives a warning for
+    each line that contains a misleading character, such as an invisible one or a typographic quote.
     """
     objects = []
     for path in paths:
@@ -75,8 +78,9 @@ def read_documents(paths: Iterable[str], note: Callable[[Problem], None]) -> lis
 def read_groups(documents: Sequence[Document], mac_address: str | None = None) -> list[Manifest]:
     """Return the CarpGroups among the documents. Raises ConfigError with all problems.
 
-    In a conflict between groups, the older group wins. Here, that is the one in the earlier
-    document. ``mac_address`` is the default for groups that do not set ``macAddress``.
+    Each group gets a made-up creation time from its position in ``documents``. If the planner later
+    finds a conflict between two groups, it prefers the older one, and thus the earlier document.
+    ``mac_address`` is the default for groups that do not set ``macAddress``.
     """
     problems: list[Problem] = []
     manifests: dict[str, Manifest] = {}
@@ -113,7 +117,7 @@ def _validate(document: Document) -> list[Problem]:
     if name in (None, ""):
         return [Problem(document.place, "metadata.name is missing; give the group a name")]
     if not isinstance(name, str):
-        return [Problem(document.place, "metadata.name is not text for YAML; write it in quotes")]
+        return [Problem(document.place, "metadata.name is not a YAML string; write it in quotes")]
     # The schema does not describe metadata, which the API server validates itself. We keep only the
     # name, because a rule of the schema checks its length.
     checked = {key: value for key, value in body.items() if key not in {"metadata", "status"}}
@@ -127,6 +131,7 @@ def _validate(document: Document) -> list[Problem]:
 def _read_group(document: Document, position: int, mac_address: str | None) -> CarpGroup:
     metadata = {"name": document.body["metadata"]["name"], "creationTimestamp": f"{position:06}"}
     spec = document.body["spec"]
+    # ``virtualMAC`` is the old field that ``macAddress`` has replaced.
     if mac_address and spec.keys().isdisjoint(("macAddress", "virtualMAC")):
         spec = spec | {"macAddress": mac_address}
     spec = with_defaults(_group_schema()["properties"]["spec"], spec)
@@ -145,7 +150,7 @@ def _group_schema() -> Mapping[str, Any]:
 
 
 def _expand_path(path: str) -> list[str]:
-    """Return the manifest files in a folder, or the path itself if it is not a folder."""
+    """Return the YAML and JSON files in a folder, or the path itself if it is not a folder."""
     folder = Path(path)
     try:
         if path == "-" or not folder.is_dir():
@@ -175,8 +180,9 @@ class _Loader(yaml.SafeLoader):
         seen: set[Any] = set()
         for key_node, value_node in node.value:
             if not isinstance(key_node, yaml.ScalarNode):
+                # YAML reads an unrendered ``{{ name }}`` as a mapping whose key is a mapping.
                 message = (
-                    "a list or a table cannot be a key; a {{ template }} has to be filled in first"
+                    "a list or a mapping cannot be a key; if this is a {{ template }}, render it"
                 )
                 raise yaml.MarkedYAMLError(problem=message, problem_mark=key_node.start_mark)
             key = key_node.value
