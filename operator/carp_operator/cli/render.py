@@ -431,7 +431,7 @@ def _next_steps(
     yield "  once: make the key, and copy it to every node"
     for path, mode in rendered.key_files.items():
         key_command = "carp-sidecar key" if mode is Mode.STRICT else "echo PASSWORD"
-        yield f"    (umask 077; {key_command} > {shell_quote(path)})"
+        yield f"    (umask 077; set -C; {key_command} > {shell_quote(path)})"
     yield f"  on every node, from {quoted_folder}/NODE:"
     yield f"    install -D -m 644 {name} {config_path}"
     if pods:
