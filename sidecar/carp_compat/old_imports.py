@@ -139,6 +139,13 @@ MOVED_NAMES = {
     "carp_common.webserver": {
         "Page": "carp_common.webserver:HttpResponse",
     },
+    "carp_compat.adapters": {
+        "complete_kubectl": "carp_operator.cli.compat:complete_kubectl",
+        "demotion_of_weight": "carp_sidecar.keepalived.compat:demotion_of_weight",
+    },
+    "carp_compat.agent_log": {
+        "Log": "carp_agent.compat:Log",
+    },
     "carp_detour.kernel.call_rules": {
         "answer_calls": "carp_detour.kernel.probe_rules:answer_probes",
         "is_heard": "carp_detour.kernel.probe_rules:has_answered_recently",

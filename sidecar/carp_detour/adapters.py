@@ -110,6 +110,10 @@ class Hosts(HostMonitor):
     def findings(self) -> Findings:
         return _to_findings(self.snapshot)
 
+    @findings.setter
+    def findings(self, findings: Findings) -> None:
+        self.snapshot = _to_snapshot(findings)
+
 
 class Prober(HostProber):
     """A ``HostProber`` that also offers its snapshot as ``findings``."""
@@ -117,6 +121,10 @@ class Prober(HostProber):
     @property
     def findings(self) -> Findings | None:
         return None if self.snapshot is None else _to_findings(self.snapshot)
+
+    @findings.setter
+    def findings(self, findings: Findings | None) -> None:
+        self.snapshot = None if findings is None else _to_snapshot(findings)
 
 
 class Loop(DetourLoop):

@@ -590,6 +590,10 @@ class Engine:
         """Another name for ``hold_off``, which earlier releases used."""
         return self.hold_off
 
+    @restraint.setter
+    def restraint(self, hold_off: PreemptionHoldOff) -> None:
+        self.hold_off = hold_off
+
     @property
     def _bow_out_rank(self) -> Rank:
         return self._rank._replace(advbase=BOW_OUT, advskew=BOW_OUT)

@@ -3,6 +3,7 @@
 import ast
 import compileall
 import importlib
+import inspect
 import logging
 import shutil
 import subprocess
@@ -108,3 +109,48 @@ def test_the_programs_use_no_old_name():
             if isinstance(node, ast.ImportFrom):
                 used |= {node.module, *(f"{node.module}.{alias.name}" for alias in node.names)}
     assert not used & old
+
+
+def test_the_adapters_import_from_their_old_modules():
+    script = (
+        "from carp_compat.adapters import complete_kubectl, demotion_of_weight; "
+        "from carp_compat.agent_log import Log; "
+        "print(demotion_of_weight(['weight', '-20']), complete_kubectl.__name__, Log.__name__)"
+    )
+    assert run(script) == "20 complete_kubectl Log"
+
+
+def test_a_simulated_host_takes_its_input_by_the_old_keyword():
+    host = importlib.import_module("carp_sidecar.demo.simulated.host").Host
+    assert list(inspect.signature(host.feed).parameters) == ["self", "give", "now"]
+
+
+@pytest.mark.parametrize(
+    "module, name, old, new",
+    [
+        ("carp_protocol.engine", "Engine", "restraint", "hold_off"),
+        ("carp_sidecar.group", "GroupRunner", "wire", "sender"),
+    ],
+)
+def test_a_renamed_attribute_can_be_set_by_its_old_name(module, name, old, new):
+    instance = object.__new__(getattr(importlib.import_module(module), name))
+    replacement = object()
+    setattr(instance, old, replacement)
+    assert getattr(instance, new) is getattr(instance, old) is replacement
+
+
+@pytest.mark.parametrize("obstacle, decision", [(None, "PENDING"), ("", "VIRTUAL"), ("a router", "INTERFACE")])
+def test_the_choice_of_the_mac_can_be_set_as_an_obstacle(obstacle, decision):
+    choice = importlib.import_module("carp_sidecar.group.mac_choice").MacChoice(None, None)
+    choice.obstacle = obstacle
+    assert (choice.obstacle, choice.current.decision.name) == (obstacle, decision)
+
+
+@pytest.mark.parametrize("module, name", [("carp_detour.plan.hosts", "Hosts"), ("carp_detour.prober", "Prober")])
+def test_the_old_findings_can_be_set(module, name):
+    hosts = importlib.import_module("carp_detour.plan.hosts")
+    instance = object.__new__(getattr(importlib.import_module(module), name))
+    findings = hosts.Findings({"node-b": hosts.HostState.DEAD}, isolated=True)
+    instance.findings = findings
+    assert instance.findings == findings
+    assert instance.snapshot.status_of("node-b").is_unresponsive

@@ -175,6 +175,13 @@ class MacChoice:
         """``current`` as text, in the form that ``judge`` returns. Kept for the same reason."""
         return _as_text(self.current)
 
+    @obstacle.setter
+    def obstacle(self, text: str | None) -> None:
+        if text is None:
+            self.current = _PENDING
+        else:
+            self.current = MacResult.fallback(text) if text else _VIRTUAL
+
     # ---- whether a foreign router uses the MAC ---------------------------------------------------
 
     def listen(self, config: GroupConfig, interface: Interface) -> None:

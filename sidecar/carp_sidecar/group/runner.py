@@ -160,6 +160,10 @@ class GroupRunner:
         """The name of ``sender`` in earlier releases."""
         return self.sender
 
+    @wire.setter
+    def wire(self, sender: Sender) -> None:
+        self.sender = sender
+
     @property
     def fence_problem(self) -> str:
         """A message that says why this host has no fence. It is empty if there is one."""

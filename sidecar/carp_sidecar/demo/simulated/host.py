@@ -126,14 +126,14 @@ class Host:
         self.waiting.clear()
         self.alive = not host
 
-    def feed(self, action: Input, now: float) -> None:
+    def feed(self, give: Input, now: float) -> None:
         """Give the engine one input, and then process its output as the daemon does."""
         if self.engine is None or self.ownership is None:
             return
         if self.stalled:
-            self.waiting.append(action)
+            self.waiting.append(give)
             return
-        action(self.engine, now)
+        give(self.engine, now)
         self._drain(self.engine, self.ownership, now)
 
     def tick(self, now: float) -> None:
