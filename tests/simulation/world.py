@@ -75,7 +75,7 @@ class World(world.World):
 
     def wake(self, number: int) -> None:
         self.hosts[number].wake(self.now)
-        self._after(self.hosts[number])
+        self._dispatch_output(self.hosts[number])
 
     def reconfigure(self, number: int, **fields: Any) -> None:
         """Reload one member with other settings."""
@@ -115,13 +115,13 @@ class World(world.World):
         lasting = [(self._gap_from, self.now)] if self._gap_from is not None else []
         return max((end - start for start, end in [*self.gaps, *lasting] if start >= since), default=0.0)
 
-    def _after(self, host: Host) -> None:
+    def _dispatch_output(self, host: Host) -> None:
         if host.number == self._freezing and host.outbox:
             self._unsent = host.outbox
             self._freezing = None
             host.outbox = []
             host.stalled = True
-        super()._after(host)
+        super()._dispatch_output(host)
         self._check_rate(host)
         self._watch()
 
