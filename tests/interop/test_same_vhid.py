@@ -42,7 +42,7 @@ def wait_virtual_master(sidecar):
 
 def wait_given_way(sidecar, protocol):
     sidecar.wait_for(
-        lambda web: not web["virtual_mac"] and f"number 1 with {protocol}" in str(web["warnings"]), "gives way"
+        lambda web: not web["virtual_mac"] and f"VHID 1 with {protocol}" in str(web["warnings"]), "gives way"
     )
 
 
