@@ -40,9 +40,14 @@ class ConflictDetector:
 
     def claimed(self, mac: str, now: float) -> None:
         """Note that the host with this MAC claims an address while this member is master."""
-        if self._claim is None and now >= self._quiet_until:
-            interval_s = self._engine.config.advertisement_interval_s
-            self._claim = _Claim(mac, now, max(_MIN_WAIT_S, _WAIT_INTERVALS * interval_s))
+        if self._claim is not None or now < self._quiet_until:
+            return
+        wait_s = max(_MIN_WAIT_S, _WAIT_INTERVALS * self._engine.config.advertisement_interval_s)
+        if self._engine.would_yield(now):
+            # Clients are reaching a host that cannot serve, so do not wait for regular adverts.
+            self._engine.solicit_other_masters(now)
+            wait_s = _MIN_WAIT_S
+        self._claim = _Claim(mac, now, wait_s)
 
     def next_timer(self) -> float | None:
         """Return when ``evaluate`` is due, or None if there is no claim."""

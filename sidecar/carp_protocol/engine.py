@@ -350,6 +350,11 @@ class Engine:
         may_be_parked = now - self.since < PARKED_S and not self._took_over_despite_conflict
         return is_strict_master and is_unable and may_move_alone and may_be_parked
 
+    def solicit_other_masters(self, now: float) -> None:
+        """Ask any other Strict master to advertise at once."""
+        if self.strict:
+            self._packets.append(self.strict.question(self._rank, now))
+
     def yield_to(self, owner: str, now: float) -> None:
         """Step down for the host with the MAC ``owner``, for as long as a parking can last.
 

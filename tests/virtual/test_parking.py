@@ -137,6 +137,23 @@ def test_a_master_that_cannot_serve_gives_way_to_parked_addresses(world, mac, ad
     assert [host.state for host in world.hosts] == ["MASTER", *["BACKUP"] * len(others)]
 
 
+def test_a_long_interval_does_not_delay_giving_way(world):
+    a, b = start_pods(world, advertisement_interval="2s")
+    become_master_unheard(world, a, b)
+    world.until(lambda: b.state == "BACKUP", 2)
+
+
+@pytest.mark.parametrize("interval", ["200ms", "2s"])
+def test_one_of_two_masters_that_cannot_serve_stays_when_a_partition_heals(world, interval):
+    a, b = start_pods(world, advertisement_interval=interval)
+    a.service().exit_code = 1
+    world.partition(a)
+    world.until(lambda: b.state == "MASTER", 20)
+    world.partition()
+    world.run(10)
+    assert sorted(host.state for host in (a, b)) == ["BACKUP", "MASTER"]
+
+
 def test_a_master_that_has_given_way_takes_over_again_when_it_can_serve(world):
     a, b = start_pods(world)
     become_master_unheard(world, a, b)
