@@ -232,12 +232,15 @@ def main() -> int:
                 )
             rounds = Rounds(console, progress, sum(len(rows) for _, _, rows in clusters))
             rounds.tell(f"{table.title}\n\n{table.legend}")
+            # NetworkPolicies need kube-router, which takes minutes to build.
+            needs_policies = any("policies" in name for _, _, rows in clusters for name in rows)
+            network = WithPolicies if needs_policies else PodNetwork
             for cluster in clusters:
                 measure_rows(
                     rounds,
                     table,
                     *cluster,
-                    choose_network(arguments.cni, arguments.cni_folder, WithPolicies),
+                    choose_network(arguments.cni, arguments.cni_folder, network),
                     arguments.cni,
                 )
         elif arguments.beside:
