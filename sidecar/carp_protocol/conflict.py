@@ -45,7 +45,7 @@ class ConflictDetector:
         wait_s = max(_MIN_WAIT_S, _WAIT_INTERVALS * self._engine.config.advertisement_interval_s)
         if self._engine.would_yield(now):
             # Clients are reaching a host that cannot serve, so do not wait for regular adverts.
-            self._engine.solicit_other_masters(now)
+            # Such a master solicits other masters whenever it probes for its addresses.
             wait_s = _MIN_WAIT_S
         self._claim = _Claim(mac, now, wait_s)
 

@@ -486,6 +486,8 @@ class GroupRunner:
             self.sender.ask_addresses()
         elif self._ticks_as_master % 2 == 0 and self._may_have_missed_parking():
             self.sender.ask_first_address()
+            self.engine.solicit_other_masters(self._now())
+            self._process()
 
     def _may_have_missed_parking(self) -> bool:
         """Whether this member is a new master that cannot serve, and has never heard another one.

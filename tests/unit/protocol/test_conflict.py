@@ -16,7 +16,9 @@ class Master:
     def __init__(self, interval_s: float = 0.2) -> None:
         self.now = 100.0
         config = SimpleNamespace(advertisement_interval_s=interval_s)
-        self.engine = SimpleNamespace(state=State.MASTER, since=50.0, rival=None, config=config)
+        self.engine = SimpleNamespace(
+            state=State.MASTER, since=50.0, rival=None, config=config, would_yield=lambda _: False
+        )
         self.detector = ConflictDetector(cast(Engine, self.engine))
         self.found: list[str] = []
 
