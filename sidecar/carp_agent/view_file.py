@@ -141,7 +141,7 @@ class ViewFile:
 
     def start(self) -> None:
         """Start the writer and the watch of Services. Other watches start when they are needed."""
-        self._start_thread("the writer of the view", self._run)
+        self._start_thread("the writer of the view", self._run_writer)
         self._start_thread("the watch of Services", self._services.run)
 
     def follow(self, own_groups: frozenset[str]) -> None:
@@ -175,11 +175,19 @@ class ViewFile:
                     f"{name} failed because of an internal error; "
                     "read the log of the agent, and restart it"
                 )
-                self._remove()
+                self._changed.set()
 
         threading.Thread(target=guarded, name=name, daemon=True).start()
 
-    def _run(self, ended: threading.Event) -> None:
+    def _run_writer(self, ended: threading.Event) -> None:
+        """Run the only thread that touches the file. If it crashes, no stale view stays behind."""
+        try:
+            self._write_until(ended)
+        except Exception:
+            self._remove()
+            raise
+
+    def _write_until(self, ended: threading.Event) -> None:
         rewrite_at = 0.0
         while not ended.is_set():
             self._changed.clear()

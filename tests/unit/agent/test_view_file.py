@@ -197,10 +197,18 @@ def test_the_detour_keeps_the_ring_while_the_agent_is_refused(tmp_path):
     assert (detour._view.hosts, detour._view.addresses) == (view.hosts, view.addresses)
 
 
-def test_an_internal_error_empties_the_view(api, tmp_path):
+def test_an_internal_error_of_a_watch_empties_the_view_and_never_removes_it(api, tmp_path, monkeypatch):
+    remove = Mock(wraps=view_file.files.remove)
+    monkeypatch.setattr(view_file.files, "remove", remove)
     api.error = ZeroDivisionError()
     wait_for(tmp_path, "internal error")
     assert "192.0.2.1" not in (tmp_path / VIEW_FILE).read_text()
+    remove.assert_not_called()
+
+
+def test_an_internal_error_of_the_writer_removes_the_view(api, tmp_path, monkeypatch):
+    monkeypatch.setattr(view_file.files, "replace", Mock(side_effect=ZeroDivisionError))
+    wait_until(lambda: not (tmp_path / VIEW_FILE).exists(), 10, "the old view is gone")
 
 
 def test_a_view_that_cannot_be_replaced_is_removed_and_written_later(api, tmp_path):
