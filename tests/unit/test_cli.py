@@ -597,3 +597,10 @@ def test_the_socket_documentation_lists_every_command_reason_and_field() -> None
         assert f"`{reason.value}`" in text
     for field in (*FakeDaemon().document, *group_status()):
         assert f'"{field}"' in text
+
+
+def test_an_empty_journal_is_not_blamed_on_the_log_format(tmp_path, monkeypatch, capsys):
+    (tmp_path / "journalctl").symlink_to(shutil.which("true"))
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert main(["timeline", "web"]) == 1
+    assert "the journal has no lines of carp-sidecar" in capsys.readouterr().err

@@ -108,4 +108,9 @@ def _read_journal() -> list[str]:
         ) from None
     if process.returncode:
         raise CommandFailed(f"journalctl failed: {process.stderr.strip()}")
+    if not process.stdout.strip():
+        raise CommandFailed(
+            "the journal has no lines of carp-sidecar that this user may read; "
+            "run the command as root, or name the log files of the members"
+        )
     return process.stdout.splitlines()
