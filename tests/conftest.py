@@ -6,6 +6,7 @@ import gc
 import os
 import shutil
 import signal
+import socket
 import subprocess
 import time
 from collections.abc import Generator
@@ -61,6 +62,8 @@ def missing(what: str) -> str:
         return f"not built: {', '.join(absent)}; run `make kubernetes`" if absent else ""
     if what == "machines":
         return _no_machines()
+    if what == "ipv6":
+        return _no_ipv6()
     if what == "traefik":
         return "" if provide_traefik() else NO_TRAEFIK
     if what == "libseccomp":
@@ -76,6 +79,15 @@ def missing(what: str) -> str:
     return "this machine does not allow network namespaces" + (
         "; start the container with --privileged" if os.geteuid() == 0 else " without root"
     )
+
+
+def _no_ipv6() -> str:
+    """Why a test cannot listen at ::1."""
+    try:
+        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+    except OSError:
+        return "IPv6 is switched off on the loopback interface"
+    return ""
 
 
 def _no_machines() -> str:

@@ -47,7 +47,8 @@ def test_every_query_has_an_answer(lab: Lab, tmp_path: Path) -> None:
     def ask(query: str) -> list[dict[str, Any]]:
         """What Prometheus answers; nothing while it starts."""
         url = f"http://127.0.0.1:9090/api/v1/query?query={urllib.parse.quote(query)}"
-        program = f"import urllib.request; print(urllib.request.urlopen({url!r}, timeout=5).read().decode())"
+        opener = "web.build_opener(web.ProxyHandler({}))"  # The machine's proxy cannot reach this namespace.
+        program = f"import urllib.request as web; print({opener}.open({url!r}, timeout=5).read().decode())"
         try:
             answer = json.loads(lab.client.namespace.run("python3", "-c", program))
         except (subprocess.SubprocessError, RuntimeError, ValueError):

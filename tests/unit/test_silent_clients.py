@@ -77,6 +77,7 @@ async def test_clients_that_do_not_read_make_room(crowd, monkeypatch):
         assert await get(address, "/healthz") == (200, "ok\n")
 
 
+@pytest.mark.needs("ipv6")
 async def test_the_operator_answers_both_ip_versions_at_the_address_of_the_chart():
     with reserved_port() as port:
         async with operator_endpoints.serve(f":{port}", lambda: b"figures", str, lambda: "standby"):
