@@ -1,6 +1,6 @@
 """Records what a release offers and stores, for the tests in test_released.py. It needs network namespaces.
 
-    PYTHONPATH=operator:sidecar:tests .venv/bin/python tests/released/record.py 0.2.0
+    PYTHONPATH=operator:sidecar:tests .venv/bin/python tests/released/record.py 0.4.0
 
 To record another checkout, put its three folders first on PYTHONPATH. Never edit a record to make a test pass.
 """
@@ -22,6 +22,9 @@ from lab.namespace import become_root
 from lab.network import Lab
 from released import offers
 from unit.operator.fake_cluster import FakeApi, run
+
+INTERNAL = (offers.exports, offers.all_names)
+"""Since 0.4.0, new Python names are public only in carp_protocol, which the survey ``library`` covers."""
 
 
 def by_place(pairs):
@@ -87,7 +90,7 @@ def main():
     )
     options = parser.parse_args()
     become_root()
-    offered = {survey.__name__: by_place(survey()) for survey in offers.SURVEYS}
+    offered = {survey.__name__: by_place(survey()) for survey in offers.SURVEYS if survey not in INTERNAL}
     if options.without_library:
         offered["library"] = {}
     with Lab.simple(2) as lab:
