@@ -72,6 +72,7 @@ def test_two_upgrades_keep_names_ports_and_values(cluster_helm, control_plane, t
         after = installed(cluster_helm)
         assert names(before) - names(after) <= may_go
         assert settings(after) == settings(before)
+        assert "--kube-proxy-port=10256" in containers(after)["agent"]["args"]
         assert ("node.sidecar.probePort is now sidecar.probePort" in notes) == (release == "211f64c")
         if release in ("0f87029", "e3a27670"):
             assert detour_settings(before) <= detour_settings(after)

@@ -88,6 +88,18 @@ def test_without_a_cluster_one_value_chooses_names_and_ports(helm):
     assert not find_object(objects, "Role", "kubecarp-node")
 
 
+def test_the_port_of_kube_proxy_is_never_empty(helm):
+    def agent_arguments(values, *options):
+        return containers(helm.render(values, *options))["agent"]["args"]
+
+    reused = {  # What --reuse-values brings from 0.1.0, which had no layout and no such port.
+        "agent": {"hostPath": "/var/lib/kubecarp", "logLevel": "info", "metricsPort": 10113},
+        "sidecar": {"metricsPort": 10112, "probePort": 9112},
+    }
+    assert "--kube-proxy-port=10256" in agent_arguments(reused, "--set", "layout=null")
+    assert "--kube-proxy-port=0" in agent_arguments({"agent": {"kubeProxyPort": None}})
+
+
 def test_roles_that_a_user_wrote_for_the_first_release_are_enough(helm):
     assert "--no-services" in containers(helm.render({"layout": "node", "rbac": {"create": False}}))["operator"]["args"]
 

@@ -51,8 +51,8 @@ defaults of values that were renamed or added after the first release come from 
   {{- $agent := .Values.agent -}}
   {{- $isComplete := and $agent.hostPath $agent.logLevel $agent.metricsPort .Values.sidecar.metricsPort .Values.sidecar.probePort -}}
   {{- if and (not (hasKey .Values "layout")) $isComplete -}}
-    {{- /* --reuse-values has brought all defaults of version 0.1.0. One that is missing was removed with null. */ -}}
-    {{- $values = omit $values "agent" "sidecar" -}}
+    {{- /* --reuse-values has brought all defaults of version 0.1.0. One that is missing was removed with null, unless it is newer. */ -}}
+    {{- $values = set (omit $values "sidecar") "agent" (pick $values.agent "kubeProxyPort") -}}
   {{- end -}}
   {{- include "kubecarp.findInstallation" . -}}
   {{- include "kubecarp.findExecChecks" . -}}

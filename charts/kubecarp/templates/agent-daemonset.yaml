@@ -114,7 +114,7 @@ spec:
             - --metrics-address={{ include "kubecarp.agentListener" (dict "root" . "port" .Values.agent.metricsPort) }}
             - --sidecar-metrics-address={{ include "kubecarp.agentListener" (dict "root" . "port" .Values.sidecar.metricsPort) }}
             - --sidecar-probe-port={{ .Values.sidecar.probePort }}
-            - --kube-proxy-port={{ .Values.agent.kubeProxyPort }}
+            - --kube-proxy-port={{ .Values.agent.kubeProxyPort | default 0 }}
             - --log-level={{ .Values.agent.logLevel }}
             - --daemon-set={{ .Release.Namespace }}/{{ include "kubecarp.fullname" . }}-{{ .Values.layout }}
             {{- if .Values.found.hasDetour }}
