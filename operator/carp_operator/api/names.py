@@ -132,8 +132,8 @@ KEY_RING_TYPE = f"{GROUP}/key-ring"
 
 # A demotion is a penalty in the CARP election: a less demoted member wins, whatever its rank.
 MAINTENANCE_DEMOTION = 200
-"""The demotion of a node in maintenance. It exceeds that of a failing health check (128), because a
-node in maintenance should be left alone."""
+"""The demotion of a node in maintenance. It exceeds that of a failing health check (128), which
+matters in Compatible mode. Strict mode prefers a healthy node, whatever its demotion."""
 EXCLUDED_DEMOTION = 50
 """The demotion of a node with ``EXCLUDE_LABEL`` in a group for Services. Such a node is the last
 choice, but still better than no master."""

@@ -194,7 +194,7 @@ def _check_host_firewall(
     unicast = [group.name for group in groups if group.peer_mode is PeerMode.UNICAST]
     if unicast and settings.get("enable-extended-ip-protocols") != "true":
         # CARP has the protocol number of VRRP, so a policy has to allow it by that name.
-        remedy = "set enable-extended-ip-protocols, and allow VRRP and UDP port 9112"
+        remedy = "set enable-extended-ip-protocols, and allow VRRP and port 9112 (UDP and TCP)"
         yield _cilium_finding(
             f"an ingress host policy drops the unicast adverts of {listed(unicast)}; {remedy}"
         )

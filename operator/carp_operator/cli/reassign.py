@@ -1,6 +1,6 @@
 """``kubectl carp reassign``: gives Services a new address from a CarpPool.
 
-The operator never changes the address of a Service by itself, because its clients would have to
+When a pool changes, the operator leaves a Service its address, because the clients would have to
 follow. This command sets the reason ``Reassign`` in the Service's condition, and waits until the
 operator has replaced that reason with the result.
 """
