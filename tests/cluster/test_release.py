@@ -47,6 +47,7 @@ def test_the_api_server_accepts_the_manifest(kubecarp: RealCluster) -> None:
     assert "daemonset.apps/kubecarp-agent" in said
 
 
+@pytest.mark.acceptance
 @pytest.mark.needs("rpmbuild")
 def test_every_file_has_its_checksum(release) -> None:
     folder = release.folder

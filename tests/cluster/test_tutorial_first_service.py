@@ -17,6 +17,7 @@ from tools.programs import find
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah", "curl"),
     pytest.mark.timeout(600),
+    pytest.mark.acceptance,
 ]
 
 PAGE = "docs/tutorials/first-service.md"
@@ -77,7 +78,6 @@ def test_the_tutorial_serves_a_page_before_and_after_a_handover(kubecarp, paste)
     paste(CLEAN_UP)
 
 
-@pytest.mark.acceptance
 def test_the_readme_gives_a_service_an_address(kubecarp, paste):
     paste(README_SERVICE)
     (address,) = assigned(kubecarp.api)

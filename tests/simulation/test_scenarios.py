@@ -21,7 +21,7 @@ from simulation.members import STRICT_KEY, make_config, parse
 from simulation.world import World, settle_limit_s
 
 SEEDS = range(8)
-FEW_SEEDS = range(2)
+FEW_SEEDS = [0, pytest.param(1, marks=pytest.mark.acceptance)]
 """For what takes a second each."""
 BOTH = pytest.mark.parametrize("mode", Mode)
 STEP = 16

@@ -25,9 +25,11 @@ SETTINGS = [
     {"interface": {"pattern": "(eth"}},
     *({"nodeSelector": {"matchLabels": {"zone": zone}}} for zone in ("east", "west", "wets")),
 ]
+HISTORIES = int(os.environ.get("KUBECARP_HISTORIES", "10"))
 SEEDS = [
     0,
-    *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, int(os.environ.get("KUBECARP_HISTORIES", "10")))),
+    *(pytest.param(seed, marks=pytest.mark.slow) for seed in (1, 2)),
+    *(pytest.param(seed, marks=pytest.mark.acceptance) for seed in range(3, HISTORIES)),
 ]
 
 

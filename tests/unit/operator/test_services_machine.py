@@ -226,9 +226,7 @@ class Services(RuleBasedStateMachine):
         )
 
 
-@pytest.mark.parametrize(
-    "percent", [8, pytest.param(25, marks=pytest.mark.slow), pytest.param(50, marks=pytest.mark.acceptance)]
-)
+@pytest.mark.parametrize("percent", [8, pytest.param(50, marks=pytest.mark.acceptance)])
 @pytest.mark.timeout(3600)
 def test_no_address_is_doubled_lost_or_changed(percent: int) -> None:
     examples = settings().max_examples * percent // 100
