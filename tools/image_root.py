@@ -35,8 +35,9 @@ class ImageRoot:
     def __init__(self, archive: Path, folder: Path) -> None:
         self.folder = folder / "root"
         self.folder.mkdir()
-        with tarfile.open(archive) as tar:
-            tar.extractall(folder, filter="data")
+        # Debian's Python 3.11.2 lacks the extraction filters that later versions of tarfile demand.
+        command = ["tar", "--extract", "-C", str(folder), "-f", str(archive)]
+        subprocess.run(command, timeout=LIMIT_S, check=True)
         manifest = json.loads((folder / "manifest.json").read_text())[0]
         document = json.loads((folder / manifest["Config"]).read_text())
         self.names: list[str] = manifest["RepoTags"]

@@ -2,9 +2,7 @@
 
 __all__ = ["RELEASES", "unpack"]
 
-import io
 import subprocess
-import tarfile
 from pathlib import Path
 
 RELEASES = ("211f64c", "09c477a", "0f87029", "e3a27670")
@@ -17,6 +15,6 @@ def unpack(commit: str, folder: Path) -> Path:
     assert packed.returncode == 0, (
         f"this checkout lacks the commit {commit}; run `git fetch --unshallow`: {packed.stderr.decode()}"
     )
-    with tarfile.open(fileobj=io.BytesIO(packed.stdout)) as files:
-        files.extractall(folder / commit, filter="data")
+    (folder / commit).mkdir(parents=True, exist_ok=True)
+    subprocess.run(["tar", "--extract", "-C", folder / commit], input=packed.stdout, check=True)
     return folder / commit
