@@ -460,7 +460,11 @@ def test_silent_clients_of_a_service_are_reset_when_a_node_dies(policy, dying, p
         for backup in members[1:]:
             wait_copied(backup, len(silent))
         time.sleep(3)  # The detour knows a download by its acknowledgements.
+        # The last acknowledgements may die with the master, so that the last packet of a download is the pod's.
+        lab.client.namespace.run("nft", "table inet mute { chain out { type filter hook output priority 0; drop; }; }")
+        time.sleep(0.1)
         lab.kill(lab[dying])
+        lab.client.namespace.run("nft", "delete table inet mute")
         wait_outcome(silent, "reset")
 
 

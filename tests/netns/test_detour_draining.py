@@ -109,7 +109,7 @@ def test_a_former_master_counts_half_closed_connections_and_forgets_closed_ones(
     """The entry of a closed one would claim the packets of a later connection that has its port."""
 
     def tracked():
-        return lab["a"].namespace.run("conntrack", "--dump", "--proto", "tcp")
+        return lab["a"].namespace.run("conntrack", "--dump", "--proto", "tcp", "--orig-dst", ADDRESSES[0])
 
     nodes.elect()
     for question in (b"hold", b"?"):

@@ -144,6 +144,16 @@ def build(size: int, addresses: Iterable[bytes]) -> list[bytes]:
         + nft.lookup(WAITING)
     )
     ends_download = ip.has_tcp_flags(ip.FIN) + is_reply + _tracked_key(size) + nft.lookup("acked")
+    continues_download = (
+        ip.has_tcp_flags(ip.PSH)
+        + is_reply
+        + _tracked_key(size)
+        + nft.lookup("acked")
+        + _tracked_key(size)
+        + nft.lookup("asked", inverted=True)
+        + _tracked_key(size)
+        + nft.lookup(WAITING)
+    )
     for chain, hook in (("received", nft.PRE_ROUTING), ("sent", nft.LOCAL_OUT)):
         messages.append(table.base_chain(chain, hook, _BEFORE_SLOTS))
         # nft: meta l4proto tcp ip daddr @watched goto client
@@ -158,6 +168,12 @@ def build(size: int, addresses: Iterable[bytes]) -> list[bytes]:
                 chain, _IS_TCP, ends_download, _tracked_key(size), ip.add_to_set("asked", _ASKED_S)
             )
         )
+        # The client's next acknowledgement would have the same effect, but it is lost if the master
+        # dies at this moment.
+        # nft: tcp flags psh ct direction reply TRACKED @acked TRACKED != @asked TRACKED @unanswered
+        #      WAIT(TRACKED, 10m)
+        keep_waiting = _mark_waiting(size, _MAX_WAIT_S, is_tracked=True)
+        messages.append(table.rule(chain, _IS_TCP, continues_download, keep_waiting))
 
     messages.append(table.base_chain("waking", nft.LOCAL_OUT, segments.BEFORE_CONNTRACK))
     # nft: meta priority ca7b:0 notrack update @tickled { ip daddr . tcp dport . ip saddr . tcp
