@@ -319,7 +319,8 @@ def test_after_any_history_a_host_is_as_after_a_fresh_start(lab, seed):
 
     try:
         wait_until(is_alike, 30, "both hosts are alike", every_s=0.5)
-    except LabError:
+    except LabError as error:
         assert snapshot(veteran) == snapshot(fresh), veteran.log()
+        error.add_note(f"{fresh.status()['groups']}\n{fresh.log()}")
         raise
     assert "internal error" not in veteran.log()

@@ -112,3 +112,15 @@ def test_a_host_with_parked_addresses_lets_no_client_find_it_after_a_takeover(la
     assert who_answers(lab, address=address) is None
     assert lab["a"].held_addresses()
     assert "lladdr" not in lab.client.namespace.run("ip", "neigh", "show", address)
+
+
+@pytest.mark.slow
+def test_a_master_that_cannot_serve_does_not_take_its_second_interface_for_a_parked_host(lab):
+    """Linux answers ARP for an address on each interface, and so the master's own probes get an answer."""
+    lab.plug_in(lab["a"], lab["a"].port().segment, "eth1", "10.88.0.1/24")
+    check = {"name": "endpoint", "exec": {"command": ["false"]}, "failure_threshold": 1, "demotion": 254}
+    member = FedSidecar(lab, lab["a"], options=["--allow-exec"]).start()
+    assert member.agent("reload", document(group(health_checks=[check], mac_address="Interface", **STEADY)))["ok"]
+    member.wait_state("MASTER")
+    stays([member], ["MASTER"], 4)
+    assert member.group()["address_conflicts"] == 0

@@ -51,7 +51,11 @@ from carp_sidecar.group.sender import Sender
 from carp_sidecar.group.state import GroupState
 from carp_sidecar.group.succession import Succession
 from carp_sidecar.host.host_services import HostServices
-from carp_sidecar.kernel.address_plan import AddressPlan, config_changes_interface
+from carp_sidecar.kernel.address_plan import (
+    VIRTUAL_MAC_PREFIX,
+    AddressPlan,
+    config_changes_interface,
+)
 from carp_sidecar.kernel.links import Address, Link
 from carp_sidecar.runtime.timers import Urgency
 
@@ -346,8 +350,11 @@ class GroupRunner:
 
         The packet may be our own, because some switches reflect frames back to their sender.
         """
+        is_master = self.engine.state is State.MASTER
         may_be_ours = self.plan and self.link and mac in (self.plan.mac, self.link.mac)
-        if not (may_be_ours and self.engine.state is State.MASTER):
+        if is_master and not may_be_ours and self._is_other_interface(mac):
+            return  # Linux answers ARP on each interface that is on the segment.
+        if not (may_be_ours and is_master):
             self.ownership.claimed(mac, self._now())
         elif self.sender.interface and self.sender.interface.sockets.is_reflected:
             return  # This host answers its own reflected probes, and would look like a rival.
@@ -355,6 +362,11 @@ class GroupRunner:
             self.ownership.claimed(mac, self._now())  # A parked host has our virtual MAC too.
         self.placement.address_claimed(mac)
         self._process()
+
+    def _is_other_interface(self, mac: str) -> bool:
+        """Return whether this host has the MAC, and no other host can have it."""
+        is_shared = mac.startswith(VIRTUAL_MAC_PREFIX)
+        return not is_shared and self._services.netlink.snapshot.has_mac(mac)
 
     # ---- from the host ---------------------------------------------------------------------------
 

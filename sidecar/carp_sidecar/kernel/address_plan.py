@@ -14,6 +14,7 @@ hangs. Addresses are "parked" if a sidecar leaves them in service on purpose whi
 """
 
 __all__ = [
+    "VIRTUAL_MAC_PREFIX",
     "AddressPlan",
     "Leftovers",
     "NoInterface",
@@ -73,7 +74,7 @@ from carp_sidecar.kernel.requests import (
 )
 from carp_sidecar.kernel.route_requests import NO_ROUTES, RoutePlan, plan_routes, reply_table
 
-_VIRTUAL_MAC_PREFIX = "00:00:5e:00:01:"
+VIRTUAL_MAC_PREFIX = "00:00:5e:00:01:"
 _parse_subnet = lru_cache(256)(ip_interface)
 _MAX_NESTING = 8  # MAX_NEST_DEV of linux/netdevice.h
 _LOOPBACK_MAC = "00:00:00:00:00:00"
@@ -620,7 +621,7 @@ def _is_candidate(link: Link) -> bool:
     return (
         (_is_ethernet(link) or link.is_tunnel)
         and link.mac != _LOOPBACK_MAC
-        and not link.mac.startswith(_VIRTUAL_MAC_PREFIX)
+        and not link.mac.startswith(VIRTUAL_MAC_PREFIX)
     )
 
 

@@ -6,6 +6,7 @@ each resulting ``Change`` to the rest of the daemon.
 
 __all__ = ["Address", "Change", "ChangeKind", "Link", "Links"]
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, field
 from enum import Enum
@@ -171,6 +172,8 @@ class Links:
     _cards: dict[int, Link] = field(default_factory=dict)
     """The network cards (NICs) and the loopback interface."""
     _by_mac: dict[tuple[int | None, str], dict[int, Link]] = field(default_factory=dict)
+    _macs: Counter[str] = field(default_factory=Counter)
+    """How many devices have each MAC."""
     _subnets: dict[tuple[int, int], dict[int, set[Address]]] = field(default_factory=dict)
     """The host's own addresses, by family and subnet size, then by the subnet's first address."""
 
@@ -191,6 +194,10 @@ class Links:
         The candidates are the NIC itself and its macvlans.
         """
         return self._by_mac.get((beside.below_macvlans, mac), {}).values()
+
+    def has_mac(self, mac: str) -> bool:
+        """Return whether any device has this MAC."""
+        return mac in self._macs
 
     def addresses(self, index: int) -> Iterable[Address]:
         """Return the addresses of a device.
@@ -235,6 +242,7 @@ class Links:
             self._unindex_mac(previous)
         self._links[link.index] = self._by_name[link.name] = link
         self._by_mac.setdefault((link.below_macvlans, link.mac), {})[link.index] = link
+        self._macs[link.mac] += 1
         if not link.kind:
             self._cards[link.index] = link
         if previous is None:
@@ -262,6 +270,9 @@ class Links:
         del self._by_mac[key][link.index]
         if not self._by_mac[key]:
             del self._by_mac[key]
+        self._macs[link.mac] -= 1
+        if not self._macs[link.mac]:
+            del self._macs[link.mac]
 
     def _unindex_name(self, link: Link) -> None:
         if self._by_name.get(link.name) == link:
