@@ -172,10 +172,10 @@ class Links:
     _cards: dict[int, Link] = field(default_factory=dict)
     """The network cards (NICs) and the loopback interface."""
     _by_mac: dict[tuple[int | None, str], dict[int, Link]] = field(default_factory=dict)
-    _macs: Counter[str] = field(default_factory=Counter)
-    """How many devices have each MAC."""
     _subnets: dict[tuple[int, int], dict[int, set[Address]]] = field(default_factory=dict)
     """The host's own addresses, by family and subnet size, then by the subnet's first address."""
+    _macs: Counter[str] = field(default_factory=Counter, init=False)
+    """How many devices have each MAC."""
 
     def __iter__(self) -> Iterator[Link]:
         return iter(self._links.values())
