@@ -90,6 +90,10 @@ def test_the_playbook_installs_keeps_the_key_secret_and_upgrades_the_master_last
         assert len(re.findall(r"unreachable=0 +failed=0", output)) == 2, output[-5000:]
 
     assert_succeeded(play(package))
+    assert sorted(state(system) for system in systems.values()) == ["BACKUP", "MASTER"]
+    # Ansible orders a group by who answered first, so either host may have been installed first.
+    if state(systems["lb-2"]) == "MASTER":
+        systems["lb-2"].run("carp-sidecar", "handover", "web")
     assert [state(system) for system in systems.values()] == ["MASTER", "BACKUP"]
     for system in systems.values():
         assert system.run("cat", "/etc/kubecarp/key") == KEY

@@ -23,6 +23,7 @@ pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "kubeadm", "helm4", "containerd", "buildah", "curl"),
     pytest.mark.needs("traefik", "conntrack", "iptables"),
     pytest.mark.timeout(1800),
+    pytest.mark.timing,
 ]
 
 TUTORIAL = "docs/tutorials/control-plane.md"

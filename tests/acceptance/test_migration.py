@@ -20,6 +20,7 @@ from lab.services import SERVICE, addresses_of, assignment, carp_pool
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"),
     pytest.mark.timeout(420),
+    pytest.mark.timing,
 ]
 
 PAGE = "docs/how-to/migrate-services.md"

@@ -17,6 +17,7 @@ from tools.programs import from_conda_forge
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "containerd", "buildah", "micromamba"),
     pytest.mark.timeout(1200),
+    pytest.mark.timing,
 ]
 
 OLDEST = "1.31.4"

@@ -10,6 +10,7 @@ from lab.real_cluster import NAMESPACE, READY_S, VIP, RealCluster
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"),
     pytest.mark.timeout(600),
+    pytest.mark.timing,
 ]
 
 

@@ -17,6 +17,7 @@ from lab.web_server import ask, web_server, web_service
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"),
     pytest.mark.timeout(1200),
+    pytest.mark.timing,
 ]
 
 SEED = int(os.environ.get("KUBECARP_SEED", "1"))

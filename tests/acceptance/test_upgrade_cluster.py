@@ -20,6 +20,7 @@ from lab.web_server import wait_served, wait_web_servers, web_server, web_servic
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "helm4", "containerd", "buildah"),
     pytest.mark.timeout(1200),
+    pytest.mark.timing,
 ]
 
 ADDRESSES = {"intranet": VIP, "checked": "10.77.0.101", "interface": "10.77.0.102"}
