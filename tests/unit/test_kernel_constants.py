@@ -78,6 +78,7 @@ RENAMED = """
     socket_options.JUMP=BPF_JMP|BPF_JA socket_options.RETURN=BPF_RET
     socket_options.NETLINK_ATTRIBUTE=0u+SKF_AD_OFF+SKF_AD_NLATTR
     socket_options.VLAN_TAG=0u+SKF_AD_OFF+SKF_AD_VLAN_TAG
+    socket_options.VLAN_TAG_PRESENT=0u+SKF_AD_OFF+SKF_AD_VLAN_TAG_PRESENT
 """
 """Our name, with its module if it is a common word, and the expression in C."""
 STRUCTURES = {

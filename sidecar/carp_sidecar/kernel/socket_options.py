@@ -51,6 +51,7 @@ _RETURN = 0x06
 # X at or after A.
 _NETLINK_ATTRIBUTE = 0xFFFFF000 + 12
 _VLAN_TAG = 0xFFFFF000 + 44  # SKF_AD_OFF + SKF_AD_VLAN_TAG
+_VLAN_TAG_PRESENT = 0xFFFFF000 + 48  # SKF_AD_OFF + SKF_AD_VLAN_TAG_PRESENT
 
 _MAX_JUMP = 255  # A conditional jump skips at most this many instructions.
 _MAX_ADDRESSES = 32
@@ -172,6 +173,17 @@ def _when_icmpv6(kind: int, then: _Program) -> _Program:
     return _when_ipv6_protocol(socket.IPPROTO_ICMPV6, has_type)
 
 
+def _drop_other_vlans() -> _Program:
+    """Drop a frame that belongs to a VLAN on top of this interface.
+
+    A tag with VLAN ID 0 only carries a priority, so such a frame belongs to the interface itself.
+    The ID counts only while the tag is present: when older kernels, such as Linux 6.1, pass a
+    frame to its VLAN interface, they mark the tag as absent and leave the ID in place.
+    """
+    has_id = _when(_instruction(_LOAD_WORD, _VLAN_TAG), _VLAN_ID_BITS, [_DROP], _IF_ANY_BIT)
+    return _when(_instruction(_LOAD_WORD, _VLAN_TAG_PRESENT), 1, has_id)
+
+
 def _keep_arp_reply_to(mac: bytes) -> _Program:
     is_to_mac = _when_bytes(_DESTINATION_MAC_AT, mac, [_KEEP])
     return _when(_load_half(_ARP_OPERATION_AT), _ARP_REPLY, is_to_mac)
@@ -263,8 +275,7 @@ def frame_filter(mac: bytes, addresses: Collection[str]) -> _Program:
         *_when_ethertype(_ETH_P_IPV6, _when_icmpv6(_NEIGHBOR_SOLICITATION, [_KEEP])),
     ]
     return [
-        # A tag with VLAN ID 0 only carries a priority, so such a frame belongs to this interface.
-        *_when(_instruction(_LOAD_WORD, _VLAN_TAG), _VLAN_ID_BITS, [_DROP], _IF_ANY_BIT),
+        *_drop_other_vlans(),
         # Receiving our own probes shows that the switch sends our frames back to us.
         *_when_bytes(_SOURCE_MAC_AT, mac, probes),
         *_when_ethertype(_ETH_P_IP, ipv4),
