@@ -99,6 +99,7 @@ def connect(lab, groups):
     return addresses
 
 
+@pytest.mark.timing
 @pytest.mark.parametrize("release, example", CASES)
 def test_an_upgrade_and_a_rollback_lose_no_probe(release, example, tmp_path, record_property):
     trees = {commit: unpack(commit, tmp_path) for commit in {release, ROLLBACK[release]}}
