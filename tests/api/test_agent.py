@@ -31,8 +31,8 @@ pytestmark = pytest.mark.needs("netns", "kubernetes", "helm4")
 
 MEMORY_LIMIT_KB = 41 * 1024
 """Resident in the agent, with the watches for the detour."""
-NODE_MEMORY_LIMIT_KB = 75 * 1024
-"""Of all four processes of the default pod, without counting shared pages twice."""
+NODE_MEMORY_LIMIT_KB = 66 * 1024
+"""Anonymous memory of all four processes of the default pod."""
 IDLE_CPU_LIMIT = 0.005
 """Share of a core."""
 ROUNDS = 3
@@ -158,17 +158,20 @@ def test_memory_of_a_node(cluster: Cluster, member: KubeMember, record_property:
     wait_until(lambda: "serving /metrics" in member.sidecar.log(), LONG_S, "everything is loaded")
     resident = {pid: int(status_of(pid, "VmRSS").split()[0]) for pid in member.host.namespace.processes()}
     record_property("agent_rss_kb", resident[member.agent_pid])
-    node_kb = sum(proportional_kb(pid) for pid in resident)
-    record_property("node_pss_kb", node_kb)
+    node_kb = sum(anonymous_kb(pid) for pid in resident)
+    record_property("node_anonymous_kb", node_kb)
     assert len(resident) == 4, "agent, detour, sidecar and its guardian"
     assert resident[member.agent_pid] <= MEMORY_LIMIT_KB
     assert node_kb <= NODE_MEMORY_LIMIT_KB
 
 
-def proportional_kb(pid: int) -> int:
-    """Memory of a process; of each shared page, its share."""
+def anonymous_kb(pid: int) -> int:
+    """Return a process's share of the memory that no file backs.
+
+    Its share of mapped files is left out, because that depends on which other programs use the same libraries.
+    """
     lines = Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines()
-    return next(int(line.split()[1]) for line in lines if line.startswith("Pss:"))
+    return next(int(line.split()[1]) for line in lines if line.startswith("Pss_Anon:"))
 
 
 def sidecar_runs(member: KubeMember, generation: int) -> bool:
