@@ -17,7 +17,7 @@ import yaml
 
 from lab.control_plane import PORT, REMOTE_ETCD
 from lab.image import KUBECARP
-from lab.namespace import wait_until
+from lab.namespace import LabError, wait_until
 from lab.real_cluster import VIP, RealCluster
 from tools.programs import find
 
@@ -45,7 +45,7 @@ def control_planes(kubecarp: RealCluster, tmp_path: Path) -> Iterator[RealCluste
         for name in CONTROL_PLANES:
             start_api_server(kubecarp, name)
             install(kubecarp, name, files / name, files / "key")
-        wait_until(lambda: answers(kubecarp), UP_S, "the API answers at the address", 0.2)
+        wait_first_answer(kubecarp)
         for node in kubecarp.nodes.values():
             node.use_server(SERVER)
             node.stop_program("kubelet")
@@ -109,6 +109,18 @@ def kubectl(cluster: RealCluster, *words: str, server: str = API_ADDRESS) -> str
 
 def answers(cluster: RealCluster) -> bool:
     return "node-1" in kubectl(cluster, "get", "nodes", "-o", "name")
+
+
+def wait_first_answer(cluster: RealCluster) -> None:
+    """Wait until the API answers at the address. A failure shows the logs, which are deleted with the cluster."""
+    try:
+        wait_until(lambda: answers(cluster), UP_S, "the API answers at the address", 0.2)
+    except LabError as error:
+        error.add_note(f"The address is on {holders(cluster)}.")
+        for name in CONTROL_PLANES:
+            for program in ("kube-apiserver", "kubelet"):
+                error.add_note(f"{program} on {name}:\n{cluster[name].log_path(program).read_text()[-3000:]}")
+        raise
 
 
 def lives(cluster: RealCluster, name: str) -> bool:
