@@ -239,12 +239,15 @@ def test_services_have_their_addresses_after_a_restore_without_statuses(
 
 def test_an_event_says_which_node_serves_a_service(agents: StubAgents, api: KubeClient) -> None:
     api.create(carp_pool())
+    # A Service that the operator sees before the pool gets a warning first.
+    api.wait(POOL, "lan", lambda pool: pool["status"]["conditions"], "has a status")
     api.create(service("served"))
     (address,) = assigned(api, "served")
 
     def told() -> list[str]:
-        events = api.list("events.k8s.io/v1/Event", "default")
-        return [one["note"] for one in events if one["regarding"]["name"] == "served"]
+        """Leaves out the API server's own Events, which it writes if its check of ClusterIPs meets a new Service."""
+        events = api.list("events.k8s.io/v1/Event", "default", fieldSelector="regarding.name=served")
+        return [one["note"] for one in events if one["reportingController"].startswith("kubecarp.io/")]
 
     wait_until(lambda: any(f"node {name}" in note for note in told() for name in NODES), LONG_S, "it is told")
     assert all(address in note for note in told())
