@@ -90,12 +90,13 @@ def start_api_server(cluster: RealCluster, name: str) -> None:
 
 
 def install(cluster: RealCluster, name: str, files: Path, key: Path) -> None:
-    """What the example copies to each node."""
-    etc = cluster[name].disk / "etc" / "kubecarp"
-    etc.mkdir(exist_ok=True)
-    shutil.copy(files / "sidecar.toml", etc)
-    shutil.copy(key, etc / "key")
-    (etc / "key").chmod(0o600)
+    """Copy the files of the example to a node.
+
+    The node writes /etc/kubecarp itself. If the host has that folder too, the node's overlay may have cached it, and
+    would not show files that are written straight to the node's disk.
+    """
+    cluster[name].run("install", "-D", "--mode=644", str(files / "sidecar.toml"), "/etc/kubecarp/sidecar.toml")
+    cluster[name].run("install", "--mode=600", str(key), "/etc/kubecarp/key")
     shutil.copy(files / "kubecarp.yaml", cluster[name].manifests)
 
 
@@ -118,6 +119,8 @@ def wait_first_answer(cluster: RealCluster) -> None:
     except LabError as error:
         error.add_note(f"The address is on {holders(cluster)}.")
         for name in CONTROL_PLANES:
+            for log in cluster[name].disk.glob("var/log/pods/kube-system_kubecarp-*/sidecar/*.log"):
+                error.add_note(f"The sidecar on {name}:\n{log.read_text()[-3000:]}")
             for program in ("kube-apiserver", "kubelet"):
                 error.add_note(f"{program} on {name}:\n{cluster[name].log_path(program).read_text()[-3000:]}")
         raise
