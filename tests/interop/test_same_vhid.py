@@ -86,7 +86,8 @@ def test_a_master_leaves_the_mac_to_a_gateway_that_comes_later(lab):
 
 @pytest.mark.acceptance
 def test_the_first_of_two_clusters_keeps_the_mac_and_loses_no_packet(lab):
-    first = member(lab, "a", remembers=True).start()
+    """The first cluster advertises more often than LISTEN_S, or the second one would hear it only by chance."""
+    first = member(lab, "a", remembers=True, advertisement_interval="1s").start()
     wait_virtual_master(first)
     second = [member(lab, name, addresses=["10.77.0.110"]) for name in "bc"]
     with Prober(lab.client, VIP4, every_ms=10) as prober:
