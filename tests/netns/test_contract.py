@@ -147,8 +147,13 @@ class Asker:
 
 
 def take(hands, plan):
-    """The requests of a takeover, with a lifetime that no busy machine outlasts."""
-    return hands.do(*plan.take, *plan.keep)
+    """Send the requests of a takeover, with a lifetime that no busy machine outlasts.
+
+    Each address is added once, as in `Lease.begin`. Linux reports a new IPv6 address after a delay. If a second request
+    came first, that report could look like one of a renewal, and the socket filter would drop it.
+    """
+    set_up = plan.take[: -len(plan.keep)]
+    return hands.do(*set_up, *plan.keep)
 
 
 def test_a_macvlan_gets_and_loses_its_addresses(rig):
