@@ -102,6 +102,27 @@ def test_the_first_of_two_clusters_keeps_the_mac_and_loses_no_packet(lab):
 
 
 @pytest.mark.acceptance
+def test_two_clusters_end_up_with_different_macs_if_the_first_advertises_too_rarely_to_be_heard(lab):
+    first = member(lab, "a", remembers=True, advertisement_interval="10s").start()
+    wait_virtual_master(first)
+    transitions = first.group()["transitions"]
+    second = member(lab, "b", remembers=True, addresses=["10.77.0.110"])
+    second.write_key("ab" * 32)
+    second.start().wait_state("MASTER")
+
+    def virtual_macs():
+        return [sidecar.group()["virtual_mac"] for sidecar in (first, second)]
+
+    wait_until(lambda: None in virtual_macs(), 15, "one cluster has given way")
+    with Prober(lab.client, VIP4, every_ms=10) as old, Prober(lab.client, "10.77.0.110", every_ms=10) as new:
+        old.wait_answering()
+        new.wait_answering()
+        time.sleep(1)
+        assert (old.stop().unanswered, new.stop().unanswered) == (0, 0)
+    assert first.group()["transitions"] == transitions
+
+
+@pytest.mark.acceptance
 def test_a_member_that_starts_beside_its_master_takes_over_with_the_virtual_mac_at_once(lab):
     first = member(lab, "a", remembers=True, advskew=50).start()
     wait_virtual_master(first)
