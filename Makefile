@@ -122,11 +122,12 @@ bench-cni: $(VENV)/.all programs cluster-programs ## count failed connections be
 	@$(PROVIDE) kube-router
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.cni $(CNI_OPTIONS) $(ARGS)
 
-bench-apply: $(VENV)/.all ## measure the time from kubectl apply to the first reply (two minutes)
+bench-apply: $(VENV)/.all programs ## measure the time from kubectl apply to the first reply (two minutes)
 	@$(PROVIDE)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.apply
 
-bench-scale: $(VENV)/.all ## measure the operator with 1000 groups on 100 nodes (five minutes), with 10 000 pods (ARGS=--marks), or count its requests (ARGS=--requests)
+bench-scale: $(VENV)/.all programs ## measure the operator with 1000 groups on 100 nodes (five minutes), with 10 000 pods (ARGS=--marks), or count its requests (ARGS=--requests)
+	@$(PROVIDE)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.scale $(ARGS)
 
 bench-simulation: $(VENV)/.all ## simulate 1000 networks of 100 nodes and 255 groups (seven minutes)
@@ -136,11 +137,12 @@ bench-hosts: $(VENV)/.all programs ## measure hosts with 8160 addresses or 1000 
 	@PYTHONPATH=sidecar:tests $(PY) -m bench.hosts $(ARGS)
 
 bench-detour: $(VENV)/.all programs ## measure the detour with 1000 Services and 10 000 pods on 100 nodes (a minute)
+	@$(PROVIDE)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.detour $(ARGS)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.detour_probes
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.detour_slots
 
-bench-costs: $(VENV)/.all ## measure processor time, memory and packets of a sidecar (a quarter of an hour)
+bench-costs: $(VENV)/.all programs ## measure processor time, memory and packets of a sidecar (a quarter of an hour)
 	@PYTHONPATH=sidecar:tests $(PY) -m bench.load
 
 bench-micro: $(VENV)/.all ## measure the packet path and the engine alone (seconds)
