@@ -23,7 +23,7 @@ TIMEOUT_S = 20.0
 
 
 def control_seeds() -> list[bytes]:
-    commands = ("status", "watch", "reload", "handover", "demote", "undemote", "resign")
+    commands = ("status", "watch", "reload", "handover", "demote", "undemote", "resign", "wake")
     requests: list[dict[str, Any]] = [{"command": command, "group": "a"} for command in commands]
     requests += [
         {"command": "demote", "amount": 5},

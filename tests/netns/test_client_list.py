@@ -95,6 +95,20 @@ def test_silent_clients_are_reset_when_the_master_dies(lab, clients):
     assert b.group()["client_list"]["woken"] == len(silent)
 
 
+def test_wake_resets_the_clients_that_the_master_rejects_and_keeps_the_others(lab, clients):
+    a, b = start(lab, addresses=BOTH)
+    living = clients.connect(VIP4, "a")
+    lost = clients.open(VIP6, QUIET)
+    wait_copied(b, 3)
+    rule = f"ip6 daddr {VIP6} reject with tcp reset"
+    a.host.namespace.run("nft", f"table inet wall {{ chain input {{ type filter hook input priority 0; {rule}; }}; }}")
+    assert b.request("wake", addresses=BOTH) == {"addresses": []}
+    assert a.request("wake", addresses=[*BOTH, "10.77.0.99"]) == {"addresses": BOTH}
+    wait_outcome(lost, "reset")
+    b.wait_for(lambda one: one["client_list"]["connections"] == 1, "lists only the living connection")
+    assert ask(living) == "a"
+
+
 @pytest.mark.slow
 def test_a_handover_wakes_the_clients_that_cannot_go_on_and_closes_their_sockets(lab, servers, clients):
     a, b = start(lab, addresses=BOTH, **LATE)

@@ -419,3 +419,9 @@ async def test_a_client_that_closes_its_side_and_reads_late_gets_complete_respon
         answers = (await asyncio.wait_for(reader.read(), DEADLINE_S)).splitlines()
         writer.transport.abort()
     assert [json.loads(answer)["result"] for answer in answers] == [daemon.document] * 3
+
+
+@pytest.mark.parametrize("addresses", [None, "10.0.0.5", [5], ["10.0.0.5/32"], [[]], ["10.0.0.5"] * 1025])
+def test_wake_refuses_what_is_no_list_of_addresses(addresses) -> None:
+    with pytest.raises(BadRequest, match=r"^addresses "):
+        parse_request_untrusted(json.dumps({"command": "wake", "addresses": addresses}).encode())

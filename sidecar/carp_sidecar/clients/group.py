@@ -52,6 +52,7 @@ from carp_sidecar.clients.table import (
     Table,
     client_of,
     is_ipv4,
+    server_of,
 )
 from carp_sidecar.clients.tasks import Tasks, in_batches, take_turn
 
@@ -154,6 +155,8 @@ class GroupClients:
         self._is_master = False
         self._is_closed = False
         self._woken = 0
+        self._awaited: set[bytes] = set()
+        """The connections whose clients have yet to reply after ``wake``."""
 
         self._master = ""
         """The master whose list this member copies. On a new master, it is the former master."""
@@ -214,6 +217,24 @@ class GroupClients:
             self.review()
         if self._is_master:
             self._audience.publish(self._table.observe(records))
+            self._awaited.difference_update(key for key, _ in records)
+
+    def wake(self, addresses: Collection[bytes]) -> bool:
+        """Begin to wake all clients of these addresses. Return False on a backup."""
+        if self._is_master:
+            self._tasks.start(self._wake_all(addresses))
+        return self._is_master
+
+    async def _wake_all(self, addresses: Collection[bytes]) -> None:
+        keys = [key for key in self._table.all_keys() if server_of(key) in addresses]
+        self._awaited.update(keys)
+        for with_syn, reply_s in _ROUNDS:
+            async for batch in in_batches(keys, _TICKLES_AT_ONCE):
+                silent = [key for key in batch if key in self._awaited and key in self._table]
+                records = [(key, self._table.numbers(key)) for key in silent]
+                self._host.tickle(records, self._role().link, with_syn=with_syn)
+            await asyncio.sleep(reply_s)
+        self._awaited.difference_update(keys)
 
     def connections(self) -> list[bytes]:
         """Return the keys of all connections in the list."""

@@ -20,6 +20,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from ipaddress import IPv4Address, IPv6Address
 from typing import Any
 
 from carp_common.logs import log_event
@@ -107,6 +108,23 @@ class SilentClients:
         """
         if group := self._groups.get(name):
             group.review(heard)
+
+    def wake(
+        self, addresses: Sequence[IPv4Address | IPv6Address]
+    ) -> list[IPv4Address | IPv6Address]:
+        """Begin to wake all clients of these addresses.
+
+        Return the addresses for which this host is master and has a working list.
+        """
+        by_group: dict[GroupClients, set[bytes]] = defaultdict(set)
+        for address in addresses:
+            if group := self._by_address.get(address.packed):
+                by_group[group].add(address.packed)
+        covered: set[bytes] = set()
+        for group, packed in by_group.items():
+            if group.wake(packed) and not self.kernel_problem:
+                covered |= packed
+        return [address for address in addresses if address.packed in covered]
 
     def status(self, config: GroupConfig) -> dict[str, Any]:
         """Return the field ``client_list`` for the status of a group."""

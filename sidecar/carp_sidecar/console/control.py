@@ -35,6 +35,7 @@ import socket
 import stat
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
+from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -46,7 +47,8 @@ DEFAULT_DEMOTION = 128
 """The amount of ``demote`` if none is given. A failing health check has the same default."""
 _MAX_DEMOTION = 254
 _MAX_LINE_BYTES = 65_536
-"""The size limit for a request. The longest useful one has a few hundred bytes."""
+"""The size limit for a request. It is enough for ``wake`` with the most addresses."""
+_MAX_ADDRESSES = 1024
 _MAX_CLIENTS = 32
 """The maximum number of watchers, and separately the maximum number of other clients."""
 _WATCHER_BACKLOG_BYTES = 1_048_576
@@ -75,12 +77,14 @@ _FIELDS = {
     "demote": {"group", "amount", "exclude"},
     "undemote": {"group"},
     "resign": {"group"},
+    "wake": {"addresses"},
 }
 """The commands, each with the fields that its request may have."""
 
 _log = logging.getLogger(__name__)
 
 Callback = Callable[[Mapping[str, Any]], None]
+_Addresses = Sequence[IPv4Address | IPv6Address]
 
 
 class BadRequest(CarpError):
@@ -168,6 +172,7 @@ class Request:
     to: str | None = None
     amount: int | None = None
     force: bool = False
+    addresses: _Addresses = ()
 
 
 def parse_request_untrusted(line: bytes) -> Request:
@@ -196,6 +201,7 @@ def parse_request_untrusted(line: bytes) -> Request:
         _optional_text(document, "to"),
         amount,
         _flag(document, "force"),
+        _addresses(document) if command == "wake" else (),
     )
 
 
@@ -233,6 +239,24 @@ def _amount(document: dict[str, Any]) -> int | None:
     return None if exclude else amount
 
 
+def _addresses(document: dict[str, Any]) -> _Addresses:
+    texts = document.get("addresses")
+    if not isinstance(texts, list) or len(texts) > _MAX_ADDRESSES:
+        raise BadRequest(
+            f"addresses is {_quote(texts)}; it must be a list of at most {_MAX_ADDRESSES} addresses"
+        )
+    return tuple(_address(text) for text in texts)
+
+
+def _address(text: object) -> IPv4Address | IPv6Address:
+    if isinstance(text, str):
+        with contextlib.suppress(ValueError):
+            return ip_address(text)
+    raise BadRequest(
+        f'addresses contains {_quote(text)}; write an IP address without a prefix, as "10.0.0.5"'
+    )
+
+
 def _line(document: Mapping[str, Any]) -> bytes:
     text = json.dumps(document, ensure_ascii=False, separators=(",", ":"), default=str)
     # A response may quote a lone surrogate from the request, which UTF-8 cannot encode. The
@@ -250,6 +274,7 @@ class ControlSocket:
     Call ``open`` once and early, because it also proves that no other daemon uses the path.
     ``group`` is a Unix group that may connect in addition to the socket's owner. Requests wait
     until ``ready`` is set, so that none of them misses a CARP group that is still starting.
+    ``wake`` begins to wake the clients of addresses, and returns those for which it does.
     """
 
     def __init__(
@@ -259,7 +284,9 @@ class ControlSocket:
         *,
         group: int | None = None,
         ready: asyncio.Event | None = None,
+        wake: Callable[[_Addresses], _Addresses] = lambda _: (),
     ) -> None:
+        self._wake = wake
         self._ready = ready
         self._path = Path(path)
         self._daemon = daemon
@@ -407,6 +434,9 @@ class ControlSocket:
                     # lost or sent twice.
                     self._watchers.add(writer)
                     return {"ok": True, "result": self._daemon.status()}
+                case "wake":
+                    covered = [str(address) for address in self._wake(request.addresses)]
+                    return {"ok": True, "result": {"addresses": covered}}
                 case "reload":
                     return await self._reload()
                 case _:

@@ -202,7 +202,11 @@ class Daemon:
         self._arp_sysctls = ArpSysctls(self._netlink.snapshot)
         self._responders = {config.probe_port: Responder(self._loop, config.probe_port)}
         self._control = ControlSocket(
-            config.control_socket, self, group=agent_group, ready=self._has_started
+            config.control_socket,
+            self,
+            group=agent_group,
+            ready=self._has_started,
+            wake=self._clients.wake,
         )
         self._endpoints = {
             address: Endpoints(address, self, self._measurements)
