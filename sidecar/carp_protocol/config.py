@@ -374,6 +374,8 @@ class GroupConfig:
     """
     version: str = ""
     """A label that the writer of the configuration chooses. The status repeats it."""
+    is_from_operator: bool = field(default=False, compare=False, repr=False)
+    """Whether the group comes from a CarpNode, so that this host is a node of Kubernetes."""
     written: frozenset[str] = field(default=frozenset(), compare=False, repr=False)
     """The keys that the document sets explicitly, in their current spelling."""
 

@@ -137,7 +137,7 @@ def _read_entry(
         problems.ignored += [Problem(f"{place}.{field}", _NO_EXEC) for field in forbidden_fields]
         checks = tuple(check for check in checks if check.name not in forbidden_checks)
         group = replace(group, hook=(), prepare=())
-    return replace(group, health_checks=checks)
+    return replace(group, health_checks=checks, is_from_operator=True)
 
 
 def _is_dispensable(problems: Problems) -> bool:

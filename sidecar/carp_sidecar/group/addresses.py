@@ -21,6 +21,7 @@ from carp_protocol.effects import AddAddresses, State
 from carp_protocol.ownership import AddressState
 from carp_protocol.rate_limit import TokenBucket
 from carp_sidecar.group.lease import Lease
+from carp_sidecar.group.own_source import OwnSource
 from carp_sidecar.group.parking import Parking
 from carp_sidecar.group.route_keeper import RouteKeeper
 from carp_sidecar.group.sender import Sender
@@ -52,7 +53,8 @@ class Addresses:
 
     def __init__(self, group: GroupState, wire: Sender, lease: Lease) -> None:
         self.routes = RouteKeeper(group.config.name, group.services, group.breaker)
-        self.parking = Parking(group)
+        self.own_source = OwnSource(group)
+        self.parking = Parking(group, self.own_source.stop)
         """Tracks addresses that an exiting daemon leaves in the kernel for the next daemon."""
         self._group = group
         self._sender = wire
@@ -91,6 +93,7 @@ class Addresses:
         done = group.breaker.around(self._on_added, order.request, plan)
         deadline = group.now() + order.limit_s
         self._services.netlink.submit((*address_requests, *plan.routes.add), done, expires=deadline)
+        self.own_source.start()
 
     def _on_added(self, request: int, plan: AddressPlan, errnos: list[int]) -> None:
         if errno.ETIME in errnos:
@@ -146,6 +149,7 @@ class Addresses:
         """Ask the kernel to remove the addresses and routes. ``request`` identifies the result."""
         self._sender.stop_announcing()
         self.routes.stop()
+        self.own_source.stop()
         plan = self._applied_plan
         done = self._group.breaker.around(self._on_removed, request)
         if not plan:

@@ -26,7 +26,7 @@ announces them.
 __all__ = ["Parking"]
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from ipaddress import ip_address
 
@@ -46,7 +46,8 @@ _PICK_UP_TIMEOUT_S = 10.0
 class Parking:
     """The parking of one group. The old sidecar calls ``park``, and the new one ``pick_up``."""
 
-    def __init__(self, group: GroupState) -> None:
+    def __init__(self, group: GroupState, on_park: Callable[[], None] = lambda: None) -> None:
+        self._on_park = on_park
         self._group = group
         self._removals: Sequence[bytes] = ()
         self._pick_up_until = 0.0
@@ -103,7 +104,10 @@ class Parking:
         """
         group = self._group
         services = group.services
+        self._on_park()
         if group.plan and group.plan.device is not None:
+            # These routes would not expire with the addresses if no sidecar follows.
+            services.netlink.submit(group.plan.source_drop)
             device = group.plan.device
             services.netlink.submit(
                 [

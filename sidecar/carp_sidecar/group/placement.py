@@ -163,6 +163,7 @@ class Placement:
         """Poll the sysctls and routes, about whose changes the kernel does not notify us."""
         self._device.restore_sysctls()
         self._route_watch.look()
+        self._addresses.own_source.poll()
         if self._sysctls.is_outdated():
             self._sysctls.clear()
             self.reconcile()
@@ -320,6 +321,7 @@ class Placement:
             return
         self.waiting_for = ""
         self._update_plan(desired, desired.device.index)
+        self._addresses.own_source.reconcile()
         self._device.use(desired.device, desired.link, self.reconcile)
         if self._sender.encode():  # The guardian's copy of our last advert has the old headers.
             self._addresses.renew_bow_outs()
@@ -338,7 +340,9 @@ class Placement:
         previous = group.plan
         group.plan = self._device.plan(config, desired.link)
         group.services.fence.guard(config.name, group.plan.fenced)
-        group.services.store.routes.keep(config.name, group.plan.routes.drop)
+        group.services.store.routes.keep(
+            config.name, group.plan.routes.drop + group.plan.source_drop
+        )
         if self.given.mac_address is MacAddress.AUTO and config.has_virtual_mac:
             group.services.store.keep_virtual_mac(config.name, desired.link.name)
         if previous and group.engine.state.holds_addresses:

@@ -55,6 +55,7 @@ from ipaddress import (
 from carp_protocol.config import GroupConfig, HostPorts, MacAddress, NodePorts, PeerMode
 from carp_protocol.routes import Route
 from carp_protocol.timing import timing_of
+from carp_sidecar.kernel import source_routes
 from carp_sidecar.kernel.links import Address, Link, Links
 from carp_sidecar.kernel.macvlan import (
     ArpSettings,
@@ -122,6 +123,10 @@ class AddressPlan:
     """The request that sets the macvlan down, if there is one."""
     fenced: FencedGroup | None
     """The data for the group's rules in the fence, or None while there is no device."""
+    source_routed: tuple[IPv4Address | IPv6Address, ...] = ()
+    """The virtual IPs to which the master connects from its own address (``source_routes.py``)."""
+    source_drop: tuple[bytes, ...] = ()
+    """The part of ``drop`` that removes the routes for that."""
 
     @property
     def macvlan(self) -> int | None:
@@ -146,12 +151,21 @@ def plan_addresses(
     drop: tuple[bytes, ...] = ()
     routes = NO_ROUTES
     fenced: FencedGroup | None = None
+    source_routed = source_routes.routed_addresses(group, parent)
+    source_drop: tuple[bytes, ...] = ()
     if device is not None:
         fenced = _fenced_group(group, parent, name)
         add = tuple(encode_address_add(device, ip) for ip in group.addresses)
         keep = tuple(encode_address_add(device, ip, FENCED_LIFETIME_S) for ip in group.addresses)
         routes = routes_of(group, device, parent, snapshot)
-        drop = (*routes.drop, *(encode_address_del(device, ip) for ip in group.addresses))
+        source_drop = tuple(
+            removal for ip in source_routed for removal in source_routes.encode_del(device, ip)
+        )
+        drop = (
+            *routes.drop,
+            *source_drop,
+            *(encode_address_del(device, ip) for ip in group.addresses),
+        )
     up: tuple[bytes, ...] = ()
     down: tuple[bytes, ...] = ()
     if device is not None and group.has_virtual_mac:  # Only a macvlan is ours to set up and down.
@@ -170,6 +184,8 @@ def plan_addresses(
         drop=drop,
         down=down,
         fenced=fenced,
+        source_routed=source_routed,
+        source_drop=source_drop,
     )
 
 

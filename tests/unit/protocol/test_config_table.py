@@ -27,7 +27,7 @@ def tables(table):
 
 @pytest.mark.parametrize("table", list(tables(GROUP)), ids=lambda table: table.shape.__name__)
 def test_every_attribute_has_a_row_and_no_stored_default_hides_an_old_field(table):
-    derived = {"subnets", "written"} if table is GROUP else set()
+    derived = {"subnets", "written", "is_from_operator"} if table is GROUP else set()
     assert {row.attribute for row in table.settings} == {field.name for field in fields(table.shape)} - derived
     assert not [row.key for row in table.settings if row.old and row.filled_in]
 
