@@ -16,6 +16,7 @@ __all__ = [
     "pod_count",
     "read_group_untrusted",
     "read_node_untrusted",
+    "read_reset_after_untrusted",
     "read_service_untrusted",
     "read_slice_untrusted",
     "with_hosts",
@@ -29,6 +30,7 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_add
 from typing import Any, NamedTuple
 
 from carp_common.detour_view import PROTOCOLS, Endpoint, Frontend, Host, Rank, SkipReason, Spread
+from carp_protocol.durations import parse_limit_s
 
 _ASSIGNED_CONDITION = "kubecarp.io/AddressAssigned"
 _MAX_PODS = 2000
@@ -117,6 +119,12 @@ def read_group_untrusted(body: Any) -> Spread:
         tuple(str(ip_address(text)) for text in spread["addresses"]),
         tuple(sorted(set(map(str, spread.get("nodes", ()))))),
     )
+
+
+def read_reset_after_untrusted(body: Any) -> tuple[tuple[str, float], ...]:
+    """Return each address of a CarpGroup with the group's ``resetAfter`` in seconds."""
+    limit_s = parse_limit_s(body["spec"]["resetAfter"])
+    return tuple((str(ip_address(text)), limit_s) for text in body["spec"]["addresses"])
 
 
 def _condition_untrusted(body: Any, kind: str) -> Any:

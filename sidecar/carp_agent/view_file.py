@@ -32,6 +32,7 @@ from carp_agent.services import (
     pod_count,
     read_group_untrusted,
     read_node_untrusted,
+    read_reset_after_untrusted,
     read_service_untrusted,
     read_slice_untrusted,
     with_hosts,
@@ -58,6 +59,7 @@ _API_SLICES = (
     "kubernetes.io/service-name=kubernetes",
 )
 _SPREAD_GROUPS = "/apis/kubecarp.io/v1alpha1/carpgroups", "kubecarp.io/spread"
+_RESET_AFTER_GROUPS = "/apis/kubecarp.io/v1alpha1/carpgroups", "kubecarp.io/reset-after"
 _PAUSE_S = 0.5
 """The minimum time between two writes of the file. kube-proxy waits 1 s between its updates."""
 
@@ -122,6 +124,9 @@ class ViewFile:
         self._nodes = ResourceCache(connect(), *_NODES, read_node_untrusted, self._changed.set)
         self._spread_groups = ResourceCache(
             connect(), *_SPREAD_GROUPS, read_group_untrusted, self._changed.set
+        )
+        self._reset_after = ResourceCache(
+            connect(), *_RESET_AFTER_GROUPS, read_reset_after_untrusted, self._changed.set
         )
         self._local_groups = frozenset[str]()
         self._started_watches: set[str] = set()
@@ -284,6 +289,7 @@ class ViewFile:
             reachable_hosts,
             addresses=tuple(sorted(assigned.values())),
             spread=self._local_spread(),
+            reset_after=self._reset_limits(),
         )
         return [encode(header), *self._frontends(services, slices, set(assigned))]
 
@@ -292,6 +298,7 @@ class ViewFile:
         if needs_pods:
             self._ensure_watch("EndpointSlices", self._slices.run)
             self._ensure_watch("CarpGroups", self._spread_groups.run)
+            self._ensure_watch("CarpGroups with resetAfter", self._reset_after.run)
             return self._slices.summaries()
         if has_api_service:
             self._ensure_watch("the API servers", self._api_slices.run)
@@ -322,6 +329,14 @@ class ViewFile:
             for key, spread in sorted(groups.items())
             if key.removeprefix("/") in self._local_groups
         )
+
+    def _reset_limits(self) -> tuple[tuple[str, float], ...]:
+        """Return the addresses whose groups set ``resetAfter``, with the seconds.
+
+        This includes the groups of other nodes, because the pods of any node can be clients.
+        """
+        groups = self._reset_after.summaries() or {}
+        return tuple(sorted(limit for limits in groups.values() for limit in limits))
 
     def _frontends(
         self, services: dict[str, Service], slices: dict[str, Slice], assigned: set[bytes]

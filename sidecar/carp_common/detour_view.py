@@ -38,7 +38,9 @@ __all__ = [
 
 import io
 import json
+import math
 import sys
+from collections import defaultdict
 from enum import IntEnum, StrEnum
 from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
@@ -80,6 +82,7 @@ class SkipReason(StrEnum):
     POLICY_LOCAL = "PolicyLocal"
     """The Service has the traffic policy ``Local``."""
     SESSION_AFFINITY = "SessionAffinity"
+    """Only detours up to version 0.4.0 report this."""
     UNKNOWN_ZONE = "UnknownZone"
     PROTOCOL = "Protocol"
     SHARED_PORT = "SharedPort"
@@ -177,6 +180,16 @@ class View(NamedTuple):
 
     The detour reads them from the kernel, so they are not in the file.
     """
+    reset_after: tuple[tuple[str, float], ...] = ()
+    """Each virtual IP whose group sets ``resetAfter``, with the seconds. ``Never`` is infinite."""
+    resets_by_default: bool = True
+    """False if the detour's own ``resetAfter`` is ``Never``. This is not in the file either."""
+
+    def reset_limits(self) -> defaultdict[bytes, float | None]:
+        """Map any packed address to its ``resetAfter``. None stands for the detour's own time."""
+        default = None if self.resets_by_default else math.inf
+        limits = {packed(address): limit_s for address, limit_s in self.reset_after}
+        return defaultdict(lambda: default, limits)
 
     def sources(self) -> dict[bytes, str]:
         """Map each virtual IP to the address that this node has in the network of its clients.
@@ -243,7 +256,7 @@ def packed(address: str) -> bytes:
 
 def encode(view: View) -> bytes:
     """Return the content of the view file. Further encoded frontends can be appended to it."""
-    fields = [view.node, view.hosts, view.addresses, view.problem, view.spread]
+    fields = [view.node, view.hosts, view.addresses, view.problem, view.spread, *view.reset_after]
     header = json.dumps(fields, separators=(",", ":")).encode()
     return b"".join([header, b"\n", *map(encode_frontend, view.frontends)])
 
@@ -268,7 +281,7 @@ def decode_untrusted(data: bytes, known: dict[int, Frontend] | None = None) -> V
     cache = {} if known is None else known
     try:
         lines = io.BytesIO(data)
-        node, host_rows, addresses, problem, groups = json.loads(lines.readline())
+        node, host_rows, addresses, problem, groups, *limits = json.loads(lines.readline())
         hosts = tuple(Host(name, tuple(ips), ready) for name, ips, ready in host_rows)
         spread = tuple(Spread(tuple(ips), tuple(map(sys.intern, nodes))) for ips, nodes in groups)
         # The cache key is the hash, because the lines themselves would need much memory.
@@ -280,8 +293,11 @@ def decode_untrusted(data: bytes, known: dict[int, Frontend] | None = None) -> V
         cache.clear()
         cache.update(entries)
         frontends = tuple(frontend for _, frontend in entries)
-        return View(node, hosts, frontends, tuple(addresses), problem, spread)
-    except (TypeError, KeyError, RecursionError) as error:
+        reset_after = tuple((str(ip_address(text)), float(limit_s)) for text, limit_s in limits)
+        return View(
+            node, hosts, frontends, tuple(addresses), problem, spread, reset_after=reset_after
+        )
+    except (TypeError, KeyError, OverflowError, RecursionError) as error:
         raise ValueError(str(error)) from error
 
 

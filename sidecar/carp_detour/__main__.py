@@ -26,7 +26,8 @@ from carp_detour.plan.hosts import RESET_AFTER_S
 from carp_detour.resetter import Resetter
 from carp_detour.spreader import Spreader
 from carp_detour.translator import Translator
-from carp_protocol.durations import parse_duration_s
+from carp_detour.waker import Waker
+from carp_protocol.durations import parse_limit_s
 
 _DESCRIPTION = (
     "Routes new connections of Services around dead hosts, keeps open ones alive when an address "
@@ -34,10 +35,7 @@ _DESCRIPTION = (
     "the capabilities NET_ADMIN and NET_RAW."
 )
 _MIN_RESET_AFTER_S = 1.0
-"""The minimum of ``--reset-after``.
-
-It takes this long to tell an idle client from one that waits for an answer.
-"""
+"""The minimum of ``--reset-after``. A shorter silence may be only a pause of the host."""
 _THREAD_SWITCH_S = 0.0005
 """How long the prober thread waits for the interpreter lock while the main thread computes.
 
@@ -46,10 +44,12 @@ too long.
 """
 
 
-def _parts(folder: Path) -> list[Part]:
+def _parts(folder: Path, control_socket: str, reset_after_s: float) -> list[Part]:
     """Create the objects that each implement one feature, the most urgent one first."""
     translator = Translator()
-    return [translator, Spreader(), Drainer(folder), Resetter(translator)]
+    drainer = Drainer(folder)
+    waker = Waker(drainer, control_socket, reset_after_s)
+    return [translator, Spreader(), drainer, Resetter(translator), waker]
 
 
 def build_parser() -> argparse.ArgumentParser:
@@ -66,9 +66,16 @@ def build_parser() -> argparse.ArgumentParser:
         type=_folder,
         help="the folder that `carp-agent run --detour-folder` names",
     )
+    run.add_argument(
+        "--control-socket",
+        metavar="PATH",
+        default="",
+        help="the control socket of the sidecar, which knows all clients of its addresses; "
+        "without it, clients that have sent nothing for ten minutes may miss a node's death",
+    )
     reset_after_help = (
-        "reset the clients that wait for a host which has been silent for so long (default: "
-        f"{RESET_AFTER_S:g}s)"
+        "reset the connections that depend on a host which has been silent for so long, or Never; "
+        f"the resetAfter of a group overrides it (default: {RESET_AFTER_S:g}s)"
     )
     run.add_argument(
         "--reset-after",
@@ -92,11 +99,11 @@ def _folder(text: str) -> Path:
 
 def _reset_after_s(text: str) -> float:
     with contextlib.suppress(ValueError):
-        if (seconds := parse_duration_s(text)) >= _MIN_RESET_AFTER_S:
+        if (seconds := parse_limit_s(text)) >= _MIN_RESET_AFTER_S:
             return seconds
     raise argparse.ArgumentTypeError(
         f"{printable(text)} is no duration of 1s or more; write a number with its unit, such as "
-        "3s or 1m"
+        "3s or 1m, or Never"
     )
 
 
@@ -104,7 +111,8 @@ def main() -> int:
     """Run the command, and return the exit code."""
     arguments = build_parser().parse_args()
     log = Log(arguments.log_level, name="carp_detour")
-    loop = DetourLoop(arguments.folder, _parts(arguments.folder), log, arguments.reset_after)
+    parts = _parts(arguments.folder, arguments.control_socket, arguments.reset_after)
+    loop = DetourLoop(arguments.folder, parts, log, arguments.reset_after)
     for signal_number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(signal_number, lambda *_: loop.stop())
     os.umask(0o022)  # The agent reads the status as another user.

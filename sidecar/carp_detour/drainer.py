@@ -23,14 +23,14 @@ from typing import Any
 from carp_common.detour_view import View, packed
 from carp_common.kernel.netfilter import Netfilter
 from carp_detour.departure import is_replaced
-from carp_detour.kernel import probe_rules, ring_rules, segments, tickles
+from carp_detour.kernel import probe_rules, ring_rules, segments
 from carp_detour.kernel.draining_counter import DrainingCounter
 from carp_detour.kernel.features import Feature, Features
 from carp_detour.kernel.leases import fingerprint
 from carp_detour.kernel.uplink import Uplink, address_changes, find_uplink, local_addresses
 from carp_detour.part import RENEW_S
 from carp_detour.plan import claims
-from carp_detour.plan.ring import Ring, addresses_with_lost_connections, handover_warnings, ring_of
+from carp_detour.plan.ring import Ring, handover_warnings, ring_of
 from carp_detour.plan.slots import spread_candidates
 from carp_detour.plan.snapshot import HostSnapshot
 
@@ -70,6 +70,11 @@ class Drainer:
         self._is_closed = self._has_counted = False
         self._wakeup = threading.Event()
         self._thread = threading.Thread(target=self._run, name="drainer", daemon=True)
+
+    @property
+    def rings(self) -> list[Ring]:
+        """The rings that are in the kernel. Any thread may read this."""
+        return [ring for table in self._tables.values() if (ring := table.ring)]
 
     def update(self, view: View, verdicts: HostSnapshot) -> None:
         """Pass a new view or new states of the hosts to the thread, starting it if necessary."""
@@ -139,7 +144,7 @@ class Drainer:
         self._counter.refresh(self._services, local_vips, self._shared_addresses)
         self._has_counted = bool(self._services)
         problems = self._reconcile_tables(addresses, local_vips, now)
-        rings = [table.ring for table in self._tables.values() if table.ring]
+        rings = self.rings
         status = {
             "olderConnections": self._counter.left,
             "hasAddresses": self._counter.has_addresses,
@@ -277,10 +282,7 @@ class _RingTable:
             self._begin_at = now + _LISTEN_S
         if now < self._begin_at:
             return
-        before = self.ring
         self._write(ring, find_uplink(ring.own, addresses), claimed)
-        if before:
-            self._wake_clients(addresses_with_lost_connections(before, ring), addresses)
         if ring.neighbor and now >= self._test_firewall_at:
             self._test_firewall(ring, ring.neighbor, now)
 
@@ -300,22 +302,6 @@ class _RingTable:
         self.ring = ring
         self._written = desired
         self._fingerprint = fingerprint(self._netfilter, self._table)
-
-    def _wake_clients(
-        self, addresses_to_wake: frozenset[bytes], addresses: list[tuple[int, bytes]]
-    ) -> None:
-        """Make waiting clients send a packet, so that they get a reset (``kernel/tickles.py``).
-
-        Only the master of an address does this. If another node did, the master would mistake the
-        client's reply for a sign that the client has got its answer.
-        """
-        local_vips = addresses_to_wake.intersection(address for _, address in addresses)
-        if local_vips:
-            waiting = tickles.waiting_clients(self._netfilter, self._address_length)
-            tickles.wake(
-                self._address_length,
-                [tickle for tickle in waiting.values() if tickle.source in local_vips],
-            )
 
     def _test_firewall(self, ring: Ring, neighbor: bytes, now: float) -> None:
         """Test whether the local firewall drops forwarded packets (``probe_rules.py``).

@@ -18,7 +18,8 @@ to the API server itself, so it keeps working with the last view while the contr
 Whenever an input changes, the loop passes both to each *part*. A part implements one feature and
 owns the rules for it: ``Translator`` routes new connections to living pods, ``Spreader`` lets
 several nodes serve one address, ``Drainer`` forwards open connections after an address has moved,
-and ``Resetter`` resets clients that wait for a dead pod.
+``Resetter`` resets this node's connections to dead pods, and ``Waker`` finds the clients whose
+connections were lost with another node.
 
 Once a second, the loop also renews the *leases* of the rules and writes the status. Rules whose
 lease has expired do nothing, so if this process hangs or is killed, the node falls back to plain
@@ -30,6 +31,7 @@ __all__ = ["DetourLoop"]
 
 import faulthandler
 import json
+import math
 import time
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -86,6 +88,7 @@ class DetourLoop:
         self._log = log
         self._inbox = Inbox()
         self._prober = HostProber(partial(self._inbox.put, "snapshot"), reset_after_s)
+        self._resets_by_default = math.isfinite(reset_after_s)
         self._netfilter = Netfilter()
         self._report = HostReport()
         self._view: View | None = None
@@ -204,7 +207,9 @@ class DetourLoop:
             return
         if is_new:
             self._service_addresses = frozenset(map(packed, self._view.addresses))
-        full_view = self._view._replace(subnets=own_subnets(self._service_addresses))
+        full_view = self._view._replace(
+            subnets=own_subnets(self._service_addresses), resets_by_default=self._resets_by_default
+        )
         if full_view != self._full_view:
             self._full_view = full_view
 

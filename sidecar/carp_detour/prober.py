@@ -11,6 +11,7 @@ probes of its own.
 
 __all__ = ["HostProber"]
 
+import math
 import time
 from collections.abc import Callable
 
@@ -40,6 +41,7 @@ class HostProber:
         self._tracker = ProbeTracker()
         self._pings = Pings()
         self._neighbors = NeighborProbes()
+        self._longest_limit_s: float | None = None
         self.view: View | None = None
         self.snapshot: HostSnapshot | None = None
         """None until the hosts of the first view have had time to answer."""
@@ -77,6 +79,8 @@ class HostProber:
             self._send_first_pings(view)
         self._monitor.follow(view, time.monotonic())
         self._tracker.follow(view)
+        limits_s = [limit_s for _, limit_s in view.reset_after]
+        self._longest_limit_s = max(limits_s, default=None) if view.resets_by_default else math.inf
 
     def _send(self, host_probes: DueProbes, tracker_probes: list[Probe]) -> None:
         self._pings.send(host_probes.pings)
@@ -90,7 +94,9 @@ class HostProber:
         if snapshot != self.snapshot:
             self.snapshot = snapshot
             self._on_change()
-            self._tracker.forget(snapshot.hosts_in(HostState.DEAD))
+            # The claims of a dead host are needed for as long as any address waits for it.
+            gone = snapshot.hosts_where(lambda host: host.is_gone(self._longest_limit_s))
+            self._tracker.forget(snapshot.hosts_in(HostState.DEAD) & gone)
             if not snapshot.hosts_in(HostState.SILENT, HostState.OUT_OF_REACH):
                 self._neighbors.close()
 

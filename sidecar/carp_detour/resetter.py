@@ -1,18 +1,15 @@
-"""The part of the detour that resets TCP clients which are waiting for a dead pod.
+"""The part of the detour that resets the TCP connections which this node has sent to a dead pod.
 
-Without a reset, such a client would wait for its own timeout. Idle connections are left alone until
-their client sends something. ``kernel/waiting_rules.py`` explains how the kernel tells the two
-apart.
-
-The detour is the program on each node that keeps the connections of Services working. Its *view*
-lists the cluster's Services and pods. A *target* identifies the connections through one Service
-port to one pod. A *tickle* is an empty TCP segment that provokes a packet from a waiting client,
-which the rules answer with the reset.
+Conntrack lists these connections. Each is marked in ``kernel/waiting_rules.py``, so that the
+client's next packet gets a reset, and a tickle (``kernel/tickles.py``) provokes that packet. A mark
+lasts only while the host is gone. If the whole network was down and no client could be reached,
+the connections therefore continue.
 """
 
 __all__ = ["Resetter"]
 
 import contextlib
+import math
 import time
 from collections.abc import Iterable
 from typing import Any
@@ -26,18 +23,18 @@ from carp_detour.kernel.features import Feature, Features
 from carp_detour.kernel.leases import fingerprint
 from carp_detour.plan.snapshot import HostSnapshot
 from carp_detour.plan.translation import Target
-from carp_detour.translator import Translator, connections_to, target_of
+from carp_detour.translator import Translator, connections_to
 
-_RESCAN_S = 60.0
-"""How often conntrack is scanned again while a host stays dead, which can be for days.
+_FIRST_RETRY_S = 2.0
+_LAST_RETRY_S = 600.0
+"""Clients that have not replied are tickled again after pauses that double up to this time.
 
-The scan notices when the host's last connection has expired. From then on, the timeout of the rules
-(their lease) no longer has to be renewed.
+Each round scans conntrack, and so notices when the last connection has expired.
 """
 
 
 class Resetter:
-    """The ``Part`` that resets waiting clients.
+    """The ``Part`` that resets the clients of dead pods.
 
     ``translator`` is the part that routes new connections around dead pods. This part runs after it
     and uses its plan, so a client that reconnects gets a living pod.
@@ -69,6 +66,7 @@ class Resetter:
     def renew(self) -> None:
         """Bring the rules of both address families up to date."""
         problems = []
+        lost = self._lost_connections()
         for address_length, table in self._tables.items():
             watched = frozenset(
                 address for address in self._watched if len(address) == address_length
@@ -79,13 +77,26 @@ class Resetter:
                 if target.is_tcp and len(target.address) == address_length
             )
             try:
-                table.reconcile(watched, dead, self._translator.plan.watches)
+                table.reconcile(watched, dead)
+                table.wake(
+                    [rules.key_of(one) for one in lost if one.original.destination in watched]
+                )
             except OSError as error:
                 cause = table.features.explain(error, Feature.REJECT)
                 problems.append(
                     f"clients of a dead pod are not reset, which needs Linux 5.10 or later: {cause}"
                 )
+            if table.is_refused:
+                problems.append(tickles.REFUSED)
         self._problems = problems
+
+    def _lost_connections(self) -> list[conntrack.Connection]:
+        """Return the connections to rebooted hosts whose clients have to be woken."""
+        lost = self._translator.take_lost()
+        if not lost:
+            return []
+        limits = self._view.reset_limits()
+        return [one for one in lost if one.is_open and limits[one.original.destination] != math.inf]
 
     def status(self) -> dict[str, Any]:
         """Return the errors of the last update."""
@@ -103,6 +114,8 @@ class _ResetTable:
 
     def __init__(self, netfilter: Netfilter, address_length: int) -> None:
         self.features = Features(netfilter, address_length)
+        self.is_refused = False
+        """Whether the firewall has refused the tickles of clients that are still to be reset."""
         self._netfilter = netfilter
         self._address_length = address_length
         self._table = rules.TABLES[address_length]
@@ -111,25 +124,18 @@ class _ResetTable:
         """The targets whose connections the table resets, or None if that is unknown."""
         self._to_reset: dict[bytes, conntrack.Connection] = {}
         """The connections that have not been reset yet, by their key in the table's sets."""
-        self._rescan_at = 0.0
+        self._retry_at = 0.0
+        self._retry_s = _FIRST_RETRY_S
         self._fingerprint: list[bytes] = []
 
-    def reconcile(
-        self,
-        watched: frozenset[bytes],
-        dead: frozenset[Target],
-        api_servers: frozenset[Target] = frozenset(),
-    ) -> None:
-        """Make the table track the clients of ``watched``, and reset those of the ``dead`` targets.
-
-        ``watched`` are Service addresses. ``api_servers`` are the targets whose clients are reset
-        even if they seem idle, because a watch of the Kubernetes API only listens.
-        """
+    def reconcile(self, watched: frozenset[bytes], dead: frozenset[Target]) -> None:
+        """Track the clients of the addresses ``watched``, and reset those of ``dead`` targets."""
         current_fingerprint = fingerprint(self._netfilter, self._table)
         if current_fingerprint != self._fingerprint:
             self._watched = frozenset()
             self._dead = None
         if not watched:
+            self.is_refused = False
             if current_fingerprint:
                 self._netfilter.commit(self._table.remove())
             return
@@ -137,17 +143,28 @@ class _ResetTable:
             self._netfilter.commit(rules.build(self._address_length, watched))
             self._fingerprint = fingerprint(self._netfilter, self._table)
             self._watched = watched
-        if dead != self._dead or (self._to_reset and time.monotonic() > self._rescan_at):
-            self._mark_for_reset(dead, api_servers)
-        elif self._to_reset:
+        if self._to_reset:
             rules.LEASES[self._address_length].renew(self._netfilter, [self._address_length])
             self._delete_connections(
                 tickles.elements(self._netfilter, self._address_length, rules.ENDED)
             )
+        if dead != self._dead:
+            self._retry_s = _FIRST_RETRY_S
+            self._reset(dead)
+        elif self._to_reset and time.monotonic() > self._retry_at:
+            self._retry_s = min(2 * self._retry_s, _LAST_RETRY_S)
+            self._reset(dead)
+        self.is_refused &= bool(self._to_reset)
 
-    def _mark_for_reset(self, dead: frozenset[Target], api_servers: frozenset[Target]) -> None:
-        connections = connections_to(self._netfilter, dead) if dead else []
-        to_reset = {rules.key_of(connection): connection for connection in connections}
+    def wake(self, keys: list[bytes]) -> None:
+        """Tickle the clients of these connections."""
+        if keys:
+            segments = tickles.for_connections(self._netfilter, self._address_length, keys)
+            self.is_refused = tickles.wake(self._address_length, list(segments.values())) > 0
+
+    def _reset(self, dead: frozenset[Target]) -> None:
+        connections = connections_to(self._netfilter, dead)
+        to_reset = {rules.key_of(one): one for one in connections if one.is_open}
         if dead != self._dead or not to_reset.keys() <= self._to_reset.keys():
             self._netfilter.commit(
                 [
@@ -157,30 +174,8 @@ class _ResetTable:
             )
         self._dead = dead
         self._to_reset = to_reset
-        self._rescan_at = time.monotonic() + _RESCAN_S
-        if to_reset:
-            self._count_as_waiting(
-                [
-                    key
-                    for key, connection in to_reset.items()
-                    if target_of(connection) in api_servers
-                ]
-            )
-            waiting = {
-                key: tickle
-                for key, tickle in tickles.waiting_clients(
-                    self._netfilter, self._address_length
-                ).items()
-                if key in to_reset
-            }
-            self._delete_connections(waiting)
-            tickles.wake(self._address_length, list(waiting.values()))
-
-    def _count_as_waiting(self, keys: list[bytes]) -> None:
-        if keys:
-            # The set may be full. The clients that are already in it still have to be woken.
-            with contextlib.suppress(OSError):
-                self._netfilter.commit(rules.count_as_waiting(self._address_length, keys))
+        self._retry_at = time.monotonic() + self._retry_s
+        self.wake(list(to_reset))
 
     def _delete_connections(self, keys: Iterable[bytes]) -> None:
         """Delete the conntrack entries of connections that have been reset.

@@ -26,8 +26,8 @@ from carp_detour.kernel import translation_rules as rules
 from carp_detour.kernel.forward_mark import forward_mark
 from carp_detour.kernel.leases import fingerprint
 from carp_detour.kernel.proxy_pods import pods_in_rules
-from carp_detour.kernel.uplink import local_addresses
-from carp_detour.plan.snapshot import HostSnapshot, Silence
+from carp_detour.kernel.sets import read_elements
+from carp_detour.plan.snapshot import HostSnapshot
 from carp_detour.plan.translation import PROXY_LAG_S, Plan, Planner, Target, stale_flows
 
 _MAX_REPORTED_SKIPPED = 16
@@ -63,11 +63,18 @@ class Translator:
         """
         self._fingerprint: list[bytes] = []
         self._lacks_fib = False
+        self._lost: list[conntrack.Connection] = []
 
     @property
     def plan(self) -> Plan:
         """The plan that was last carried out."""
         return self._applied
+
+    def take_lost(self) -> list[conntrack.Connection]:
+        """Return the connections to rebooted hosts that were deleted since the last call."""
+        lost = self._lost
+        self._lost = []
+        return lost
 
     def update(self, view: View, verdicts: HostSnapshot) -> None:
         """Apply a new view or new states of the hosts."""
@@ -80,18 +87,15 @@ class Translator:
         now = time.monotonic()
         if pods := self._proxy.poll(self._applied.dropped, now):
             self._planner.proxy_still_uses(pods, now)
-        may_have_taken_over = self._view.spread and self._snapshot.silent_at_least(Silence.OVERDUE)
-        addresses = local_addresses() if may_have_taken_over else []
-        held = frozenset(address for _, address in addresses)
-        plan = self._planner.plan(self._view, self._snapshot, now, held)
+        plan = self._planner.plan(self._view, self._snapshot, now)
         # The rules are written first. Otherwise kube-proxy could give a deleted connection the same
         # pod again.
-        self._write(plan.translated)
+        self._write(plan.translated, plan.unbound)
         self._delete_connections(plan.retried - self._applied.retried, unless=conntrack.SEEN_REPLY)
         self._delete_connections(
             frozenset(target for target in plan.reset - self._applied.reset if not target.is_tcp)
         )
-        self._delete_connections(plan.lost - self._applied.lost)
+        self._lost += self._delete_connections(plan.lost - self._applied.lost)
         if plan.translated != self._applied.translated:
             self._delete_connections(stale_flows(self._applied.translated, self._view))
         self._applied = plan
@@ -110,21 +114,22 @@ class Translator:
     def close(self, view: View | None) -> None:  # noqa: ARG002
         """Remove the rules."""
         with contextlib.closing(self._netfilter):
-            self._write(())
+            self._write((), frozenset())
 
-    def _write(self, frontends: tuple[Frontend, ...]) -> None:
+    def _write(self, frontends: tuple[Frontend, ...], unbound: frozenset[Target]) -> None:
         before = self._in_kernel
         self._in_kernel = None
         if (
             frontends
             and frontends == before
+            and unbound == self._applied.unbound
             and fingerprint(self._netfilter, rules.TABLE) == self._fingerprint
         ):
             address_lengths = {len(frontend.address) for frontend in frontends}
             for lease in rules.leases():
                 lease.renew(self._netfilter, address_lengths)
         elif frontends:
-            self._build(frontends)
+            self._build(frontends, unbound)
             self._fingerprint = fingerprint(self._netfilter, rules.TABLE)
         elif before != ():
             # The table is removed in two steps, so that a packet that has just been translated is
@@ -134,29 +139,43 @@ class Translator:
             self._netfilter.commit(rules.TABLE.remove())
         self._in_kernel = frontends
 
-    def _build(self, frontends: tuple[Frontend, ...]) -> None:
+    def _build(self, frontends: tuple[Frontend, ...], unbound: frozenset[Target]) -> None:
         """Write the table.
 
         ClusterIPs need the kernel's ``fib`` expression. Without it, only the virtual IPs are
         translated.
         """
         mark = forward_mark(self._netfilter)
+        failed = {target.address for target in unbound}
+        moved = self._moved_clients(unbound)
         try:
-            self._netfilter.commit(rules.build(frontends, self._view.node, mark))
+            self._netfilter.commit(rules.build(frontends, self._view.node, mark, failed, moved))
         except FileNotFoundError:
             external = [frontend for frontend in frontends if frontend.external]
-            self._netfilter.commit(rules.build(external, self._view.node, mark))
+            self._netfilter.commit(rules.build(external, self._view.node, mark, failed, moved))
             self._lacks_fib = True
         else:
             self._lacks_fib = False
 
-    def _delete_connections(self, targets: frozenset[Target], *, unless: int = 0) -> None:
-        """Delete the targets' conntrack entries, except those with the status ``unless``."""
-        if not targets:
-            return
-        conntrack.delete_connections(
-            self._netfilter, connections_to(self._netfilter, targets, unless=unless)
-        )
+    def _moved_clients(self, unbound: frozenset[Target]) -> set[bytes]:
+        """Return the clients with session affinity that are known to need another pod.
+
+        The rules would find each client by themselves, but at the cost of its first packet.
+        """
+        moved = set[bytes]()
+        for name in rules.MOVED if unbound else ():
+            moved.update(read_elements(self._netfilter, rules.TABLE, name))
+        for connection in connections_to(self._netfilter, unbound - self._applied.unbound):
+            moved.add(connection.original.source + rules.encode_key(target_of(connection).frontend))
+        return moved
+
+    def _delete_connections(
+        self, targets: frozenset[Target], *, unless: int = 0
+    ) -> list[conntrack.Connection]:
+        """Delete and return the targets' connections, except those with the status ``unless``."""
+        connections = connections_to(self._netfilter, targets, unless=unless)
+        conntrack.delete_connections(self._netfilter, connections)
+        return connections
 
 
 class _ProxyReader:
@@ -202,6 +221,8 @@ def connections_to(
 
     Raises OSError.
     """
+    if not targets:
+        return []
     pods = {target.address for target in targets}
     found = conntrack.connections(
         netfilter, status=conntrack.TRANSLATED, mask=conntrack.TRANSLATED | unless, hints=pods

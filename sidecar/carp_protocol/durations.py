@@ -1,6 +1,6 @@
 """Converts between seconds and durations as people write them, such as ``500ms`` and ``1m30s``."""
 
-__all__ = ["format_duration_s", "parse_duration_s"]
+__all__ = ["format_duration_s", "parse_duration_s", "parse_limit_s"]
 
 import itertools
 import math
@@ -23,6 +23,11 @@ def parse_duration_s(text: str) -> float:
         (float(number), *_SECONDS_PER_UNIT[unit]) for number, unit in _DURATION_PART.findall(text)
     )
     return math.fsum(number * numerator / denominator for number, numerator, denominator in parts)
+
+
+def parse_limit_s(text: str) -> float:
+    """Return the seconds in a duration, or infinity for ``Never``. Raises ValueError."""
+    return math.inf if text == "Never" else parse_duration_s(text)
 
 
 def format_duration_s(seconds: float) -> str:

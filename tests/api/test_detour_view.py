@@ -1,10 +1,12 @@
 """The view that a real agent writes for the detour, with the rights of the chart."""
 
 import contextlib
+import math
 
 import pytest
 
 from carp_common.detour_view import VIEW_FILE, Host, decode_untrusted
+from carp_operator.api.names import RESET_AFTER_LABEL
 from lab.cluster import Cluster, rights
 from lab.endpoint_slices import endpoint, endpoint_slice, publish, service
 from lab.groups import CARP_NODE
@@ -62,6 +64,11 @@ def test_the_view_follows_pods_nodes_and_services(member, control_plane, api):
     wait_view(member, lambda view: view.pods_on(""), "an endpoint without a node is listed")
     control_plane.add_node("c", "10.77.0.3")
     wait_view(member, lambda view: view.pods_on("c"), "it belongs to the node that has its address")
+
+    metadata = {"name": "of-other-nodes", "labels": {RESET_AFTER_LABEL: "true"}}
+    spec = {"addresses": ["10.77.0.100"], "resetAfter": "Never"}
+    api.create({"apiVersion": "kubecarp.io/v1alpha1", "kind": "CarpGroup", "metadata": metadata, "spec": spec})
+    wait_view(member, lambda view: view.reset_after == (("10.77.0.100", math.inf),), "resetAfter arrives")
 
 
 def test_without_the_right_the_view_names_it_and_the_agent_works_on(member, api):

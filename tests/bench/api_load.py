@@ -129,7 +129,7 @@ class StandIn(BaseHTTPRequestHandler):
             return
         counts["requests"] += 1
         is_refused = self.server.refuses and counts["requests"] % REFUSED_EVERY == 0
-        is_selected = query.get("labelSelector") != "kubecarp.io/spread"
+        is_selected = query.get("labelSelector") not in ("kubecarp.io/spread", "kubecarp.io/reset-after")
         items = self.server.objects.get(url.path.rpartition("/")[2], []) if is_selected else []
         start = int(query.get("continue", 0))
         end = start + int(query.get("limit", len(items)))

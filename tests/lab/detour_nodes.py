@@ -149,7 +149,10 @@ class Nodes(contextlib.ExitStack):
             key.fileobj.close()
 
     def start(self, name):
-        self.detours[name] = Detour(self.lab, self.lab[name], kernel_lacks=self._kernel_lacks.get(name, ()))
+        flags = [f"--control-socket={self.lab.directory}/sidecar-{name}/control.sock"]
+        self.detours[name] = Detour(
+            self.lab, self.lab[name], flags=flags, kernel_lacks=self._kernel_lacks.get(name, ())
+        )
         self.show(name)
 
     def show(self, name, **fields):

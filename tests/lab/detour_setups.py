@@ -141,7 +141,7 @@ class Service(Nodes):
             Frontend("default/web", packed(VIP4), protocol, 80, pods, policy_local=is_local) for protocol in (6, 17)
         )
         spread = (Spread((VIP4,), tuple(self.members)),) if "spread" in self.setup.policy else ()
-        self.detours[name].show(View(name, hosts, frontends, (VIP4,), spread=spread))
+        self.detours[name].show(View(name, hosts, frontends, (VIP4,), spread=spread, **self.view))
 
     def show_all(self):
         for name in self.names:

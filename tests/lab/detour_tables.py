@@ -15,7 +15,7 @@ PREFIXES = {4: "10.77.0.", 16: "fd77::"}
 
 def load_all_tables(copier=Copier.DUP):
     """Raises OSError if the kernel refuses one."""
-    frontends = []
+    frontends, failed, moved = [], [], []
     with contextlib.closing(Netfilter()) as netfilter:
         for size, prefix in PREFIXES.items():
             lower, own, higher, service, cluster_ip = (packed(f"{prefix}{number}") for number in (1, 2, 3, 100, 101))
@@ -44,4 +44,7 @@ def load_all_tables(copier=Copier.DUP):
             pods = Endpoint(own, 80, "a"), Endpoint(higher, 80, "c")
             frontends.append(Frontend("default/web", *key, pods, sources=(ip_network(f"{prefix}0/24"),)))
             frontends.append(Frontend("default/dns", cluster_ip, 17, 53, pods, external=False))
-        netfilter.commit(translation_rules.build(frontends, "a", forward_mark=0x4000))
+            frontends.append(Frontend("default/shop", service, 6, 443, pods, has_affinity=True))
+            failed.append(lower)
+            moved.append(higher + translation_rules.encode_key(frontends[-1].key))
+        netfilter.commit(translation_rules.build(frontends, "a", 0x4000, failed, moved))

@@ -44,10 +44,12 @@ def test_leases_outlast_their_time_without_a_transaction():
     """iptables-nft reads its rules again after each transaction, so a large kube-proxy would never finish."""
     with running(Setup(2, "Cluster"), flags=["--reset-after=1s"]) as service:
         idle = next(one for one in (service.connect(VIP4) for _ in range(200)) if ask(one) == "b")
-        wait_until(lambda: f". {idle.getsockname()[1]} ." not in service.rules("a"), 20, "the client is idle", 0.2)
+        asleep = "table ip asleep { chain input { type filter hook input priority 0; meta l4proto tcp drop; }; }"
+        service.lab.client.namespace.run("nft", asleep)  # Its reset has to wait for the end of the test.
         service.lab.cut(service.lab["b"])
         service.detours["a"].wait_avoided(b="Dead")
         wait_quiet(service.lab["a"].namespace)
+        service.lab.client.namespace.run("nft", "delete table ip asleep")
         assert {ask(service.connect(VIP4)) for _ in range(4)} == {"a"}
         with pytest.raises(ConnectionResetError):
             ask(idle)

@@ -1,15 +1,18 @@
 """Which clients the detour resets when a node falls silent, and which it leaves alone."""
 
+import math
 import socket
 import time
 from functools import partial
 
 import pytest
 
+from carp_detour.kernel.tickles import REFUSED
 from lab.detour_nodes import ADDRESSES, WAIT_S, Nodes, ask, is_acknowledged
 from lab.detour_setups import Setup, running
 from lab.namespace import wait_until
 from lab.sidecar import VIP4
+from lab.silent_clients import wait_rules
 
 pytestmark = pytest.mark.needs("netns", "nft")
 
@@ -41,25 +44,22 @@ def assert_reset(connection):
     ],
     ids=str,
 )
-def test_a_waiting_client_is_woken_and_an_idle_one_goes_on_when_the_host_is_back(setup):
+def test_waiting_and_listening_clients_of_a_dead_pod_are_reset_and_no_others(setup):
     with running(setup) as service:
         lab, master = service.lab, service.detours["a"]
         lab.client.namespace.run("nft", STRICT_FIREWALL)
-        waiting, late, idle = connections_to(service, "b", 3)
+        waiting, listening = connections_to(service, "b", 2)
         (healthy,) = connections_to(service, "a", 1)
         for connection in (waiting, healthy):
             wait_for_answer(connection)
         lab.cut(lab["b"])
         assert_reset(waiting)
-        master.wait_avoided(b="Dead")
-        late.send(b"?")
-        assert_reset(late)
+        assert_reset(listening)
         assert ask(healthy) == "a"
 
         lab.heal(lab["b"])
         master.wait_avoided()
         service.wait_ready()
-        assert ask(idle) == "b"
         assert connections_to(service, "b", 1)
 
 
@@ -79,31 +79,72 @@ def test_the_tickles_after_a_stall_and_those_of_other_nodes_keep_no_client_from_
 
 @pytest.mark.acceptance
 @pytest.mark.parametrize("policy", ["Cluster", "spread"])
-def test_no_client_is_reset_whose_service_has_no_other_pod(policy):
+def test_a_client_is_reset_even_if_its_service_has_no_other_pod(policy):
     with running(Setup(2, policy), flags=["--reset-after=1s"]) as service:
         (connection,) = connections_to(service, "b", 1)
         service.pods = "b"
         service.show("a")
+        if policy == "spread":  # With the policy Local, kube-proxy drops what it has no local pod for.
+            service.lab["a"].namespace.run("nft", f"insert rule ip kube-proxy services ip daddr {VIP4} drop")
         service.lab.cut(service.lab["b"])
-        connection.send(b"?")
-        service.detours["a"].wait_avoided(b="Dead")
-        time.sleep(1)
-        service.lab.heal(service.lab["b"])
-        assert connection.recv(1) == b"b"
+        assert_reset(connection)
 
 
 @pytest.mark.acceptance
-def test_the_waiting_clients_of_a_former_master_that_dies_are_woken_in_both_ip_versions(lab):
+@pytest.mark.parametrize("policy", ["Cluster", "spread"])
+@pytest.mark.parametrize("flag, limits", [("1s", ((VIP4, math.inf),)), ("Never", ())], ids=["group", "detour"])
+def test_with_never_all_connections_outlast_a_long_absence_of_their_node(policy, flag, limits):
+    with running(Setup(2, policy), flags=[f"--reset-after={flag}"]) as service:
+        service.view = {"reset_after": limits}
+        service.show_all()
+        active, idle = connections_to(service, "b", 2)
+        service.lab.cut(service.lab["b"])
+        service.detours["a"].wait_avoided(b="Dead")
+        active.send(b"?")
+        time.sleep(1.5)
+        service.lab.heal(service.lab["b"])
+        assert (active.recv(1), ask(idle)) == (b"b", "b")
+
+
+@pytest.mark.acceptance
+def test_connections_outlast_an_outage_of_the_whole_network():
+    with running(Setup(2, "Cluster"), flags=["--reset-after=1s"]) as service:
+        (idle,) = connections_to(service, "b", 1)
+        service.lab.cut(service.lab["a"])
+        service.detours["a"].wait_avoided(b="Dead")
+        time.sleep(3)
+        service.lab.heal(service.lab["a"])
+        service.detours["a"].wait_avoided()
+        assert ask(idle) == "b"
+
+
+@pytest.mark.acceptance
+def test_the_status_reports_tickles_that_the_firewall_refuses_and_its_remedy_works():
+    with running(Setup(2, "Cluster", "outgoing firewall"), flags=["--reset-after=1s"]) as service:
+        (listening,) = connections_to(service, "b", 1)
+        service.lab.cut(service.lab["b"])
+        service.detours["a"].wait(lambda status: REFUSED in status.get("problems", ()), "a reports the refusal")
+        service.lab["a"].namespace.run("nft", "add rule inet firewall output meta priority ca7b:0 accept")
+        assert_reset(listening)
+
+
+@pytest.mark.slow
+def test_all_clients_of_a_former_master_are_reset_when_it_dies_two_moves_later(lab):
     with Nodes(lab) as nodes:
         lab.client.namespace.run("nft", STRICT_FIREWALL)
         nodes.elect()
-        connections = [nodes.connect(address) for address in ADDRESSES]
+        for sidecar in nodes.sidecars:
+            wait_rules(sidecar)
+        silent = [nodes.connect(address) for address in ADDRESSES]
+        talking = [nodes.connect(address) for address in ADDRESSES]
         nodes.hand_over("b")
-        for connection in connections:
-            wait_for_answer(connection)
+        of_b = [nodes.connect(address) for address in ADDRESSES]
+        nodes.hand_over("c")
+        assert "".join(map(ask, talking)) == "aa"
         lab.cut(lab["a"])
-        for connection in connections:
+        for connection in silent + talking:
             assert_reset(connection)
+        assert "".join(map(ask, of_b)) == "bb"
 
 
 @pytest.mark.acceptance
@@ -116,7 +157,6 @@ def test_keep_alives_do_not_hide_that_a_client_waits_and_it_can_connect_again_fr
         wait_for_answer(waiting)
         service.lab.cut(service.lab["b"])
         assert_reset(waiting)
-        late.send(b"?")
         assert_reset(late)
         for connection, port in ports.items():
             connection.close()
@@ -146,19 +186,19 @@ def test_a_bad_packet_does_not_end_a_connection_of_a_spread_address():
 
 
 @pytest.mark.acceptance
-def test_only_a_host_that_comes_back_without_its_rules_stays_avoided_and_loses_its_idle_connections():
-    with running(Setup(3, "Cluster")) as service:
+def test_only_a_host_that_comes_back_without_its_rules_stays_avoided_and_has_its_clients_reset_at_once():
+    with running(Setup(3, "Cluster"), flags=["--reset-after=1m"]) as service:
         lab, master = service.lab, service.detours["a"]
         (idle,) = connections_to(service, "b", 1)
         lab.cut(lab["b"])
-        master.wait_avoided(b="Dead")
+        master.wait_avoided(b="Silent")
+        time.sleep(1.5)
         lab["b"].namespace.kill_all()
         lab["b"].namespace.run("nft", "delete table ip kubecarp-older")
         lab.heal(lab["b"])
         master.wait_avoided(b="Returning")
         time.sleep(1.5)
         assert {ask(service.connect(VIP4)) for _ in range(40)} == {"a", "c"}
-        idle.send(b"?")
         assert_reset(idle)
 
 
@@ -167,7 +207,7 @@ def test_only_a_host_that_comes_back_without_its_rules_stays_avoided_and_loses_i
 def test_a_download_from_a_dead_pod_is_reset_and_one_that_has_ended_leaves_nothing_behind(policy):
     with running(Setup(2, policy)) as service:
         service.lab.client.namespace.run("nft", STRICT_FIREWALL)
-        download, ended, idle = connections_to(service, "b", 3)
+        download, ended = connections_to(service, "b", 2)
         service.download([download, ended], seconds=2)
         port = ended.getsockname()[1]
         service.end_download(ended)
@@ -176,23 +216,6 @@ def test_a_download_from_a_dead_pod_is_reset_and_one_that_has_ended_leaves_nothi
         service.download([download], seconds=2)
         service.lab.cut(service.lab["b"])
         assert_reset(download)
-
-        service.lab.heal(service.lab["b"])
-        service.detours["a"].wait_avoided()
-        service.wait_ready()
-        assert ask(idle) == "b"
-
-
-@pytest.mark.acceptance
-def test_the_clients_of_the_pod_of_a_dead_spread_master_do_not_wait_for_reset_after():
-    with running(Setup(3, "spread Cluster"), flags=["--reset-after=1m"]) as service:
-        connections = connections_to(service, "a", 20)
-        service.lab.cut(service.lab["a"])
-        service.give_address("b", take_back=False)
-        for connection in connections:
-            connection.send(b"?")
-        for connection in connections:
-            assert_reset(connection)
 
 
 @pytest.mark.acceptance

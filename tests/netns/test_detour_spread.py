@@ -279,3 +279,16 @@ def test_the_master_serves_alone_while_its_detour_hangs_and_repairs_lost_rules(l
     wait_served_by("bc")
     lab["a"].namespace.run("nft", "delete table ip kubecarp-slots; flush table ip6 kubecarp-slots")
     wait_served_by("bc")
+
+
+@pytest.mark.acceptance
+def test_the_sidecar_wakes_the_clients_of_a_dead_node_that_have_never_sent_data(lab, nodes):
+    nodes.elect()
+    spread(nodes, "c")
+    wait_shares(nodes, "a", "c")
+    listening = [nodes.connect(address) for address in ADDRESSES]
+    nodes.hand_over("b")
+    lab.cut(lab["c"])
+    for connection in listening:
+        with pytest.raises(ConnectionResetError):
+            connection.recv(1)

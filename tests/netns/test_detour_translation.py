@@ -207,7 +207,6 @@ def test_unanswered_connections_are_retried_and_others_reset_only_after_a_certai
     node.update(frontends(), dead)
     node.namespace.call(resetter.update, View("a", frontends=tuple(frontends())), dead)
     node.lab["c"].namespace.run("nft", "--check", "-f", "-", stdin=node.namespace.run("nft", "list", "ruleset"))
-    ends[80][0].send(b"x")
     with pytest.raises(ConnectionResetError):
         ends[80][0].recv(1)
     assert node.answer(flow)[0] == "c"
@@ -329,3 +328,28 @@ def test_a_kernel_that_cannot_translate_cluster_ips_still_translates_our_address
     node.update([*frontends(), *frontends(CLUSTER_IP, external=False)])
     assert node.ask(VIP[4])[0] == "c"
     assert "CONFIG_NFT_FIB_INET" in node.translator.status()["problems"][0]
+
+
+@pytest.mark.parametrize("version, family", [(4, "ip"), pytest.param(6, "ip6", marks=pytest.mark.slow)])
+def test_with_session_affinity_only_the_clients_of_the_dead_pod_move_and_they_stay(node, version, family):
+    def bind(rule):
+        node.namespace.run("nft", f"insert rule inet proxy services {family} daddr {VIP[version]} {rule}")
+
+    def pods(origin):
+        return "".join({node.ask(VIP[version], origin=origin)[0] for _ in range(12)})
+
+    def to_pod(host):
+        pod = PODS[host][version] if version == 4 else f"[{PODS[host][version]}]"
+        return f"meta l4proto tcp meta mark set 0x100 dnat {family} to {pod}:{PORTS[host]}"
+
+    assert pods("client") == "b"
+    node.update(frontends(hosts="abc", has_affinity=True), OVERDUE)
+    assert node.lab.client.address(version) in node.namespace.run("nft", f"list set inet kubecarp-pods moved{version}")
+    moved = {origin: pods(origin) for origin in ("client", "a")}  # The second has had no connection yet.
+    assert set(moved.values()) <= {"a", "c"}
+
+    node.update([*frontends(hosts="ac", has_affinity=True), *frontends(CLUSTER_IP)], DEAD)  # This rebuilds the table.
+    for host in "ac":
+        bind(to_pod(host))
+        assert pods("pod") == host, "kube-proxy still decides for other clients"
+        assert {origin: pods(origin) for origin in moved} == moved

@@ -174,6 +174,7 @@ spec:
           command: [carp-detour, run]
           args:
             - --folder=/run/kubecarp-detour
+            - --control-socket=/run/kubecarp/control.sock
             - --reset-after={{ .Values.detour.resetAfter }}
             - --log-level={{ .Values.agent.logLevel }}
           resources:
@@ -191,6 +192,9 @@ spec:
           volumeMounts:
             - name: detour
               mountPath: /run/kubecarp-detour
+            - name: run
+              mountPath: /run/kubecarp
+              readOnly: true
         {{- end }}
       volumes:
         - name: state

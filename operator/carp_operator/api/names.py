@@ -32,6 +32,7 @@ __all__ = [
     "MAX_GROUPS_OF_A_NODE",
     "POOL_ANNOTATION",
     "POOL_LABEL",
+    "RESET_AFTER_LABEL",
     "ROTATE_KEY_ANNOTATION",
     "SERVICES_ANNOTATION",
     "SHARE_ANNOTATION",
@@ -112,6 +113,9 @@ SPREAD_LABEL = f"{GROUP}/spread"
 SPREAD_ADDRESSES_ANNOTATION = f"{GROUP}/spread-addresses"
 """On a CarpGroup with ``SPREAD_LABEL``: the spread addresses, separated by commas. They are not in
 the spec, because a change there would reconfigure every member."""
+
+RESET_AFTER_LABEL = f"{GROUP}/reset-after"
+"""On a generated CarpGroup that sets ``resetAfter``, so that all nodes watch it."""
 
 MARK_LABEL = f"{GROUP}/mark"
 """On a pod. If ``"false"``, the operator never marks the pod as not ready when its node stops

@@ -39,6 +39,7 @@ from carp_operator.api.names import (
     LAST_ADDRESSES_ANNOTATION,
     MANAGED_BY,
     POOL_LABEL,
+    RESET_AFTER_LABEL,
     ROTATE_KEY_ANNOTATION,
     SPREAD_ADDRESSES_ANNOTATION,
     SPREAD_CONDITION,
@@ -92,6 +93,8 @@ def group_body(write: GroupWrite) -> Json:
     if write.spread:
         labels[SPREAD_LABEL] = SPREAD_ON
         annotations[SPREAD_ADDRESSES_ANNOTATION] = ",".join(sorted(map(str, write.spread)))
+    if "resetAfter" in write.spec:
+        labels[RESET_AFTER_LABEL] = "true"
     metadata = {"name": write.name, "labels": labels, "annotations": annotations}
     return {
         "apiVersion": _API_VERSION,

@@ -44,6 +44,7 @@ TRANSLATED = 0x20
 """The destination of the connection was translated (DNAT)."""
 
 # TCP states. In FIN_WAIT and CLOSE_WAIT, one side has closed and the other may still send.
+_SYN_SENT = 1
 ESTABLISHED = 3
 FIN_WAIT = 4
 CLOSE_WAIT = 5
@@ -89,6 +90,11 @@ class Connection(NamedTuple):
     """One of the TCP states above, or 0 for UDP."""
     identity: bytes
     """Netlink attributes that identify this connection, but no later one with the same ports."""
+
+    @property
+    def is_open(self) -> bool:
+        """Whether this is a TCP connection that the server has accepted, and that has not ended."""
+        return _SYN_SENT < self.tcp_state < TIME_WAIT
 
 
 def connections(

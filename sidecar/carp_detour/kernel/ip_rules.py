@@ -45,6 +45,7 @@ __all__ = [
     "is_from_local",
     "is_invalid",
     "is_local",
+    "is_new",
     "is_new_or_invalid",
     "is_protocol",
     "is_untranslated",
@@ -280,6 +281,11 @@ def set_meta(key: int) -> bytes:
 def is_new_or_invalid() -> bytes:
     """Match packets that belong to no established connection in conntrack."""
     return _has_bit(_CT_STATE, _INVALID | _NEW)
+
+
+def is_new() -> bytes:
+    """Match packets of a connection in which conntrack has seen no reply."""
+    return _has_bit(_CT_STATE, _NEW)
 
 
 def is_invalid() -> bytes:

@@ -7,7 +7,7 @@ firewall (``probe_rules.py``).
 
 __all__ = ["BEFORE_CONNTRACK", "Segment", "is_ours", "send", "untrack"]
 
-import contextlib
+import errno
 import socket
 import struct
 from collections.abc import Iterable
@@ -35,13 +35,14 @@ _TCP = struct.Struct("!HHIIBBHH2x")  # ports, sequence numbers, length, flags, w
 _IPV4 = struct.Struct("!B7xBB2x4s4s")  # The kernel fills in the length and the checksum.
 _IPV6 = struct.Struct("!B3xHBB16s16s")
 _DATA_OFFSET = 0x50
+_SYN = 0x02
 _ACK = 0x10
 _WINDOW = 0xFFFF
 _TTL = 64
 
 
 class Segment(NamedTuple):
-    """A TCP segment that has no data and only the flag ACK. The addresses are packed."""
+    """A TCP segment that has the flag ACK and no data. The addresses are packed."""
 
     source: bytes
     source_port: int
@@ -64,24 +65,33 @@ def untrack() -> bytes:
     return is_ours() + nft.expression("notrack")
 
 
-def send(size: int, segments: Iterable[Segment], *, via: bytes = b"") -> None:
+def send(
+    size: int, segments: Iterable[Segment], *, via: bytes = b"", with_syn: bool = False
+) -> int:
     """Send segments whose addresses have ``size`` bytes. Raises OSError.
 
     They take the route to ``via`` if that is given, and otherwise the route to their destination.
+    Returns how many of them the firewall of this node has refused.
     """
     family = socket.AF_INET if size == 4 else socket.AF_INET6
     with socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_RAW) as sock:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, _PRIORITY)
         enlarge_buffers(sock, send=_BUFFER_BYTES)
+        flags = _SYN | _ACK if with_syn else _ACK
+        refused = 0
         for segment in segments:
-            # A firewall or a missing route is treated like a packet that is lost on the way.
-            with contextlib.suppress(OSError):
-                sock.sendto(_encode(segment), (str(ip_address(via or segment.destination)), 0))
+            destination = str(ip_address(via or segment.destination))
+            try:
+                sock.sendto(_encode(segment, flags), (destination, 0))
+            except OSError as error:
+                # Any other error, such as a missing route, is like a packet lost on the way.
+                refused += error.errno == errno.EPERM
+    return refused
 
 
-def _encode(segment: Segment) -> bytes:
+def _encode(segment: Segment, flags: int) -> bytes:
     source, source_port, destination, destination_port, sequence, acknowledged = segment
-    fields = source_port, destination_port, sequence, acknowledged, _DATA_OFFSET, _ACK, _WINDOW
+    fields = source_port, destination_port, sequence, acknowledged, _DATA_OFFSET, flags, _WINDOW
     pseudo_header = source + destination + struct.pack("!HH", socket.IPPROTO_TCP, _TCP.size)
     tcp_checksum = checksum(pseudo_header + _TCP.pack(*fields, 0))
     if len(source) == 4:

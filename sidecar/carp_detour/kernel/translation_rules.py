@@ -19,14 +19,33 @@ All frontends share the maps, because the kernel needs quadratic time to create 
 single map would need the number of the pod in its key, and ``nft`` could not load a saved ruleset
 that has such a map.
 
+With session affinity, only kube-proxy knows which client is bound to which pod, so we let it
+choose. If it chooses a failed pod, we drop that packet and remember the client. From its next
+packet on, we translate that client, by a hash of its address:
+
+    affinity4               the frontends with session affinity
+    failed4                 their failed pods
+    moved4                  the clients that were bound to such a pod, each with its frontend
+
 In the comments below, KEY stands for ``ip daddr . meta l4proto . th dport``. This module only
 builds netlink messages.
 """
 
-__all__ = ["LEASE_S", "POD_LINKS", "TABLE", "build", "encode_key", "end_lease", "leases", "renew"]
+__all__ = [
+    "LEASE_S",
+    "MOVED",
+    "POD_LINKS",
+    "TABLE",
+    "build",
+    "encode_key",
+    "end_lease",
+    "leases",
+    "renew",
+]
 
 import struct
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
+from functools import partial
 from ipaddress import IPv4Network, IPv6Network
 from typing import NamedTuple
 
@@ -42,6 +61,13 @@ _BEFORE_PROXY = -110
 """The priority of our DNAT chains, just before those of kube-proxy."""
 _AFTER_PROXY = 110
 """The priority of our masquerading chain, just after that of kube-proxy."""
+_BEFORE_SOURCE_NAT = 90
+"""The priority of the chain that sees the chosen pod together with the client's own address."""
+MOVED = ("moved4", "moved6")
+"""The sets of moved clients. A key is the client's address, followed by ``encode_key``."""
+_MOVED_S = 86_400
+"""How long a moved client is remembered, which is the longest affinity that Kubernetes allows."""
+_MAX_MOVED = 1 << 16
 POD_LINKS = (b"veth", b"bridge", b"netkit", b"openvswitch")
 """The kinds of network device on which the packets of local pods arrive."""
 _PORT = struct.Struct("!H2x")
@@ -84,25 +110,37 @@ class _Family(NamedTuple):
     def load_address(self, offset: int, register: int = nft.REGISTER) -> bytes:
         return nft.payload(nft.NETWORK_HEADER, offset, self.address.size, register)
 
-    def load_key(self) -> bytes:
-        _, protocol, port = nft.registers(self.address, nft.PROTOCOL, nft.PORT)
-        transport = nft.meta(nft.META_L4PROTO, protocol) + ip.load_port(
-            ip.DESTINATION_PORT_AT, port
+    def load_key(self, *, with_client: bool = False) -> bytes:
+        client, address, protocol, port = self._begin_key(with_client=with_client)
+        return (
+            self.is_family()
+            + client
+            + self.load_address(self.destination_at, address)
+            + nft.meta(nft.META_L4PROTO, protocol)
+            + ip.load_port(ip.DESTINATION_PORT_AT, port)
         )
-        return self.is_family() + self.load_address(self.destination_at) + transport
 
-    def load_original_key(self, protocol: int) -> bytes:
+    def load_original_key(self, protocol: int, *, with_client: bool = False) -> bytes:
         """Load the key that the connection had before its translation.
 
         The rule is limited to one protocol, because ``nft`` could not read its own listing
         otherwise.
         """
-        _, second, third = nft.registers(self.address, nft.PROTOCOL, nft.PORT)
-        is_family = self.is_family() + match(nft.meta(nft.META_L4PROTO), bytes([protocol]))
-        transport = nft.meta(nft.META_L4PROTO, second) + nft.ct(
-            _CT_DESTINATION_PORT, third, original=True
+        client, first, second, third = self._begin_key(with_client=with_client)
+        return (
+            self.is_family()
+            + ip.is_protocol(protocol)
+            + client
+            + nft.ct(self.ct_destination, first, original=True)
+            + nft.meta(nft.META_L4PROTO, second)
+            + nft.ct(_CT_DESTINATION_PORT, third, original=True)
         )
-        return is_family + nft.ct(self.ct_destination, original=True) + transport
+
+    def _begin_key(self, *, with_client: bool) -> tuple[bytes, int, int, int]:
+        """Return the expression that loads the client, and the registers for the rest of a key."""
+        prefix = [self.address] if with_client else []
+        *_, address, protocol, port = nft.registers(*prefix, self.address, nft.PROTOCOL, nft.PORT)
+        return self.load_address(self.source_at) if with_client else b"", address, protocol, port
 
 
 _FAMILIES = (
@@ -111,11 +149,17 @@ _FAMILIES = (
 )
 
 
-def build(frontends: Sequence[Frontend], node: str, forward_mark: int) -> list[bytes]:
+def build(
+    frontends: Sequence[Frontend],
+    node: str,
+    forward_mark: int,
+    failed: Collection[bytes] = (),
+    moved: Collection[bytes] = (),
+) -> list[bytes]:
     """Return the messages that replace the table. ``node`` is the name of this node.
 
     ``forward_mark`` is the packet mark that lets external connections pass the host's firewall, or
-    0 if none is needed.
+    0 if none is needed. ``failed`` and ``moved`` are the elements of the sets with these names.
     """
     has_cluster_ips = not all(frontend.external for frontend in frontends)
     messages = [*TABLE.remove(), TABLE.create(), *_hooks(cluster_ips=has_cluster_ips)]
@@ -124,6 +168,8 @@ def build(frontends: Sequence[Frontend], node: str, forward_mark: int) -> list[b
             frontend for frontend in frontends if len(frontend.address) == family.address.size
         ]
         if of_family:
+            messages += _pod_maps(family, of_family)
+            messages += _affinity(family, of_family, failed, moved)
             messages += _translate(family, of_family, node, forward_mark)
     return messages + renew()
 
@@ -133,7 +179,8 @@ def _translate(
 ) -> Iterator[bytes]:
     external = [frontend for frontend in frontends if frontend.external]
     internal = [frontend for frontend in frontends if not frontend.external]
-    yield from _pod_selection(family, frontends)
+    # nft: numgen random mod N 0 dnat ip to KEY map @pod4-N
+    yield from _choose_pod(family, f"draw{family.version}", frontends, _random_below)
     if external:
         # The source ranges come first, so that no forbidden client reaches the rule that
         # translates.
@@ -201,13 +248,8 @@ def _hooks(*, cluster_ips: bool) -> Iterator[bytes]:
             yield TABLE.rule("received", ip.arrives_on_kind(kind), goto("internal"))
 
 
-def _pod_selection(family: _Family, frontends: Sequence[Frontend]) -> Iterator[bytes]:
-    """Build the maps of pods, and the chain that picks one at random.
-
-    Starting with the highest N, the chain picks pod N with the probability 1/N if the frontend has
-    such a pod. That gives all pods of a frontend the same probability.
-    """
-    chain = f"draw{family.version}"
+def _pod_maps(family: _Family, frontends: Sequence[Frontend]) -> Iterator[bytes]:
+    """Build the maps of pods, and the empty chain that chooses among them."""
     value = family.address.then(nft.PORT)
     # The elements of a frontend all begin with the same bytes. Those are encoded only once, because
     # there may be 10 000 pods.
@@ -227,24 +269,89 @@ def _pod_selection(family: _Family, frontends: Sequence[Frontend]) -> Iterator[b
         remaining = [
             (element_prefix, pods) for element_prefix, pods in remaining if len(pods) > pod_count
         ]
+    yield TABLE.chain(f"draw{family.version}")
+
+
+def _choose_pod(
+    family: _Family, chain: str, frontends: Sequence[Frontend], number_below: Callable[[int], bytes]
+) -> Iterator[bytes]:
+    """Add the rules that pick a pod. ``number_below(N)`` loads a number from 0 to N - 1.
+
+    Starting with the highest N, the chain picks pod N with the probability 1/N if the frontend has
+    such a pod. That gives all pods of a frontend the same probability.
+    """
     load_key = family.load_key()
     dnat = _dnat(family)
-    yield TABLE.chain(chain)
-    for position in range(pod_count, 0, -1):
-        name = f"pod{family.version}-{position}"
-        # nft: numgen random mod N 0 dnat ip to KEY map @pod4-N
-        yield TABLE.rule(chain, _once_in(position), load_key, lookup(name, into=nft.REGISTER), dnat)
+    for position in range(max(len(frontend.endpoints) for frontend in frontends), 0, -1):
+        is_picked = match(number_below(position), bytes(4))
+        find_pod = lookup(f"pod{family.version}-{position}", into=nft.REGISTER)
+        yield TABLE.rule(chain, is_picked, load_key, find_pod, dnat)
 
 
-def _once_in(times: int) -> bytes:
-    """Return a match that succeeds with the probability 1 / ``times``."""
-    random_number = expression(
+def _random_below(limit: int) -> bytes:
+    return expression(
         "numgen",
         number(_NG_DREG, nft.REGISTER),
-        number(_NG_MODULUS, times),
+        number(_NG_MODULUS, limit),
         number(_NG_TYPE, _NG_RANDOM),
     )
-    return match(random_number, bytes(4))
+
+
+def _client_hash_below(family: _Family, limit: int) -> bytes:
+    client = family.is_family() + family.load_address(family.source_at)
+    return client + ip.hashed(family.address.size, modulus=limit, seed=limit)
+
+
+def _affinity(
+    family: _Family,
+    frontends: Sequence[Frontend],
+    failed_pods: Collection[bytes],
+    moved_clients: Collection[bytes],
+) -> Iterator[bytes]:
+    """Build the rules for session affinity, which come before the others in their chains."""
+    frontends = [frontend for frontend in frontends if frontend.has_affinity]
+    if not frontends:
+        return
+    affinity = f"affinity{family.version}"
+    failed = f"failed{family.version}"
+    moved = f"moved{family.version}"
+    client = family.address.then(family.address).then(nft.PROTOCOL).then(nft.PORT)
+    clients = [key for key in moved_clients if len(key) == client.size][:_MAX_MOVED]
+    pods = [pod for pod in failed_pods if len(pod) == family.address.size]
+    yield TABLE.set(affinity, family.key)
+    yield from TABLE.elements(affinity, [element(encode_key(one.key)) for one in frontends])
+    yield TABLE.set(failed, family.address)
+    yield from TABLE.elements(failed, list(map(element, pods)))
+    yield TABLE.set(moved, client, flags=nft.TIMEOUT | nft.DYNAMIC, size=_MAX_MOVED)
+    yield from TABLE.elements(moved, [element(key, lasts_ms=1000 * _MOVED_S) for key in clients])
+
+    has_affinity = family.load_key() + lookup(affinity)
+    load_client = family.load_key(with_client=True)
+    remember = ip.add_to_set(moved, _MOVED_S)
+    # nft: KEY @affinity4 ip saddr . KEY != @moved4 accept
+    yield TABLE.rule("external", has_affinity, load_client, lookup(moved, inverted=True), ip.ACCEPT)
+    yield TABLE.chain(affinity)
+    # nft: KEY @affinity4 update @moved4 { ip saddr . KEY timeout 1d } goto affinity4
+    yield TABLE.rule(f"draw{family.version}", has_affinity, load_client, remember, goto(affinity))
+    # nft: jhash ip saddr mod N seed N 0 dnat ip to KEY map @pod4-N
+    yield from _choose_pod(family, affinity, frontends, partial(_client_hash_below, family))
+
+    translating, _ = leases()
+    is_to_failed = family.is_family() + family.load_address(family.destination_at) + lookup(failed)
+    yield TABLE.base_chain(failed, nft.POST_ROUTING, _BEFORE_SOURCE_NAT)
+    # nft: ct status confirmed accept
+    yield TABLE.rule(failed, ip.is_confirmed(), ip.ACCEPT)
+    for protocol in sorted({frontend.protocol for frontend in frontends}):
+        # ORIGINAL is the KEY from ``ct original``.
+        # nft: meta protocol @lease ip daddr @failed4 ORIGINAL @affinity4
+        #      update @moved4 { ip saddr . ORIGINAL timeout 1d } drop
+        yield TABLE.rule(
+            failed,
+            translating.holds() + is_to_failed,
+            family.load_original_key(protocol) + lookup(affinity),
+            family.load_original_key(protocol, with_client=True) + remember,
+            ip.DROP,
+        )
 
 
 def _dnat(family: _Family) -> bytes:

@@ -9,7 +9,9 @@ the detector requests four more pings in quick succession.
 A host is declared dead in two steps. It becomes SILENT at once, and new connections then avoid its
 pods, which does no harm if the host is in fact alive. It becomes DEAD, and its connections are
 reset, only if it stays silent for the setting ``resetAfter`` and also ignores a *neighbor probe*.
-That is an ARP request or a similar packet that firewalls let through (``kernel/probes.py``).
+That is an ARP request or a similar packet that firewalls let through (``kernel/probes.py``). A
+group can set another ``resetAfter`` for its addresses, and ``gone_for_s`` reports which of those
+have passed.
 
 If most hosts fall silent together, the fault is probably on this node, so they become
 ``OUT_OF_REACH`` instead. A host that answers again is ``RETURNING`` until its pods can be trusted.
@@ -114,6 +116,7 @@ class _MonitoredHost:
         self.missing_s: float | None = None
         """The time since its fifth missed ping, or None while it answers."""
         self.return_noticed_at = 0.0
+        self.gone_for_s = 0.0
 
     def status(self) -> HostStatus:
         return HostStatus(
@@ -121,7 +124,20 @@ class _MonitoredHost:
             self.silence,
             has_rebooted=self.state is HostState.RETURNING and self.outage.has_rebooted,
             is_given_up=self.state is HostState.OUT_OF_REACH and self.outage.is_given_up,
+            gone_for_s=self.gone_for_s,
         )
+
+    def ignores_neighbor_probes(self, now: float) -> bool:
+        """Return whether the host has had its chance to answer a neighbor probe, and has not."""
+        outage = self.outage
+        if outage.neighbor_answered or now < outage.evaluate_at:
+            return False
+        if self.state is HostState.OUT_OF_REACH:
+            # One probe is not enough, because it may have been sent only just now.
+            return outage.neighbor_probes_sent > 1
+        if self.state is HostState.SILENT:
+            return outage.neighbor_probes_sent > 0
+        return self.state is HostState.DEAD
 
     def note_false_alarm(self, now: float) -> None:
         self.false_alarms = [*self.false_alarms, now][-_FLAP_THRESHOLD:]
@@ -138,7 +154,9 @@ class HostMonitor:
     """
 
     def __init__(self, reset_after_s: float = RESET_AFTER_S) -> None:
-        self._reset_after_s = reset_after_s
+        # With ``Never``, the status and the operator still need to know which hosts are dead.
+        self._reset_after_s = RESET_AFTER_S if math.isinf(reset_after_s) else reset_after_s
+        self._group_limits_s: set[float] = set()
         self._view = View("")
         self._hosts: dict[str, _MonitoredHost] = {}
         """The monitored hosts, by IP address."""
@@ -157,6 +175,7 @@ class HostMonitor:
     def follow(self, view: View, now: float) -> None:
         """Monitor the hosts of this view from now on."""
         self._view = view
+        self._group_limits_s = {limit_s for _, limit_s in view.reset_after}
         self._has_changed = True
         previous = self._hosts
         self._hosts = {}
@@ -229,8 +248,10 @@ class HostMonitor:
             if now >= host.avoid_at:
                 self._begin_outage(host, now)
             silence = self._silence_of(host, now)
-            if silence is not host.silence:
+            gone_for_s = self._gone_for_s(host, now)
+            if silence is not host.silence or gone_for_s != host.gone_for_s:
                 host.silence = silence
+                host.gone_for_s = gone_for_s
                 self._has_changed = True
         # Isolation is checked first, so that a node that is cut off does not broadcast a neighbor
         # probe for every host.
@@ -260,6 +281,16 @@ class HostMonitor:
         if host.missing_s >= self._reset_after_s:
             return Silence.EXPIRED
         return Silence.OVERDUE if host.missing_s >= _STALL_S else Silence.MISSING
+
+    def _gone_for_s(self, host: _MonitoredHost, now: float) -> float:
+        """Return the time that a host has been gone, rounded down to the limit of a group.
+
+        Without the rounding, the snapshot would change in every step.
+        """
+        if host.missing_s is None or not host.ignores_neighbor_probes(now):
+            return 0.0
+        passed = [limit_s for limit_s in self._group_limits_s if limit_s <= host.missing_s]
+        return max(passed, default=0.0)
 
     def _begin_outage(self, host: _MonitoredHost, now: float) -> None:
         previous = host.outage
@@ -295,7 +326,8 @@ class HostMonitor:
             if host.state is not HostState.SILENT:
                 continue
             if now >= host.outage.probe_at:
-                host.outage.probe_at = now + min(1.0, self._reset_after_s / _MIN_NEIGHBOR_PROBES)
+                shortest_s = min([self._reset_after_s, *self._group_limits_s])
+                host.outage.probe_at = now + min(1.0, shortest_s / _MIN_NEIGHBOR_PROBES)
                 yield address
             # A flapping host becomes SILENT late, and still needs time to answer a neighbor probe.
             if host.silence is Silence.EXPIRED and now >= host.outage.evaluate_at:

@@ -15,7 +15,7 @@ _MAX_HOSTS = 64
 """The longest list that the schema of CarpNode allows."""
 _MESSAGES = {
     HostState.SILENT: "{} does not answer, so new connections avoid its pods",
-    HostState.DEAD: "{} is dead, so clients that wait for its pods are reset",
+    HostState.DEAD: "{} is dead, so the connections that depend on it are reset as resetAfter says",
     HostState.RETURNING: "{} answers again, and stays avoided until its pods can be trusted",
     HostState.ALIVE: "{} is no longer avoided",
     HostState.UNKNOWN: (

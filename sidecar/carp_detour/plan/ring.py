@@ -56,8 +56,8 @@ Stages of silence
 - ``MISSING``: The node has missed five pings in a row. It is no longer a claimant of the addresses
   of which it is master. Its other spread addresses are awaited.
 - ``OVERDUE``: The silence is longer than a brief stall. The node is no longer a claimant at all.
-- ``EXPIRED``: The silence has lasted as long as the setting ``resetAfter``. We stop waiting for the
-  node, unless the address has no pod left to which a client could reconnect.
+- ``EXPIRED``: The silence has lasted as long as the detour's ``resetAfter``. We stop waiting for
+  the node, unless the group of the address sets another time.
 
 ``Silence`` ignores whose fault the silence is. A host ``is_unresponsive`` only if the fault appears
 to be its own, and not that of this node.
@@ -74,7 +74,7 @@ from typing import NamedTuple
 from carp_common.detour_view import PROTOCOLS, FrontendKey, View, address_length, packed
 from carp_detour.plan.claims import Claims, bit_of, unambiguous_bits
 from carp_detour.plan.slots import spread_candidates
-from carp_detour.plan.snapshot import HostSnapshot, Silence
+from carp_detour.plan.snapshot import HostSnapshot, HostState, HostStatus, Silence
 
 _MAX_NAMES_IN_MESSAGE = 5
 
@@ -235,30 +235,30 @@ def _awaited_addresses(
     reached = {node.name: node for node in nodes if node.address in snapshot.probes.reached}
     unfiltered = {node.name for node in nodes if node.address not in snapshot.probes.filtered}
     answering_again = snapshot.hosts_where(lambda host: host.silence is Silence.ENDED) & unfiltered
-    briefly_silent = snapshot.hosts_where(
-        lambda host: Silence.MISSING <= host.silence < Silence.EXPIRED
-    )
-    may_return = briefly_silent.intersection(reached)
-    unresponsive = snapshot.hosts_where(lambda host: host.is_unresponsive)
-    with_living_pod = {
-        frontend.address
-        for frontend in view.frontends
-        if any(pod.host not in unresponsive for pod in frontend.endpoints)
-    }
+    missing = snapshot.silent_at_least(Silence.MISSING).intersection(reached)
+    limits = view.reset_limits()
     for candidates in spread_candidates(view):
         address = packed(candidates.address)
         # A silent node may come back with its connections. We do not wait for a master, because it
         # is replaced at once.
-        silent_nodes = [reached[name] for name in may_return.intersection(candidates.nodes)]
+        silent_nodes = [
+            reached[name]
+            for name in missing.intersection(candidates.nodes)
+            if _may_return(snapshot.status_of(name), limits[address])
+        ]
         is_in_doubt = any(not node.claims.master & bit_of(address) for node in silent_nodes)
         # A node has just begun to answer again. Other nodes may not list it as a claimant yet, so a
         # packet could bypass it, and a connection that still exists there would be reset.
         is_settling = not answering_again.isdisjoint(candidates.nodes)
-        # A client that is reset reconnects, which helps only if a pod is left.
-        has_unresponsive_node = not unresponsive.isdisjoint(candidates.nodes)
-        is_reset_useless = has_unresponsive_node and address not in with_living_pod
-        if is_in_doubt or is_settling or is_reset_useless:
+        if is_in_doubt or is_settling:
             yield address
+
+
+def _may_return(silent: HostStatus, limit_s: float | None) -> bool:
+    """Return whether an address with this ``resetAfter`` still waits for a silent host."""
+    if limit_s is None:
+        return silent.silence < Silence.EXPIRED
+    return silent.state is not HostState.UNKNOWN and not silent.is_gone(limit_s)
 
 
 def _neighbor(own: bytes, nodes: list[_RingNode], snapshot: HostSnapshot) -> bytes | None:

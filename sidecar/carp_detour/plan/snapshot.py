@@ -60,6 +60,14 @@ class HostStatus(NamedTuple):
     """Whether a RETURNING host has rebooted, and so has lost all its connections."""
     is_given_up: bool = False
     """Whether an OUT_OF_REACH host has failed the same tests that make a host DEAD."""
+    gone_for_s: float = 0.0
+    """The longest ``resetAfter`` of any group for which the host has failed these tests."""
+
+    def is_gone(self, limit_s: float | None) -> bool:
+        """Return whether the host has been away for a limit from ``View.reset_limits``."""
+        if limit_s is None:
+            return self.state is HostState.DEAD or self.is_given_up
+        return self.gone_for_s >= limit_s
 
     @property
     def is_responsive(self) -> bool:

@@ -16,6 +16,7 @@ __all__ = ["PROXY_LAG_S", "Plan", "Planner", "Target", "stale_flows"]
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
+from itertools import cycle, islice
 from typing import NamedTuple
 
 from carp_common.detour_view import (
@@ -26,10 +27,7 @@ from carp_common.detour_view import (
     FrontendKey,
     SkipReason,
     View,
-    address_length,
-    packed,
 )
-from carp_detour.plan.claims import bit_of, unambiguous_bits
 from carp_detour.plan.snapshot import HostSnapshot, HostState, Silence
 
 PROXY_LAG_S = 60.0
@@ -38,6 +36,8 @@ the pod in its rules.
 
 If the dead node ran an API server, the watch of kube-proxy can hang for 45 s.
 """
+_MAX_UNLISTED = 10_000
+"""How many targets are remembered after Kubernetes has dropped them. The oldest are forgotten."""
 
 
 class Target(NamedTuple):
@@ -65,7 +65,7 @@ class Plan(NamedTuple):
     client's next SYN reaches another pod.
     """
     reset: frozenset[Target] = frozenset()
-    """Targets on dead hosts. Their UDP flows are deleted, and TCP clients that wait are reset."""
+    """Targets on dead hosts. Their UDP flows are deleted, and their TCP clients are reset."""
     lost: frozenset[Target] = frozenset()
     """Targets whose host has rebooted.
 
@@ -73,14 +73,15 @@ class Plan(NamedTuple):
     packet with a reset.
     """
     watches: frozenset[Target] = frozenset()
-    """The targets in ``reset`` that are API servers.
-
-    Their clients are reset even if they seem idle, because a watch of the Kubernetes API only
-    listens.
-    """
+    """The targets in ``reset`` that are API servers."""
     dropped: frozenset[bytes] = frozenset()
     """The pods that Kubernetes no longer lists, and that are avoided only because kube-proxy may
     not know that yet.
+    """
+    unbound: frozenset[Target] = frozenset()
+    """Targets with session affinity whose clients get another pod.
+
+    All other clients of these frontends keep the pod that kube-proxy has bound them to.
     """
 
 
@@ -94,45 +95,49 @@ class Planner:
     def __init__(self) -> None:
         self._target_hosts: dict[Target, str] = {}
         self._affected_until: dict[FrontendKey, float] = {}
+        self._unlisted = _UnlistedTargets()
+        self._failed = frozenset[str]()
+        """The avoided hosts whose silence has been longer than a brief pause."""
+        self._lost: dict[str, frozenset[Target]] = {}
+        """The targets that each rebooted host had when it answered again."""
+        self._substitutes: dict[FrontendKey, tuple[Endpoint, ...]] = {}
 
     def plan(
-        self, view: View, verdicts: HostSnapshot, now: float, held: frozenset[bytes] = frozenset()
+        self,
+        view: View,
+        verdicts: HostSnapshot,
+        now: float,
+        held: frozenset[bytes] = frozenset(),  # noqa: ARG002
     ) -> Plan:
-        """Return the current plan. ``held`` are the IP addresses that this node has."""
+        """Return the current plan. It does not depend on ``held``, the addresses of this node."""
+        self._unlisted.follow(view.frontends)
         # Hosts that are out of reach are avoided too. If most nodes are really gone, Kubernetes has
         # no quorum and will never drop their pods.
         avoided = verdicts.hosts_where(
             lambda host: host.is_avoided or host.state is HostState.OUT_OF_REACH
         )
+        overdue = verdicts.silent_at_least(Silence.OVERDUE)
+        self._failed = (self._failed | overdue) & avoided
         self._target_hosts = {
             target: host for target, host in self._target_hosts.items() if host in avoided
         }
         if not avoided:
             self._affected_until.clear()
+            self._lost.clear()
+            self._substitutes.clear()
             return Plan()
         listed = self._record_avoided_pods(view, avoided, now)
         translated, skipped, with_other_pod = self._classify_frontends(view, avoided, now)
-        # Ending a connection is useless unless the client's next one reaches another pod.
-        replaceable = {
-            target: host
-            for target, host in self._target_hosts.items()
-            if target.frontend in with_other_pod
+        self._substitutes = {
+            frontend.key: frontend.endpoints for frontend in translated if frontend.has_affinity
         }
-        # Nothing is deleted during a short stall, because the host's late reply needs the conntrack
-        # entry. After that, only TCP is retried: it repeats its SYN, whereas a datagram would be
-        # lost.
-        overdue = _on_hosts(replaceable, verdicts.silent_at_least(Silence.OVERDUE))
-        dead_hosts = verdicts.hosts_where(
-            lambda host: host.state is HostState.DEAD or host.is_given_up
+        dependent = self._dependent_targets(view, avoided)
+        limits = view.reset_limits()
+        reset = frozenset(
+            target
+            for target, host in dependent.items()
+            if verdicts.status_of(host).is_gone(limits[target.frontend[0]])
         )
-        reset = _on_hosts(replaceable, dead_hosts)
-        if overdue and view.spread:
-            replaced = _replaced_masters(view, verdicts, held)
-            reset |= {
-                target
-                for target in overdue
-                if (replaceable[target], target.frontend[0]) in replaced
-            }
         api_frontends = {
             frontend.key for frontend in view.frontends if frontend.service == API_SERVICE
         }
@@ -140,14 +145,26 @@ class Planner:
         return Plan(
             translated=tuple(translated),
             skipped=tuple(sorted(skipped)),
-            retried=frozenset(target for target in overdue if target.is_tcp),
+            # Nothing is deleted during a short stall, because the host's late reply needs the
+            # conntrack entry. After that, only TCP is retried: it repeats its SYN, whereas a
+            # datagram would be lost.
+            retried=frozenset(
+                target
+                for target in _on_hosts(self._target_hosts, overdue)
+                if target.is_tcp and target.frontend in with_other_pod
+            ),
             reset=reset,
-            lost=_on_hosts(replaceable, verdicts.hosts_where(lambda host: host.has_rebooted)),
+            lost=self._lost_targets(dependent, verdicts),
             watches=frozenset(target for target in reset if target.frontend in api_frontends),
             dropped=frozenset(
                 target.address
                 for target in self._target_hosts.keys() - listed
                 if target.frontend in keys
+            ),
+            unbound=frozenset(
+                target
+                for target in _on_hosts(self._target_hosts, self._failed)
+                if target.frontend in self._substitutes
             ),
         )
 
@@ -157,12 +174,40 @@ class Planner:
             if target.address in pods and target.frontend in self._affected_until:
                 self._affected_until[target.frontend] = now + PROXY_LAG_S
 
+    def _dependent_targets(self, view: View, avoided: frozenset[str]) -> dict[Target, str]:
+        """Return all targets that may have connections to an avoided host, each with its host.
+
+        A frontend counts only while the view lists its pods. Otherwise we would not notice that a
+        living pod has got the address of a dead one.
+        """
+        known = {
+            frontend.key
+            for frontend in view.frontends
+            if frontend.obstacle is not SkipReason.TOO_LARGE
+        }
+        return {
+            target: host
+            for target, host in (self._unlisted.hosts | self._target_hosts).items()
+            if host in avoided and target.frontend in known
+        }
+
+    def _lost_targets(
+        self, dependent: Mapping[Target, str], snapshot: HostSnapshot
+    ) -> frozenset[Target]:
+        """Return the targets of rebooted hosts, except the pods that have started since."""
+        self._lost = {
+            host: self._lost.get(host, _on_hosts(dependent, frozenset([host])))
+            for host in snapshot.hosts_where(lambda host: host.has_rebooted)
+        }
+        return frozenset().union(*self._lost.values())
+
     def _classify_frontends(
         self, view: View, avoided: frozenset[str], now: float
     ) -> tuple[list[Frontend], set[tuple[str, SkipReason]], set[FrontendKey]]:
         """Return the translated frontends, skipped Services and frontends with a living pod."""
         uses = Counter(frontend.key for frontend in view.frontends)
         with_targets = {target.frontend for target in self._target_hosts}
+        with_failed = {target.frontend for target in _on_hosts(self._target_hosts, self._failed)}
         translated = []
         skipped = set()
         with_other_pod = set()
@@ -176,17 +221,20 @@ class Planner:
             )
             if not (is_affected or frontend.key in with_targets):
                 continue
-            living = _preferred_endpoints(
-                endpoint for endpoint in frontend.endpoints if endpoint.host not in avoided
-            )
-            reason = _skip_reason(frontend, living, uses[frontend.key])
-            if not reason:
-                with_other_pod.add(frontend.key)
-            if not is_affected:
+            # A client with affinity loses its session if it gets another pod. So it waits through a
+            # brief pause, and then keeps its new pod even after kube-proxy has caught up.
+            unusable = self._failed if frontend.has_affinity else avoided
+            candidates = [pod for pod in frontend.endpoints if pod.host not in unusable]
+            living = _preferred_endpoints(candidates)
+            if reason := _skip_reason(frontend, living, uses[frontend.key]):
+                if is_affected:
+                    skipped.add((frontend.service, reason))
                 continue
-            if reason:
-                skipped.add((frontend.service, reason))
-            else:
+            with_other_pod.add(frontend.key)
+            if frontend.has_affinity:
+                is_affected = frontend.key in with_failed
+                living = _keep_positions(self._substitutes.get(frontend.key, living), living)
+            if is_affected:
                 translated.append(frontend._replace(endpoints=living))
         return translated, skipped, with_other_pod
 
@@ -211,54 +259,58 @@ class Planner:
         return listed
 
 
+class _UnlistedTargets:
+    """Remembers the hosts of the pods that the view no longer lists.
+
+    A pod that terminates or is not ready gets no new connections, but keeps those that it has.
+    """
+
+    def __init__(self) -> None:
+        self.hosts: dict[Target, str] = {}
+        self._frontends: tuple[Frontend, ...] = ()
+
+    def follow(self, frontends: tuple[Frontend, ...]) -> None:
+        if frontends is self._frontends:
+            return
+        self.hosts |= _targets_of(self._frontends, unless_in=frontends)
+        for target in _targets_of(frontends, unless_in=self._frontends) if self.hosts else ():
+            self.hosts.pop(target, None)
+        self._frontends = frontends
+        for target in list(islice(self.hosts, max(0, len(self.hosts) - _MAX_UNLISTED))):
+            del self.hosts[target]
+
+
+def _targets_of(
+    frontends: Iterable[Frontend], *, unless_in: Iterable[Frontend]
+) -> dict[Target, str]:
+    # The decoder of the view reuses the objects of unchanged lines, which are nearly all.
+    unchanged = set(map(id, unless_in))
+    return {
+        Target(frontend.key, pod.address, pod.port): pod.host
+        for frontend in frontends
+        if id(frontend) not in unchanged
+        for pod in frontend.endpoints
+    }
+
+
 def _on_hosts(targets: Mapping[Target, str], hosts: frozenset[str]) -> frozenset[Target]:
     return frozenset(target for target, host in targets.items() if host in hosts)
 
 
-def _replaced_masters(
-    view: View, snapshot: HostSnapshot, held: frozenset[bytes]
-) -> set[tuple[str, bytes]]:
-    """Return each overdue host with each spread address that was taken over from it.
+def _keep_positions(
+    before: tuple[Endpoint, ...], living: tuple[Endpoint, ...]
+) -> tuple[Endpoint, ...]:
+    """Replace those pods of ``before`` that are not ``living``, and change nothing else.
 
-    A spread address is served by several nodes. An address that is not spread loses all its
-    connections when its master (the node that has it) dies. So the connections of a spread address
-    that reach a pod on the former master through another node may be reset at once too, without
-    waiting for ``resetAfter``. The takeover is required as proof of death, because a silent master
-    may merely be ignoring pings.
+    A client with affinity is hashed to a position in this list. Adding or removing a position
+    would move the clients of other pods.
     """
-    replaced = set[tuple[str, bytes]]()
-    answering = snapshot.hosts_where(
-        lambda host: host.is_responsive and host.silence < Silence.MISSING
+    remaining = {(pod.address, pod.port) for pod in living}
+    in_use = {(pod.address, pod.port) for pod in before}
+    replacements = cycle(sorted(living, key=lambda pod: (pod.address, pod.port) in in_use))
+    return tuple(
+        pod if (pod.address, pod.port) in remaining else next(replacements) for pod in before
     )
-    # This node may be cut off. It then takes over although the real master is alive.
-    if not answering:
-        return replaced
-    claims = snapshot.probes.claims
-    for length in view.sizes():
-        unambiguous = unambiguous_bits(
-            packed(address) for address in view.addresses if address_length(address) == length
-        )
-        nodes = view.node_addresses(length)
-        masters = {
-            name: claims[address].master & unambiguous
-            for name, address in nodes.items()
-            if address in claims
-        }
-        taken_over_mask = 0
-        for name in answering.intersection(masters):
-            taken_over_mask |= masters[name]
-        spread = (
-            packed(address)
-            for group in view.spread
-            for address in group.addresses
-            if address_length(address) == length
-        )
-        moved = [
-            address for address in spread if address in held or taken_over_mask & bit_of(address)
-        ]
-        for name in snapshot.silent_at_least(Silence.OVERDUE).intersection(masters):
-            replaced.update((name, address) for address in moved if masters[name] & bit_of(address))
-    return replaced
 
 
 def stale_flows(translated: Iterable[Frontend], view: View) -> frozenset[Target]:
@@ -293,9 +345,6 @@ def _skip_reason(frontend: Frontend, living: tuple[Endpoint, ...], uses: int) ->
     """Return why the frontend has to be left to kube-proxy, or None if it can be translated."""
     if frontend.policy_local:
         return SkipReason.POLICY_LOCAL
-    if frontend.has_affinity:
-        # Only kube-proxy knows which client is bound to which pod.
-        return SkipReason.SESSION_AFFINITY
     if frontend.obstacle:
         return frontend.obstacle
     if uses > 1:

@@ -1,5 +1,7 @@
 """How the state of hosts is decided, in a simulated network with a simulated clock."""
 
+import math
+
 import pytest
 
 from carp_common.detour_view import Endpoint, Frontend, Host, View
@@ -20,10 +22,12 @@ class Network:
         self.list()
         self.run(1)
 
-    def list(self, *, not_ready="", without_pods=""):
+    def list(self, *, not_ready="", without_pods="", limits_s=()):
         pods = tuple(Endpoint(name.encode(), 80, name) for name in self.names if name not in without_pods)
         hosts = tuple(Host(name, (name,), name not in not_ready) for name in ["a", *self.names])
-        self.hosts.follow(View("a", hosts, (Frontend("default/web", bytes(4), 6, 80, pods),)), self.now)
+        limits = tuple((f"192.0.2.{number}", limit_s) for number, limit_s in enumerate(limits_s))
+        view = View("a", hosts, (Frontend("default/web", bytes(4), 6, 80, pods),), reset_after=limits)
+        self.hosts.follow(view, self.now)
 
     def run(self, seconds, *, off=None):
         """The states of the hosts that are not simply alive at the end."""
@@ -214,3 +218,17 @@ def test_the_report_keeps_the_time_at_which_a_host_was_first_avoided():
     network.list()
     network.run(1)
     assert report.follow(network.hosts.snapshot, "last") == {"b": "b is no longer avoided"}
+
+
+@pytest.mark.parametrize("reset_after_s", [3, math.inf])
+def test_a_host_is_gone_for_each_group_at_its_own_time_unless_it_only_ignores_pings(reset_after_s):
+    limits_s = [0.6, 10, math.inf]
+    network = Network("bcde", reset_after_s=reset_after_s)
+    network.list(limits_s=limits_s)
+    network.filtering = {"c"}
+    for seconds, off, expected in ((0.5, "b", 0), (0.4, "b", 1), (9, "b", 1), (0.5, "b", 2), (0.3, "", 0)):
+        network.run(seconds, off=off)
+        hosts = network.hosts.snapshot.hosts
+        assert list(filter(hosts["b"].is_gone, limits_s)) == limits_s[:expected]
+        assert not any(map(hosts["c"].is_gone, limits_s))
+    assert network.run(4, off="b")["b"] == "Dead"

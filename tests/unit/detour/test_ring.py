@@ -2,6 +2,7 @@
 first.
 """
 
+import math
 from ipaddress import ip_address, ip_interface
 
 import pytest
@@ -107,11 +108,20 @@ def test_clients_wait_only_for_a_stall_and_for_the_owner_of_their_slot(
 
 
 @pytest.mark.parametrize(
-    "state, is_awaited", [(HostState.DEAD, True), (HostState.UNKNOWN, False)], ids=["dead", "only ignores pings"]
+    "limit_s, host, is_awaited",
+    [
+        (None, HostStatus(HostState.DEAD, EXPIRED), False),
+        (1, HostStatus(HostState.SILENT, OVERDUE, gone_for_s=1), False),
+        (30, HostStatus(HostState.DEAD, EXPIRED), True),
+        (30, HostStatus(HostState.DEAD, EXPIRED, gone_for_s=30), False),
+        (math.inf, HostStatus(HostState.DEAD, EXPIRED, gone_for_s=30), True),
+        (math.inf, HostStatus(HostState.UNKNOWN, EXPIRED), False),
+    ],
 )
-def test_clients_wait_without_a_limit_only_while_no_pod_could_answer_them(state, is_awaited):
-    snapshot = snapshot_of(claim(WEB), silence=EXPIRED, state=state)
-    assert bool(ring_of(spread(pods="b"), snapshot, 4).awaited) is is_awaited
+def test_a_spread_address_waits_for_a_node_as_long_as_its_group_says(limit_s, host, is_awaited):
+    view = spread(pods="b")._replace(reset_after=((WEB, limit_s),) if limit_s else ())
+    snapshot = snapshot_of(claim(WEB))._replace(hosts={"b": host, "c": ALIVE})
+    assert bool(ring_of(view, snapshot, 4).awaited) is is_awaited
 
 
 @pytest.mark.parametrize("view, woken", [(VIEW, [False, True, False]), (spread(), [False, False, True])])

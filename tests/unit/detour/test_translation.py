@@ -2,14 +2,14 @@
 file.
 """
 
+import math
 from ipaddress import ip_address
 
 import pytest
 
 from carp_agent.services import frontends, read_service_untrusted, read_slice_untrusted
-from carp_common.detour_view import API_SERVICE, Host, Spread, View, decode_untrusted, encode, packed
-from carp_detour.plan import claims
-from carp_detour.plan.snapshot import HostSnapshot, HostState, HostStatus, ProbeResults, Silence
+from carp_common.detour_view import API_SERVICE, View, decode_untrusted, encode, packed
+from carp_detour.plan.snapshot import HostSnapshot, HostState, HostStatus, Silence
 from carp_detour.plan.translation import PROXY_LAG_S, Plan, Planner
 from lab.endpoint_slices import endpoint, endpoint_slice, service
 
@@ -18,7 +18,6 @@ A, B, C = (endpoint(f"10.0.0.{number}", node) for number, node in enumerate("abc
 SILENT = HostSnapshot({"b": HostStatus(HostState.SILENT, Silence.MISSING)})
 OVERDUE = HostSnapshot({"b": HostStatus(HostState.SILENT, Silence.OVERDUE)})
 DEAD = HostSnapshot({"b": HostStatus(HostState.DEAD, Silence.EXPIRED)})
-ALL_OVERDUE = HostSnapshot({**OVERDUE.hosts, "c": HostStatus(HostState.ALIVE, Silence.OVERDUE)})
 NOT_READY = {"conditions": {"ready": False, "serving": False}}
 TERMINATING = {"conditions": {"ready": False, "serving": True, "terminating": True}}
 
@@ -33,6 +32,10 @@ def view(*pods, more=(), **spec):
     return decode_untrusted(
         encode(View("a", frontends=tuple(frontends("default/web", read, slices, "a", slices[0].own_zone))))
     )
+
+
+def reset(plan):
+    return {str(ip_address(target.frontend[0])) for target in plan.reset}
 
 
 def translated(plan):
@@ -68,7 +71,6 @@ def test_we_choose_what_kube_proxy_will_choose_without_the_dead_pods(pods, hosts
     "pods, spec, reason, others",
     [
         ([B], {}, "NoOtherPod", []),
-        ([A, B], {"sessionAffinity": "ClientIP"}, "SessionAffinity", []),
         ([A, B], {"externalTrafficPolicy": "Local"}, "PolicyLocal", [CLUSTER_IP]),
         ([A, B], {"internalTrafficPolicy": "Local"}, "PolicyLocal", [VIP]),
         ([A, B], {"externalIPs": [VIP]}, "SharedPort", [CLUSTER_IP]),
@@ -77,10 +79,11 @@ def test_we_choose_what_kube_proxy_will_choose_without_the_dead_pods(pods, hosts
         ([A, B] * 51, {"ports": [{"name": f"p{number}", "port": number} for number in range(1, 101)]}, "TooLarge", []),
     ],
 )
-def test_what_is_left_to_kube_proxy_keeps_its_connections(pods, spec, reason, others):
+def test_a_service_that_is_left_to_kube_proxy_still_has_its_dead_connections_reset(pods, spec, reason, others):
     plan = Planner().plan(view(*pods, **spec), DEAD, 0)
     assert plan.skipped == (("default/web", reason),)
-    assert list(translated(plan)) == [str(ip_address(target.frontend[0])) for target in plan.reset] == others
+    assert list(translated(plan)) == others
+    assert reset(plan) == (set() if reason == "TooLarge" else {VIP, CLUSTER_IP})
 
 
 def test_ports_go_by_name_and_pods_and_ranges_by_family():
@@ -132,10 +135,10 @@ def test_a_node_that_hears_no_other_uses_its_own_pods_if_it_has_any():
     assert (translated(plan)[VIP], plan.reset) == ("a", set())
     given_up = HostSnapshot(dict.fromkeys("bc", HostStatus(HostState.OUT_OF_REACH, is_given_up=True)))
     assert len(Planner().plan(view(A, B, C), given_up, 0).reset) == 4
-    assert Planner().plan(view(B, C), given_up, 0) == Plan(skipped=(("default/web", "NoOtherPod"),))
+    assert Planner().plan(view(B, C), given_up, 0).skipped == (("default/web", "NoOtherPod"),)
 
 
-def test_only_the_silent_clients_of_the_kubernetes_api_are_woken():
+def test_the_plan_names_the_dead_api_servers():
     web = view(A, B)
     api = web._replace(frontends=tuple(frontend._replace(service=API_SERVICE) for frontend in web.frontends))
     assert not Planner().plan(web, DEAD, 0).watches
@@ -144,42 +147,51 @@ def test_only_the_silent_clients_of_the_kubernetes_api_are_woken():
 
 
 @pytest.mark.parametrize(
-    "masters, snapshot, changes, is_reset",
+    "limit_s, by_default, host, expected",
     [
-        pytest.param("bc", OVERDUE, {}, True, id="another node has taken over"),
-        pytest.param("ba", OVERDUE, {}, True, id="this node has taken over"),
-        pytest.param("b", OVERDUE, {}, False, id="no takeover"),
-        pytest.param("ba", ALL_OVERDUE, {}, False, id="this node is cut off"),
-        pytest.param("c", OVERDUE, {}, False, id="it was no master"),
-        pytest.param("bc", SILENT, {}, False, id="a stall"),
-        pytest.param("bc", OVERDUE, {"spread": (Spread(("192.0.2.7",), ()),)}, False, id="not spread"),
-        pytest.param("ba", OVERDUE, {"addresses": (VIP, "192.0.4.1")}, False, id="two addresses share the bit"),
+        (math.inf, True, DEAD.hosts["b"], {CLUSTER_IP}),
+        (30, True, DEAD.hosts["b"], {CLUSTER_IP}),
+        (30, True, DEAD.hosts["b"]._replace(gone_for_s=30), {VIP, CLUSTER_IP}),
+        (30, False, DEAD.hosts["b"]._replace(gone_for_s=30), {VIP}),
+        (1, True, OVERDUE.hosts["b"]._replace(gone_for_s=1), {VIP}),
     ],
 )
-def test_the_pods_of_a_replaced_master_of_a_spread_address_are_reset_early(masters, snapshot, changes, is_reset):
-    hosts = tuple(Host(name, (f"10.1.0.{number}",)) for number, name in enumerate("abc", 1))
-    spread = (
-        view(A, B, C)
-        ._replace(hosts=hosts, addresses=(VIP,), spread=(Spread((VIP,), tuple("abc")),))
-        ._replace(**changes)
-    )
-    held = {host.name: frozenset([packed(VIP)] if host.name in masters else ()) for host in hosts}
-    claimed = {host.addresses[0]: claims.of_addresses((), held[host.name]) for host in hosts[1:]}
-    plan = Planner().plan(
-        spread,
-        HostSnapshot({"c": HostStatus(HostState.ALIVE), **snapshot.hosts}, probes=ProbeResults(claims=claimed)),
-        0,
-        held["a"],
-    )
-    assert [target.frontend[0] for target in plan.reset] == ([packed(VIP)] if is_reset else [])
+def test_the_reset_after_of_a_group_governs_its_address_and_no_other(limit_s, by_default, host, expected):
+    limited = decode_untrusted(encode(view(A, B)._replace(reset_after=((VIP, limit_s),))))
+    plan = Planner().plan(limited._replace(resets_by_default=by_default), HostSnapshot({"b": host}), 0)
+    assert reset(plan) == expected
+    assert translated(plan)[VIP] == "a"
 
 
-def test_nothing_is_reset_unless_the_view_shows_another_pod():
+def test_a_pod_that_was_no_longer_ready_when_its_node_died_has_its_connections_reset():
     planner = Planner()
-    planner.plan(view(B), SILENT, 0)
-    for now, later in enumerate((View("a"), view(B | NOT_READY)), 10):
-        assert not planner.plan(later, DEAD, now).reset
-    assert planner.plan(view(C), DEAD, 12).reset
+    planner.plan(view(A, B), HostSnapshot(), 0)
+    planner.plan(view(A, B | NOT_READY), HostSnapshot(), 1)
+    assert reset(planner.plan(view(A), DEAD, 2)) == {VIP, CLUSTER_IP}
+    assert not planner.plan(View("a"), DEAD, 3).reset, "without the pods, another may have got the address"
+
+
+def test_a_pod_that_starts_after_the_reboot_of_its_node_loses_no_connection():
+    planner = Planner()
+    rebooted = HostSnapshot({"b": HostStatus(HostState.RETURNING, has_rebooted=True)})
+    lost = planner.plan(view(B), rebooted, 0).lost
+    assert len(lost) == 2
+    assert planner.plan(view(endpoint("10.0.0.22", "b")), rebooted, 1).lost == lost
+
+
+def test_clients_with_affinity_wait_through_a_pause_and_then_keep_their_new_pods():
+    planner = Planner()
+    d = endpoint("10.0.0.4", "d")
+
+    def pods(now, snapshot, *listed):
+        return translated(planner.plan(view(*listed, sessionAffinity="ClientIP"), snapshot, now)).get(VIP)
+
+    assert pods(0, SILENT, A, B, C) is None
+    assert pods(1, OVERDUE, A, B, C) == "ac"
+    assert pods(2, HostSnapshot({**DEAD.hosts, "c": SILENT.hosts["b"]}), A, B, C) == "ac"
+    assert pods(2 * PROXY_LAG_S, DEAD, A, C, d) == "ac"
+    assert pods(3 * PROXY_LAG_S, DEAD, C, d) == "dc"
+    assert pods(4 * PROXY_LAG_S, HostSnapshot(), C, d) is None
 
 
 def test_a_datagram_can_be_answered_until_the_host_is_dead():

@@ -1,9 +1,13 @@
 """Which addresses are spread, and which members may get a share of them."""
 
+import math
+
 import pytest
 
+from carp_agent.services import read_reset_after_untrusted
 from carp_operator.api.names import (
     EXCLUDE_LABEL,
+    RESET_AFTER_LABEL,
     SERVICES_ANNOTATION,
     SPREAD_ADDRESSES_ANNOTATION,
     SPREAD_ANNOTATION,
@@ -142,3 +146,14 @@ def test_the_internal_ip_has_to_be_on_the_interface_of_the_group():
 
 def test_a_group_with_a_network_of_its_own_has_no_nodes():
     assert nodes(spreading(interface={"name": "eth0"}, network={"subnets": ["10.77.0.0/24"]})) == []
+
+
+def test_the_reset_after_of_a_pool_reaches_the_detours_through_a_label_of_its_groups():
+    cluster = ServiceWorld(nodes="ab")
+    cluster.service("web")
+    for settings, limit_s in (({"resetAfter": "Never"}, math.inf), ({"resetAfter": "1m"}, 60), ({}, None)):
+        cluster.pool("lan", ADDRESS, group=settings)
+        cluster.rest()
+        group = cluster.objects[Kind.GROUP]["lan-1"]
+        assert (RESET_AFTER_LABEL in group["metadata"]["labels"]) == bool(settings)
+        assert not settings or read_reset_after_untrusted(group) == ((ADDRESS, limit_s),)
