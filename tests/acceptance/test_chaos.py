@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from chaos.plan import Round, Scenery, Strike
+from chaos.plan import FAULTS, Round, Scenery, Strike
 from chaos.scene import Result, Scene
 
 pytestmark = pytest.mark.needs("netns", "nft")
@@ -28,6 +28,15 @@ def test_what_is_sold_breaks_no_promise(tmp_path: Path) -> None:
     assert [one.message for one in result.violations] == []
     assert result.errors == ()
     assert ends == ()
+
+
+@pytest.mark.parametrize("word", FAULTS)
+def test_a_fault_of_the_master_takes_effect(tmp_path: Path, word: str) -> None:
+    # An interface that has a device with a virtual MAC cannot join a bridge.
+    scenery = Scenery(number=0, hosts=2, virtual_mac=word != "bridge", mode="Strict", interval_s=0.2, preemption=False)
+    with Scene(scenery, tmp_path) as scene:
+        result = scene.play(Round(0, (Strike(word, (0,), 0.1, 0.6, 0.8),)), word, print)
+    assert result.effective == (word,)
 
 
 @pytest.mark.parametrize(

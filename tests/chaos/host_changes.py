@@ -12,7 +12,9 @@ Undo = Callable[[], None]
 _DESCRIPTIONS = (r"B\374ro", r"kubecarp:/var/lib/kubecarp:0,0:web", r"two\nlines")
 _RESET_SYSCTLS = ("arp_ignore=0", "arp_announce=0", "rp_filter=1", "forwarding=1")
 _PODS = 20
-_RTM_NEWLINK, _RTMGRP_LINK, _IFLA_IFNAME, _IFLA_WIRELESS, _SIOCGIWSCAN, _RUNNING = 16, 1, 3, 11, 0x8B19, 0x11043
+_RTM_NEWLINK = 16
+_RTMGRP_LINK = 1
+_IFLA_IFNAME = 3
 
 
 def _shell(host: Host, script: str) -> None:
@@ -28,16 +30,12 @@ def _description(host: Host, strength: float) -> Undo:
     return lambda: _shell(host, "ip link set eth0 alias ''")
 
 
-def _wireless(host: Host, _: float) -> Undo:
-    """The host has no radio, so we send the report of a scan to the listeners in its namespace, as
-    net/wireless/wext-core.c does.
-    """
+def _forged_report(host: Host, _: float) -> Undo:
+    """Tell the listeners in the host's namespace that its link is down. The sidecar must believe only the kernel."""
 
     def report() -> None:
-        body = struct.pack("=BxHiII", socket.AF_UNSPEC, 1, socket.if_nametoindex("eth0"), _RUNNING, 0)
-        body += struct.pack("=HH8s", 9, _IFLA_IFNAME, b"eth0") + struct.pack(
-            "=HHHH12x", 20, _IFLA_WIRELESS, 16, _SIOCGIWSCAN
-        )
+        body = struct.pack("=BxHiII", socket.AF_UNSPEC, 1, socket.if_nametoindex("eth0"), 0, 0)
+        body += struct.pack("=HH8s", 9, _IFLA_IFNAME, b"eth0")
         with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as netlink:
             netlink.sendto(struct.pack("=IHHII", 16 + len(body), _RTM_NEWLINK, 0, 0, 0) + body, (0, _RTMGRP_LINK))
 
@@ -96,7 +94,7 @@ def _ruleset(host: Host, _: float) -> Undo:
 
 CHANGES: dict[str, Callable[[Host, float], Undo]] = {
     "description": _description,
-    "wireless": _wireless,
+    "forged-report": _forged_report,
     "pods": _pods,
     "sysctls": _sysctls,
     "no-arp": _no_arp,

@@ -74,7 +74,7 @@ FAULTS: dict[str, Fault] = {
     "description": Fault(
         "the interface gets a description that is not UTF-8, has two lines, or looks like our mark", Kind.DEVICE
     ),
-    "wireless": Fault("the interface reports Wi-Fi scans", Kind.DEVICE),
+    "forged-report": Fault("a program, not the kernel, reports by netlink that the link is down", Kind.DEVICE),
     "pods": Fault("a bridge with a subnet, 20 pods and their routes come and go", Kind.DEVICE),
     "sysctls": Fault(
         "another program sets arp_ignore, arp_announce, rp_filter or forwarding of interface and device", Kind.DEVICE

@@ -1,6 +1,6 @@
 """Writes the results of a chaos run as JSON and Markdown."""
 
-__all__ = ["failures", "keep", "record", "write"]
+__all__ = ["failures", "ineffective", "keep", "record", "write"]
 
 import json
 from collections import Counter
@@ -13,11 +13,14 @@ from chaos.diagram import draw
 from chaos.invariants import figures
 from chaos.scene import Result
 
+MAX_MISSES = 20
+"""Some faults need a master or one kind of MAC, and take effect in fewer than half of their strikes."""
 ABOUT = """\
 # Result of a chaos run
 
 We caused random faults on hosts that share addresses, and checked which hosts answer for them. In {minutes:.0f}
-minutes with {faults} faults, the checker found **{wrong} violations** of the limits in `tests/chaos/bounds.py`.
+minutes with {faults} faults, the checker found **{wrong} violations** of the limits in `tests/chaos/bounds.py`
+and the rules in `tests/chaos/connections/rules.py`.
 """
 METHOD = """\
 ## How to read the tables
@@ -26,7 +29,7 @@ The figures are the longest times in any round, including the time of the faults
 reach each other. Two hosts may answer for a moment while an address moves from one to the other. No host answers after
 the master was killed, until the backup has detected this.
 
-The run used seed {seed}. It had {rounds} rounds on {scenes} sets of hosts, and each host was a network namespace.
+The run used seed {seed}. It checked addresses in {rounds} rounds on {scenes} sets of hosts.
 `make chaos ARGS=--help` describes the test, its faults and its options.
 """
 
@@ -44,6 +47,7 @@ def record(result: Result) -> dict[str, Any]:
             [one.word, list(one.hosts), round(one.began_s - seen.began_s, 3), round(one.ended_s - seen.began_s, 3)]
             for one in seen.happenings
         ],
+        "effective": list(result.effective),
         "worst_ms": figures(seen),
         "bounds_ms": {
             name.removesuffix("_s"): round(getattr(result.bounds, name) * 1000)
@@ -78,8 +82,23 @@ def keep(result: Result, folder: Path) -> None:
 
 def failures(rounds: Sequence[Mapping[str, Any]], ends: Sequence[str]) -> list[str]:
     """A message about everything that is wrong."""
-    told = [f"round {one['round']}: {text}" for one in rounds for text in (*one["violations"], *one["errors"])]
+    told = [
+        f"{one.get('setup', 'addresses')}, round {one['round']}: {text}"
+        for one in rounds
+        for text in (*one["violations"], *one["errors"])
+    ]
     return [*told, *ends]
+
+
+def ineffective(rounds: Sequence[Mapping[str, Any]]) -> list[str]:
+    """A message about each fault that struck many times in rounds with addresses, but never took effect."""
+    strikes = Counter(fault[0] for one in rounds if "effective" in one for fault in one["faults"])
+    effective = {word for one in rounds for word in one.get("effective", ())}
+    return [
+        f"the fault {word} struck {times} times without any effect"
+        for word, times in strikes.items()
+        if times >= MAX_MISSES and word not in effective
+    ]
 
 
 def write(
@@ -102,12 +121,28 @@ def _worst(rounds: Sequence[Mapping[str, Any]], what: str) -> str:
     return f"{max(values, default=0.0):.0f}"
 
 
+def _connections(rounds: Sequence[Mapping[str, Any]]) -> list[str]:
+    lines = ["", "## Connections", "", "A connection is compared if a twin with `Never` had the same history.", ""]
+    lines += ["| setup | rounds | faults | connections | survived | compared | stalls of the machine, s |"]
+    lines += ["|---|---|---|---|---|---|---|"]
+    for setup in sorted({one["setup"] for one in rounds}):
+        some = [one for one in rounds if one["setup"] == setup]
+        counts = [len(some), sum(len(one["faults"]) for one in some)]
+        counts += [sum(one[name] for one in some) for name in ("connections", "survived", "compared", "stalled_s")]
+        lines.append(f"| {setup} | " + " | ".join(f"{count:.0f}" for count in counts) + " |")
+    return lines
+
+
 def _markdown(data: Mapping[str, Any]) -> str:
-    rounds = data["rounds"]
-    wrong = failures(rounds, data["ends"])
+    rounds = [one for one in data["rounds"] if "setup" not in one]
+    wrong = failures(data["rounds"], data["ends"])
     done = Counter(fault[0] for one in rounds for fault in one["faults"])
     scenes = {one["scene"] for one in rounds}
-    lines = [ABOUT.format(minutes=data["minutes"], faults=done.total(), wrong=len(wrong))]
+    lines = [
+        ABOUT.format(
+            minutes=data["minutes"], faults=sum(len(one["faults"]) for one in data["rounds"]), wrong=len(wrong)
+        )
+    ]
     lines += [
         (
             "| MAC | mode | hosts | rounds | two hosts answered, ms | no host answered, ms | "
@@ -123,10 +158,15 @@ def _markdown(data: Mapping[str, Any]) -> str:
             + " |"
         )
     lines += ["", "## Faults", "", "The times are from the rounds with the fault.", ""]
-    lines += ["| fault | how many times | two hosts answered, ms | no host answered, ms |", "|---|---|---|---|"]
+    lines += [
+        "| fault | how many times | took effect | two hosts answered, ms | no host answered, ms |",
+        "|---|---|---|---|---|",
+    ]
     for word, times in sorted(done.items()):
         some = [one for one in rounds if word in {fault[0] for fault in one["faults"]}]
-        lines.append(f"| `{word}` | {times} | {_worst(some, 'two')} | {_worst(some, 'nobody')} |")
+        effective = sum(one["effective"].count(word) for one in some)
+        lines.append(f"| `{word}` | {times} | {effective} | {_worst(some, 'two')} | {_worst(some, 'nobody')} |")
+    lines += _connections([one for one in data["rounds"] if "setup" in one])
     lines += ["", "## Violations", "", *([f"- {one}" for one in wrong] or ["None."])]
     lines += ["", METHOD.format(seed=data["seed"], rounds=len(rounds), scenes=len(scenes))]
     lines += ["## Machine", "", *(f"- {name}: {value}" for name, value in data["machine"].items())]

@@ -1,6 +1,8 @@
-"""Causes random faults on hosts that share addresses, and checks who answers for them.
+"""Causes random faults on hosts that share addresses, and checks addresses and connections.
 
-Each host is a network namespace. A checker asks for each address every 5 ms, by ARP
+Each host is a network namespace. A run has two parts, which share its time.
+
+In the part "addresses", a checker asks for each address every 5 ms, by ARP
 or neighbor discovery. A round has one to three faults, which may overlap. After six
 rounds, new hosts start with other settings. The same seed causes the same faults at
 the same moments, but the hosts may react a little differently.
@@ -14,6 +16,12 @@ A run ends with exit code 1 if
 Each side of a partition is evaluated alone. While packets are lost, late or pass in one
 direction only, two masters are allowed.
 
+In the part "connections", each round starts three new hosts in one of the setups. Clients
+outside and on the members connect before each fault, in IPv4 and IPv6. The run fails if a
+client hangs, or loses a connection that a twin group with reset_after = "Never" keeps.
+tests/chaos/connections/rules.py has both rules. Time limits grow by the time for which the
+programs had to wait for a processor.
+
 The report is in build/chaos, with a diagram of each round. A round with a violation
 also leaves its timeline, its packets and the logs there.
 """
@@ -21,8 +29,10 @@ also leaves its timeline, its packets and the logs there.
 __all__ = ["main", "play"]
 
 import argparse
+import itertools
 import random
 import sys
+import tempfile
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -30,63 +40,109 @@ from typing import Any
 
 from bench.bar import Bar
 from chaos import report
+from chaos.connections import plan as connections
+from chaos.connections.play import play_round
 from chaos.plan import FAULTS, ROUNDS_OF_A_SCENE, Options, make_round, make_scenery
 from chaos.scene import Scene
 from lab.namespace import LabError, become_root
+from lab.released import unpack
+from lab.sidecar import SOURCES
 
 OUTPUT = Path("build/chaos")
+PARTS = {"addresses": FAULTS, "connections": connections.FAULTS}
 
 
 def main() -> int:
     """0 without a violation, 1 with one, 130 after Ctrl-C; a report in any case."""
-    asked = _parser().parse_args()
+    asked = _arguments()
     become_root()
-    seed, _, only = (asked.replay or str(asked.seed)).partition(":")
-    low, _, high = asked.hosts.partition("..")
-    options = Options(
-        seed=int(seed),
-        hosts=(int(low), int(high or low)),
-        macs=("virtual", "physical") if asked.mac == "both" else (asked.mac,),
-        modes=tuple(asked.mode.split(",")),
-        words=tuple(asked.faults.split(",")),
-    )
-    if unknown := [word for word in options.words if word not in FAULTS]:
-        sys.exit(f"no such fault: {', '.join(unknown)}; there are {', '.join(FAULTS)}")
     asked.output.mkdir(parents=True, exist_ok=True)
-    settings = f"--hosts {asked.hosts} --mac {asked.mac} --mode {asked.mode} --faults {asked.faults}"
-    print(
-        f"seed {options.seed}; again: make chaos ARGS='--seed {options.seed} --minutes {asked.minutes:g} {settings}'",
-        flush=True,
-    )
+    parts = ",".join(asked.parts)
+    again = f"--seed {asked.seed} --minutes {asked.minutes:g} --parts {parts}{_settings(asked)}"
+    print(f"seed {asked.seed}; again: make chaos ARGS='{again}'", flush=True)
     started_s = time.monotonic()
+    for_s = asked.minutes * 60 / len(asked.parts)
     rounds: list[dict[str, Any]] = []
     ends: list[str] = []
     code = 0
     try:
         with Bar(asked.minutes * 60) as bar:
-            play(
-                options,
-                asked.minutes * 60,
-                asked.output,
-                (rounds, ends),
-                bar.show,
-                bar.advance,
-                int(only) if only else None,
-            )
+            if "connections" in asked.parts:
+                _play_connections(asked, for_s, rounds, bar)
+            if "addresses" in asked.parts:
+                play(
+                    _options(asked, "addresses"), for_s, asked.output, (rounds, ends), bar.show, bar.advance, asked.only
+                )
     except KeyboardInterrupt:
         code = 130
     except LabError as error:
         ends.append(f"the lab: {error}")
     finally:  # what was seen so far is told, whatever ends the run
         minutes = (time.monotonic() - started_s) / 60
-        report.write(asked.output, "make chaos", options.seed, minutes, rounds, ends)
+        ends += report.ineffective(rounds)
+        report.write(asked.output, "make chaos", asked.seed, minutes, rounds, ends)
     wrong = report.failures(rounds, ends)
     for message in wrong:
         print(message)
-    for broken in sorted({one["round"] for one in rounds if one["violations"] or one["errors"]}):
-        print(f"again, this round alone: make chaos ARGS='--replay {options.seed}:{broken} {settings}'")
+    for one in rounds:
+        if one["violations"] or one["errors"]:
+            part = "connections" if "setup" in one else "addresses"
+            again = f"--parts {part} --replay {asked.seed}:{one['round']}{_settings(asked)}"
+            print(f"again, this round alone: make chaos ARGS='{again}'")
     print(f"{len(rounds)} rounds, {len(wrong)} violations; {asked.output}/chaos.md")
     return code or (1 if wrong else 0)
+
+
+def _arguments() -> argparse.Namespace:
+    """Parse the command line. ``parts`` becomes the list of those parts that the other options apply to."""
+    parser = _parser()
+    asked = parser.parse_args()
+    for option in ("parts", "setups", "faults"):
+        known = parser.get_default(option).split(",")
+        if unknown := [word for word in getattr(asked, option).split(",") if word not in known]:
+            parser.error(f"--{option} has no {', '.join(unknown)}; choose from {', '.join(known)}")
+    seed, _, only = (asked.replay or str(asked.seed)).partition(":")
+    asked.seed = int(seed)
+    asked.only = int(only) if only else None
+    possible = ["connections"] if asked.release else PARTS
+    asked.parts = [part for part in asked.parts.split(",") if part in possible and _options(asked, part).words]
+    if not asked.parts:
+        parser.error("no part fits --parts, --faults and --release together; leave one of them out")
+    return asked
+
+
+def _options(asked: argparse.Namespace, part: str) -> Options:
+    low, _, high = asked.hosts.partition("..")
+    return Options(
+        seed=asked.seed,
+        hosts=(int(low), int(high or low)),
+        macs=("virtual", "physical") if asked.mac == "both" else (asked.mac,),
+        modes=tuple(asked.mode.split(",")),
+        words=tuple(word for word in asked.faults.split(",") if word in PARTS[part]),
+    )
+
+
+def _settings(asked: argparse.Namespace) -> str:
+    """Return the options that a replay needs, each with a space before it."""
+    values = {name: getattr(asked, name) for name in ("hosts", "mac", "mode", "faults", "setups", "release")}
+    return "".join(f" --{name} {value}" for name, value in values.items() if value != _parser().get_default(name))
+
+
+def _play_connections(asked: argparse.Namespace, for_s: float, rounds: list[dict[str, Any]], bar: Bar) -> None:
+    """Like ``play``, for the part "connections"."""
+    options = _options(asked, "connections")
+    ends_s = time.monotonic() + for_s
+    with tempfile.TemporaryDirectory(prefix="kubecarp-chaos-") as folder:
+        sources = unpack(asked.release, Path(folder)) / "sidecar" if asked.release else SOURCES
+        for number in itertools.count() if asked.only is None else [asked.only]:
+            began_s = time.monotonic()
+            plan = connections.make_plan(asked.seed, number, asked.setups.split(","), options.words, options.macs)
+            faults = ", ".join(step.fault for step in plan.steps)
+            bar.show(f"round {number}, {plan.setup}, {len(report.failures(rounds, []))} violations: {faults}")
+            rounds.append(play_round(plan, asked.output, sources))
+            bar.advance(time.monotonic() - began_s)
+            if time.monotonic() >= ends_s:
+                return
 
 
 def play(
@@ -127,7 +183,10 @@ def play(
 
 
 def _parser() -> argparse.ArgumentParser:
-    faults = "faults:\n" + "\n".join(f"  {word:13}{fault.means}" for word, fault in FAULTS.items())
+    faults = "faults of addresses:\n" + "".join(f"  {word:15}{fault.means}\n" for word, fault in FAULTS.items())
+    faults += "\nfaults of connections:\n" + "".join(
+        f"  {word:15}{text}\n" for word, text in connections.FAULTS.items()
+    )
     parser = argparse.ArgumentParser(
         prog="make chaos", description=__doc__, epilog=faults, formatter_class=argparse.RawDescriptionHelpFormatter
     )
@@ -138,10 +197,17 @@ def _parser() -> argparse.ArgumentParser:
         help="what the plan is made of; default: drawn",
     )
     parser.add_argument("--minutes", type=float, default=10.0)
-    parser.add_argument("--hosts", default="3..5", help="a number or a range")
+    parser.add_argument("--parts", default=",".join(PARTS), help="default: %(default)s")
+    parser.add_argument("--setups", default=",".join(connections.SETUPS), help="of connections; default: %(default)s")
+    parser.add_argument(
+        "--release", metavar="COMMIT", help="check connections with the programs of this commit (0.4.0 or later)"
+    )
+    parser.add_argument("--hosts", default="3..5", help="of addresses: a number or a range")
     parser.add_argument("--mac", choices=("virtual", "physical", "both"), default="both")
-    parser.add_argument("--mode", default="Strict", help="Strict, Compatible, or both with a comma")
-    parser.add_argument("--faults", default=",".join(FAULTS), metavar="WORDS", help="only these, with commas")
+    parser.add_argument("--mode", default="Strict", help="of addresses: Strict, Compatible, or both with a comma")
+    parser.add_argument(
+        "--faults", default=",".join([*FAULTS, *connections.FAULTS]), metavar="WORDS", help="only these, with commas"
+    )
     parser.add_argument(
         "--output", type=Path, default=OUTPUT, help="folder of the report, and of pcap and timeline of a violation"
     )

@@ -12,6 +12,7 @@ from typing import Self
 
 from chaos import faults
 from chaos.bounds import Bounds
+from chaos.effects import EFFECTS
 from chaos.invariants import OBSERVED_S, RESOLUTION_S, UNREPORTED, UNREPORTED_S, Violation, check
 from chaos.plan import Round, Scenery, Strike
 from chaos.timeline import Happening, Timeline
@@ -33,6 +34,8 @@ class Result:
     violations: tuple[Violation, ...]
     errors: tuple[str, ...]
     """What is wrong that the wire does not show: logs, exits, counters."""
+    effective: tuple[str, ...]
+    """The faults that were seen to take effect."""
 
 
 class Scene:
@@ -43,6 +46,7 @@ class Scene:
         self._stack = contextlib.ExitStack()
         self._world = self._stack.enter_context(World(scenery, bug))
         self._told: set[str] = set()
+        self._effective: list[str] = []
 
     def __enter__(self) -> Self:
         try:
@@ -76,8 +80,9 @@ class Scene:
         slowest_s, could_preempt = world.settings["interval_s"], world.settings["preemption"]
         world.watch.forget()
         began_s = time.monotonic()
-        with Capture(world.watcher.namespace, "eth0") as capture:
-            happened = self._strike(plan, order, show)
+        self._effective = []
+        with Capture(world.watcher.namespace, "eth0") as capture, contextlib.ExitStack() as observers:
+            happened = self._strike(plan, order, show, observers)
             bounds = world.bounds(slowest_s, remade=any(one.word in REMAKING for one in happened))
             last_s = max((one.ended_s + UNREPORTED_S * (one.word in UNREPORTED) for one in happened), default=began_s)
             show("healing")
@@ -92,14 +97,14 @@ class Scene:
             capture.write_pcap(self._keep / f"round-{plan.number}.pcap")
             for member in world.members:
                 (self._keep / f"round-{plan.number}-{member.host.name}.log").write_text(member.sidecar.log())
-        return Result(self.scenery, plan.number, seen, bounds, violations, errors)
+        return Result(self.scenery, plan.number, seen, bounds, violations, errors, tuple(self._effective))
 
     def _new_errors(self) -> list[str]:
         found = [one for one in self._world.errors() if one not in self._told]
         self._told.update(found)
         return found
 
-    def _strike(self, plan: Round, order: list[Member], show: Show) -> list[Happening]:
+    def _strike(self, plan: Round, order: list[Member], show: Show, observers: contextlib.ExitStack) -> list[Happening]:
         """Runs each step of each fault at its planned time.
 
         A slow step delays the later ones, so the result has the actual times.
@@ -112,6 +117,7 @@ class Scene:
         def strike_now(strike: Strike) -> None:
             nonlocal count
             members = [order[victim] for victim in strike.victims]
+            has_effect = observers.enter_context(EFFECTS[strike.word](self._world, members[0]))
             began_s = time.monotonic()
             show(strike.word)
             steps = faults.begin(self._world, members, strike)
@@ -123,6 +129,14 @@ class Scene:
                 action()
                 happened[place] = Happening(strike.word, names, began_s, time.monotonic())
 
+            def observe() -> None:
+                if has_effect():
+                    self._effective.append(strike.word)
+
+            if steps:
+                steps.insert(-1, (1.0, observe))
+            else:
+                observers.callback(observe)
             for share, action in steps:
                 count += 1
                 waiting.append((strike.at_s + share * strike.lasts_s, count, lambda action=action: extend(action)))

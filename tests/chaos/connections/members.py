@@ -1,0 +1,199 @@
+"""Runs the real sidecars and detours of a round, and plays their agents."""
+
+__all__ = ["Members"]
+
+import contextlib
+import json
+import math
+import runpy
+import time
+from datetime import datetime
+from types import SimpleNamespace
+
+from carp_agent import files
+from carp_common.departure import DEPARTURE_FILE, REPLACED
+from chaos.connections.network import GROUPS, MEMBERS, PORT, TESTED, TWIN, VERSIONS
+from chaos.connections.plan import SETUPS
+from chaos.connections.rules import Move
+from lab.detour import Detour
+from lab.namespace import LabError, wait_until
+from lab.sidecar import Sidecar, group, wait_single_master
+
+SETTLE_S = 40.0
+
+
+class Members:
+    """The programs of all members. ``sources`` is the folder ``sidecar`` of this checkout or of a release."""
+
+    def __init__(self, lab, plan, network, sources):
+        self._lab = lab
+        self._plan = plan
+        self._setup = SETUPS[plan.setup]
+        self._network = network
+        self._sources = sources
+        # The format of the view belongs to the version of the detour.
+        self._views = SimpleNamespace(**runpy.run_path(str(sources / "carp_common/detour_view.py")))
+        self.sidecars = {name: Sidecar(lab, lab[name], self._groups(name), metrics_address="") for name in MEMBERS}
+        self.detours = {}
+        self.drained = ""
+        self.pids = ()
+        """The processes that ran when the members last settled."""
+        self._ends = []
+
+    def _groups(self, name):
+        common = {
+            "virtual_mac": self._plan.virtual_mac,
+            "advskew": 100 * MEMBERS.index(name),
+            "advertisement_interval": "1s",
+            "preemption": {"enabled": self._plan.preemption},
+            "host_ports": "Closed" if self._setup.policy else "Open",
+        }
+        tested, twin = (group(one.name, one.vhid, addresses=list(one.addresses.values()), **common) for one in GROUPS)
+        return [tested, twin | {"reset_after": "Never"}]
+
+    @property
+    def running(self):
+        """The names of the members whose sidecars run."""
+        return [name for name, sidecar in self.sidecars.items() if sidecar.running]
+
+    def start(self, *names):
+        """Start the programs of these members, and wait until their sidecars answer."""
+        for name in names:
+            sidecar = self.sidecars[name]
+            sidecar.start(wait=False, under=["env", f"PYTHONPATH={self._sources}"])
+            if self._setup.policy:
+                self._start_detour(name)
+        self.show_views()
+        for name in names:
+            self.sidecars[name].wait_ready()
+
+    def _start_detour(self, name):
+        if former := self.detours.get(name):
+            for file in (DEPARTURE_FILE, self._views.STATUS_FILE):
+                (former.folder / file).unlink(missing_ok=True)
+        knows_sidecar = "--control-socket" in (self._sources / "carp_detour/__main__.py").read_text()
+        flags = [f"--control-socket={self.sidecars[name].socket_path}"] if knows_sidecar else []
+        self.detours[name] = Detour(self._lab, self._lab[name], flags=flags, sources=self._sources)
+
+    def stop(self, name):
+        """Stop the programs of a member, as an upgrade does."""
+        codes = [self.sidecars[name].stop()]
+        if detour := self.detours.get(name):
+            (detour.folder / DEPARTURE_FILE).write_bytes(REPLACED)
+            codes.append(detour.stop())
+        if any(codes):
+            raise LabError(f"the programs of {name} ended with the exit codes {codes} after SIGTERM")
+
+    def note_killed(self, name):
+        """Record that a sidecar is master no longer, which it cannot log itself."""
+        self._ends.append(Move(name, time.monotonic(), is_master=False))
+
+    def show_views(self):
+        """Write the view of each detour. A round is too short for Kubernetes to notice a dead node."""
+        views = self._views
+        hosts = tuple(views.Host(name, tuple(map(self._lab[name].address, VERSIONS))) for name in MEMBERS)
+        fields = {
+            "frontends": tuple(self._frontend(one, version) for one in GROUPS for version in VERSIONS),
+            "addresses": tuple(address for one in GROUPS for address in one.addresses.values()),
+        }
+        if self._setup.is_spread:
+            nodes = tuple(name for name in MEMBERS if name != self.drained)
+            fields["spread"] = tuple(views.Spread(tuple(one.addresses.values()), nodes) for one in GROUPS)
+        if "reset_after" in views.View._fields:
+            fields["reset_after"] = tuple((address, math.inf) for address in TWIN.addresses.values())
+        for name, detour in self.detours.items():
+            files.replace(str(detour.folder / views.VIEW_FILE), views.encode(views.View(name, hosts, **fields)))
+
+    def _frontend(self, of_group, version):
+        views = self._views
+        pods = tuple(
+            views.Endpoint(views.packed(self._network.pod_address(name, version)), of_group.pod_port, name)
+            for name in MEMBERS
+        )
+        return views.Frontend(
+            f"default/{of_group.name}",
+            views.packed(of_group.addresses[version]),
+            views.PROTOCOLS["TCP"],
+            PORT,
+            pods,
+            policy_local=self._setup.policy == "Local",
+            has_affinity=self._setup.has_affinity,
+        )
+
+    def master(self, of_group=TESTED):
+        """Wait until a group has one master, and return its name."""
+        return wait_single_master([self.sidecars[name] for name in self.running], of_group.name, SETTLE_S).host.name
+
+    def hand_over(self, name, successor):
+        """Move both groups away from a member. With preemption, a better one may take them from the successor."""
+
+        def has_moved():
+            remaining = [one for one in GROUPS if self.master(one) == name]
+            for one in remaining:
+                with contextlib.suppress(LabError):  # A busy successor may be late, and is then asked again.
+                    self.sidecars[name].request("handover", group=one.name, to=self._lab[successor].address())
+            return not remaining
+
+        wait_until(has_moved, SETTLE_S, f"{name} hands over to {successor}", 0.3)
+
+    def elect(self):
+        """Start all members, and make the best one master. Only a handover makes a new master an established one."""
+        best, second, *others = MEMBERS
+        self.start(best)
+        self.master()
+        self.start(second, *others)
+        self.settle()
+        self.hand_over(best, second)
+        self.hand_over(second, best)
+        for name in (best, second):
+            self.sidecars[name].request("undemote")
+        self.settle()
+
+    def settle(self):
+        """Wait until the members report that they are ready for the next fault."""
+        wait_until(self._have_settled, SETTLE_S, "each group has its master, and each backup the client list", 0.2)
+        for name in self.detours.keys() & self.running:
+            wait_until(lambda name=name: self._detour_is_ready(name), SETTLE_S, f"the detour of {name} is ready", 0.1)
+        sidecars = [self.sidecars[name].pid for name in self.running]
+        self.pids = (*sidecars, *(detour.process.pid for detour in self.detours.values()))
+
+    def _have_settled(self):
+        for one in GROUPS:
+            master = self.master(one)
+            for name in self.running:
+                status = self.sidecars[name].group(one.name)
+                will_preempt = status["preemption"] and name < master and name != self.drained
+                if will_preempt or status["client_list"]["state"] in ("Unshared", "Missing"):
+                    return False
+        return True
+
+    def _detour_is_ready(self, name):
+        status = self.detours[name].status()
+        avoided = {host["name"] for host in status.get("avoidedHosts", ())}
+        serving = [{node["name"] for node in share["nodes"] if node["slots"]} for share in status.get("spread", ())]
+        is_spread = all(nodes == set(self.running) - {self.drained} for nodes in serving)
+        knows_all = status.get("neighbors") and "unknownHosts" not in status
+        return knows_all and is_spread and avoided.isdisjoint(self.running)
+
+    def moves(self, of_group):
+        """Return when each host became master of a group and stopped being master, according to its log."""
+        offset_s = time.time() - time.monotonic()
+        states = list(self._ends)
+        for name, sidecar in self.sidecars.items():
+            for line in sidecar.log().splitlines():
+                entry = json.loads(line) if line.startswith("{") and line.endswith("}") else {}
+                if entry.get("event") == "transition" and entry["group"] == of_group.name:
+                    at_s = datetime.fromisoformat(entry["time"]).timestamp() - offset_s
+                    states.append(Move(name, at_s, entry["to"] == "MASTER"))
+        moves = []
+        is_master = dict.fromkeys(MEMBERS, False)
+        for state in sorted(states, key=lambda state: state.at_s):
+            if state.is_master != is_master[state.host]:
+                is_master[state.host] = state.is_master
+                moves.append(state)
+        return moves
+
+    def logs(self):
+        """Return the log of each program, by a name for its file."""
+        logs = {f"sidecar-{name}": sidecar.log() for name, sidecar in self.sidecars.items()}
+        return logs | {f"detour-{name}": detour.log.read_text() for name, detour in self.detours.items()}

@@ -1,0 +1,193 @@
+"""Sets up what surrounds kubecarp in a round: servers, pods, clients, NAT, and a stand-in for kube-proxy."""
+
+__all__ = ["GROUPS", "MEMBERS", "OUTSIDE", "PORT", "TESTED", "TWIN", "VERSIONS", "Network"]
+
+import itertools
+import time
+from collections import Counter
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
+
+from chaos.connections.rules import Connection
+from chaos.connections.traffic import KINDS
+
+MEMBERS = "abc"
+OUTSIDE = "client"
+VERSIONS = (4, 6)
+PORT = 80
+
+
+class Group(NamedTuple):
+    """A CARP group. Its addresses are given by IP version."""
+
+    name: str
+    vhid: int
+    addresses: dict[int, str]
+    pod_port: int
+    far: dict[int, str]
+    """The server that the client reaches through this group, if the hosts are gateways."""
+
+
+TESTED = Group("default", 1, {4: "10.77.0.100", 6: "fd77::64"}, 8080, {4: "10.99.0.1", 6: "fd99::1"})
+TWIN = Group("never", 2, {4: "10.77.0.101", 6: "fd77::65"}, 8081, {4: "10.99.0.2", 6: "fd99::2"})
+GROUPS = (TESTED, TWIN)
+_FAMILIES = {4: "ip", 6: "ip6"}
+_PREFIXES = {4: 24, 6: 64}
+_SOURCES = {4: "10.77.0.20{}", 6: "fd77::20{}"}
+_NAT = """add table {table}
+flush table {table}
+table {table} {{
+    chain arriving {{ type nat hook prerouting priority -100; {arriving} }}
+    chain own {{ type nat hook output priority -100; {own} }}
+    chain leaving {{ type nat hook postrouting priority 100; {leaving} }}
+    chain forwarded {{ type filter hook forward priority 0; ct state invalid drop; }}
+}}
+"""
+_MASQUERADE = "meta mark set meta mark | 0x4000"
+_CLIENT_FIREWALL = """table inet firewall {
+    chain input { type filter hook input priority 0; meta l4proto tcp ct state != established drop; }
+}"""
+
+
+def _set(namespace, value, *paths):
+    for path in paths:
+        namespace.call(Path("/proc/sys/net", path).write_text, str(value))
+
+
+def _in_pod_network(name, version, number):
+    subnet = MEMBERS.index(name) + 1
+    return f"10.244.{subnet}.{number}" if version == 4 else f"fd44:{subnet}::{number}"
+
+
+class Network:
+    """The hosts of a lab in one of the setups. Call ``boot`` for each member, and then ``write_nat``."""
+
+    def __init__(self, lab, setup, traffic):
+        self._lab = lab
+        self._setup = setup
+        self._traffic = traffic
+        self._boots = Counter()
+        self._ports = itertools.count(20_000, 4)
+        self._nat_hosts = {
+            address: name
+            for name, version in itertools.product(MEMBERS, VERSIONS)
+            for address in (lab[name].address(version), _in_pod_network(name, version, 1))
+        }
+        client = lab.client.namespace
+        client.run("nft", "-f", "-", stdin=_CLIENT_FIREWALL)
+        for version, source in _SOURCES.items():
+            client.ip(*(f"addr add {source.format(place)}/{_PREFIXES[version]} dev eth0" for place in (1, 2)))
+        if setup.is_gateway:
+            self._add_far_server()
+
+    def _add_far_server(self):
+        far = self._lab.host("far")
+        client = self._lab.client.namespace
+        self._lab.plug_in(far, self._lab.client.port().segment, "eth0", "10.77.0.254/24", "fd77::254/64")
+        _set(
+            client, 0, *(f"{place}/accept_redirects" for place in ("ipv4/conf/all", "ipv4/conf/eth0", "ipv6/conf/eth0"))
+        )
+        for group, version in itertools.product(GROUPS, VERSIONS):
+            far.namespace.ip(f"addr add {group.far[version]} dev lo")
+            client.ip(f"route add {group.far[version]} via {group.addresses[version]}")
+        # Any gateway picks such a connection up when the client next sends, so it depends on none.
+        self._traffic.serve("far", far.namespace, PORT, lambda _: frozenset())
+
+    def pod_address(self, name, version):
+        """Return the address of a member's pod, which changes with each boot."""
+        return _in_pod_network(name, version, 1 + self._boots[name])
+
+    def boot(self, name):
+        """Give a new member its routes and its server."""
+        self._boots[name] += 1
+        host = self._lab[name].namespace
+        if self._setup.has_pods or self._setup.is_gateway:
+            _set(host, 1, "ipv4/ip_forward", "ipv6/conf/all/forwarding")
+        if self._setup.is_gateway:
+            host.ip(*self._routes(name))
+        if not self._setup.has_pods:
+            self._traffic.serve(name, host, PORT, lambda _: frozenset(name))
+            return
+        pod = self._lab.host(f"pod-{name}{self._boots[name]}").namespace
+        for namespace in (host, pod):
+            _set(namespace, 0, "ipv6/conf/default/accept_dad")
+        host.ip(f"link add pod type veth peer name eth0 netns {pod.pid}", "link set pod up", *self._routes(name))
+        for version, prefix in _PREFIXES.items():
+            gateway = _in_pod_network(name, version, 1)
+            host.ip(f"addr add {gateway}/{prefix} dev pod")
+            address = f"addr add {self.pod_address(name, version)}/{prefix} dev eth0"
+            pod.ip("link set eth0 up", address, f"route add default via {gateway}")
+        for group in GROUPS:
+            self._traffic.serve(name, pod, group.pod_port, partial(self._hosts_of, name))
+
+    def _hosts_of(self, name, peer):
+        """A node that passes a connection on to another node masquerades it, so the pod sees who has the NAT entry."""
+        return frozenset({name, self._nat_hosts.get(peer, name) if self._setup.policy else name})
+
+    def _routes(self, name):
+        if self._setup.is_gateway:
+            return [f"route add default via {self._lab['far'].address(version)}" for version in VERSIONS]
+        return [
+            f"route add {_in_pod_network(other, version, 0)}/{prefix} via {self._lab[other].address(version)}"
+            for version, prefix in _PREFIXES.items()
+            for other in MEMBERS
+            if other != name
+        ]
+
+    def write_nat(self):
+        """Write the NAT rules of all members, for the pods that exist now."""
+        if self._setup.has_pods or self._setup.is_gateway:
+            for name in MEMBERS:
+                tables = "".join(self._nat_table(name, version) for version in VERSIONS)
+                self._lab[name].namespace.run("nft", "-f", "-", stdin=tables)
+
+    def _nat_table(self, name, version):
+        family = _FAMILIES[version]
+        chains = {"arriving": "", "own": "", "leaving": "meta mark & 0x4000 != 0 masquerade fully-random;"}
+        for group in GROUPS:
+            frontend = f"{family} daddr {group.addresses[version]} tcp dport {PORT}"
+            to_own_pod = f"{self._dnat(name, version, group)};"
+            if self._setup.is_gateway:
+                chains["leaving"] += f"{family} daddr {group.far[version]} snat to {group.addresses[version]};"
+            elif self._setup.policy:
+                to_any_pod = "".join(
+                    f"{frontend} {self._choice(version, place)} {_MASQUERADE} {self._dnat(other, version, group)};"
+                    for place, other in enumerate([*MEMBERS, MEMBERS[0]])
+                )
+                # kube-proxy applies the policy Local only to clients outside the cluster.
+                chains["own"] += to_any_pod
+                chains["arriving"] += to_any_pod if self._setup.policy == "Cluster" else f"{frontend} {to_own_pod}"
+            else:
+                for chain in ("arriving", "own"):
+                    chains[chain] += f"{frontend} fib daddr type local {to_own_pod}"
+        return _NAT.format(table=f"{family} {'kube-proxy' if self._setup.policy else 'site'}", **chains)
+
+    def _choice(self, version, place):
+        """Two bits of the source replace the random choice of kube-proxy, so that twins reach the same pod."""
+        if not self._setup.has_affinity:
+            return f"tcp sport & 3 == {place}"
+        return f"ip saddr & 0.0.0.3 == 0.0.0.{place}" if version == 4 else f"ip6 saddr & ::3 == ::{place}"
+
+    def _dnat(self, name, version, group):
+        address = self.pod_address(name, version)
+        return f"dnat to {address if version == 4 else f'[{address}]'}:{group.pod_port}"
+
+    def open_connections(self, origins, draw):
+        """Begin to open connections of every kind from these hosts, the same for both groups."""
+        now = time.monotonic()
+        for origin in origins:
+            self._lab[origin].namespace.call(self._open_from, origin, now, draw)
+
+    def _open_from(self, origin, now, draw):
+        for kind, version in itertools.product(KINDS, VERSIONS):
+            is_outside = origin == OUTSIDE
+            goes_out = is_outside and self._setup.is_gateway and kind in ("idle", "waiting", "occasional", "active")
+            for place in range(len(MEMBERS)) if is_outside else [draw.randrange(len(MEMBERS))]:
+                source = _SOURCES[version].format(place) if is_outside else ""
+                port = next(self._ports) + place
+                for group in GROUPS:
+                    seen = partial(Connection, kind, origin, version, now, is_twin=group is TWIN, port=port)
+                    self._traffic.connect(seen(), source, (group.addresses[version], PORT))
+                    if goes_out:
+                        self._traffic.connect(seen(is_incoming=False), source, (group.far[version], PORT))

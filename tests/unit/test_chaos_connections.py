@@ -1,0 +1,90 @@
+"""The two rules that ``make chaos`` checks for connections, and the plan of its rounds."""
+
+import math
+from dataclasses import replace
+
+import pytest
+
+from chaos.connections.plan import FAULTS, SETUPS, make_plan
+from chaos.connections.rules import Absence, Connection, Move, Record, check
+from chaos.report import MAX_MISSES, ineffective
+
+IDLE = Connection("idle", "client", 4, opened_s=1, depends_on=frozenset("ab"))
+KEPT = replace(IDLE, is_twin=True, survived=True)
+HANDOVER = [Move("a", 0, True), Move("a", 10, False), Move("b", 10, True)]
+
+
+def broken(*connections, **facts):
+    return [violation.rule for violation in check(Record(list(connections), **facts))]
+
+
+@pytest.mark.parametrize("host", "ab")
+@pytest.mark.parametrize("reset_s, expected", [(13.5, []), (15.5, ["No hang"]), (math.inf, ["No hang"])])
+def test_a_client_is_reset_in_time_whichever_of_its_hosts_dies(host, reset_s, expected):
+    assert broken(replace(IDLE, reset_s=reset_s), absences=[Absence(host, 10)]) == expected
+
+
+@pytest.mark.parametrize(
+    "absence",
+    [Absence("c", 10), Absence("a", 0), Absence("a", 10, 11), Absence("a", 10, 20, only_for=frozenset("c"))],
+    ids=["another host", "before it opened", "short", "still serves its clients"],
+)
+def test_an_absence_that_is_no_loss_neither_demands_nor_allows_a_reset(absence):
+    assert broken(replace(IDLE, survived=True), KEPT, absences=[absence]) == []
+    assert broken(replace(IDLE, reset_s=13), KEPT, absences=[absence]) == ["No harm"]
+
+
+@pytest.mark.parametrize("only_for", [None, frozenset("b"), frozenset({"client"})])
+def test_a_long_absence_on_its_path_allows_a_reset_but_not_an_earlier_one(only_for):
+    absences = [Absence("a", 10, 16, only_for)]
+    assert broken(replace(IDLE, reset_s=13), KEPT, absences=absences) == []
+    assert broken(replace(IDLE, reset_s=5), KEPT, absences=absences) == ["No harm"]
+
+
+def test_a_host_is_never_gone_for_its_own_clients():
+    own = {"origin": "a", "depends_on": frozenset("a")}
+    absences = [Absence("a", 10, 20)]
+    assert broken(replace(IDLE, survived=True, **own), absences=absences) == []
+    assert broken(replace(IDLE, reset_s=13, **own), replace(KEPT, **own), absences=absences) == ["No harm"]
+
+
+def test_a_client_that_hears_nothing_at_the_end_hangs_unless_it_asked_for_never():
+    assert broken(replace(IDLE, hangs=True)) == ["No hang"]
+    assert broken(replace(IDLE, hangs=True, is_twin=True)) == []
+
+
+def test_a_loss_is_harm_only_if_every_twin_with_the_same_path_survives():
+    assert broken(IDLE, KEPT) == ["No harm"]
+    assert broken(IDLE, KEPT, replace(KEPT, survived=False)) == []
+    assert broken(IDLE, replace(KEPT, depends_on=frozenset("ac"))) == []
+
+
+def test_twins_are_compared_only_if_their_elections_went_alike():
+    assert broken(IDLE, KEPT, moves=HANDOVER, twin_moves=HANDOVER) == ["No harm"]
+    assert broken(IDLE, KEPT, moves=HANDOVER, twin_moves=HANDOVER[:1]) == []
+
+
+@pytest.mark.parametrize(
+    "is_busy, reset_s, expected", [(True, 10, []), (True, 12, ["No harm"]), (False, 10, ["No harm"])]
+)
+def test_only_a_packet_during_a_move_is_left_to_chance(is_busy, reset_s, expected):
+    lost = replace(IDLE, is_busy=is_busy, reset_s=reset_s)
+    assert broken(lost, KEPT, moves=HANDOVER, twin_moves=HANDOVER) == expected
+
+
+@pytest.mark.parametrize("stall, expected", [((12, 2), []), ((5, 2), ["No hang"]), ((15.5, 2), ["No hang"])])
+def test_a_stall_extends_only_the_time_limit_that_it_falls_into(stall, expected):
+    assert broken(replace(IDLE, reset_s=16), absences=[Absence("a", 10)], stalls=[stall]) == expected
+
+
+def test_a_seed_decides_the_plan_and_every_setup_meets_every_fault():
+    plans = [make_plan(1, number) for number in range(400)]
+    assert plans[9] == make_plan(1, 9) != make_plan(2, 9)
+    assert len({(plan.setup, step.fault) for plan in plans for step in plan.steps}) == len(SETUPS) * len(FAULTS)
+    assert all(step.fault != "death" for plan in plans for step in plan.steps[:-1])
+
+
+def test_a_fault_that_never_takes_effect_fails_the_run():
+    rounds = [{"faults": [["mtu"], ["mac"]], "effective": ["mac"]}] * MAX_MISSES
+    assert ineffective(rounds) == [f"the fault mtu struck {MAX_MISSES} times without any effect"]
+    assert ineffective(rounds[:1]) == []
