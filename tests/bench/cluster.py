@@ -36,6 +36,7 @@ from bench.cluster_contenders import CONTENDERS, WITHOUT_DETOUR, Contender
 from bench.cluster_ingress import INGRESS
 from bench.cluster_one_pod import ONE_POD
 from bench.cluster_report import add_run, keep
+from bench.cluster_resets import RESETS
 from bench.cluster_services import measure_services
 from bench.cluster_spread import SPREAD
 from bench.cluster_stacked import STACKED
@@ -182,6 +183,7 @@ def main() -> int:
     parser.add_argument("--services", action="store_true", help=f"{SERVICES} Services at once, instead of faults")
     for one, text in (
         (SURVIVAL, "waiting clients and lost connections of a Service"),
+        (RESETS, "listening and active clients that depend on a dead node"),
         (SPREAD, "a Service that all nodes serve"),
         (ONE_POD, "a Service with one pod and the policy Local"),
         (STACKED, "three kubeadm nodes that also run the control plane"),
@@ -195,7 +197,8 @@ def main() -> int:
     parser.add_argument(
         "--contender", action="append", choices=list(CONTENDERS), help="this program alone (repeatable)"
     )
-    known = sorted({*FAULTS, *beside.FAULTS, *SURVIVAL.rows, *SPREAD.rows, *ONE_POD.rows, *INGRESS.rows, *STACKED.rows})
+    tables = (SURVIVAL, RESETS, SPREAD, ONE_POD, INGRESS, STACKED)
+    known = sorted({*FAULTS, *beside.FAULTS, *(row for one in tables for row in one.rows)})
     parser.add_argument(
         "--only", action="append", choices=known, metavar="ROW", help=f"this row alone (repeatable): {'; '.join(known)}"
     )

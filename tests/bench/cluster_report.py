@@ -99,12 +99,24 @@ def _counts(found: dict[str, dict[str, Runs]]) -> Iterator[Line]:
                     0, f"slowest client {bound}{_median_worst([1000 * one['slowest client s'] for one in waits])}"
                 )
             yield name, program, "<br>".join(texts)
+            yield from _waits(program, runs)
+
+
+def _waits(program: str, runs: Runs) -> Iterator[Line]:
+    """One line for each kind of client, in a row that measures several kinds at once."""
+    measured = [run["counts"]["waits"] for run in runs if "waits" in run.get("counts", {})]
+    for client in measured[0] if measured else ():
+        waits = [one[client] for one in measured]
+        figures = _median_worst([1000 * wait["s"] for wait in waits])
+        waiting = sum(wait["still waiting"] for wait in waits)
+        yield client, program, f"{'over ' if waiting else ''}{figures}, still waiting in {waiting} of {len(waits)} runs"
 
 
 def _counts_of(run: dict[str, Any]) -> str:
     if "failed" in run:
         return "the run failed"
-    return ", ".join(f"{name} {value}" for name, value in (run["counts"] | {"load": run["load"]}).items())
+    counts = run["counts"] | {"load": run["load"]}
+    return ", ".join(f"{name} {value}" for name, value in counts.items() if name != "waits")
 
 
 def _number_of(runs: Runs) -> str:

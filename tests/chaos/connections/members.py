@@ -20,6 +20,8 @@ from lab.namespace import LabError, wait_until
 from lab.sidecar import Sidecar, group, wait_single_master
 
 SETTLE_S = 40.0
+_AS_IN_A_POD = 'mount -t tmpfs none /run; mount -t tmpfs none /var/lib; exec "$@" --agent-group "$(id -g)"'
+"""A sidecar with an agent falls back to its default paths, which must not be those of this machine."""
 
 
 class Members:
@@ -33,12 +35,20 @@ class Members:
         self._sources = sources
         # The format of the view belongs to the version of the detour.
         self._views = SimpleNamespace(**runpy.run_path(str(sources / "carp_common/detour_view.py")))
-        self.sidecars = {name: Sidecar(lab, lab[name], self._groups(name), metrics_address="") for name in MEMBERS}
+        self.sidecars = {name: self._sidecar(name) for name in MEMBERS}
         self.detours = {}
         self.drained = ""
         self.pids = ()
         """The processes that ran when the members last settled."""
         self._ends = []
+
+    def _sidecar(self, name):
+        sidecar = Sidecar(self._lab, self._lab[name], [], metrics_address="")
+        sidecar.config_path = sidecar.directory / "agent" / sidecar.config_path.name
+        sidecar.config_path.parent.mkdir()
+        sidecar.config_path.parent.chmod(0o2770)
+        sidecar.configure(self._groups(name))
+        return sidecar
 
     def _groups(self, name):
         common = {
@@ -58,9 +68,9 @@ class Members:
 
     def start(self, *names):
         """Start the programs of these members, and wait until their sidecars answer."""
+        in_pod = ["unshare", "--mount", "sh", "-ec", _AS_IN_A_POD, "sh"] if self._setup.policy else []
         for name in names:
-            sidecar = self.sidecars[name]
-            sidecar.start(wait=False, under=["env", f"PYTHONPATH={self._sources}"])
+            self.sidecars[name].start(wait=False, under=[*in_pod, "env", f"PYTHONPATH={self._sources}"])
             if self._setup.policy:
                 self._start_detour(name)
         self.show_views()
