@@ -143,11 +143,12 @@ def _device_down(world: World, members: Sequence[Member], strike: Strike) -> lis
 
 
 def _at_devices(world: World, members: Sequence[Member], strike: Strike, command: str) -> list[Step]:
+    """The names come from /proc, because /sys/class/net shows the devices of the namespace that mounted it."""
     (member,) = members
     if not world.scenery.virtual_mac:
         return _address(world, members, strike)
     member.host.namespace.run(
-        "sh", "-c", f"for one in $(ls /sys/class/net | grep ^carp); do {command}; done", check=False
+        "sh", "-c", f"for one in $(ls /proc/sys/net/ipv4/conf | grep ^carp); do {command}; done", check=False
     )
     return []
 
