@@ -53,6 +53,11 @@ def test_a_client_that_hears_nothing_at_the_end_hangs_unless_it_asked_for_never(
     assert broken(replace(IDLE, hangs=True, is_twin=True)) == []
 
 
+@pytest.mark.parametrize("kind, reset_s, expected", [("idle", 13, ["Never"]), ("idle", 21, []), ("active", 13, [])])
+def test_a_twin_is_reset_only_by_its_own_traffic(kind, reset_s, expected):
+    assert broken(replace(IDLE, is_twin=True, kind=kind, reset_s=reset_s), ended_s=20) == expected
+
+
 def test_a_loss_is_harm_only_if_every_twin_with_the_same_path_survives():
     assert broken(IDLE, KEPT) == ["No harm"]
     assert broken(IDLE, KEPT, replace(KEPT, survived=False)) == []
@@ -65,11 +70,11 @@ def test_twins_are_compared_only_if_their_elections_went_alike():
 
 
 @pytest.mark.parametrize(
-    "is_busy, reset_s, expected", [(True, 10, []), (True, 12, ["No harm"]), (False, 10, ["No harm"])]
+    "kind, reset_s, expected", [("active", 10, []), ("active", 12, ["No harm"]), ("idle", 10, ["No harm"])]
 )
-def test_only_a_packet_during_a_move_is_left_to_chance(is_busy, reset_s, expected):
-    lost = replace(IDLE, is_busy=is_busy, reset_s=reset_s)
-    assert broken(lost, KEPT, moves=HANDOVER, twin_moves=HANDOVER) == expected
+def test_only_a_packet_during_a_move_is_left_to_chance(kind, reset_s, expected):
+    lost = replace(IDLE, kind=kind, reset_s=reset_s)
+    assert broken(lost, replace(KEPT, kind=kind), moves=HANDOVER, twin_moves=HANDOVER) == expected
 
 
 @pytest.mark.parametrize("stall, expected", [((12, 2), []), ((5, 2), ["No hang"]), ((15.5, 2), ["No hang"])])

@@ -60,6 +60,7 @@ def play_round(plan, keep, sources=SOURCES):
             # A needless reset may come as late as a necessary one. A death includes that time.
             wait(lambda: False, REST_S if plan.steps[-1].fault == "death" else rules.DUE_S)
             violations += open_more([OUTSIDE])
+            record.ended_s = time.monotonic()
             record.connections = traffic.finish(RETRANSMIT_S)
         except (LabError, OSError) as error:
             errors.append(f"the round did not finish: {error}")

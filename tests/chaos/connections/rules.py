@@ -6,7 +6,8 @@ No hang. When such a host has been gone for ``reset_after``, or has given up the
 reset.
 
 No harm. Every other connection that survives with ``Never`` also survives with the default. A second group on the same
-hosts, the *twin*, has ``Never``, the same clients and the same faults.
+hosts, the *twin*, has ``Never``, the same clients and the same faults. Nothing may reset a silent client of
+the twin, or the comparison would prove nothing.
 """
 
 __all__ = ["DUE_S", "Absence", "Connection", "Move", "Record", "Violation", "check", "twins_of"]
@@ -35,8 +36,6 @@ class Connection:
     is_twin: bool = False
     is_incoming: bool = True
     """False if it leaves through NAT. Nobody is a client of the virtual IP then."""
-    is_busy: bool = False
-    """Whether it carries data during the faults."""
     port: int = 0
     depends_on: frozenset[str] = frozenset()
     reset_s: float = math.inf
@@ -44,6 +43,16 @@ class Connection:
     """Whether the client got neither a reset nor the message that each living server sends at the end."""
     survived: bool = False
     """Whether a request after that message was answered."""
+
+    @property
+    def is_busy(self):
+        """Whether it carries data during the faults."""
+        return self.kind in ("downloading", "active")
+
+    @property
+    def is_silent(self):
+        """Whether it carries no data until the end of the round."""
+        return self.kind in ("idle", "waiting")
 
 
 class Absence(NamedTuple):
@@ -74,6 +83,8 @@ class Record:
     twin_moves: list[Move] = field(default_factory=list)
     stalls: list[tuple[float, float]] = field(default_factory=list)
     """When a program had to wait for a processor, as the start and the length of each wait."""
+    ended_s: float = math.inf
+    """When the servers sent their last message."""
 
     def after(self, start_s, length_s):
         """Return the moment at which the programs have been able to run for ``length_s`` since ``start_s``."""
@@ -95,9 +106,13 @@ def check(record):
     return [
         Violation(rule, what, connection)
         for connection in record.connections
-        for rule, evaluate in (("No hang", _hang), ("No harm", _harm))
-        if not connection.is_twin and (what := evaluate(record, connection))
+        for rule, evaluate in ([("Never", _woken)] if connection.is_twin else [("No hang", _hang), ("No harm", _harm)])
+        if (what := evaluate(record, connection))
     ]
+
+
+def _woken(record, connection):
+    return "reset although it was silent" if connection.is_silent and connection.reset_s < record.ended_s else ""
 
 
 def _absences(record, connection):

@@ -86,7 +86,6 @@ class Traffic:
         client.setblocking(False)
         client.bind((source, seen.port))
         client.connect_ex(destination)
-        seen.is_busy = seen.kind in ("downloading", "active")
         with self._lock:
             self._count += 1
             self._ends[self._count] = _Ends(seen, client)
