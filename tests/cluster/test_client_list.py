@@ -42,7 +42,7 @@ def silent_server():
 
 
 @pytest.mark.parametrize("dying", ["master", "another node"])
-def test_a_slow_request_and_a_download_are_reset_whichever_node_dies(web, dying, goal):
+def test_listening_waiting_and_downloading_clients_are_reset_whichever_node_dies(web, dying, goal):
     web.api.delete("apps/v1/DaemonSet", "web", "default")
     wait_until(lambda: not web.api.list("v1/Pod", "default"), READY_S, "the usual web servers are gone", 0.5)
     web.apply(silent_server(), web_service("web"))
@@ -59,8 +59,7 @@ def test_a_slow_request_and_a_download_are_reset_whichever_node_dies(web, dying,
         wait_detours(web, address)
         (master,) = web.holders(address)
         victim = master if dying == "master" else next(node for node in web.nodes if node != master)
-        silent = clients.open(address, KINDS if victim == master else ("waits", "downloads"), victim)
-        time.sleep(3)  # The detour knows a download by its acknowledgements.
+        silent = clients.open(address, KINDS, victim)
         died = power_off(web, victim)
         wait_outcome(silent, "reset")
     goal("until the last reset", 1000 * (max(client.ended_at for client in silent) - died), limit_ms=4000)
