@@ -10,6 +10,7 @@ __all__ = ["Metrics"]
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, generate_latest
 
 from carp_operator.api.outages import outage_of, read_outages
+from carp_operator.api.reasons import Reason
 from carp_operator.plan.world import World
 
 _DURATION_BUCKETS_S = (0.001, 0.005, 0.01, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
@@ -50,6 +51,12 @@ class Metrics:
         self.members = Gauge(
             "carp_operator_group_members",
             "Nodes that should run a group",
+            ["group"],
+            registry=self._registry,
+        )
+        self.parked = Gauge(
+            "carp_operator_group_parked",
+            "1 while a node serves a group although its sidecar is being replaced",
             ["group"],
             registry=self._registry,
         )
@@ -103,6 +110,7 @@ class Metrics:
         self.objects.labels("CarpNode").set(len(world.carp_nodes))
         self.groups.clear()
         self.members.clear()
+        self.parked.clear()
         self.pools.clear()
         self.waiting.clear()
         for pool in world.pools.values():
@@ -115,6 +123,8 @@ class Metrics:
             self.members.labels(name).set(group.status.raw.get("memberCount", 0))
             for condition in group.status.raw.get("conditions") or ():
                 self.groups.labels(condition["type"], condition["status"]).inc()
+                if condition.get("reason") == Reason.PARKED:
+                    self.parked.labels(name).set(1)
         self._count_unserved(world)
         return generate_latest(self._registry)
 

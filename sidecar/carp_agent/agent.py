@@ -26,7 +26,8 @@ state when the server is back. Stopping the agent does not affect the sidecar ei
 
 A pod may also run ``carp-detour``, which steers Service traffic away from the pods on dead nodes.
 The agent then writes the view file, from which the detour learns of nodes, Services and endpoints,
-and includes the detour's status in its reports.
+and includes the detour's status in its reports. The same view shows which pods this node has to
+reach. If it cannot, the agent demotes their groups (see ``forwarding.py``).
 
 When the pod stops, the other containers need to know whether a new pod will replace it (an upgrade)
 or whether they must clean up. ``Departure`` finds that out, and writes the answer into a file for
@@ -52,6 +53,8 @@ from carp_agent.detour_status import DetourStatus
 from carp_agent.document import Settings
 from carp_agent.endpoints import Endpoints, Stats
 from carp_agent.errors import AgentError, ApiError, BadResponse, SidecarGone, SidecarRefused
+from carp_agent.forwarding import with_demotions
+from carp_agent.forwarding_monitor import ForwardingMonitor
 from carp_agent.handovers import HandoverRequest, Handovers
 from carp_agent.kube_proxy import KubeProxyDetector
 from carp_agent.kubeapi import ApiHealth, Connection, Server
@@ -148,6 +151,11 @@ class Agent:
         )
         self._rollout = Rollout(options.gone_after_s)
         self._reporter = Reporter()
+        self._forwarding = ForwardingMonitor(
+            settings.node, self._view_file, self._reporter, log, partial(self._inbox.put, "faults")
+        )
+        self._stored_node: CarpNode | None = None
+        """The CarpNode as the API server has it, without the agent's own demotions."""
         self._handovers = Handovers()
         self._report_began = 0.0
         self._next_report_at = 0.0
@@ -202,6 +210,9 @@ class Agent:
         if self._options.detour_folder:
             self._view_file.start()
             start_thread("detour", self._detour_status.run, self._inbox, self._log)
+            start_thread("forwarding", self._forwarding.run, self._inbox, self._log)
+        else:
+            self._reporter.forwarding_faults = {}  # Nothing would end those of the previous agent.
         while self._exit_code is None:
             messages = self._inbox.take(self._wait_s(time.monotonic()))
             # ``beat`` is the time of the last iteration, which /healthz checks.
@@ -217,6 +228,7 @@ class Agent:
             self._view_file,
             self._detour_status,
             self._kube_proxy,
+            self._forwarding,
         ):
             component.end()
         self._log.info("stopped; the sidecar is not affected")
@@ -256,6 +268,8 @@ class Agent:
             case "view", _:
                 self._reporter.view = value
                 self.stats.view_is_outdated = bool(value.outdated)
+            case "faults", _:
+                self._on_forwarding_faults(value)
             case "applied", (outcome, node):
                 # Tell the sidecar in advance to wait for the departure file when the pod stops.
                 # Otherwise it would assume that no pod follows. On a new node this fails until the
@@ -309,8 +323,19 @@ class Agent:
     def _on_node_found(self, node: CarpNode) -> None:
         if self._rollout.node is None:
             self._handovers.learn_untrusted(node)
-        self._rollout.found(node)
+        self._stored_node = node
         self._reporter.found(node)
+        self._rollout.found(with_demotions(node, self._reporter.forwarding_faults or {}))
+
+    def _on_forwarding_faults(self, faults: dict[str, str]) -> None:
+        before = self._reporter.forwarding_faults or {}
+        for group, fault in faults.items() - before.items():
+            self._log.warning(f"this node cannot reach the pods: {fault}", group=group)
+        for group in before.keys() - faults.keys():
+            self._log.info("this node is no longer demoted for unreachable pods", group=group)
+        self._reporter.forwarding_faults = faults
+        if self._stored_node is not None:
+            self._rollout.found(with_demotions(self._stored_node, faults))
 
     def _on_node_missing(self, now: float) -> None:
         if self._rollout.node is not None:
@@ -319,6 +344,7 @@ class Agent:
                 f"unless it comes back, all groups stop after {self._options.gone_after_s:g} s",
                 node=self._options.settings.node,
             )
+        self._stored_node = None
         self._rollout.missing(now)
 
     def _apply_next(self, now: float) -> None:

@@ -6,14 +6,17 @@ Otherwise the failure of all kube-proxies would remove the very check that shoul
 failure.
 """
 
-__all__ = ["KubeProxyDetector"]
+__all__ = ["KubeProxyDetector", "is_down", "writes_rules"]
 
 import http.client
+import socket
 import threading
 from collections.abc import Callable
 
 _RETRY_S = 10.0
 _TIMEOUT_S = 2.0
+_METRICS_PORT = 10249
+_MAX_BODY_BYTES = 1024
 
 
 class KubeProxyDetector:
@@ -26,7 +29,7 @@ class KubeProxyDetector:
 
     def run(self) -> None:
         """Poll until kube-proxy answers or ``end`` is called. Run this in a thread of its own."""
-        while not self._is_healthy():
+        while _get(self._port, "/healthz") is None:
             if self._ended.wait(_RETRY_S):
                 return
         self._on_found()
@@ -34,12 +37,32 @@ class KubeProxyDetector:
     def end(self) -> None:
         self._ended.set()
 
-    def _is_healthy(self) -> bool:
-        connection = http.client.HTTPConnection("127.0.0.1", self._port, timeout=_TIMEOUT_S)
-        try:
-            connection.request("GET", "/healthz")
-            return connection.getresponse().status == http.HTTPStatus.OK
-        except (OSError, http.client.HTTPException):
-            return False
-        finally:
-            connection.close()
+
+def is_down(port: int) -> bool:
+    """Return whether kube-proxy's port refuses connections. A slow kube-proxy is not down."""
+    try:
+        socket.create_connection(("127.0.0.1", port), _TIMEOUT_S).close()
+    except OSError as error:
+        return isinstance(error, ConnectionRefusedError)
+    return False
+
+
+def writes_rules() -> bool:
+    """Return whether kube-proxy says that it serves Services with firewall rules.
+
+    An answer of the health endpoint does not prove that, because replacements in eBPF imitate it.
+    """
+    return _get(_METRICS_PORT, "/proxyMode") in (b"iptables", b"nftables")
+
+
+def _get(port: int, path: str) -> bytes | None:
+    """Return the body of a page on localhost, or None unless its status is 200."""
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=_TIMEOUT_S)
+    try:
+        connection.request("GET", path)
+        response = connection.getresponse()
+        return response.read(_MAX_BODY_BYTES) if response.status == http.HTTPStatus.OK else None
+    except (OSError, http.client.HTTPException):
+        return None
+    finally:
+        connection.close()

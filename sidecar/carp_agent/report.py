@@ -14,7 +14,7 @@ The suffix ``_untrusted`` marks a function that parses input from outside the pr
 exception that malformed input can cause is ``BadResponse``.
 """
 
-__all__ = ["StatusInput", "build_untrusted", "unreadable_status"]
+__all__ = ["StatusInput", "build_untrusted", "reported_faults", "unreadable_status"]
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
@@ -77,6 +77,10 @@ class StatusInput:
     """Each Service without a ready pod, with its address."""
     outdated_view: str = ""
     """Why the agent's copy of the Services and endpoints is stale. Empty if it is current."""
+    terminating: Collection[str] = ()
+    """The addresses that only terminating pods serve."""
+    forwarding_faults: Mapping[str, str] = field(default_factory=dict)
+    """Why this node cannot pass packets on to the pods, by group name."""
 
 
 def build_untrusted(given: StatusInput, previous: Mapping[str, Any]) -> Entry:
@@ -146,6 +150,15 @@ def build_untrusted(given: StatusInput, previous: Mapping[str, Any]) -> Entry:
     return status
 
 
+def reported_faults(status: Mapping[str, Any]) -> dict[str, str]:
+    """Return the forwarding faults in a stored status, by group name."""
+    return {
+        name: _truncate(entry["forwardingFault"], _MESSAGE_CHARS)
+        for name, entry in _by_name(status.get("groups")).items()
+        if entry.get("forwardingFault")
+    }
+
+
 def unreadable_status(error: Exception) -> BadResponse:
     """Return the exception for a sidecar status with a missing field or a wrong type."""
     return BadResponse(f"the status of the sidecar cannot be read ({type(error).__name__})")
@@ -168,9 +181,8 @@ def _limit_messages(groups: Sequence[Entry]) -> None:
 
 def _without_sidecar(previous: Mapping[str, Any], inputs: StatusInput) -> Entry:
     """Build the entry of a group while the sidecar is not running, from its previous entry."""
-    entry: Entry = {
-        key: previous[key] for key in ("name", "version", "vhid", "parked") if key in previous
-    }
+    kept = ("name", "version", "vhid", "parked", "forwardingFault")
+    entry: Entry = {key: previous[key] for key in kept if key in previous}
     is_unchanged = previous.get("state") == "Init"
     entry |= {
         "state": "Init",
@@ -266,19 +278,25 @@ def _group(group: Mapping[str, Any], previous: Mapping[str, Any], inputs: Status
         entry["warnings"] = [
             _truncate(warning, _MESSAGE_CHARS) for warning in warnings[:_MAX_WARNINGS]
         ]
+    if fault := inputs.forwarding_faults.get(name):
+        entry["forwardingFault"] = fault
     return _with_handover(_with_services(entry, inputs), inputs)
 
 
 def _with_services(entry: Entry, inputs: StatusInput) -> Entry:
-    """Add the Services that have no ready pod at the group's addresses.
+    """Add the Services that have no ready pod, and whether terminating pods still serve.
 
-    Only the master lists them, so that one pod does not change the status of every member.
+    Only the master reports this, so that one pod does not change the status of every member.
     """
+    if entry["state"] != "Master":
+        return entry
     group_addresses = {virtual_ip["address"].partition("/")[0] for virtual_ip in entry["addresses"]}
     services = sorted(
         {service for service, address in inputs.without_pods if address in group_addresses}
     )
-    if not services or entry["state"] != "Master":
+    if not group_addresses.isdisjoint(inputs.terminating):
+        entry = entry | {"terminatingPodsServe": True}
+    if not services:
         return entry
     return entry | {"servicesWithoutPods": services[:_MAX_SERVICES]}
 

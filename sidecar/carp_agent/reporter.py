@@ -27,7 +27,7 @@ from carp_agent.carpnode import PATH, CarpNode
 from carp_agent.errors import ApiError
 from carp_agent.gateways import Gateways
 from carp_agent.kubeapi import Connection
-from carp_agent.report import StatusInput, build_untrusted, unreadable_status
+from carp_agent.report import StatusInput, build_untrusted, reported_faults, unreadable_status
 from carp_agent.rollout import RetryTimer, Rollout
 from carp_agent.view_file import ViewStatus
 
@@ -92,6 +92,8 @@ class Reporter:
         """The status of ``carp-detour``, which detects dead nodes. Empty if this node runs none."""
         self.view = ViewStatus()
         """The state of the agent's copy of the Services and their pods."""
+        self.forwarding_faults: Mapping[str, str] | None = None
+        """Why this node cannot reach the pods, by group. None until the CarpNode is known."""
 
     @property
     def config(self) -> Mapping[str, Any]:
@@ -130,6 +132,8 @@ class Reporter:
         A new agent continues from the status that the previous agent wrote. If the object is
         recreated, we continue from our own latest status.
         """
+        if self.forwarding_faults is None:
+            self.forwarding_faults = reported_faults(node.status)
         if node.uid != self._uid:
             self._retry.reset()
             self._latest = self._latest if self._uid else node.status
@@ -177,6 +181,8 @@ class Reporter:
             public_key=public_key,
             without_pods=self.view.without_pods,
             outdated_view=self.view.outdated,
+            terminating=self.view.terminating,
+            forwarding_faults=self.forwarding_faults or {},
         )
         # In a roll call, the operator asks for a fresh report, and we answer by echoing its number.
         # The last status of a sidecar that hangs may say Master. So we answer a roll call only when

@@ -19,9 +19,11 @@ from collections import defaultdict
 from collections.abc import Callable
 from functools import partial
 from ipaddress import ip_address
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from carp_agent import files
+from carp_agent.backends import Backend, Backends, backends_of
+from carp_agent.forwarding import network_problem_untrusted
 from carp_agent.kubeapi import Connection
 from carp_agent.resource_cache import ResourceCache
 from carp_agent.services import (
@@ -71,13 +73,16 @@ class ViewStatus(NamedTuple):
     """A message that says why the view is stale. Empty if it is current."""
     without_pods: tuple[tuple[str, str], ...] = ()
     """Each Service without a ready pod, as namespace/name, with its address."""
+    terminating: frozenset[str] = frozenset()
+    """The addresses whose clients this node passes to terminating pods."""
 
 
 class _Rendered(NamedTuple):
-    """The lines of one Service in the file, and its addresses that lead to no pod."""
+    """The lines of one Service in the file, its addresses that lead to no pod, and its pods."""
 
     lines: bytes
     without_pods: tuple[str, ...]
+    backends: Backends
 
 
 class ViewFile:
@@ -121,7 +126,9 @@ class ViewFile:
         self._api_slices = ResourceCache(
             connect(), *_API_SLICES, partial(read_slice_untrusted, node), self._changed.set
         )
-        self._nodes = ResourceCache(connect(), *_NODES, read_node_untrusted, self._changed.set)
+        self._nodes = ResourceCache(
+            connect(), *_NODES, self._read_node_untrusted, self._changed.set
+        )
         self._spread_groups = ResourceCache(
             connect(), *_SPREAD_GROUPS, read_group_untrusted, self._changed.set
         )
@@ -143,6 +150,10 @@ class ViewFile:
         """The name of the node for each InternalIP."""
         self._written: list[bytes] | None = None
         self._crash_message = self._last_warning = ""
+        self.backends: Backends | None = None
+        """The pods behind each virtual IP. None until they are listed, and empty if that fails."""
+        self.network_problem = ""
+        """What this node's Node object says against its pod network."""
 
     def start(self) -> None:
         """Start the writer and the watch of Services. Other watches start when they are needed."""
@@ -163,6 +174,12 @@ class ViewFile:
         """Ask all threads to stop."""
         self._ended.set()
         self._changed.set()
+
+    def _read_node_untrusted(self, body: Any) -> Host:
+        host = read_node_untrusted(body)
+        if host.name == self._node:
+            self.network_problem = network_problem_untrusted(body)
+        return host
 
     def _ensure_watch(self, name: str, run: Callable[[threading.Event], None]) -> None:
         """Start a watch on first use, so that clusters that do not need it do not pay for it."""
@@ -189,6 +206,7 @@ class ViewFile:
         try:
             self._write_until(ended)
         except Exception:
+            self.backends = {}
             self._remove()
             raise
 
@@ -215,6 +233,8 @@ class ViewFile:
                 problem = f"{self._path} cannot be written: {error.strerror}"
                 self._remove()
             self._log_problem(problem)
+            if lines is not None:
+                self.backends = {} if problem else self._all_backends()
             self._report(problem)
             # The pause gathers a burst of changes into one version of the file.
             if not ended.wait(_PAUSE_S):
@@ -229,6 +249,14 @@ class ViewFile:
             self._log.warning(f"{consequence}, because {problem}")
         self._last_warning = problem
 
+    def _all_backends(self) -> Backends:
+        """Merge the pods of all Services, of which several may share an address."""
+        merged: dict[str, frozenset[Backend]] = {}
+        for rendered in self._rendered.values():
+            for address, pods in rendered.backends.items():
+                merged[address] = merged[address] | pods if address in merged else pods
+        return merged
+
     def _report(self, problem: str) -> None:
         services = {} if problem else self._rendered
         unserved = tuple(
@@ -236,8 +264,15 @@ class ViewFile:
             for (name, *_), rendered in services.items()
             for address in rendered.without_pods
         )
+        terminating = frozenset(
+            address
+            for address, pods in (self.backends or {}).items()
+            if any(pod.is_terminating for pod in pods)
+        )
         status = ViewStatus(
-            problem or self._services.delay or self._slices.delay or self._nodes.delay, unserved
+            problem or self._services.delay or self._slices.delay or self._nodes.delay,
+            unserved,
+            terminating,
         )
         if status != self._status:
             self._status = status
@@ -375,4 +410,8 @@ class ViewFile:
             with_hosts(frontend, self._node_by_address)
             for frontend in frontends(name, service, slices, self._node, zone)
         ]
-        return _Rendered(b"".join(map(encode_frontend, resolved)), without_pods(service, resolved))
+        return _Rendered(
+            b"".join(map(encode_frontend, resolved)),
+            without_pods(service, resolved),
+            backends_of(resolved, self._node, self._node_by_address),
+        )

@@ -299,3 +299,8 @@ def test_a_restart_of_the_api_server_alarms_nobody(rules):
     counts = {"0": "0 0 20 40x60", "200": "0+1x60"}
     series = {agent("carp_agent_api_requests_total", verb="get", code=code): values for code, values in counts.items()}
     assert evaluate(rules, healthy() | series, 18, {}) == ""
+
+
+def test_parked_addresses_need_no_master(rules):
+    series = gone("a") | gone("b") | gone("c") | {MEMBERS.replace("members", "parked"): "_ _ 1 1"}
+    assert evaluate(rules, healthy() | series, 3, {}) == ""

@@ -4,15 +4,16 @@
 
 - alert: KubecarpNoMaster
   # The second part fires if no sidecar reports the group. A new group has two minutes until the first scrape. The third part is the same for
-  # the case that the operator is gone, too.
+  # the case that the operator is gone, too. Parked addresses are served without a master.
   expr: |
-    max by (group) (carp_masters_seen{namespace="$NAMESPACE"}) == 0
+    (max by (group) (carp_masters_seen{namespace="$NAMESPACE"}) == 0
       or max by (group) (carp_operator_group_members{namespace="$NAMESPACE"}) > 0
         and max by (group) (carp_operator_group_members{namespace="$NAMESPACE"} offset 2m) > 0
         unless max by (group) (carp_masters_seen{namespace="$NAMESPACE"})
       or (max by (group) (last_over_time(carp_operator_group_members{namespace="$NAMESPACE"}[1h])) > 0
         unless on () carp_operator_leader{namespace="$NAMESPACE"})
-        unless max by (group) (last_over_time(carp_masters_seen{namespace="$NAMESPACE"}[2m]))
+        unless max by (group) (last_over_time(carp_masters_seen{namespace="$NAMESPACE"}[2m])))
+    unless on (group) carp_operator_group_parked{namespace="$NAMESPACE"}
   for: 15s
   annotations:
     summary: No node serves CarpGroup {{ $labels.group }}

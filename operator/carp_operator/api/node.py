@@ -132,6 +132,10 @@ class GroupReport:
     interface_mac: bool = False
     services_without_pods: tuple[str, ...] = ()
     """The Services, as namespace/name, that have no ready pod. Only a master reports them."""
+    terminating_pods_serve: bool = False
+    """True if the master passes clients to terminating pods, because it has no ready one."""
+    forwarding_fault: str = ""
+    """Why the node cannot pass packets on to the pods, and what to do. Empty if it can."""
     unfenced: str = ""
     """Why this member has no nftables fence, which would block its traffic if the sidecar hung
     while it is master. Empty if it has one."""
@@ -185,6 +189,8 @@ class DetourReport:
     """True if the node probes for dead hosts, in which case every host that is in neither
     ``avoided`` nor ``unknown`` has answered. A node can probe even while the rest of the detour is
     off."""
+    skipped: Mapping[str, str] = field(default_factory=dict)
+    """The Services that the detour leaves to kube-proxy, each with a reason code."""
 
 
 class SealedKeys(NamedTuple):
@@ -427,6 +433,10 @@ def _read_detour(entry: Mapping[str, Any]) -> DetourReport:
         handover_warnings=tuple(map(str, entry.get("handoverWarnings") or ())),
         # Earlier releases probe only while they are active.
         probing=bool(entry.get("probing", entry.get("active"))),
+        skipped={
+            str(service["name"]): str(service.get("reason", ""))
+            for service in entry.get("skippedServices") or ()
+        },
     )
 
 
@@ -502,6 +512,8 @@ def _read_report(entry: Mapping[str, Any], before: GroupReport | None) -> GroupR
         parked=bool(entry.get("parked")),
         interface_mac=bool(entry.get("interfaceMac")),
         services_without_pods=tuple(map(str, entry.get("servicesWithoutPods") or ())),
+        terminating_pods_serve=bool(entry.get("terminatingPodsServe")),
+        forwarding_fault=str(entry.get("forwardingFault", "")),
         unfenced=(entry.get("fence") or {}).get("reason", ""),
         warnings=tuple(map(str, entry.get("warnings") or ())),
         raw=entry,

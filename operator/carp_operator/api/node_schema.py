@@ -251,6 +251,13 @@ _STATUS_GROUP = record(
             },
             required=("active",),
         ),
+        "forwardingFault": text(
+            "Why this node cannot pass packets on to the pods of the group's Services.",
+            longest=1024,
+        ),
+        "terminatingPodsServe": boolean(
+            "True if the master passes clients to terminating pods, because it has no ready one."
+        ),
         "servicesWithoutPods": items(
             "The Services that use one of the master's addresses and have no ready pod.",
             text("The Service, as namespace/name."),

@@ -115,6 +115,8 @@ class Reason(StrEnum):
     iptables-legacy."""
     AUTHENTICATION_FAILED = "AuthenticationFailed"
     """A member has received adverts with a wrong signature during the last minute."""
+    PODS_UNREACHABLE = "PodsUnreachable"
+    """A node cannot pass packets on to the pods of the group's Services."""
     HEALTH_CHECK_FAILED = "HealthCheckFailed"
     """A health check fails on a node."""
     HEALTH_CHECK_NOT_ALLOWED = "HealthCheckNotAllowed"
@@ -128,8 +130,8 @@ class Reason(StrEnum):
     NO_READY_POD = "NoReadyPod"
     """The Service has no ready pod on any node."""
     MASTER_CANNOT_SERVE = "MasterCannotServe"
-    """The master fails its health checks or is unreachable for clients, and no other member has
-    taken over."""
+    """The master fails its health checks, is unreachable for clients or cannot reach the pods,
+    and no other member has taken over."""
 
     # SplitBrain
     ONE_MASTER = "OneMaster"
@@ -234,6 +236,7 @@ class EventReason(StrEnum):
     ADDRESS_CONFLICT = "AddressConflict"
     AUTHENTICATION_FAILED = "AuthenticationFailed"
     HEALTH_CHECK_FAILED = "HealthCheckFailed"
+    PODS_UNREACHABLE = "PodsUnreachable"
     NOT_ACCEPTED = "NotAccepted"
     ACCEPTED = "Accepted"
     KEY_CREATED = "KeyCreated"

@@ -21,6 +21,7 @@ appear at the same time, until a roll call settles the matter.
 __all__ = [
     "ROLL_CALL_TIMEOUT_S",
     "SETTLE_S",
+    "SUCCESSOR_TIMEOUT_S",
     "MasterClaims",
     "MasterStatus",
     "claims_from_status",
@@ -38,6 +39,9 @@ from carp_operator.api.reasons import ConditionType
 SETTLE_S = 1.0
 """How long two claims may coexist before a roll call. In a handover, two masters overlap for
 milliseconds, and each node reports at most once a second."""
+SUCCESSOR_TIMEOUT_S = 10.0
+"""How long to wait for the report of a new master while a backup is able to take over. The takeover
+needs less than a second, but an agent spaces out its reports if the API server is busy."""
 ROLL_CALL_TIMEOUT_S = 5.0
 """How long to wait for the answer to a roll call. A live node answers within about a second. While
 we wait, the node with the newest claim is provisionally shown as master.
@@ -45,8 +49,6 @@ we wait, the node with the newest claim is provisionally shown as master.
 _LONG_AGO = float("-inf")
 _LINK_LOCAL = "fe80:"
 _NO_ADDRESS = ("0.0.0.0", "::")
-_STEPPED_DOWN = {"Handover", "Backup"}
-"""The states of a former master. In ``Handover``, it has resigned and waits for its successor."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -128,7 +130,11 @@ def find_masters(
         may_be_a_node = external in _NO_ADDRESS and is_settling
         if external and not may_be_a_node:
             return MasterStatus(external=external, claims=claims)
-        return MasterStatus(changing=is_settling, again_in_s=again_in_s, claims=claims)
+        remaining_s = claims.changed_at + SUCCESSOR_TIMEOUT_S - now
+        if remaining_s > 0 and _expects_successor(reports, nodes):
+            # An advert without a source has to be evaluated again as soon as the claims settle.
+            return MasterStatus(changing=True, again_in_s=again_in_s or remaining_s, claims=claims)
+        return MasterStatus(claims=claims)
     newest, *others = claims.masters
     if not others:
         return MasterStatus(node=newest, claims=claims)
@@ -136,6 +142,14 @@ def find_masters(
     if is_settling:
         return MasterStatus(node=newest, again_in_s=again_in_s, claims=claims)
     return _decide_by_roll_call(claims, nodes, carp_nodes, now)
+
+
+def _expects_successor(reports: Mapping[str, GroupReport], nodes: Mapping[str, Node]) -> bool:
+    """Return whether a live member will take over. None does while the addresses are parked."""
+    live = [report for name, report in reports.items() if _is_ready(name, nodes)]
+    if any(report.parked for report in live):
+        return False
+    return any(report.state in ("Backup", "Handover") and not report.excluded for report in live)
 
 
 def _decide_by_roll_call(
@@ -211,12 +225,9 @@ def _update_claims(
         if name in masters
     }
     if before.masters and not masters:
-        # If the master has stepped down, we wait for the report of its successor. If the master is
-        # gone, we do not wait.
-        stepped_down = any(
-            name in reports and reports[name].state in _STEPPED_DOWN and _is_ready(name, nodes)
-            for name in before.masters
-        )
+        # If the master has stepped down or its sidecar has stopped, we wait for the report of its
+        # successor. Kubernetes needs so long to notice a dead node that such a report is overdue.
+        stepped_down = any(_is_ready(name, nodes) for name in before.masters)
         changed_at = now if stepped_down else _LONG_AGO
     return MasterClaims(
         said=ordered,

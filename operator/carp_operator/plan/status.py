@@ -295,6 +295,8 @@ def _why_not_ready(inputs: StatusInput, name: str) -> tuple[str, str] | None:
         return "Starting", f"the sidecar is in state {report.state}"
     if inputs.members[name].advskew == 255:  # The advskew is 255 minus the priority.
         return "PriorityZero", "priority 0: it never becomes master"
+    if report.forwarding_fault:
+        return Reason.PODS_UNREACHABLE.value, report.forwarding_fault
     return None
 
 
@@ -580,7 +582,12 @@ def _problems(inputs: StatusInput, ready: list[str]) -> list[_Problem]:
 
 def _unready_members(inputs: StatusInput) -> Iterator[_Problem]:
     """Report members that could not take over, except those to which the user gave priority 0."""
-    unready = [name for name in inputs.unready if inputs.members[name].advskew != 255]
+    unready = [
+        name
+        for name, (reason, _) in inputs.unready.items()
+        # ``member_warnings`` reports the members that cannot reach the pods.
+        if inputs.members[name].advskew != 255 and reason != Reason.PODS_UNREACHABLE
+    ]
     if not unready:
         return
     first, *others = unready
@@ -674,7 +681,12 @@ def _has_check(entry: Mapping[str, Any], name: str) -> bool:
     return any(check["name"] == name for check in entry.get("healthChecks") or ())
 
 
-_URGENCY = (Reason.ADDRESS_TAKEN, Reason.AUTHENTICATION_FAILED, Reason.HEALTH_CHECK_FAILED)
+_URGENCY = (
+    Reason.ADDRESS_TAKEN,
+    Reason.AUTHENTICATION_FAILED,
+    Reason.PODS_UNREACHABLE,
+    Reason.HEALTH_CHECK_FAILED,
+)
 
 
 def member_warnings(given: StatusInput) -> dict[WarningKey, str]:
@@ -693,6 +705,8 @@ def member_warnings(given: StatusInput) -> dict[WarningKey, str]:
                 f"{name} receives adverts with a wrong signature; "
                 f"another group or router uses VHID {given.running['vhid']}, or its key differs"
             )
+        if fault := report.forwarding_fault:
+            warnings[Reason.PODS_UNREACHABLE, name, ""] = f"{name} cannot reach the pods: {fault}"
         for check, message in report.failing_checks.items():
             if check == ENDPOINT_CHECK and given.group.made:
                 # Most nodes have no pod of a Service. If the master has none, the module

@@ -10,6 +10,7 @@ that status, so they always agree.
 __all__ = ["OutageDebouncer", "find_outages", "fitness_of", "unserved_condition"]
 
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from http import HTTPStatus
 
 from carp_operator.api.conditions import Condition
@@ -26,36 +27,61 @@ _DEBOUNCE_S = 4.0
 to 2 s together, and users should learn of an outage within 10 s even on a busy cluster."""
 
 
+@dataclass(slots=True)
+class _Timers:
+    """The timers of one uninterrupted outage, whose reason and message may change."""
+
+    due: float
+    """When the outage is to be reported."""
+    confirmed: Outage
+    """The last description that has lasted, or else the first one."""
+    latest: Outage
+    latest_due: float
+    """When ``latest`` will have lasted long enough to replace ``confirmed``."""
+
+
 class OutageDebouncer:
-    """Reports the outages of one group only after a delay. Each Service has its own timer."""
+    """Reports the outages of one group only after a delay. Each Service has its own timers.
+
+    A new reason or message has to last too. As an outage ends, the reports pass through states that
+    look like other faults, such as a node that has a ready pod but has not taken over.
+    """
 
     def __init__(self) -> None:
-        self._due: dict[tuple[str, float], float] = {}
-        """When each outage is due to be reported, by its Service and its delay."""
+        self._timers: dict[tuple[str, float], _Timers] = {}
+        """The timers of each outage, by its Service and its delay."""
 
     def lasting(self, outages: Iterable[Outage], group: CarpGroup, now: float) -> list[Outage]:
         """Return those of the current ``outages`` that have lasted long enough to report.
 
         An outage that is already in the status stays there, even if another operator wrote it.
         """
-        shown = {outage.service for outage in read_outages(group.status.raw)}
-        before = self._due
-        self._due = {}
+        shown = {outage.service: outage for outage in read_outages(group.status.raw)}
+        before = self._timers
+        self._timers = {}
         lasting = []
         for outage in outages:
             # While the CARP daemon is replaced, its addresses are parked: the kernel serves them
             # without a master until they expire.
             delay_s = PARKED_S if outage.reason == Reason.NO_MASTER else _DEBOUNCE_S
             key = outage.service, delay_s
-            due = now if outage.service in shown else before.get(key, now + delay_s)
-            self._due[key] = due
-            if due <= now:
-                lasting.append(outage)
+            timers = before.get(key) or _Timers(now + delay_s, outage, outage, now)
+            self._timers[key] = timers
+            if outage != timers.latest:
+                timers.latest = outage
+                timers.latest_due = now + _DEBOUNCE_S
+            if timers.latest_due <= now:
+                timers.confirmed = outage
+            if timers.due <= now:
+                lasting.append(timers.confirmed)
+            elif outage.service in shown:
+                lasting.append(shown[outage.service])
         return lasting[:MAX_OUTAGES]
 
     def again_in_s(self, now: float) -> float | None:
-        """Return the delay until the next outage is due, or None if none is pending."""
-        return min((due - now for due in self._due.values() if due > now), default=None)
+        """Return the delay until the next timer expires, or None if none is running."""
+        times = (due for timers in self._timers.values() for due in (timers.due, timers.latest_due))
+        return min((due - now for due in times if due > now), default=None)
 
 
 def fitness_of(group: CarpGroup, report: GroupReport) -> Fitness:
@@ -91,11 +117,21 @@ def find_outages(
                     Reason.NO_MASTER, f"{ready.message}; run `kubectl carp describe {group.name}`"
                 )
             )
-    elif master and fitness_of(group, reports[master]).is_unable:
+    elif master and not _serves(group, reports[master]):
         outages.append(_master_outage(group, master, reports, unready))
     if master:
         outages += map(_no_ready_pod_outage, reports[master].services_without_pods)
     return outages
+
+
+def _serves(group: CarpGroup, report: GroupReport) -> bool:
+    """Return whether the clients of this master get an answer."""
+    if report.forwarding_fault or report.fitness.is_about_host:
+        return False
+    # kube-proxy's health check counts only ready pods, but its rules fall back on terminating ones.
+    if report.terminating_pods_serve and report.failing_checks.keys() == {ENDPOINT_CHECK}:
+        return True
+    return not fitness_of(group, report).is_unable
 
 
 def _master_outage(
@@ -114,6 +150,8 @@ def _master_outage(
         return Outage(
             Reason.MASTER_CANNOT_SERVE, f"{cannot_serve}: {cause}; repair the network of that node"
         )
+    if report.forwarding_fault:
+        return Outage(Reason.MASTER_CANNOT_SERVE, f"{cannot_serve}: {report.forwarding_fault}")
     if group.follows_pods and ENDPOINT_CHECK in report.failing_checks:
         # kube-proxy answers with 503 if the node has no ready pod. A node with an earlier release
         # reports no HTTP status, so we assume this cause, which is the usual one.

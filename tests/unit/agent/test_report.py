@@ -273,3 +273,11 @@ def test_a_warning_in_every_group_leaves_room_for_the_spec_in_etcd():
 )
 def test_the_fitness_is_reported_where_it_counts(fitness, mode, shown):
     assert only(build(status_document(group_status() | {"fitness": fitness, "mode": mode}))).get("fitness") == shown
+
+
+def test_the_operator_learns_of_terminating_pods_and_of_a_fault_that_outlasts_the_sidecar():
+    document = status_document(group_status(state="MASTER"))
+    status = build(document, terminating={"172.27.27.13"}, forwarding_faults={"intranet": "why"})
+    report = read_carp_node({"metadata": {"name": "a"}, "status": status}).groups["intranet"]
+    assert (report.terminating_pods_serve, report.forwarding_fault) == (True, "why")
+    assert only(build(None, status))["forwardingFault"] == "why"

@@ -210,6 +210,12 @@ def test_warnings_of_members(cluster: Cluster) -> None:
     ]
 
 
+def test_a_node_that_cannot_reach_the_pods_gets_a_warning(cluster):
+    cluster.reconcile()
+    seen(cluster, "b", forwardingFault="IP forwarding is off")
+    assert reported(cluster) == [("PodsUnreachable", "b cannot reach the pods: IP forwarding is off", True, "b")]
+
+
 def test_a_warning_that_comes_back_is_reported_again(cluster: Cluster) -> None:
     failing = [{"name": "web", "passing": False, "message": "refused"}]
     cluster.reconcile()

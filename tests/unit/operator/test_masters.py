@@ -10,6 +10,7 @@ from carp_operator.api.node import CarpNode, GroupReport, Node
 from carp_operator.plan.masters import (
     ROLL_CALL_TIMEOUT_S,
     SETTLE_S,
+    SUCCESSOR_TIMEOUT_S,
     MasterClaims,
     MasterStatus,
     claims_from_status,
@@ -230,8 +231,16 @@ def test_while_one_has_just_stepped_down_the_report_of_the_next_is_on_its_way(cl
     scene.look(T)
     scene.says("a", "Backup", T + clock_s)
     assert scene.look(T + 10) == MasterStatus(changing=True, again_in_s=SETTLE_S)
-    assert scene.look(T + 10 + SETTLE_S) == MasterStatus(), "after a second there is none"
-    assert scene.says("b").look(T + 12) == MasterStatus(node="b", again_in_s=None)
+    assert scene.look(T + 15) == MasterStatus(changing=True, again_in_s=SUCCESSOR_TIMEOUT_S - 5)
+    assert scene.look(T + 10 + SUCCESSOR_TIMEOUT_S) == MasterStatus(), "the wait has a limit"
+    assert scene.says("b").look(T + 22) == MasterStatus(node="b", again_in_s=None)
+
+
+@pytest.mark.parametrize("state, waits", [("Backup", True), ("Init", False)])
+def test_a_successor_of_a_stopped_sidecar_is_awaited_only_if_there_is_a_backup(state, waits):
+    scene = Scene().says("a").says("b", state)
+    scene.look(T)
+    assert scene.says("a", "Init").look(T + 10).changing == waits
 
 
 def test_a_master_that_is_gone_keeps_nobody_waiting() -> None:

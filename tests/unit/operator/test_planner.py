@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from carp_operator.controller.cache import Kind
+from carp_operator.plan.masters import SUCCESSOR_TIMEOUT_S
 from lab.world import KEY, NODES, Cluster
 
 Json = dict[str, Any]
@@ -308,14 +309,14 @@ def test_a_handover_is_not_reported_as_a_lost_master(cluster: Cluster) -> None:
     assert [str(event.reason) for event in cluster.events] == ["Handover"]
 
 
-def test_a_master_without_a_successor_is_reported_a_second_later(cluster: Cluster) -> None:
+def test_a_master_without_a_successor_is_reported_after_a_timeout(cluster: Cluster) -> None:
     master = cluster.status("web")["master"]["node"]
     cluster.now += 100
     cluster.events.clear()
     cluster.agents[master].set_state("web", "Backup", "successor-heard")
     cluster.agents[master].report()
     cluster.reconcile()
-    cluster.now += 1
+    cluster.now += SUCCESSOR_TIMEOUT_S
     cluster.reconcile()
     assert [str(event.reason) for event in cluster.events] == ["MasterLost"]
     assert cluster.plan().again_in_s is None
@@ -328,7 +329,7 @@ def test_a_lost_write_that_a_timer_caused_is_repeated_too(cluster: Cluster) -> N
     cluster.agents[master].set_state("web", "Backup", "successor-heard")
     cluster.agents[master].report()
     cluster.reconcile()
-    cluster.now += 1
+    cluster.now += SUCCESSOR_TIMEOUT_S
     cluster.reconcile(lambda kind, _: kind is Kind.GROUP)
     assert "master" in cluster.status("web")
     cluster.reconcile()

@@ -8,6 +8,7 @@ import pytest
 
 from carp_operator.api.reasons import Reason
 from carp_operator.controller.cache import Kind
+from carp_operator.plan.masters import SUCCESSOR_TIMEOUT_S
 from lab.world import NODES, Cluster
 
 RANKED = [{"node": "a", "priority": 255}, {"node": "b", "priority": 200}, {"node": "c", "priority": 100}]
@@ -186,7 +187,7 @@ def nobody(cluster: Cluster) -> None:
         cluster.agents[name].set_state("web", "Backup")
         cluster.agents[name].report()
     cluster.reconcile()
-    cluster.now += 2
+    cluster.now += SUCCESSOR_TIMEOUT_S
     cluster.reconcile()
 
 
@@ -458,7 +459,7 @@ def test_every_reason_has_a_message() -> None:
         Reason.NO_READY_NODE,
     }  # test_unreadable.py, test_stored.py and test_members.py
     elsewhere |= {Reason.NO_LOCAL_POD, Reason.NO_READY_POD, Reason.MASTER_CANNOT_SERVE}  # test_unserved.py
-    elsewhere |= {Reason.PARKED, Reason.HOST_PORTS_NOT_CLOSED}  # test_unserved.py too
+    elsewhere |= {Reason.PARKED, Reason.HOST_PORTS_NOT_CLOSED, Reason.PODS_UNREACHABLE}  # test_unserved.py too
     assert {case.reason for case in CASES.values()} == set(Reason) - elsewhere
 
 

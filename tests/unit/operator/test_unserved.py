@@ -114,6 +114,7 @@ def test_a_group_is_ready_while_its_addresses_are_parked_and_not_after_they_have
     wait(world, 20)
     wait(world, 20)
     assert world.condition(group, "Ready")[:2] == ("True", "Parked")
+    assert f'carp_operator_group_parked{{group="{group}"}} 1.0'.encode() in Metrics().text(world.cache.world)
     assert world.said("web", UNSERVED) == ("", "")
     wait(world, 20)
     assert world.condition(group, "Ready")[:2] == ("False", "NoMaster")
@@ -306,3 +307,53 @@ def test_the_check_follows_a_new_address_of_the_node():
     world.rest()
     hosts = {name: agent.running["lan-1"]["healthChecks"][0]["httpGet"]["host"] for name, agent in world.agents.items()}
     assert hosts == {"a": "10.77.0.1", "b": "10.77.0.72", "c": "10.77.0.3"}
+
+
+def test_the_end_of_an_outage_does_not_blame_the_node_with_the_new_pod():
+    world = serving(**LOCAL)
+    pods_on(world, "")
+    wait(world)
+    before = world.said("web", UNSERVED), list(world.told)
+    pods_on(world, "c")
+    wait(world, 3)
+    assert (world.said("web", UNSERVED), world.told) == before
+    wait(world, 2)
+    assert "c has one, but it has not taken over" in world.said("web", UNSERVED)[1]
+
+
+def test_an_earlier_outage_does_not_shorten_the_delay_of_no_master():
+    world = serving(**LOCAL)
+    pods_on(world, "")
+    wait(world)
+    pods_on(world, "", state="Backup")
+    wait(world, 30)
+    assert world.said("web", UNSERVED)[0] == "NoLocalPod"
+
+
+def test_an_outage_whose_message_keeps_changing_is_reported():
+    world = serving(**LOCAL)
+    for attempt in range(5):
+        pods_on(world, "", message=f"error {attempt}", http_status=0)
+        wait(world, 1)
+    assert world.said("web", UNSERVED)[0] == "MasterCannotServe"
+
+
+def test_a_terminating_pod_that_serves_counts_as_a_pod():
+    world = serving(**LOCAL)
+    pods_on(world, "", fitness="Failing", terminatingPodsServe=True)
+    wait(world, 30)
+    assert "Unserved" not in conditions(world)
+
+
+@pytest.mark.parametrize("nodes, reason", [("b", ""), ("abc", "MasterCannotServe")])
+def test_the_status_names_a_node_that_cannot_reach_the_pods(nodes, reason):
+    world = serving()
+    for name in nodes:
+        world.agents[name].seen["lan-1"] = {"forwardingFault": "IP forwarding is off"}
+    wait(world)
+    assert world.condition("lan-1", "Degraded")[:2] == ("True", "PodsUnreachable")
+    assert world.status("lan-1").get("successor") != "b"
+    assert world.said("web", UNSERVED)[0] == reason
+    code, out = carp(world, "status", "--check")
+    assert code == 1
+    assert "b cannot reach the pods: IP forwarding is off" in words(out)

@@ -1005,6 +1005,13 @@ spec:
                           type: string
                           maxLength: 1024
                           description: Why nftables is not used.
+                    forwardingFault:
+                      type: string
+                      maxLength: 1024
+                      description: Why this node cannot pass packets on to the pods of the group's Services.
+                    terminatingPodsServe:
+                      type: boolean
+                      description: True if the master passes clients to terminating pods, because it has no ready one.
                     servicesWithoutPods:
                       type: array
                       maxItems: 128
