@@ -8,12 +8,12 @@ spec:
   vhid: 250                         # not one that the operator of the cluster may give: set its operator.vhidRange to 1-249
   healthChecks:                     # the address stays with a node that passes these, as long as one does
     - name: api-server              # 401: it refuses anonymous requests, so it is alive
-      httpGet: {port: 6443, scheme: HTTPS, path: "/livez?exclude=etcd", statuses: [200, 401]}
+      httpGet: {host: localhost, port: 6443, scheme: HTTPS, path: "/livez?exclude=etcd", statuses: [200, 401]}
       period: 1s
       timeout: 5s
       failureThreshold: 2
     - name: etcd                    # without an etcd on the nodes, remove this check and "?exclude=etcd" above
-      httpGet: {port: 2381, path: "/health?exclude=NOSPACE"}
+      httpGet: {host: localhost, port: 2381, path: "/health?exclude=NOSPACE"}
       period: 1s
       timeout: 5s
       failureThreshold: 2

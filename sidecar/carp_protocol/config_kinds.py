@@ -5,6 +5,7 @@ are all derived from these descriptions.
 """
 
 __all__ = [
+    "Caveat",
     "Choice",
     "Duration",
     "Flag",
@@ -16,6 +17,7 @@ __all__ = [
     "Setting",
     "Table",
     "Text",
+    "Usage",
 ]
 
 from collections.abc import Callable, Iterable
@@ -24,6 +26,7 @@ from enum import Enum, IntEnum
 from functools import cached_property
 from typing import Any
 
+from .config import GroupConfig, SidecarConfig
 from .key_case import camel_key
 
 
@@ -136,6 +139,28 @@ class OldSpelling:
 
 
 @dataclass
+class Usage:
+    """The value that a configuration gives to a setting, with everything around it."""
+
+    value: Any
+    table: Any
+    """The object of which the value is an attribute, such as a ``HealthCheck``."""
+    group: GroupConfig
+    sidecar: SidecarConfig
+
+
+@dataclass
+class Caveat:
+    """A circumstance in which a valid setting does not do what it says."""
+
+    message: str
+    """What is wrong. It is worded to follow the name of the setting."""
+    advice: str
+    applies: Callable[[Usage], bool]
+    """It is called only for a setting that the user has set, and that is not empty."""
+
+
+@dataclass
 class Setting:
     """One key of a file, and the field of the same name in Kubernetes."""
 
@@ -165,6 +190,8 @@ class Setting:
     """The attribute that is built from this key and others, if the key has none of its own."""
     old: OldSpelling | None = None
     """How an earlier release spelled the setting, if it has been renamed."""
+    caveats: tuple[Caveat, ...] = ()
+    """When the setting gets a note. Only the first caveat that applies is reported."""
 
     @cached_property
     def field(self) -> str:

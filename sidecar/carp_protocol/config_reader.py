@@ -29,6 +29,7 @@ import math
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
+from functools import cache
 from ipaddress import (
     IPv4Address,
     IPv4Interface,
@@ -95,6 +96,16 @@ repetitions take minutes.
 _NOT_SYNTAX = re.compile(r"\\.|\[\^?\]?(?:\\.|[^]\\])*\]")
 """Matches escapes and character classes, in which special characters are only literals."""
 _EXCLUDE = "Exclude"
+_TOP_KEYS = (
+    "node",
+    "generation",
+    "state_dir",
+    "control_socket",
+    "metrics_address",
+    "probe_port",
+    "log_format",
+    "log_level",
+)
 
 
 def read_document(document: Mapping[str, Any], *, load_key: LoadKey) -> SidecarConfig:
@@ -137,7 +148,7 @@ def read_settings(top: Fields, groups: tuple[GroupConfig, ...]) -> SidecarConfig
         written=top.written,
         notices=tuple(top.problems.notices),
     )
-    top.refuse_unknown()
+    top.refuse_unknown(_homes())
     try:
         if config.metrics_address:
             parse_host_port(config.metrics_address)
@@ -239,8 +250,24 @@ def _read_table(
         elif fields.has(setting.key):
             value = _read_value(fields, setting.key, setting.kind, value)
         values[setting.attribute] = value
-    fields.refuse_unknown()
+    fields.refuse_unknown(_homes())
     return table.shape(**values)
+
+
+@cache
+def _homes() -> dict[str, str]:
+    """Return where each key belongs. In TOML, a key easily ends up below the wrong heading."""
+    homes = {key: ["above the first [[group]]"] for key in _TOP_KEYS}
+
+    def visit(table: Table, home: str) -> None:
+        for setting in table.settings:
+            homes.setdefault(setting.key, []).append(home)
+            kind = setting.kind.item if isinstance(setting.kind, ListOf) else setting.kind
+            if isinstance(kind, Table):
+                visit(kind, f"in {setting.key}")
+
+    visit(GROUP, "directly below [[group]]")
+    return {key: " or ".join(places) for key, places in homes.items()}
 
 
 def _replace_old_spellings(fields: Fields, table: Table) -> None:

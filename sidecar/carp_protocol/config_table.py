@@ -7,7 +7,8 @@ and an attribute with its default in ``config.py``.
 The third argument of each ``Setting`` is its description for users. ``left_out`` describes the
 default, ``filled_in`` makes the API server store the default, and ``part_of`` names the attribute
 that the key contributes to. A new group starts without a ``dispensable`` setting if its value is
-unreadable. ``Scope`` says in which Kubernetes resources the setting exists.
+unreadable. ``Scope`` says in which Kubernetes resources the setting exists. ``caveats`` are the
+circumstances in which ``check`` notes that the setting does not do what it says.
 """
 
 __all__ = [
@@ -25,6 +26,7 @@ __all__ = [
 ]
 
 from . import config
+from . import config_caveats as caveats
 from .config_kinds import (
     Choice,
     Duration,
@@ -69,6 +71,7 @@ _HOST = Setting(
     Text(shortest=1),
     "Where to connect. $(NODE_IP) stands for the address of the node in Kubernetes.",
     filled_in=True,
+    caveats=(caveats.CHECKS_VIRTUAL_IP, caveats.NODE_IP_IN_FILE),
 )
 
 _HEADER = Table(
@@ -92,19 +95,31 @@ HTTP_GET = Table(
         _HOST_NAME,
         "The name of the server in the TLS handshake (SNI).",
         left_out="that of the Host header",
+        caveats=(caveats.WITHOUT_TLS,),
     ),
     Setting(
         "statuses",
         ListOf(Number(100, 599), least=1),
         "The HTTP statuses that pass, such as [200, 401].",
         left_out="200 to 399",
+        caveats=(caveats.INTERIM_STATUS,),
     ),
-    Setting("headers", ListOf(_HEADER, most=16), "Headers of the request."),
+    Setting(
+        "headers",
+        ListOf(_HEADER, most=16),
+        "Headers of the request.",
+        caveats=(caveats.BODY_HEADER,),
+    ),
 )
 _TCP_SOCKET = Table(config.TcpSocket, _PORT, _HOST)
 _PING = Table(
     config.Ping,
-    Setting("host", Text(shortest=1), 'The address to ping, such as "192.0.2.1".'),
+    Setting(
+        "host",
+        Text(shortest=1),
+        'The address to ping, such as "192.0.2.1".',
+        caveats=(caveats.CHECKS_VIRTUAL_IP, caveats.NODE_IP_IN_FILE),
+    ),
     Setting(
         "interface",
         _INTERFACE,
@@ -138,6 +153,7 @@ HEALTH_CHECK = Table(
         Duration(),
         "Time that one run may take.",
         old=OldSpelling("timeoutSeconds", Number(1, 3600), "{}s".format),
+        caveats=(caveats.LINK_NEVER_WAITS,),
     ),
     Setting(
         "initial_delay",
@@ -163,6 +179,7 @@ HEALTH_CHECK = Table(
         Duration(),
         "How long a check that passes ignores refused connections, so that its server can "
         "restart. Other failures count as usual.",
+        caveats=(caveats.WITHOUT_CONNECTION,),
     ),
     Setting(
         "http_get", HTTP_GET, "Passes when the answer has one of the statuses.", part_of="action"
@@ -240,12 +257,19 @@ AUTHENTICATION = Table(
 )
 _PREEMPTION = Table(
     config.Preemption,
-    Setting("enabled", Flag(), "Take the addresses back from a worse master.", filled_in=True),
+    Setting(
+        "enabled",
+        Flag(),
+        "Take the addresses back from a worse master.",
+        filled_in=True,
+        caveats=(caveats.NEVER_MASTER,),
+    ),
     Setting(
         "delay",
         Duration(),
         "How long a member waits after its start before it preempts.",
         filled_in=True,
+        caveats=(caveats.WITHOUT_PREEMPTION,),
     ),
 )
 PEERS = Table(
@@ -262,6 +286,7 @@ PEERS = Table(
         ListOf(Text(64), most=255),
         "With Unicast, the address of every other member.",
         Scope.CARP_NODE,
+        caveats=(caveats.PEER_IS_VIRTUAL_IP,),
     ),
 )
 NETWORK = Table(
@@ -297,6 +322,7 @@ GROUP = Table(
         "addresses",
         ListOf(Text(49), most=MAX_ADDRESSES, least=1),
         "The virtual addresses, 1 to 32, IPv4 and IPv6 mixed. They move together.",
+        caveats=(caveats.FITS_EVERY_INTERFACE,),
     ),
     Setting(
         "interface",
@@ -351,6 +377,7 @@ GROUP = Table(
         old=OldSpelling(
             "virtualMAC", Flag(), lambda on: "Virtual" if on else "Interface", key="virtual_mac"
         ),
+        caveats=(caveats.MAC_NOT_TESTED,),
     ),
     Setting(
         "preemption",
@@ -386,6 +413,7 @@ GROUP = Table(
         _NAME,
         "Groups with the same name here stay on one host. If it cannot serve one of them, it "
         "gives way in all. They have the priorities of the oldest one.",
+        caveats=(caveats.ALONE_IN_SYNC_GROUP,),
     ),
     Setting(
         "network",
@@ -394,10 +422,21 @@ GROUP = Table(
         "route. Only replies from the addresses of the group take these ways, and only where "
         "they would take the node's default route.",
         Scope.CARP_POOL,
+        caveats=(caveats.OTHER_IP_VERSION,),
     ),
-    Setting("routes", _TEXTS, "Routes that this host has while it is the master.", Scope.FILE),
     Setting(
-        "rules", _TEXTS, "Routing rules that this host has while it is the master.", Scope.FILE
+        "routes",
+        _TEXTS,
+        "Routes that this host has while it is the master.",
+        Scope.FILE,
+        caveats=(caveats.NEVER_MASTER,),
+    ),
+    Setting(
+        "rules",
+        _TEXTS,
+        "Routing rules that this host has while it is the master.",
+        Scope.FILE,
+        caveats=(caveats.NEVER_MASTER,),
     ),
     Setting(
         "advert_interface",
@@ -405,6 +444,7 @@ GROUP = Table(
         "The interface that carries the adverts.",
         Scope.FILE,
         left_out="that of the addresses",
+        caveats=(caveats.SAME_INTERFACE,),
     ),
     Setting("ignore_carrier", Flag(), "Serve although the interface has no carrier.", Scope.FILE),
     Setting(
@@ -418,9 +458,14 @@ GROUP = Table(
         old=OldSpelling(
             "suspicion", Flag(), lambda on: "Probe" if on else "DeadTime", key="suspicion"
         ),
+        caveats=(caveats.PROBES_TWO_SOURCES,),
     ),
     Setting(
-        "demotion", Number(0, 254), "A standing demotion, such as for maintenance.", Scope.CARP_NODE
+        "demotion",
+        Number(0, 254),
+        "A standing demotion, such as for maintenance.",
+        Scope.CARP_NODE,
+        caveats=(caveats.DEMOTES_BY_ADVSKEW,),
     ),
     Setting(
         "fence",
@@ -432,6 +477,7 @@ GROUP = Table(
         Scope.CARP_POOL,
         filled_in=True,
         dispensable=True,
+        caveats=(caveats.TOO_FAST_FOR_FENCE,),
     ),
     Setting(
         "host_ports",
@@ -459,6 +505,7 @@ GROUP = Table(
         Scope.CARP_NODE,
         left_out="30000-32767",
         dispensable=True,
+        caveats=(caveats.NODE_PORTS_OPEN,),
     ),
     Setting(
         "service_ports",
@@ -467,6 +514,7 @@ GROUP = Table(
         "the operator sets them.",
         Scope.CARP_NODE,
         dispensable=True,
+        caveats=(caveats.NODE_PORTS_OPEN, caveats.NEEDLESS_EXCEPTION),
     ),
     Setting(
         "reset_after",
@@ -477,6 +525,7 @@ GROUP = Table(
         Scope.CARP_POOL,
         left_out="3s, or Never for a group with routes or a sync group",
         dispensable=True,
+        caveats=(caveats.WITHOUT_PROBE_PORT, caveats.WITHOUT_PASSWORD),
     ),
     Setting(
         "hook", _TEXTS, "A program to run when the state changes.", Scope.FILE, dispensable=True
@@ -487,6 +536,7 @@ GROUP = Table(
         "A program that the next master runs before a planned handover.",
         Scope.FILE,
         dispensable=True,
+        caveats=(caveats.NEVER_MASTER,),
     ),
     Setting(
         "version",

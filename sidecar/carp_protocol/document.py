@@ -93,11 +93,11 @@ class Fields:
     def _place_of(self, key: str) -> str:
         return ".".join(filter(None, (self.place, key)))
 
-    def refuse_unknown(self) -> None:
+    def refuse_unknown(self, homes: Mapping[str, str] | None = None) -> None:
         """Report every key that no getter has read, and suggest the most similar known key.
 
         In a file that a person wrote, an unknown key is an error. Most are typing errors, and the
-        group would not run as intended.
+        group would not run as intended. ``homes`` says where the keys of other tables belong.
         """
         for key in self._table:
             if key in self._seen:
@@ -108,7 +108,9 @@ class Fields:
                 self.problems.ignored.append(Problem(self._place_of(name), message))
                 continue
             similar = difflib.get_close_matches(str(key), self._seen, n=1)
-            if similar:
+            if homes and key in homes:
+                hint = f"it belongs {homes[key]}"
+            elif similar:
                 hint = f"did you mean {similar[0]!r}?"
             else:
                 hint = f"known here: {', '.join(sorted(self._seen))}"
@@ -148,6 +150,12 @@ class Fields:
         value = self._get(key, [])
         if isinstance(value, list) and all(map(_is_usable_text, value)):
             return tuple(value)
+        if isinstance(value, list):
+            wrong = next(item for item in value if not _is_usable_text(item))
+            self.problem(
+                key, f"has an item that is {_describe_type(wrong)}; write each as text in quotes"
+            )
+            return ()
         self.problem(
             key, f'is {_describe_type(value)}; write it as a list of texts, such as ["a", "b"]'
         )

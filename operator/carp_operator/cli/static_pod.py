@@ -6,7 +6,8 @@ that speaks CARP, and the manifest of a static pod that runs it.
 
 __all__ = ["command"]
 
-from collections.abc import Sequence
+import os
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +20,8 @@ from carp_common.output import shell_quote
 from carp_common.user_files import MB, BadFile, read_bytes
 from carp_operator import __version__
 from carp_operator.api.errors import OperatorError
+from carp_protocol.config import SidecarConfig
+from carp_protocol.config_notes import setting_notes
 from carp_protocol.config_reader import read_document
 from carp_protocol.errors import ConfigError
 from carp_protocol.user_text import secret_bytes
@@ -34,6 +37,7 @@ from .static.pod import (
     PodSettings,
     static_pod,
 )
+from .static.this_node import interface_note, unusable_in_pod
 from .text import clean
 
 _CONFIG = f"{CONFIG_FOLDER}/sidecar.toml"
@@ -120,9 +124,11 @@ def command(
 ) -> int:
     """Run ``kubectl carp static-pod``, and return the exit code."""
     checks = _health_checks(port, has_etcd=not no_etcd_check)
-    document = _make_config(addresses, interface, vhid, checks)
+    document = _make_config(addresses, interface, vhid, list(map(_at_localhost, checks)))
+    # Up to 0.4.0, the same arguments gave checks without a host. An upgrade needs no --force.
+    former = tomli_w.dumps(_make_config(addresses, interface, vhid, checks))
     try:
-        read_document(document, load_key=lambda _: _read_key(root))
+        config = read_document(document, load_key=lambda _: _read_key(root))
     except ConfigError as error:
         for problem in error.problems:
             click.echo(clean(problem), err=True)
@@ -137,9 +143,36 @@ def command(
         selinux=selinux,
     )
     # The manifest comes last, because the kubelet starts the pod as soon as it sees it.
-    _write(root, _CONFIG, tomli_w.dumps(document), may_replace=force)
+    _write(root, _CONFIG, tomli_w.dumps(document), may_replace=force, former=former)
     _write(root, _MANIFEST, yaml.safe_dump(static_pod(settings), sort_keys=False), may_replace=True)
+    for note in _notes(config, root):
+        click.echo(f"note: {clean(note)}", err=True)
     return DONE
+
+
+def _notes(config: SidecarConfig, root: Path) -> Iterator[str]:
+    """Yield what may keep the pod from working, but can still change before it starts."""
+    yield from map(str, setting_notes(config))
+    if error := _key_error(root):
+        yield error
+    if reason := unusable_in_pod(root, STATE_DIR, "", os.W_OK | os.X_OK):
+        yield f"the pod cannot keep its state, because {reason}"
+    # With another root, we may be in a container or on another machine.
+    if root == Path("/") and (note := interface_note(config.groups[0])):
+        yield note
+
+
+def _key_error(root: Path) -> str:
+    reason = unusable_in_pod(root, CONFIG_FOLDER, Path(_KEY).name, os.R_OK)
+    return f"the pod cannot read {_KEY}, because {reason}" if reason else ""
+
+
+def _at_localhost(check: dict[str, Any]) -> dict[str, Any]:
+    """Let a check ask both loopback addresses.
+
+    kubeadm's etcd listens only in the node's address family, which may not be the virtual IP's.
+    """
+    return check | {"http_get": {"host": "localhost"} | check["http_get"]}
 
 
 def _health_checks(port: int, *, has_etcd: bool) -> list[dict[str, Any]]:
@@ -183,6 +216,10 @@ def _read_key(root: Path) -> bytes:
 
     We never generate a key here, because nodes with different keys would all take the address.
     """
+    # An ordinary user only prepares the files, which get another owner when they are installed.
+    is_root = os.name == "posix" and os.geteuid() == 0
+    if is_root and (error_in_pod := _key_error(root)):
+        raise ValueError(error_in_pod)
     remedy = "make one with `openssl rand -hex 32`, and copy the same file to every node"
     try:
         data, mode = read_bytes(str(_under_root(root, _KEY)), MB, if_missing=remedy)
@@ -193,11 +230,18 @@ def _read_key(root: Path) -> bytes:
     return secret_bytes(data)
 
 
-def _write(root: Path, path: str, text: str, *, may_replace: bool) -> None:
-    """Write a file atomically, and print its path. Raises OperatorError."""
+def _write(root: Path, path: str, text: str, *, may_replace: bool, former: str = "") -> None:
+    """Write a file atomically, and print its path. Raises OperatorError.
+
+    Without ``may_replace``, an existing file has to contain ``text`` or ``former``.
+    """
     target = _under_root(root, path)
     try:
-        if not may_replace and target.exists() and target.read_bytes() != text.encode():
+        if (
+            not may_replace
+            and target.exists()
+            and target.read_bytes() not in (text.encode(), former.encode())
+        ):
             raise OperatorError(
                 f"{path} has another configuration, "
                 "so nothing was written; add --force to replace it"

@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from pathlib import Path, PurePath
 
 from carp_common.output import printable
+from carp_protocol.config import Mode
 from carp_protocol.errors import ConfigError, Problem
 from carp_sidecar.bsd.documents import Documents, for_host, for_kubernetes
 from carp_sidecar.bsd.formats import read_host
@@ -25,6 +26,7 @@ from carp_sidecar.importer.output import (
     write_report,
     write_secret,
 )
+from carp_sidecar.importer.review import review
 
 _DEFAULT_FOLDER = PurePath("/etc/kubecarp")
 _NO_SYSCTL = (
@@ -105,6 +107,8 @@ def import_bsd(texts: Mapping[str, str], arguments: Namespace) -> int:
         # Add a warning to the report.
         host.leave(vhids[0].lines.get("pass", vhids[0].line), "pass", _PASSWORDS_NOT_WRITTEN)
     write_configuration(documents.text, arguments.output)
+    if not arguments.kubernetes:
+        notes += review(documents.text, Mode.COMPATIBLE)
     return write_report(host.left, notes)
 
 

@@ -34,6 +34,11 @@ def read_firewall(file: str, text: str, host: Host) -> None:
         ipv4 = f"{interface.text_of('ipaddr')}/{interface.text_of('subnet')}"
         ipv6 = f"{interface.text_of('ipaddrv6')}/{interface.text_of('subnetv6')}"
         host.add_own_addresses(name, interface.line, (ipv4, ipv6))
+        host.configured.add(name)
+        for version, tag in ((4, "ipaddr"), (6, "ipaddrv6")):
+            method = interface.text_of(tag)  # such as dhcp or pppoe
+            if method.isalnum() and method != "none":
+                host.add_dynamic(name, [version])
 
     entries = root.children if root.tag == "virtualip" else root.all_in("virtualip")
     vips = [vip for vip in entries if vip.tag == "vip" and vip.children]

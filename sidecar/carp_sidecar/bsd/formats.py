@@ -19,7 +19,7 @@ from carp_protocol.user_text import odd_characters
 from carp_sidecar.bsd import shell, ucarp
 from carp_sidecar.bsd.firewall import read_firewall
 from carp_sidecar.bsd.host import UNKNOWN, Host, UnreadableFile
-from carp_sidecar.bsd.interface_file import read_interface_file
+from carp_sidecar.bsd.interface_file import has_interface_name, read_interface_file
 from carp_sidecar.bsd.rc_conf import read_rc_conf
 from carp_sidecar.bsd.shell import Command, Variable
 from carp_sidecar.bsd.units import read_units
@@ -106,7 +106,7 @@ def read_host(texts: Mapping[str, str]) -> Host:
         text = _prepare_text(file, original, host)
         if kind is Format.DEBIAN:
             ucarp.read_debian(file, text, host)
-        elif kind is Format.INTERFACE:
+        elif kind is Format.INTERFACE or (kind is None and has_interface_name(file)):
             read_interface_file(file, text, host)
         elif kind is Format.SYSCTL:
             _read_sysctls(file, text, host)

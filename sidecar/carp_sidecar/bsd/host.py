@@ -101,6 +101,10 @@ class Host:
         """The CARP groups, by the key that the parser passed to ``vhid()``."""
         self.own_addresses: dict[str, list[Address]] = {}
         """The host's addresses that have no VHID, by interface."""
+        self.configured: set[str] = set()
+        """The interfaces whose own configuration is in the files, even if it has no address."""
+        self.dynamic: set[tuple[str, int]] = set()
+        """The interfaces and IP versions that may get addresses which the files do not show."""
         self.preempts: bool | None = None
         """The value of ``net.inet.carp.preempt``, or None if no file sets it."""
         self.left: set[tuple[Line, str, str]] = set()
@@ -185,6 +189,16 @@ class Host:
             self._count_address(line)
             if address := read_address(text):
                 self.own_addresses.setdefault(interface, []).append(address)
+
+    def add_dynamic(self, interface: str, versions: Iterable[int] = (4, 6)) -> None:
+        """Record that DHCP, a router or a command may give addresses to an interface."""
+        self.dynamic.update((interface, version) for version in versions)
+
+    def shows_addresses(self, interface: str, version: int) -> bool:
+        """Return whether the files show an interface's own addresses, or that it has none."""
+        if self.own_addresses.get(interface):
+            return True
+        return interface in self.configured and (interface, version) not in self.dynamic
 
     def set_peer(self, vhid: Vhid, line: Line, text: str) -> None:
         """Set the destination of adverts. CARP's own multicast address turns unicast off."""

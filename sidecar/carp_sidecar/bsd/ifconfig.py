@@ -45,6 +45,7 @@ _WITH_VALUE = {
     "prefixlen", "balancing", "carpnodes", "carpver", "broadcast", "state", "description", "descr",
     "group", "mtu", "metric", "media", "mediaopt", "name", "priority", "rtlabel", "vlan", "vlandev",
     "laggproto", "laggport", "pltime", "vltime", "llprio", "vrrpprio", "vrrpinterval",
+    "parent", "vnetid", "vlanif", "trunkproto", "trunkport",
     *_NOT_TRANSLATED,
 }  # fmt: skip
 _FLAGS = {
@@ -83,6 +84,16 @@ class Call:
     def is_incomplete(self) -> bool:
         """Whether the call has a word whose value only a shell could compute."""
         return any(UNKNOWN in word for word in self.strange)
+
+    @property
+    def dynamic_versions(self) -> tuple[int, ...]:
+        """The IP versions in which the call may add an address that it does not spell out."""
+        if not self.options.keys().isdisjoint(("accept_rtadv", "eui64")):
+            return (6,)
+        if "autoconf" in self.options:
+            return (6,) if "inet6" in self.options else (4,)
+        # An unknown word may be ``dhcp`` or the name of a host.
+        return (4, 6) if self.strange else ()
 
     def address_texts(self) -> list[str]:
         """Return the addresses as text with their prefix length.

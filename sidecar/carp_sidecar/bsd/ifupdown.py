@@ -36,6 +36,8 @@ class Stanza:
     line: Line
     interface: str
     entries: list[Entry] = field(default_factory=list)
+    is_manual: bool = False
+    """Whether its method is ``manual``, with which ifupdown adds no address."""
 
     @property
     def options(self) -> dict[str, tuple[Line, str]]:
@@ -74,7 +76,7 @@ def read_stanzas(file: str, text: str, host: Host) -> list[Stanza]:
             )
         elif entry.keyword == "iface" and entry.value:
             interface, *words = entry.value.split()
-            stanza = Stanza(entry.line, interface)
+            stanza = Stanza(entry.line, interface, is_manual="manual" in words)
             if "inherits" in words[:-1]:
                 template = words[words.index("inherits") + 1]
                 templates.add(template)

@@ -5,7 +5,7 @@ for ``carp-sidecar import``, whose ``leave()`` records a warning for the user. T
 IO.
 """
 
-__all__ = ["read_calls", "read_interface_file"]
+__all__ = ["has_interface_name", "read_calls", "read_interface_file"]
 
 import re
 from collections.abc import Iterable, Iterator
@@ -20,6 +20,12 @@ _ONLY_OPENBSD = ("carppeer", "carpnodes", "balancing", "group", "-group", "rdoma
 _COMMANDS_NOT_RUN = (
     "Commands are not run. A route of the master belongs in `routes`, and anything else in a `hook`"
 )
+
+
+def has_interface_name(file: str) -> bool:
+    """Return whether the file is named after an interface that is not a carp interface."""
+    name = _NAME.fullmatch(PurePath(file).name)
+    return name is not None and not name["interface"].startswith("carp")
 
 
 def read_interface_file(file: str, text: str, host: Host) -> None:
@@ -56,6 +62,11 @@ def read_calls(
     if not is_carp:
         for line, call in calls:
             host.add_own_addresses(interface, line, call.address_texts())
+            host.add_dynamic(interface, call.dynamic_versions)
+        if commands:
+            host.add_dynamic(interface)
+        if interface:
+            host.configured.add(interface)
         return
     first_line, _ = calls[0]
     # The key identifies the CARP group within ``host``. It includes the file and line, because the

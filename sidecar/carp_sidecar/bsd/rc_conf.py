@@ -77,6 +77,10 @@ def _read_interface(interface: str, settings: list[_Setting], host: Host) -> Non
     for setting, words in _calls(settings, host):
         line = setting.variable.line
         call = ifconfig.parse(words)
+        if setting.name[0] == f"ifconfig_{interface}":
+            host.configured.add(interface)
+        if "DHCP" in setting.variable.value.upper():
+            host.add_dynamic(interface, [4])
         if is_cloned:
             vhid = host.vhid(interface, line, System.FREEBSD)
         elif "vhid" in call.options:
@@ -85,6 +89,7 @@ def _read_interface(interface: str, settings: list[_Setting], host: Host) -> Non
             )
         else:
             host.add_own_addresses(interface, line, call.address_texts())
+            host.add_dynamic(interface, call.dynamic_versions)
             if call.is_incomplete:
                 host.leave(
                     line,

@@ -186,13 +186,14 @@ def _drop_if_invalid(
 
 def _report_network(vhid: Vhid, addresses: list[Address], host: Host) -> None:
     first = addresses[0]
+    shows_addresses = host.shows_addresses(vhid.interface, first.version)
     if first.is_link_local:
         host.leave(
             vhid.line,
             "interface",
             f"Every interface is in the subnet of {first.ip}, so set `interface`",
         )
-    elif host.own_addresses.get(vhid.interface) and not _is_in_own_subnet(first, vhid, host):
+    elif shows_addresses and not _is_in_own_subnet(first, vhid, host):
         message = (
             f"That host has no address of its own in the subnet of {first.ip}. "
             "If the new one has none either, set `interface`"

@@ -156,6 +156,9 @@ def read_debian(file: str, text: str, host: Host) -> None:
             continue
         if "/" in stanza.address:
             host.add_own_addresses(stanza.interface, stanza.line, [stanza.address])
+        host.configured.add(stanza.interface)
+        if not stanza.is_manual or not stanza.options.keys().isdisjoint(_DEBIAN_COMMANDS):
+            host.add_dynamic(stanza.interface)
         for line, keyword, value in stanza.entries:
             if keyword in _DEBIAN_COMMANDS:  # Such a command may start ucarp itself.
                 read_command(Command(line, shell.split(line, value)), host)

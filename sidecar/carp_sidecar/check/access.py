@@ -10,15 +10,13 @@ __all__ = ["access_problem", "first_hidden_folder", "first_inaccessible", "permi
 
 import os
 import stat
-from collections.abc import Iterator
 from pathlib import Path
 
+from carp_common.file_access import closed_to_root, resolution_steps
 from carp_common.output import shell_quote
 from carp_sidecar.runtime.sandbox import Sandbox, folder_around
 
 _ROOT = 0
-_MAX_SYMLINKS = 40
-"""The maximum number of symlinks that Linux follows in one path."""
 _LETTERS = {os.R_OK: "r", os.W_OK: "w", os.X_OK: "x"}
 
 
@@ -42,7 +40,7 @@ def access_problem(file: Path, access: int, sandbox: Sandbox, *, better_place: s
 
 def first_hidden_folder(path: Path, sandbox: Sandbox) -> str:
     """Return the first hidden directory on the way to ``path``, or ``""`` if there is none."""
-    folders = (folder_around(str(step), sandbox.hidden) for step in _resolution_steps(path))
+    folders = (folder_around(str(step), sandbox.hidden) for step in resolution_steps(path))
     return next(filter(None, folders), "")
 
 
@@ -72,40 +70,4 @@ def first_inaccessible(path: Path, access: int, sandbox: Sandbox) -> Path | None
     """Return the first directory on the way to ``path``, or ``path`` itself, that denies access."""
     if not sandbox.obeys_permissions:
         return None
-    steps = [
-        *((step.parent, os.X_OK) for step in _resolution_steps(path)),
-        (Path(os.path.realpath(path)), access),
-    ]
-    for step, needed in steps:
-        try:
-            status = step.stat()
-        except OSError:
-            return None  # It is missing, which is reported elsewhere, or we may not examine it.
-        if _permissions_of_root(status) & needed != needed:
-            return step
-    return None
-
-
-def _resolution_steps(path: Path) -> Iterator[Path]:
-    """Yield each path that the kernel looks up while resolving ``path``, following symlinks."""
-    names = list(path.absolute().parts)
-    folder = Path()
-    links = 0
-    while names and links <= _MAX_SYMLINKS:
-        name = names.pop(0)
-        step = folder / name  # An absolute path begins with "/", which replaces the folder.
-        yield step
-        try:
-            names[:0] = step.readlink().parts
-            links += 1
-        except (OSError, ValueError):  # It is not a symlink.
-            folder = folder.parent if name == ".." else step
-
-
-def _permissions_of_root(status: os.stat_result) -> int:
-    """Return the R_OK, W_OK and X_OK bits that apply to root when it has no capabilities."""
-    if status.st_uid == _ROOT:
-        return (status.st_mode & stat.S_IRWXU) >> 6
-    if status.st_gid == _ROOT:
-        return (status.st_mode & stat.S_IRWXG) >> 3
-    return status.st_mode & stat.S_IRWXO
+    return next(closed_to_root(path, access), None)

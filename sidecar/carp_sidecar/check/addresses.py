@@ -12,9 +12,15 @@ import sys
 from collections.abc import Iterable, Iterator, Sequence
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address
 
-from carp_protocol.config import GroupConfig
+from carp_protocol.config import GroupConfig, LinkUp, Ping
 from carp_protocol.errors import Problem
-from carp_sidecar.kernel.address_plan import NoInterface, choose_interface, own_subnets
+from carp_sidecar.group.desired import HostSnapshot, receives_adverts
+from carp_sidecar.kernel.address_plan import (
+    NoInterface,
+    choose_advert_interface,
+    choose_interface,
+    own_subnets,
+)
 from carp_sidecar.kernel.links import Links
 
 _POINT_TO_POINT_PREFIX = 31
@@ -56,11 +62,10 @@ def address_notes(groups: Sequence[GroupConfig], links: Links) -> Iterator[Probl
         for link in links
         for own in links.host_addresses(link.index)
     }
+    vhid_users: dict[tuple[str, int], str] = {}
     for index, group in enumerate(groups):
-        if group.interface or group.interface_pattern:
-            interface = choose_interface(links, group)
-            if isinstance(interface, NoInterface):
-                yield Problem(f"group[{index}].interface", interface.reason)
+        for field, message in _interface_notes(group, links, vhid_users):
+            yield Problem(f"group[{index}].{field}", message)
         setting = f"group[{index}].addresses"
         for address in group.addresses:
             if address in interfaces:
@@ -89,6 +94,54 @@ def address_notes(groups: Sequence[GroupConfig], links: Links) -> Iterator[Probl
                 f"no interface of this host is in the subnet of {names}; "
                 f"{_consequence(group, unreachable)}",
             )
+
+
+def _interface_notes(
+    group: GroupConfig, links: Links, vhid_users: dict[tuple[str, int], str]
+) -> Iterator[tuple[str, str]]:
+    """Yield the setting and a message for each interface that the group could not use.
+
+    ``vhid_users`` has the earlier groups by interface and VHID, and is updated here.
+    """
+    for setting, name in _other_interfaces(group):
+        if name and name != group.interface and not links.named(name):
+            yield setting, f"this host has no interface {name}; create it, or correct the name"
+    link = choose_interface(links, group)
+    if isinstance(link, NoInterface):
+        first = group.addresses[0]
+        has_note_about_subnet = not (
+            group.interface
+            or group.interface_pattern
+            or _needs_no_host_subnet(group, first)
+            or any(links.links_with_subnet_of([first]))
+        )
+        if not has_note_about_subnet:
+            yield "interface", link.reason
+        return
+    advert_link = choose_advert_interface(links, group, link)
+    if isinstance(advert_link, NoInterface):
+        yield "advert_interface", advert_link.reason
+        return
+    if not receives_adverts(group, HostSnapshot(links, {}, ""), advert_link):
+        yield (
+            "peers",
+            (
+                f"{advert_link.name} has no address that the peers could reach, "
+                "so the group would wait; add one, or correct the peers"
+            ),
+        )
+    user = vhid_users.setdefault((advert_link.name, group.vhid), group.name)
+    if user != group.name:
+        yield "vhid", f"is taken by group {user!r} on {advert_link.name}; give each group its own"
+
+
+def _other_interfaces(group: GroupConfig) -> Iterator[tuple[str, str | None]]:
+    """Yield each health check and route, with the interface that it names."""
+    for index, check in enumerate(group.health_checks):
+        if isinstance(check.action, LinkUp | Ping):
+            yield f"health_checks[{index}]", check.action.interface
+    for index, route in enumerate(group.routes):
+        yield f"routes[{index}]", route.interface
 
 
 def _subnet_with_broadcast(

@@ -20,6 +20,7 @@ from pathlib import Path
 
 from carp_common.output import printable
 from carp_protocol.config import SidecarConfig
+from carp_protocol.config_notes import setting_notes
 from carp_protocol.errors import ConfigError, Problem
 from carp_sidecar.check.addresses import address_notes, read_links
 from carp_sidecar.check.programs import program_problems
@@ -68,7 +69,12 @@ def _load_and_check(path: str) -> SidecarConfig:
     # be meant for a container, or for `carp-sidecar run` in a terminal.
     if unit and problems_at_start:
         raise ConfigError(problems_at_start)
-    notes = [*config.notices, *problems_at_start, *program_problems(config, sandbox)]
+    notes = [
+        *config.notices,
+        *setting_notes(config),
+        *problems_at_start,
+        *program_problems(config, sandbox),
+    ]
     if unit:
         notes += unit_notes(config, unit)
     if (links := read_links()) is not None:

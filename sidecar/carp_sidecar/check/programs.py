@@ -5,7 +5,7 @@ the virtual IPs. A hook is a program that the daemon runs when its state changes
 describes the restrictions that the systemd unit puts on the daemon.
 """
 
-__all__ = ["program_problems"]
+__all__ = ["commands", "program_problems"]
 
 import os
 import re
@@ -36,7 +36,7 @@ class _BadCommand(Exception):
 def program_problems(config: SidecarConfig, sandbox: Sandbox) -> Iterator[Problem]:
     """Yield at most one note for each command in the configuration."""
     for index, group in enumerate(config.groups):
-        for setting, (program, *arguments) in _commands(group):
+        for setting, (program, *arguments) in commands(group):
             try:
                 _check_program(program, sandbox)
                 _check_arguments(arguments, sandbox)
@@ -44,7 +44,7 @@ def program_problems(config: SidecarConfig, sandbox: Sandbox) -> Iterator[Proble
                 yield Problem(f"group[{index}].{setting}", str(error))
 
 
-def _commands(group: GroupConfig) -> Iterator[tuple[str, tuple[str, ...]]]:
+def commands(group: GroupConfig) -> Iterator[tuple[str, tuple[str, ...]]]:
     """Yield the name of the setting and the command line for each command of the group."""
     if group.hook:
         yield "hook", group.hook

@@ -26,6 +26,7 @@ __all__ = [
     "OwnAddress",
     "desired_state",
     "mac_clash",
+    "receives_adverts",
     "without_addresses",
 ]
 
@@ -335,7 +336,7 @@ def _reasons_to_wait(
     broadcasts = [*_broadcast_address_warnings(config, _ipv4_networks(host.links, link))]
     if len(broadcasts) == len(config.addresses):
         yield broadcasts[0]
-    if not _receives_adverts(config, host, advert_link):
+    if not receives_adverts(config, host, advert_link):
         yield (
             f"{advert_link.name} has no address at which the adverts of the peers could arrive; "
             "the group starts when it has one"
@@ -353,7 +354,7 @@ def _reasons_to_wait(
         )
 
 
-def _receives_adverts(config: GroupConfig, host: HostSnapshot, advert_link: Link) -> bool:
+def receives_adverts(config: GroupConfig, host: HostSnapshot, advert_link: Link) -> bool:
     """Return whether unicast adverts can reach this host.
 
     If no advert can arrive, this member would mistake the silence for the death of the master.

@@ -15,8 +15,10 @@ from pathlib import Path
 
 from carp_common.output import printable
 from carp_common.user_files import read_text
+from carp_protocol.config import Mode
 from carp_protocol.user_text import odd_characters
 from carp_sidecar.importer.output import tie_warning, write_configuration, write_report
+from carp_sidecar.importer.review import review
 from carp_sidecar.importer.toml import write_groups
 from carp_sidecar.keepalived.expansion import MAX_CHARACTERS, Line, NotKeepalived, ReadFiles, expand
 from carp_sidecar.keepalived.groups import KEY_FILE
@@ -105,6 +107,7 @@ def import_text(text: str, arguments: Namespace) -> int:
         tie_warning(name, "priority", priority)
         for name, priority in report.default_priorities.items()
     ]
+    notes += review(toml, Mode.STRICT)
     return write_report(report.left, notes)
 
 

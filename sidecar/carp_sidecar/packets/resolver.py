@@ -1,7 +1,8 @@
 """Resolves host names for health checks, in a thread pool of its own.
 
 The default executor of asyncio has few threads. If a DNS server does not answer, each lookup
-occupies one of them for many seconds, and then other names, even ``localhost``, have to wait too.
+occupies one of them for many seconds, and then other names, even those in /etc/hosts,
+have to wait too.
 """
 
 __all__ = ["look_up"]
@@ -24,6 +25,9 @@ async def look_up(host: str) -> list[str]:
 
     Concurrent calls for one name share a single lookup. Raises OSError or UnicodeError.
     """
+    # Many /etc/hosts list localhost only for IPv4, although it means both (RFC 6761, 6.3).
+    if host == "localhost":
+        return ["127.0.0.1", "::1"] if _has_ipv6_loopback() else ["127.0.0.1"]
     try:
         socket.getaddrinfo(host, None, flags=socket.AI_NUMERICHOST)
     except socket.gaierror:
@@ -35,6 +39,16 @@ async def look_up(host: str) -> list[str]:
             raise result from None
         return result
     return [host]
+
+
+def _has_ipv6_loopback() -> bool:
+    """Return whether ::1 exists. If not, its error would hide a refusal at 127.0.0.1."""
+    try:
+        with socket.socket(socket.AF_INET6, socket.SOCK_STREAM) as probe:
+            probe.bind(("::1", 0))
+    except OSError:
+        return False
+    return True
 
 
 def _resolve_blocking(host: str) -> list[str] | OSError | UnicodeError:

@@ -1,5 +1,6 @@
 """``kubectl carp static-pod`` writes the files of a control plane node from an address and a key."""
 
+import os
 import tomllib
 from pathlib import Path
 
@@ -79,3 +80,25 @@ def test_it_can_run_again_but_replaces_another_configuration_only_on_request(nod
     assert "image: newer" in (node / MANIFEST).read_text()
     assert write(node, "10.0.0.20", "--force") == 0
     assert str(group_of(node).addresses[0]) == "10.0.0.20"
+
+
+def test_it_replaces_the_configuration_that_0_4_0_wrote_for_the_same_arguments(node):
+    write(node, "10.0.0.10")
+    current = (node / CONFIG).read_text()
+    former = current.replace('host = "localhost"\n', "")
+    assert "localhost" not in former
+    (node / CONFIG).write_text(former)
+    assert write(node, "10.0.0.10") == 0
+    assert (node / CONFIG).read_text() == current
+
+
+@pytest.mark.parametrize(
+    "target, user, code, is_named", [("../key", 0, 2, True), ("../key", 1000, 0, True), ("real", 1000, 0, False)]
+)
+def test_the_key_may_be_a_link_only_within_the_mounted_folder(node, capsys, monkeypatch, target, user, code, is_named):
+    monkeypatch.setattr(os, "geteuid", lambda: user)
+    key = node / "etc/kubecarp/key"
+    key.rename(key.parent / target)
+    key.symlink_to(target)
+    assert write(node, "10.0.0.10") == code
+    assert ("leaves /etc/kubecarp" in capsys.readouterr().err) == is_named
