@@ -148,7 +148,7 @@ def read_settings(top: Fields, groups: tuple[GroupConfig, ...]) -> SidecarConfig
         written=top.written,
         notices=tuple(top.problems.notices),
     )
-    top.refuse_unknown(_homes())
+    top.refuse_unknown(homes=_homes())
     try:
         if config.metrics_address:
             parse_host_port(config.metrics_address)
@@ -250,7 +250,7 @@ def _read_table(
         elif fields.has(setting.key):
             value = _read_value(fields, setting.key, setting.kind, value)
         values[setting.attribute] = value
-    fields.refuse_unknown(_homes())
+    fields.refuse_unknown(homes=_homes())
     return table.shape(**values)
 
 

@@ -93,7 +93,7 @@ class Fields:
     def _place_of(self, key: str) -> str:
         return ".".join(filter(None, (self.place, key)))
 
-    def refuse_unknown(self, homes: Mapping[str, str] | None = None) -> None:
+    def refuse_unknown(self, *, homes: Mapping[str, str] | None = None) -> None:
         """Report every key that no getter has read, and suggest the most similar known key.
 
         In a file that a person wrote, an unknown key is an error. Most are typing errors, and the

@@ -1,8 +1,10 @@
 """Two nodes with a Service, to which the master itself connects. It also runs as a program on older kernels."""
 
 import contextlib
+import json
 import os
 import socket
+import tempfile
 
 from lab.namespace import wait_until
 from lab.network import Lab
@@ -20,7 +22,11 @@ def service_group(**fields):
 
 def start_node(lab, name, state="MASTER", **fields):
     node = FedSidecar(lab, lab[name]).start()
-    assert node.agent("reload", document(service_group(**fields)))["ok"]
+    # ``node.agent`` cannot enter the pod from the chroot in QEMU.
+    config = node.agent_folder / "sidecar.json"
+    config.touch(0o640)
+    config.write_text(json.dumps(document(service_group(**fields))))
+    node.request("reload")
     node.wait_state(state)
     return node
 
@@ -85,6 +91,7 @@ def survive_a_handover(lab, *, virtual_mac):
 
 
 def main():
+    tempfile.tempdir = "/dev"  # In QEMU, only /dev and /run are writable, and a pod has its own /run.
     print("kernel", os.uname().release, flush=True)
     for virtual_mac in (True, False):
         with Lab.simple(2) as lab:

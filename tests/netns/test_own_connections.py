@@ -1,5 +1,7 @@
 """A node's own connections to a Service do not have the virtual IP as their source."""
 
+import socket
+
 import pytest
 
 from lab.namespace import wait_until
@@ -46,10 +48,21 @@ def test_the_source_follows_the_addresses_of_the_node_and_the_settings_of_the_gr
     wait_until(lambda: not local_routes(host), 15, "the guardian has removed the routes")
 
 
+def answers_arp(client):
+    client.ip("neighbor flush dev eth0")
+    with client.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        probe.sendto(b"", (VIP4, 9))
+    return "lladdr" in client.run("ip", "neighbor", "show", VIP4)
+
+
 def test_the_next_sidecar_removes_the_routes_of_one_that_was_killed_with_its_guardian(lab):
     node = start_node(lab, "a", virtual_mac=False)
     wait_sources(node.host, node.host.address(4), node.host.address(6))
+    node.wait_long_lifetimes(VIP4)
+    wait_until(lambda: answers_arp(lab.client.namespace), 15, "the address answers")
     node.kill_all()
+    node.host.namespace.ip(f"address del {VIP4}/32 dev eth0")  # as at the end of its lifetime
+    wait_until(lambda: not answers_arp(lab.client.namespace), 15, "the fence silences the route")
     (node.agent_folder / "sidecar.json").unlink()
     node.start()
     wait_until(lambda: not local_routes(node.host), 15, "the routes are gone")

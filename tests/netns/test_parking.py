@@ -9,6 +9,7 @@ import pytest
 from carp_agent.sidecar import StatusFollower
 from lab.clients import who_answers
 from lab.namespace import wait_until
+from lab.own_connections import local_routes
 from lab.pod import FedSidecar, document
 from lab.prober import Prober
 from lab.sidecar import STEADY, VIP4, VIP6, group, stays, wait_master
@@ -64,7 +65,9 @@ def traces(host):
     ],
 )
 def test_no_probe_is_lost_while_the_only_host_that_can_serve_gets_a_new_sidecar(lab, names, address, mac):
-    first, *others = start(lab, names, addresses=[address], mac_address=mac, routes=["10.99.0.0/16 via 10.77.0.254"])
+    first, *others = start(
+        lab, names, addresses=[address], mac_address=mac, routes=["10.99.0.0/16 via 10.77.0.254"], host_ports="Closed"
+    )
     report(first, "replaced")
     with Prober(lab.client, address, every_ms=5) as prober:
         prober.wait_answering()
@@ -72,6 +75,7 @@ def test_no_probe_is_lost_while_the_only_host_that_can_serve_gets_a_new_sidecar(
         assert first.reap() == 0
         stays(others, ["BACKUP"] * len(others), 7 if others else 0)  # longer than the dead time
         assert "10.99.0.0/16" in lab["a"].namespace.run("ip", "route")
+        assert all("proto kernel" in route for route in local_routes(lab["a"]))
         wait_master(first.start(), *others)
         prober.wait_answering()
         result = prober.stop()

@@ -184,17 +184,15 @@ async def test_a_redirect_passes_and_is_not_followed() -> None:
 
 
 async def test_a_name_that_does_not_resolve_fails_no_other_check(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A resolver that does not answer holds a thread for each lookup.
-
-    The other check runs against localhost, which is a name too.
-    """
+    """A resolver that does not answer holds a thread for each lookup."""
     resolve, hangs, problems = socket.getaddrinfo, Event(), list[str]()
 
     def slow(host: str, *rest: Any, **options: Any) -> Any:
         if host == "far.example" and not options.get("flags"):
             hangs.wait(DEADLINE_S)
             raise socket.gaierror(socket.EAI_AGAIN, "no answer")
-        return resolve(host, *rest, **options)
+        is_near = host == "near.example" and not options.get("flags")
+        return resolve("127.0.0.1" if is_near else host, *rest, **options)
 
     monkeypatch.setattr(socket, "getaddrinfo", slow)
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
@@ -207,7 +205,7 @@ async def test_a_name_that_does_not_resolve_fails_no_other_check(monkeypatch: py
                 Ping(host="far.example"),
             ) * 2:
                 assert await _attempt(check(action, timeout_s=0.01)) == (False, "no answer within 0.01 s")
-            assert await _attempt(check(TcpSocket(host="localhost", port=port))) == (True, "connected")
+            assert await _attempt(check(TcpSocket(host="near.example", port=port))) == (True, "connected")
     finally:
         hangs.set()
     assert await _attempt(check(TcpSocket(host="far.example", port=1))) == (False, "no answer")

@@ -5,6 +5,7 @@ import json
 import pytest
 import tomli_w
 
+from carp_operator.cli.main import main as kubectl_carp
 from carp_sidecar.cli import main
 from carp_sidecar.kernel.links import Address, Link, Links
 
@@ -167,3 +168,17 @@ def test_import_names_password_files_that_the_service_cannot_use(tmp_path, capsy
 def test_import_names_a_setting_that_cannot_work(tmp_path, capsys):
     import_files(tmp_path, {"hostname.carp0": CARP0.replace("pass", f"carppeer {VIP} pass")})
     assert "em0-vhid2: peers.addresses: has a virtual IP" in capsys.readouterr().err
+
+
+def test_import_only_notes_a_nic_whose_own_configuration_is_not_among_the_files(tmp_path, capsys):
+    assert import_files(tmp_path, {"hostname.carp0": CARP0}) == 0
+    assert "no own address on the interface of VHID 2" in capsys.readouterr().err
+
+
+def test_render_names_a_setting_without_effect_once(tmp_path, capsys):
+    spec = {"vhid": 1, "addresses": [VIP], "preemption": {"delay": "5s"}}
+    manifest = {"apiVersion": "kubecarp.io/v1alpha1", "kind": "CarpGroup", "metadata": {"name": "web"}, "spec": spec}
+    (tmp_path / "web.yaml").write_text(json.dumps(manifest))
+    nodes = ["--node", "a=192.0.2.1/24@eth0", "--node", "b=192.0.2.2/24@eth0"]
+    assert kubectl_carp(["render", "-f", str(tmp_path / "web.yaml"), *nodes, "-o", str(tmp_path / "out")]) == 0
+    assert capsys.readouterr().err.count("web: preemption.delay") == 1

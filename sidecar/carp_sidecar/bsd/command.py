@@ -89,6 +89,7 @@ def import_bsd(texts: Mapping[str, str], arguments: Namespace) -> int:
     notes = []
     if host.preempts is None and any(vhid.system is not System.UCARP for vhid in vhids):
         notes.append(_NO_SYSCTL)
+    notes += _unknown_address_notes(vhids, host)
     # A replacement host inherits the imported advskew, so it may tie with the other ucarp host.
     # With ``--join`` or ``--kubernetes``, the new hosts get a different advskew and need no
     # warning.
@@ -110,6 +111,17 @@ def import_bsd(texts: Mapping[str, str], arguments: Namespace) -> int:
     if not arguments.kubernetes:
         notes += review(documents.text, Mode.COMPATIBLE)
     return write_report(host.left, notes)
+
+
+def _unknown_address_notes(vhids: list[Vhid], host: Host) -> list[str]:
+    """Return a note for each NIC of which the files show only CARP. They may be an excerpt."""
+    known = {*host.own_addresses, *host.configured, *(name for name, _ in host.dynamic)}
+    return [
+        f"The files show no own address on the interface of VHID {vhid.numbers['vhid']}. "
+        "If the new host has none in that subnet, name its `interface`"
+        for vhid in vhids
+        if vhid.interface and vhid.interface not in known and not vhid.own_address
+    ]
 
 
 def _tie_warning(vhid: Vhid) -> str:

@@ -77,7 +77,7 @@ def _read_interface(interface: str, settings: list[_Setting], host: Host) -> Non
     for setting, words in _calls(settings, host):
         line = setting.variable.line
         call = ifconfig.parse(words)
-        if setting.name[0] == f"ifconfig_{interface}":
+        if setting.name[0] == f"ifconfig_{interface}" and not call.is_carp:
             host.configured.add(interface)
         if "DHCP" in setting.variable.value.upper():
             host.add_dynamic(interface, [4])

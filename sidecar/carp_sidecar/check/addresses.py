@@ -109,13 +109,11 @@ def _interface_notes(
     link = choose_interface(links, group)
     if isinstance(link, NoInterface):
         first = group.addresses[0]
-        has_note_about_subnet = not (
-            group.interface
-            or group.interface_pattern
-            or _needs_no_host_subnet(group, first)
-            or any(links.links_with_subnet_of([first]))
+        lacks_subnet = not (
+            _needs_no_host_subnet(group, first) or any(links.links_with_subnet_of([first]))
         )
-        if not has_note_about_subnet:
+        address_has_note = lacks_subnet or first.is_link_local
+        if group.interface or group.interface_pattern or not address_has_note:
             yield "interface", link.reason
         return
     advert_link = choose_advert_interface(links, group, link)

@@ -25,6 +25,7 @@ from carp_operator.plan.membership import select_members
 from carp_operator.plan.planner import Planner
 from carp_operator.plan.world import Changes, World
 from carp_protocol.config import Mode, SidecarConfig
+from carp_protocol.config_notes import group_notes
 from carp_protocol.config_reader import read_document
 from carp_protocol.config_writer import snake
 from carp_protocol.errors import ConfigError, Problem
@@ -90,7 +91,7 @@ def render_static(
     configs = {
         name: _parse_as_sidecar(name, document, key_files) for name, document in documents.items()
     }
-    notes = [*_notes(manifests, world), *_vhid_notes(manifests, configs)]
+    notes = [*_notes(manifests, world), *_vhid_notes(manifests, configs), *_setting_notes(configs)]
     return Rendered(documents=documents, configs=configs, notes=tuple(notes), key_files=key_files)
 
 
@@ -275,6 +276,17 @@ def _notes(manifests: Iterable[Manifest], world: World) -> Iterable[str]:
                 f"{group.name}: there are no Secrets without a cluster; "
                 f"put the key in the key file instead of the Secret {group.secret}"
             )
+
+
+def _setting_notes(configs: Mapping[str, SidecarConfig]) -> Iterable[str]:
+    """Return the notes about settings without effect, each once for all nodes."""
+    return dict.fromkeys(
+        f"{group.name}: {note}"
+        for config in configs.values()
+        for group in config.groups
+        if group.priority  # The settings are meant for the members that may become master.
+        for note in group_notes(config, group)
+    )
 
 
 def _vhid_notes(
