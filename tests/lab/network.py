@@ -93,6 +93,7 @@ class Lab:
         self._stack = contextlib.ExitStack()
         self.directory = Path(tempfile.mkdtemp(prefix=PREFIX))
         self._stack.callback(shutil.rmtree, self.directory, ignore_errors=True)
+        self._namespaces: list[Namespace] = []
         self.switch = self._namespace("switch")
         self.hosts: list[Host] = []
         self._open_interfaces: list[Segment] = []
@@ -144,8 +145,15 @@ class Lab:
 
     def _namespace(self, name: str, make: Callable[[str], Namespace] = Namespace) -> Namespace:
         namespace = make(name)
-        self._stack.callback(namespace.close)
+        self._namespaces.append(namespace)
+        self._stack.callback(self._close_namespace, namespace)
         return namespace
+
+    def _close_namespace(self, namespace: Namespace) -> None:
+        """Close it only once. Its processes are found by an inode number, which the kernel reuses for other labs."""
+        if namespace in self._namespaces:
+            self._namespaces.remove(namespace)
+            namespace.close()
 
     def segment(self, name: str) -> Segment:
         """A new switch that forwards at once and floods multicast."""
@@ -166,7 +174,7 @@ class Lab:
 
     def replace(self, host: Host, make: Callable[[str], Namespace]) -> None:
         """The host after a power cut: a new machine with the same links and addresses, and no other kernel state."""
-        host.namespace.close()
+        self._close_namespace(host.namespace)
         # the kernel keeps a dead namespace while one of its connections waits for an acknowledgement
         ports = self.pull_out(host)
         host.namespace = self._namespace(host.name, make)
