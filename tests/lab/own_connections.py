@@ -1,7 +1,6 @@
 """Two nodes with a Service, to which the master itself connects. It also runs as a program on older kernels."""
 
 import contextlib
-import json
 import os
 import socket
 import tempfile
@@ -25,7 +24,7 @@ def start_node(lab, name, state="MASTER", **fields):
     # ``node.agent`` cannot enter the pod from the chroot in QEMU.
     config = node.agent_folder / "sidecar.json"
     config.touch(0o640)
-    config.write_text(json.dumps(document(service_group(**fields))))
+    config.write_text(document(service_group(**fields)))
     node.request("reload")
     node.wait_state(state)
     return node
