@@ -36,6 +36,7 @@ class Connection:
     is_twin: bool = False
     is_incoming: bool = True
     """False if it leaves through NAT. Nobody is a client of the virtual IP then."""
+    source: str = ""
     port: int = 0
     depends_on: frozenset[str] = frozenset()
     reset_s: float = math.inf

@@ -86,6 +86,7 @@ class Traffic:
         client.setblocking(False)
         client.bind((source, seen.port))
         client.connect_ex(destination)
+        seen.source = client.getsockname()[0]
         with self._lock:
             self._count += 1
             self._ends[self._count] = _Ends(seen, client)
