@@ -15,6 +15,8 @@ from chaos.evidence import reaches, require
 from lab.namespace import Namespace, wait_until
 
 MOVE_S = 30.0
+BOOT_S = 2.0
+"""A namespace boots at once, but no real host is back sooner. This is still less than ``reset_after``."""
 _EVERYBODY = frozenset({*MEMBERS, OUTSIDE})
 _CUT_PAIR = """table bridge pair {{
     chain wire {{ type filter hook forward priority 0; iifname {ports} oifname {ports} drop; }}
@@ -159,7 +161,7 @@ class Faults:
 
     def _reboot(self, name, step):
         due_s = time.monotonic() + DUE_S
-        self._power_off(name, step)
+        self._power_off(name, step._replace(lasts_s=max(step.lasts_s, BOOT_S)))
         self._lab.replace(self._lab[name], Namespace)
         self._network.boot(name)
         self._network.write_nat()
