@@ -12,12 +12,11 @@ master *wakes* it, which means making it send one:
 2. Each backup opens one TCP connection to the master's host, which all CARP groups share
    (``follower``, ``server``, ``stream``). The two backups that would take over first get the
    group's list (``audience``).
-3. After a takeover, the new master asks the former master whether it still serves (``group``). If
-   it gets no confirmation for the time in the setting ``reset_after``, it sends each client a
-   *tickle*, which looks like a keep-alive of the server (``tickles``). In a planned handover, the
-   former master reports the connections that cannot continue, and their clients are tickled at
-   once.
-4. The former master closes the sockets that have lost their client (``sockets``).
+3. The list says on which host each connection depends. When that host has been gone for the time in
+   the setting ``reset_after``, or has given the connection up, the master sends the client a
+   *tickle*, which looks like a keep-alive of the server (``waker``, ``tickles``). It leaves all
+   other clients alone. ``group`` describes the phases in which members find that out.
+4. A former master closes the sockets that have lost their client (``leftovers``, ``sockets``).
 
 This package resets no client itself. The reply to a tickle is treated like any other packet of that
 client, so a connection continues if conntrackd or the detour (kubecarp's program that forwards open

@@ -11,12 +11,13 @@ lowest takes over first.
 __all__ = ["Audience", "Subscriber"]
 
 import asyncio
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
 from enum import Enum, auto
 
 from carp_sidecar.clients.connection import Channel
 from carp_sidecar.clients.stream import MAX_RECORDS, Kind, Message, encode
-from carp_sidecar.clients.table import Record, Table
+from carp_sidecar.clients.table import OUTGOING, Record, Table
 from carp_sidecar.clients.tasks import Tasks, in_batches
 
 _MAX_COPIES = 2
@@ -47,6 +48,9 @@ class Subscriber:
     copy: _CopyState = _CopyState.NONE
     sending: asyncio.Task[None] | None = None
     """The task that sends the initial copy of the list."""
+    knows_homes: bool = False
+    held: set[bytes] = field(default_factory=set)
+    """The connections of its ``HELD`` messages so far."""
 
     def stop_sending(self, copy: _CopyState = _CopyState.NONE) -> None:
         """Stop sending the list to this backup, and set the state of its copy to ``copy``."""
@@ -60,6 +64,8 @@ class Audience:
 
     def __init__(self, table: Table, tasks: Tasks) -> None:
         self.subscribers: dict[Channel, Subscriber] = {}
+        self.successor: Subscriber | None = None
+        """The subscriber that last said that it has become master."""
         self._table = table
         self._tasks = tasks
         self._problem = ""
@@ -88,6 +94,8 @@ class Audience:
         """Remove the subscriber that uses this channel, if there is one."""
         if subscriber := self.subscribers.pop(channel, None):
             subscriber.stop_sending()
+            if subscriber is self.successor:
+                self.successor = None
 
     def keep_only(self, keys: tuple[bytes, ...]) -> None:
         """Close the channels whose encryption key is not among ``keys``.
@@ -128,13 +136,26 @@ class Audience:
 
         They have to fit into one message.
         """
+        for message in _messages(changes):
+            self._send_to_copies(message)
+
+    def set_home(self, keys: Sequence[bytes], home: bytes) -> None:
+        """Set the home of one batch of connections, in the table and in its copies."""
+        if moved := self._table.set_home(keys, home):
+            self._send_to_copies(Message(Kind.HOME, self._records(moved), home=home))
+
+    def _records(self, keys: Sequence[bytes]) -> list[Record]:
+        table = self._table
+        return [(key, table.outgoing.get(key) or table.numbers(key)) for key in keys]
+
+    def _send_to_copies(self, message: Message) -> None:
         receivers = [
             subscriber.channel
             for subscriber in self.subscribers.values()
             if subscriber.copy in (_CopyState.PARTIAL, _CopyState.COMPLETE)
         ]
-        if changes and receivers:
-            plaintext = encode(Message(Kind.RECORDS, records=changes))
+        if receivers:
+            plaintext = encode(message)
             for channel in receivers:
                 channel.send_encoded(plaintext)
 
@@ -155,10 +176,21 @@ class Audience:
         ``publish`` keeps sending changes in the meantime. Each batch is read from the table at the
         moment it is sent, so it never overwrites a newer change.
         """
-        async for keys in in_batches(self._table.all_keys(), MAX_RECORDS):
-            subscriber.channel.send(
-                Message(Kind.RECORDS, records=[(key, self._table.numbers(key)) for key in keys])
-            )
+        table = self._table
+        async for keys in in_batches([*table.outgoing, *table.all_keys()], MAX_RECORDS):
+            for message in _messages(self._records(keys)):
+                subscriber.channel.send(message)
+            for home in table.homes():
+                if there := [key for key in keys if table.home_of(key) == home]:
+                    subscriber.channel.send(Message(Kind.HOME, self._records(there), home=home))
             await subscriber.channel.connection.drain()
         subscriber.copy = _CopyState.COMPLETE
         subscriber.channel.send(Message(Kind.COMPLETE, text=self._problem))
+
+
+def _messages(records: Sequence[Record]) -> Iterator[Message]:
+    """Give outgoing connections a message of their own, because 0.4.0 would list them."""
+    if listed := [record for record in records if record[1] != OUTGOING]:
+        yield Message(Kind.RECORDS, listed)
+    if len(listed) < len(records):
+        yield Message(Kind.OUTGOING, [record for record in records if record[1] == OUTGOING])

@@ -8,7 +8,7 @@ sequence and acknowledgement numbers). Functions that end in ``_untrusted`` acce
 from the network.
 """
 
-__all__ = ["Reports", "parse_reports_untrusted"]
+__all__ = ["Reports", "parse_batch_untrusted", "parse_reports_untrusted"]
 
 import asyncio
 import contextlib
@@ -21,12 +21,13 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 from carp_common.kernel import netlink
+from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.socket_buffers import enlarge_buffers
 from carp_common.logs import log_event
 from carp_protocol.rate_limit import TokenBucket
 from carp_sidecar.clients.rules import REPORTED_BYTES, Rules
-from carp_sidecar.clients.table import CLOSED
+from carp_sidecar.clients.table import CLOSED, OUTGOING
 from carp_sidecar.clients.tasks import Tasks
 
 _log = logging.getLogger("carp_sidecar.clients")
@@ -40,15 +41,16 @@ _RETRY_S = 30.0
 _PAUSE_S = 0.2
 """The pause between two writes of the table. Many groups may change one after the other."""
 _CLOSE_LIMIT_S = 2.0
-_BATCH = 128
+_BATCH = 512
 """The kernel sends its reports when it has this many, or after 10 ms."""
-_BATCH_BYTES = 16_384
-_BATCHES_PER_S = 400
+_BATCH_BYTES = 32_000
+_BATCHES_PER_S = 200
 """How many batches we read per second at most, to limit the CPU time that a flood can take.
 
 The kernel drops the reports that do not fit into the socket.
 """
 _BUFFER_BYTES = 4 << 20
+_DETOUR_TABLES = [nft.Table(family, "kubecarp-older") for family in (nft.IPV4, nft.IPV6)]
 
 # linux/netlink.h, linux/netfilter/nfnetlink_log.h
 _NETLINK_NETFILTER = 12
@@ -66,48 +68,82 @@ It holds the length and type, the packet's address family, and the netfilter hoo
 attribute.
 """
 _PRE_ROUTING = 0
-_ADDRESS_SIZES = {socket.AF_INET.value: 4, socket.AF_INET6.value: 16}
-_IPV4_WITHOUT_OPTIONS = 0x45
-_FIN_OR_RST = 0x1 | 0x4
+_LAYOUTS = {
+    socket.AF_INET.value: (struct.Struct("!B11x4s4s2s2s8sxB2x"), 0x45),
+    socket.AF_INET6.value: (struct.Struct("!6xBx16s16s2s2s8sxB2x"), socket.IPPROTO_TCP),
+}
+"""The fields of a reported packet, and the value of the first one if it has no IP options."""
+_FIN = 0x1
+_SYN = 0x2
+_RST = 0x4
+_CONTROL_FLAGS = _FIN | _SYN | _RST
 
 
 def parse_reports_untrusted(datagram: bytes) -> dict[bytes, bytes]:
-    """Return the last numbers of each connection in a batch, or ``CLOSED``, by connection key.
+    """The same as ``parse_batch_untrusted``, but a half-closed connection counts as ``CLOSED``."""
+    records, half_closed = parse_batch_untrusted(datagram)
+    return records | dict.fromkeys(half_closed, CLOSED)
 
-    This never raises, and skips packets with IP options.
 
-    The packet is the last attribute of a message and has a fixed length, so no other attribute is
-    read.
+def parse_batch_untrusted(datagram: bytes) -> tuple[dict[bytes, bytes], set[bytes]]:
+    """Return the last record of each connection, and the keys of those that are half-closed.
+
+    This never raises, and skips packets with IP options. The packet is the last attribute of a
+    message and has a fixed length, so no other attribute is read.
     """
-    records = {}
+    records: dict[bytes, bytes] = {}
+    half_closed: set[bytes] = set()
+    size = len(datagram)
+    last_start = size - _START.size
     end = 0
-    while end + _START.size <= len(datagram):
+    while end <= last_start:
         length, kind, family, hook = _START.unpack_from(datagram, end)
-        if length < _START.size or end + length > len(datagram):
-            break
         end += length
-        address_length = _ADDRESS_SIZES.get(family)
-        if kind != _PACKET or address_length is None or length < REPORTED_BYTES[address_length]:
+        if length < _START.size or end > size:
+            break
+        if kind != _PACKET or family not in _LAYOUTS:
             continue
-        packet = datagram[end - REPORTED_BYTES[address_length] : end]
-        has_plain_header = (
-            packet[0] == _IPV4_WITHOUT_OPTIONS
-            if address_length == 4
-            else packet[6] == socket.IPPROTO_TCP
-        )
-        if not has_plain_header:
+        layout, plain = _LAYOUTS[family]
+        if length < layout.size:
             continue
-        key = packet[-16 - 2 * address_length : -12]
-        if hook != _PRE_ROUTING:  # The packet goes to the client, so swap both ends.
-            key = key[address_length:-4] + key[:address_length] + key[-2:] + key[-4:-2]
-        records[key] = CLOSED if packet[-3] & _FIN_OR_RST else packet[-12:-4]
-    return records
+        fields = layout.unpack_from(datagram, end - layout.size)
+        first, source, destination, source_port, destination_port, numbers, flags = fields
+        if first != plain:
+            continue
+        if hook == _PRE_ROUTING:
+            key = source + destination + source_port + destination_port
+        else:
+            key = destination + source + destination_port + source_port
+        half_closed.discard(key)
+        if not flags & _CONTROL_FLAGS:
+            records[key] = numbers
+        elif flags & _SYN:
+            records[key] = OUTGOING
+        elif flags & _RST or hook != _PRE_ROUTING:
+            records[key] = CLOSED
+        elif records.get(key) != CLOSED:
+            half_closed.add(key)
+    return records, half_closed
 
 
 class Reports:
-    """Reads the kernel's reports of connections, and calls ``receive`` with each batch."""
+    """Reads the kernel's reports of connections, and calls ``receive`` with each batch.
 
-    def __init__(self, rules: Rules, receive: Callable[[dict[bytes, bytes]], None]) -> None:
+    ``half_closed`` gets the connections whose client has sent a FIN. Without it, they count as
+    closed. ``rebuilt`` is called when the table has been written.
+    """
+
+    def __init__(
+        self,
+        rules: Rules,
+        receive: Callable[[dict[bytes, bytes]], None],
+        half_closed: Callable[[set[bytes]], None] | None = None,
+        rebuilt: Callable[[], None] = lambda: None,
+    ) -> None:
+        self._half_closed = half_closed
+        self._rebuilt = rebuilt
+        self.has_detour = False
+        """Whether the detour's rules pass packets of unknown connections on to other nodes."""
         self.problem = ""
         """Why the kernel reports nothing. Empty if it reports connections."""
         self._loop = asyncio.get_running_loop()
@@ -182,16 +218,20 @@ class Reports:
             self._socket = await self._loop.run_in_executor(self._thread, _open_log, log_group)
             self._socket_group = log_group
             self._resume()
-        await self._loop.run_in_executor(self._thread, self._write_table, addresses, log_group)
+        if await self._loop.run_in_executor(self._thread, self._write_table, addresses, log_group):
+            self._rebuilt()
 
-    def _write_table(self, addresses: frozenset[bytes], log_group: int) -> None:
-        """Write or remove the table, unless it is already as it should be."""
+    def _write_table(self, addresses: frozenset[bytes], log_group: int) -> bool:
+        """Write or remove the table if necessary, and return whether it was written."""
         with contextlib.closing(Netfilter()) as kernel:
+            self.has_detour = any(kernel.finds(table.find()) for table in _DETOUR_TABLES)
             if not addresses:
                 if kernel.finds(self._rules.find_any()):
                     kernel.commit(self._rules.removal())
             elif not kernel.finds(self._rules.find(addresses, log_group)):
                 kernel.commit(self._rules.build(addresses, log_group))
+                return True
+        return False
 
     def _set_problem(self, problem: str) -> None:
         if problem and problem != self.problem:
@@ -216,7 +256,12 @@ class Reports:
             datagram = source.recv(2 * _BATCH_BYTES)
         except OSError:
             return
-        self._receive(parse_reports_untrusted(datagram))
+        if self._half_closed:
+            records, half_closed = parse_batch_untrusted(datagram)
+            self._receive(records)
+            self._half_closed(half_closed)
+        else:
+            self._receive(parse_reports_untrusted(datagram))
 
 
 def _open_log(group: int) -> socket.socket:

@@ -4,7 +4,8 @@ The master uses these reports to keep a list of its clients. This module does no
 
 The rules send the header of a segment to NFLOG when a connection has opened, every 10 s while the
 client uses it, and when it ends. The set ``reported`` keeps the other segments from being reported.
-A SYN is never reported, so a SYN flood costs the daemon nothing.
+A SYN is never reported, so a SYN flood costs the daemon nothing. A SYN-ACK is, because it shows a
+connection that was opened from the virtual address.
 
 The rules need no connection tracking, and see local servers and pods alike. They are the same on a
 master and on a backup, so a takeover does not have to change them.
@@ -17,7 +18,7 @@ connection is gone. The *detour* is kubecarp's program that forwards open connec
 Kubernetes node after a virtual IP has moved.
 """
 
-__all__ = ["REPORTED_BYTES", "TICKLE_PRIORITY", "Rules"]
+__all__ = ["REPORTED_BYTES", "TICKLE_PRIORITY", "TRACKED_PRIORITY", "Rules"]
 
 import hashlib
 import socket
@@ -30,12 +31,16 @@ from carp_sidecar.clients.table import MAX_CONNECTIONS
 
 TICKLE_PRIORITY = struct.pack("=I", 0xCA7B0000)
 """The socket priority (``SO_PRIORITY``) by which our rules and the detour's recognize a tickle."""
+TRACKED_PRIORITY = struct.pack("=I", 0xCA7C0000)
+"""The priority of a tickle that connection tracking has to see, for the sake of a firewall."""
 REPORTED_BYTES = {4: 20 + 16, 16: 40 + 16}
 """How many bytes of a packet are reported, by the length of its addresses in bytes.
 
 They cover the IP header, and the TCP header up to its flags.
 """
 
+_REVISION = b"2"
+"""Change this with the rules, so that the table of another version is replaced."""
 _REPEAT_MS = 10_000
 _CLOSING_MS = 1000
 """How long a closed connection stays in the set ``reported``.
@@ -47,6 +52,7 @@ _AFTER_SOURCE_NAT = 300
 _FIN = 0x1
 _SYN = 0x2
 _RST = 0x4
+_ACK = 0x10
 _TCP_SEQUENCE_AT = 4
 _TCP_FLAGS_AT = 13
 _LOOPBACK = struct.pack("=I", 1)
@@ -169,10 +175,9 @@ class Rules:
         # nft: meta l4proto tcp ip daddr @addresses4 iif != "lo" goto client4
         yield table.rule("received", is_tcp, is_to_virtual, is_from_outside, nft.goto(chain))
         # A SYN begins a new connection, which may reuse the port of one that was just reported.
-        # nft: tcp flags syn delete @reported4 { CLIENT } accept
-        yield table.rule(
-            chain, is_tcp, _has_flag(_SYN), client, _update_set(reported, _DELETE), accept
-        )
+        # nft: tcp flags syn delete @reported4 { CLIENT } tcp flags ! ack accept
+        forget = _update_set(reported, _DELETE)
+        yield table.rule(chain, is_tcp, _has_flag(_SYN), client, forget, _lacks_flag(_ACK), accept)
         # nft: tcp flags fin,rst log group 9112 snaplen 36
         # nft:     update @reported4 { CLIENT timeout 1s } accept
         yield table.rule(chain, is_tcp, _has_flag(_FIN | _RST), report, client, note_end, accept)
@@ -206,25 +211,28 @@ class Rules:
         # The reply has to be reported, because it shows that the client is awake.
         is_tickle = nft.match(nft.meta(_META_PRIORITY), TICKLE_PRIORITY)
         # nft: meta priority ca7b:0 notrack delete @reported4 { TO_CLIENT }
-        yield table.rule(
-            "tickles",
-            is_tickle,
-            is_tcp,
-            nft.expression("notrack"),
-            to_client,
-            _update_set(reported, _DELETE),
-        )
+        yield table.rule("tickles", is_tickle, is_tcp, nft.expression("notrack"), to_client, forget)
+        is_tracked = nft.match(nft.meta(_META_PRIORITY), TRACKED_PRIORITY)
+        # nft: meta priority ca7c:0 delete @reported4 { TO_CLIENT }
+        yield table.rule("tickles", is_tracked, is_tcp, to_client, forget)
 
 
 def _version_chain(addresses: Collection[bytes], log_group: int) -> str:
     """Return the name of an empty chain that identifies the table's content by a hash."""
-    digest = hashlib.sha256(log_group.to_bytes(2) + b"".join(sorted(addresses)))
+    digest = hashlib.sha256(_REVISION + log_group.to_bytes(2) + b"".join(sorted(addresses)))
     return f"edition-{digest.hexdigest()[:8]}"
 
 
+def _load_flags(flags: int) -> bytes:
+    return nft.masked(nft.payload(nft.TRANSPORT_HEADER, _TCP_FLAGS_AT, 1), bytes([flags]))
+
+
 def _has_flag(flags: int) -> bytes:
-    masked = nft.masked(nft.payload(nft.TRANSPORT_HEADER, _TCP_FLAGS_AT, 1), bytes([flags]))
-    return nft.match(masked, b"\0", nft.NOT_EQUAL)
+    return nft.match(_load_flags(flags), b"\0", nft.NOT_EQUAL)
+
+
+def _lacks_flag(flag: int) -> bytes:
+    return nft.match(_load_flags(flag), b"\0")
 
 
 def _log(group: int, size: int) -> bytes:

@@ -14,6 +14,7 @@ __all__ = ["Publisher", "Server"]
 
 import asyncio
 import contextlib
+import errno
 import logging
 import os
 import socket
@@ -55,6 +56,8 @@ class Server:
         """``groups_with`` returns the groups that have the given VHID."""
         self.problem = ""
         """Why no backup can connect. Empty if the port is open."""
+        self.is_port_taken = False
+        """Whether the last attempt found another program at the port."""
         self._groups_with = groups_with
         self._port = 0
         self._accepting: asyncio.Task[None] | None = None
@@ -72,15 +75,17 @@ class Server:
             self._accepting.cancel()
         self._accepting = None
         self._port = port
+        self.is_port_taken = False
         if not port:
             self.problem = ""
             return
         try:
             listener = _open_listener(port)
         except OSError as error:
+            self.is_port_taken = error.errno == errno.EADDRINUSE
             problem = (
                 f"TCP port {port} cannot be opened ({os.strerror(error.errno or 0)}); "
-                "free it, or change probe_port"
+                "free it and reload, or change probe_port"
             )
             if problem != self.problem:
                 log_event(

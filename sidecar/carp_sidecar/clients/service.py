@@ -16,7 +16,7 @@ __all__ = ["SilentClients"]
 import asyncio
 import logging
 import math
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -28,6 +28,7 @@ from carp_protocol.config import GroupConfig
 from carp_sidecar.clients import sockets
 from carp_sidecar.clients.follower import Endpoint, Follower, Subscription
 from carp_sidecar.clients.group import NO_PASSWORD, GroupClients, Role
+from carp_sidecar.clients.inspector import KernelInspector
 from carp_sidecar.clients.reports import Reports
 from carp_sidecar.clients.rules import Rules
 from carp_sidecar.clients.server import Server
@@ -47,6 +48,10 @@ cause no event.
 """
 _GROUPS_AT_ONCE = 8
 _CLOSE_LIMIT_S = 2.5
+_REFUSED = (
+    "the firewall of this host refuses the keep-alives that wake silent clients; "
+    "add 'meta priority ca7b:0 accept' to its output chain"
+)
 
 
 def _wants_list(config: GroupConfig) -> bool:
@@ -76,13 +81,18 @@ class SilentClients:
         self._by_address: dict[bytes, GroupClients] = {}
         self._socket_thread = ThreadPoolExecutor(1, "client-sockets")
         self._rules = Rules(owner)
-        self._reports = Reports(self._rules, self._distribute)
+        self._reports = Reports(self._rules, self._distribute, self._half_close, self._rebuilt)
+        self._inspector = KernelInspector(lacks)
         self._server = Server(self._groups_with)
         self._follower = Follower()
         self._tasks = Tasks("the list of clients")
         self._closing_groups = Tasks("the list of clients")
         self._reviewing: asyncio.Task[None] | None = None
-        self._cannot_close = False
+        self._close_problem = ""
+        self._refused: Counter[bytes] = Counter()
+        """How many tickles the firewall has refused, by virtual IP."""
+        self._blocked: set[bytes] = set()
+        """The virtual IPs whose latest tickles could not be sent in any way."""
 
     # ---- for the daemon --------------------------------------------------------------------------
 
@@ -129,16 +139,21 @@ class SilentClients:
     def status(self, config: GroupConfig) -> dict[str, Any]:
         """Return the field ``client_list`` for the status of a group."""
         limit_s = config.silence_limit_s
-        status = {
+        status: dict[str, Any] = {
             "state": "Off",
             "reason": "",
             "connections": 0,
             "backups": [],
             "woken": 0,
+            "unanswered": 0,
+            "refused": 0,
             "evicted": 0,
+            "unprotected": [],
         }
         if group := self._groups.get(config.name):
-            status = group.status()
+            status |= group.status()
+            status["refused"] = sum(self._refused[address] for address in group.addresses)
+            status["unprotected"] = self._unprotected(group, status["evicted"])
             if status["state"] == "Unshared" and self._server.problem:
                 status["reason"] = self._server.problem
         elif config.authentication.key == NO_PASSWORD:
@@ -153,6 +168,17 @@ class SilentClients:
             )
         return status | {"reset_after_s": None if math.isinf(limit_s) else limit_s}
 
+    def _unprotected(self, group: GroupClients, evicted: int) -> list[str]:
+        """Return what fails on this host even if the list is shared."""
+        messages = []
+        if self._blocked & group.addresses:
+            messages.append(_REFUSED)
+        if self._close_problem:
+            messages.append(self._close_problem)
+        if evicted:
+            messages.append(f"the list was full, and has dropped {evicted} connections")
+        return messages
+
     async def close(self) -> None:
         """Finish the handovers that have begun, and remove everything.
 
@@ -164,6 +190,7 @@ class SilentClients:
         await asyncio.gather(self._closing_groups.wait(_CLOSE_LIMIT_S), self._reports.close())
         self._server.close()
         self._follower.close()
+        self._inspector.close()
         self._socket_thread.shutdown(wait=False, cancel_futures=True)
 
     # ---- the groups ------------------------------------------------------------------------------
@@ -172,8 +199,8 @@ class SilentClients:
         """Apply a configuration, then review the groups periodically until cancelled.
 
         A reload can move an address to another group. Its connections have to move too, because the
-        kernel reports an idle connection only once. The review repeats whatever has failed, such
-        as opening the port.
+        kernel reports an idle connection only once. The review repeats whatever has failed. But a
+        port that another program has is left to it, because that program may only be restarting.
         """
         self.port = port
         enabled = {config.name: config for config in configs if port and _wants_list(config)}
@@ -185,7 +212,7 @@ class SilentClients:
             for config in batch:
                 if config.name not in self._groups:
                     self._groups[config.name] = GroupClients(
-                        config, self, partial(self._role_of, config.name)
+                        config, self, partial(self._role_of, config.name), self._inspector
                     )
                 group = self._groups[config.name]
                 group.configure(config)
@@ -199,8 +226,10 @@ class SilentClients:
         for group in former_groups:
             self._tasks.start(self._move_clients(group))
         addresses = frozenset(by_address)
+        self._server.listen(port if enabled else 0)
         while True:
-            self._server.listen(port if enabled else 0)
+            if not self._server.is_port_taken:
+                self._server.listen(port if enabled else 0)
             self._reports.watch(addresses, port)
             async for groups in in_batches(list(self._groups.values()), _GROUPS_AT_ONCE):
                 for group in groups:
@@ -228,6 +257,23 @@ class SilentClients:
                 for start in range(0, len(group_records), MAX_RECORDS):
                     group.observe(group_records[start : start + MAX_RECORDS])
 
+    def _half_close(self, keys: set[bytes]) -> None:
+        by_group: dict[GroupClients, list[bytes]] = defaultdict(list)
+        for key in keys:
+            if group := self._by_address.get(server_of(key)):
+                by_group[group].append(key)
+        for group, group_keys in by_group.items():
+            for start in range(0, len(group_keys), MAX_RECORDS):
+                group.observe_half_closed(group_keys[start : start + MAX_RECORDS])
+
+    def _rebuilt(self) -> None:
+        self._tasks.start(self._catch_up())
+
+    async def _catch_up(self) -> None:
+        async for groups in in_batches(list(self._groups.values()), _GROUPS_AT_ONCE):
+            for group in groups:
+                group.catch_up()
+
     # ---- for the groups: see ``group.Host`` ------------------------------------------------------
 
     @property
@@ -244,7 +290,19 @@ class SilentClients:
         return await self._follower.probe(endpoint)
 
     def tickle(self, records: Sequence[Record], scope: int, *, with_syn: bool) -> None:
-        send_tickles(records, scope, with_syn=with_syn)
+        """Send tickles, and repeat those that the firewall refuses as tracked packets.
+
+        Beside the detour, a tracked tickle would make this node reset a connection of another one.
+        """
+        refused = send_tickles(records, scope, with_syn=with_syn)
+        if refused and not self._refused:
+            log_event(_log, logging.WARNING, _REFUSED)
+        self._refused.update(server_of(key) for key, _ in refused)
+        if refused and not self._reports.has_detour:
+            # Connection tracking considers a SYN-ACK without a SYN invalid.
+            refused = send_tickles(refused, scope, with_syn=False, tracked=True)
+        self._blocked -= {server_of(key) for key, _ in records}
+        self._blocked |= {server_of(key) for key, _ in refused}
 
     async def find_sockets(self, addresses: Collection[bytes]) -> dict[bytes, bytes]:
         try:
@@ -262,19 +320,16 @@ class SilentClients:
         The thread gets one small batch at a time, so that this can be cancelled quickly if the host
         becomes master again.
         """
-        try:
-            async for batch in in_batches(chosen, MAX_RECORDS):
+        async for batch in in_batches(chosen, MAX_RECORDS):
+            try:
                 await self._loop.run_in_executor(self._socket_thread, sockets.close_sockets, batch)
-        except OSError as error:
-            self._warn_cannot_close(error)
+            except OSError as error:
+                self._warn_cannot_close(error)
 
     def _warn_cannot_close(self, error: OSError) -> None:
-        if not self._cannot_close:
-            self._cannot_close = True
-            remedy = "it needs INET_DIAG and INET_DIAG_DESTROY"
-            log_event(
-                _log,
-                logging.WARNING,
+        if not self._close_problem:
+            self._close_problem = (
                 f"the kernel cannot close the sockets of a former master ({error.strerror}); "
-                f"{remedy}",
+                "it needs INET_DIAG and INET_DIAG_DESTROY"
             )
+            log_event(_log, logging.WARNING, self._close_problem)

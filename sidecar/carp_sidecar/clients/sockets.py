@@ -1,12 +1,12 @@
 """Finds and closes the TCP sockets that this host has at virtual addresses, as ``ss --kill`` does.
 
-A former master uses this for the connections that it can no longer serve. Both functions block.
+A former master uses this for the connections that it can no longer serve. All functions block.
 
 Terms: A connection's *key* consists of the client's address, the virtual IP, and both ports. A
 *handle* is the interface index and the cookie by which the kernel identifies a socket.
 """
 
-__all__ = ["close_sockets", "find_sockets"]
+__all__ = ["close_sockets", "find_sockets", "listening_ports"]
 
 import contextlib
 import errno
@@ -24,12 +24,15 @@ _BY_FAMILY = 20
 _DESTROY = 21
 _REQUEST = struct.Struct("=BB2xI2s2s16s16s12s")
 """A sock_diag request: family, protocol, states, both ports, both addresses, and the handle."""
-_RESPONSE = struct.Struct("=B3x2s2s16s16s12s20x")
+_RESPONSE = struct.Struct("=BxBx2s2s16s16s12s20x")
 _OPEN_STATES = 1 << 1 | 1 << 4 | 1 << 5 | 1 << 8 | 1 << 9 | 1 << 11
 """The bit mask for ESTABLISHED, FIN_WAIT1, FIN_WAIT2, CLOSE_WAIT, LAST_ACK and CLOSING.
 
 It never matches a listening socket.
 """
+_LISTENING = 1 << 10
+_TIME_WAIT_TIMER = 3
+"""Marks the remains of a socket that its program has closed. They can be in FIN_WAIT2 too."""
 _FILTER = 1
 _OPERATION = struct.Struct("=BBH")
 """One instruction of a filter: its code, and the jump distances for true and for false."""
@@ -58,7 +61,10 @@ def find_sockets(addresses: Collection[bytes]) -> dict[bytes, bytes]:
             for response in kernel.dump(
                 netlink.request(_BY_FAMILY, netlink.DUMP, body + source_filter), skip=0
             ):
-                _, port, client_port, server, client, handle = _RESPONSE.unpack_from(response)
+                fields = _RESPONSE.unpack_from(response)
+                _, timer, port, client_port, server, client, handle = fields
+                if timer == _TIME_WAIT_TIMER:
+                    continue
                 if family == socket.AF_INET:
                     ends = client[:4] + server[:4]
                 # A server that listens at :: has IPv4 clients too.
@@ -74,14 +80,27 @@ def find_sockets(addresses: Collection[bytes]) -> dict[bytes, bytes]:
     return handles
 
 
+def listening_ports() -> set[bytes]:
+    """Return the TCP ports at which a program of this host listens. Raises OSError."""
+    ports = set()
+    with contextlib.closing(Netfilter(_NETLINK_SOCK_DIAG)) as kernel:
+        for family in (socket.AF_INET, socket.AF_INET6):
+            body = _REQUEST.pack(family, socket.IPPROTO_TCP, _LISTENING, b"", b"", b"", b"", b"")
+            for response in kernel.dump(netlink.request(_BY_FAMILY, netlink.DUMP, body), skip=0):
+                _, _, port, *_ = _RESPONSE.unpack_from(response)
+                ports.add(port)
+    return ports
+
+
 def close_sockets(sockets: Iterable[tuple[bytes, bytes]]) -> None:
     """Abort these connections, so that their programs get an error.
 
-    Raises OSError if the kernel cannot do that.
+    Raises OSError if the kernel has refused any, after trying all of them.
 
     A handle contains the socket's cookie, so the kernel cannot mistake a newer socket or a listener
     for the one that we mean.
     """
+    refusal = None
     with contextlib.closing(Netfilter(_NETLINK_SOCK_DIAG)) as kernel:
         for key, handle in sockets:
             family = socket.AF_INET if is_ipv4(key) else socket.AF_INET6
@@ -99,11 +118,10 @@ def close_sockets(sockets: Iterable[tuple[bytes, bytes]]) -> None:
                 kernel.ask(netlink.request(_DESTROY, netlink.ACK, body))
             except OSError as error:
                 # These errors mean that the socket has been closed in the meantime.
-                if error.errno not in (
-                    errno.ENOENT,
-                    errno.ESTALE,
-                ):
-                    raise
+                if error.errno not in (errno.ENOENT, errno.ESTALE):
+                    refusal = error
+    if refusal:
+        raise refusal
 
 
 def _any_source_of(addresses: Collection[bytes]) -> bytes:

@@ -35,7 +35,7 @@ from enum import IntEnum
 from typing import NamedTuple
 
 from carp_protocol.errors import CarpError
-from carp_sidecar.clients.table import CLOSED, Record
+from carp_sidecar.clients.table import AWAY, CLOSED, MASTER, NOWHERE, Record
 
 _MAGIC = b"carpcl\x00\x01"
 _NONCE_SIZE = 16
@@ -72,6 +72,12 @@ class Kind(IntEnum):
     """I have become master. Do you still serve?"""
     RESET = 4
     """These connections of an earlier master have ended while I was master."""
+    KNOWS_HOMES = 5
+    """I understand ``HOME``, which 0.4.0 does not. This precedes ``ASK``."""
+    HELD = 6
+    """I am back after a fault or a start, and can still answer these clients."""
+    ALL_HELD = 7
+    """I can answer no other clients than those of ``HELD``."""
 
     # From a master.
     BEGIN = 16
@@ -86,13 +92,17 @@ class Kind(IntEnum):
     """I still serve. This is the reply to ``ASK``."""
     LEFT = 21
     """I have handed over, and have reported all connections that cannot continue with ``DEAD``."""
+    HOME = 22
+    """These connections depend on this host from now on."""
+    OUTGOING = 23
+    """These connections were opened from a virtual IP, so never list them."""
 
     # From both.
     DEAD = 32
     """I am closing the sockets of these connections, so wake their clients."""
 
 
-_WITH_RECORDS = (Kind.RESET, Kind.RECORDS, Kind.DEAD)
+_WITH_RECORDS = (Kind.RESET, Kind.HELD, Kind.RECORDS, Kind.OUTGOING, Kind.DEAD)
 
 
 class Message(NamedTuple):
@@ -104,6 +114,7 @@ class Message(NamedTuple):
     """A sort key. The backup with the lowest rank would take over first."""
     addresses: frozenset[bytes] = frozenset()
     text: str = ""
+    home: bytes = MASTER
 
 
 class Header(NamedTuple):
@@ -145,6 +156,8 @@ def encode_refusal(channel: int, vhid: int) -> bytes:
 def encode(message: Message) -> bytes:
     """Encode a message, without encrypting it."""
     parts = [bytes([message.kind]), message.rank, message.text.encode()[:_LONGEST_TEXT]]
+    if message.kind is Kind.HOME:
+        parts.append(bytes([len(message.home)]) + message.home)
     parts += [bytes([len(address)]) + address for address in sorted(message.addresses)]
     parts += [
         bytes([len(key) if numbers else len(key) | _IS_CLOSED]) + key + numbers
@@ -167,6 +180,8 @@ def parse_message_untrusted(plain: bytes) -> Message | None:
     body = plain[1:]
     if kind in _WITH_RECORDS:
         return Message(kind, records=_parse_records_untrusted(body))
+    if kind is Kind.HOME:
+        return _parse_home_untrusted(body)
     if kind is Kind.SUBSCRIBE:
         if len(body) < _RANK_SIZE:
             raise BadStream("a rank is cut off")
@@ -177,6 +192,16 @@ def parse_message_untrusted(plain: bytes) -> Message | None:
         text = body[:_LONGEST_TEXT].decode("ascii", "ignore")
         return Message(kind, text="".join(filter(str.isprintable, text)))
     return Message(kind)
+
+
+def _parse_home_untrusted(body: bytes) -> Message:
+    if not body or len(body) <= body[0]:
+        raise BadStream("a home is cut off")
+    end = 1 + body[0]
+    home = body[1:end]
+    if len(home) not in _ADDRESS_SIZES and home not in (MASTER, NOWHERE, AWAY):
+        raise BadStream("a home is not an address")
+    return Message(Kind.HOME, records=_parse_records_untrusted(body[end:]), home=home)
 
 
 def _parse_records_untrusted(body: bytes) -> list[Record]:

@@ -7,21 +7,30 @@ A connection is identified by its *key*: the client's address, the virtual addre
 port and the server's port. Its *numbers* are the sequence number and the acknowledgement number of
 one of the client's segments. Keys and numbers are stored as the packet's raw bytes, because plain
 bytes take the least memory.
+
+The *home* of a connection is the host that it depends on. That is the master, unless the connection
+has stayed with a former master, whose packed address is then its home.
 """
 
 __all__ = [
+    "AWAY",
     "CLOSED",
+    "MASTER",
     "MAX_CONNECTIONS",
+    "NOWHERE",
+    "OUTGOING",
     "UNKNOWN",
     "Quota",
     "Record",
     "Table",
     "client_of",
+    "home_at",
     "is_ipv4",
     "server_of",
 ]
 
 from collections.abc import Iterable
+from ipaddress import ip_address
 from itertools import islice
 
 Record = tuple[bytes, bytes]
@@ -29,10 +38,20 @@ Record = tuple[bytes, bytes]
 CLOSED = b""
 UNKNOWN = bytes(8)
 """The numbers of a connection that we know only from its socket, without having seen a packet."""
+OUTGOING = b"\xff" * 8
+"""In place of the numbers: the connection was opened from the virtual IP, so it has no client."""
+
+MASTER = b""
+"""The home of a connection that depends on the current master."""
+NOWHERE = b"\1"
+"""The home of a connection whose host has fallen silent."""
+AWAY = b"\2"
+"""The home of a connection that can continue only if its host gets the addresses back."""
 
 MAX_CONNECTIONS = 131_072
 """The limit for all groups of one daemon together."""
 _MAX_RESET = 16_384
+_MAX_HALF_CLOSED = 1024
 _EVICTED_AT_ONCE = 256
 _PORTS_SIZE = 4
 
@@ -50,6 +69,11 @@ def client_of(key: bytes) -> bytes:
 def server_of(key: bytes) -> bytes:
     """Return the packed virtual IP."""
     return key[(len(key) - _PORTS_SIZE) // 2 : -_PORTS_SIZE]
+
+
+def home_at(address: str) -> bytes:
+    """Return the home for a member's address, which may have a scope or be empty."""
+    return ip_address(address.partition("%")[0]).packed if address else MASTER
 
 
 class Quota:
@@ -71,9 +95,9 @@ class Quota:
         """
         self._room -= count
         while self._room < 0:
-            self._room = self._limit - sum(map(len, self.tables))
+            self._room = self._limit - sum(map(Table.size, self.tables))
             if self._room < 0:
-                max(self.tables, key=len).evict(_EVICTED_AT_ONCE)
+                max(self.tables, key=Table.size).evict(_EVICTED_AT_ONCE)
 
 
 class Table:
@@ -87,6 +111,11 @@ class Table:
     def __init__(self, quota: Quota) -> None:
         self.own: dict[bytes, bytes] = {}
         self.inherited: dict[bytes, bytes] = {}
+        self.outgoing: dict[bytes, bytes] = {}
+        """The connections that were opened from a virtual IP. They are kept out of the list."""
+        self._by_home: dict[bytes, dict[bytes, bytes]] = {}
+        """The keys of the connections at each home other than ``MASTER``."""
+        self._half_closed: dict[bytes, None] = {}
         self.evicted = 0
         """How many connections were forgotten because of the limit."""
         self._reset: dict[bytes, bytes] = {}
@@ -99,6 +128,10 @@ class Table:
     def __contains__(self, key: bytes) -> bool:
         return key in self.own or key in self.inherited
 
+    def size(self) -> int:
+        """Return how many connections count towards the quota."""
+        return len(self) + len(self.outgoing)
+
     def all_keys(self) -> list[bytes]:
         """Return the keys of all connections."""
         return [*self.inherited, *self.own]
@@ -108,16 +141,12 @@ class Table:
         return self.own.get(key) or self.inherited.get(key, CLOSED)
 
     def observe(self, records: Iterable[Record]) -> list[Record]:
-        """Apply the reports of this host's kernel, and return those that change the list."""
+        """Apply the reports of this host's kernel, and return those that change the table."""
         changes = []
         for key, numbers in records:
-            seen = self.own.pop(key, None)
-            inherited = self.inherited.pop(key, None)
-            if numbers:
-                self.own[key] = numbers
-            elif inherited and len(self._reset) < _MAX_RESET:
-                self._reset[key] = inherited
-            if numbers or seen or inherited:
+            if not numbers and key in self.inherited and len(self._reset) < _MAX_RESET:
+                self._reset[key] = self.inherited[key]
+            if self._apply(key, numbers, self.own):
                 changes.append((key, numbers))
         self._quota.added(len(changes))
         return changes
@@ -127,20 +156,78 @@ class Table:
 
         A record is ignored if this host has seen the connection itself, because that is newer.
         """
-        changes = [record for record in records if record[0] not in self.own]
+        changes = [one for one in records if one[0] not in self.own or one[1] == OUTGOING]
         for key, numbers in changes:
-            self.inherited.pop(key, None)
-            if numbers:
-                self.inherited[key] = numbers
+            self._apply(key, numbers, self.inherited)
         self._quota.added(len(changes))
         return changes
+
+    def _apply(self, key: bytes, numbers: bytes, target: dict[bytes, bytes]) -> bool:
+        """Apply one record, and return whether it has changed anything."""
+        if key in self.outgoing:
+            if not numbers:
+                del self.outgoing[key]
+            return not numbers
+        was_listed = self.own.pop(key, None) or self.inherited.pop(key, None)
+        if was_listed:
+            self._half_closed.pop(key, None)
+            if numbers in (CLOSED, OUTGOING):
+                self._leave_home(key)
+        if numbers == OUTGOING:
+            self.outgoing[key] = OUTGOING
+        elif numbers:
+            target[key] = numbers
+        return bool(numbers or was_listed)
+
+    def half_close(self, keys: Iterable[bytes]) -> list[Record]:
+        """Note that these clients have sent a FIN, and return the connections to count as closed.
+
+        Such a client may still wait for its answer, so it stays listed until the server closes too.
+        But we never see that if another host answers the client, so only the latest ones stay.
+        """
+        self._half_closed |= dict.fromkeys(key for key in keys if key in self)
+        excess = max(0, len(self._half_closed) - _MAX_HALF_CLOSED)
+        return [(key, CLOSED) for key in islice(self._half_closed, excess)]
+
+    def homes(self) -> set[bytes]:
+        """Return the homes other than ``MASTER`` that have connections."""
+        return set(self._by_home)
+
+    def keys_at(self, home: bytes) -> list[bytes]:
+        """Return the connections at one of ``homes``."""
+        return list(self._by_home.get(home, ()))
+
+    def home_of(self, key: bytes) -> bytes:
+        """Return the home of a connection."""
+        for home, keys in self._by_home.items():
+            if key in keys:
+                return home
+        return MASTER
+
+    def depends_on_master(self, key: bytes) -> bool:
+        """Return whether a connection is listed, and has no other home than the master."""
+        return key in self and self.home_of(key) == MASTER
+
+    def set_home(self, keys: Iterable[bytes], home: bytes) -> list[bytes]:
+        """Set the home of listed connections, and return those that had another one."""
+        moved = [key for key in keys if key in self and self.home_of(key) != home]
+        for key in moved:
+            self._leave_home(key)
+            if home != MASTER:
+                self._by_home.setdefault(home, {})[key] = home
+        return moved
+
+    def _leave_home(self, key: bytes) -> None:
+        if (home := self.home_of(key)) != MASTER:
+            del self._by_home[home][key]
+            if not self._by_home[home]:
+                del self._by_home[home]
 
     def remove(self, keys: Iterable[bytes]) -> dict[bytes, bytes]:
         """Forget these connections, and return the numbers of those that the table had."""
         removed = {key: self.numbers(key) for key in keys if key in self}
         for key in removed:
-            self.own.pop(key, None)
-            self.inherited.pop(key, None)
+            self._apply(key, CLOSED, self.own)
         return removed
 
     def take_reset(self) -> list[Record]:
@@ -154,18 +241,20 @@ class Table:
 
     def evict(self, count: int) -> None:
         """Forget the connections that were reported longest ago."""
-        connections = self.inherited or self.own
+        connections = max(self.inherited or self.own, self.outgoing, key=len)
         for key in list(islice(connections, count)):
-            del connections[key]
+            self._apply(key, CLOSED, connections)
             self.evicted += 1
 
     def clear(self) -> list[dict[bytes, bytes]]:
-        """Empty the table.
+        """Empty the list. ``outgoing`` stays, because it also protects this host's own sockets.
 
         It takes milliseconds to free a full table, so the caller gets the content and frees it in
         steps.
         """
-        content = [self.own, self.inherited]
+        content = [self.own, self.inherited, *self._by_home.values()]
+        self._by_home = {}
+        self._half_closed = {}
         self.own = {}
         self.inherited = {}
         return content

@@ -4,7 +4,7 @@ That work is less important than the CARP election in the same event loop. So it
 not make the daemon exit, and it must not delay adverts.
 """
 
-__all__ = ["Tasks", "in_batches", "take_turn"]
+__all__ = ["Tasks", "in_batches", "select", "take_turn"]
 
 import asyncio
 import logging
@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 
 _log = logging.getLogger("carp_sidecar.clients")
 _T = TypeVar("_T")
+_TESTED_AT_ONCE = 256
 
 
 class Tasks:
@@ -94,3 +95,11 @@ async def in_batches(items: Sequence[_T], size: int) -> AsyncIterator[Sequence[_
     for start in range(0, len(items), size):
         await take_turn()
         yield items[start : start + size]
+
+
+async def select(items: Sequence[_T], is_chosen: Callable[[_T], bool]) -> list[_T]:
+    """Return the items that satisfy ``is_chosen``, which is called in batches."""
+    chosen: list[_T] = []
+    async for batch in in_batches(items, _TESTED_AT_ONCE):
+        chosen += filter(is_chosen, batch)
+    return chosen

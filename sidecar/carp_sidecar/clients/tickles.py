@@ -20,7 +20,7 @@ from collections.abc import Iterable
 
 from carp_common.kernel.socket_buffers import enlarge_buffers
 from carp_protocol.packet import checksum
-from carp_sidecar.clients.rules import TICKLE_PRIORITY
+from carp_sidecar.clients.rules import TICKLE_PRIORITY, TRACKED_PRIORITY
 from carp_sidecar.clients.table import Record, client_of, is_ipv4, server_of
 
 _TCP = struct.Struct("!2s2sIIBBHH2x")  # ports, sequence numbers, length, flags, window, checksum
@@ -53,31 +53,42 @@ def encode_tickle(key: bytes, numbers: bytes, *, with_syn: bool) -> bytes:
     return _IPV6.pack(0x60, _TCP.size, socket.IPPROTO_TCP, _TTL, server, client) + segment
 
 
-def send_tickles(records: Iterable[Record], scope: int, *, with_syn: bool) -> None:
-    """Tickle these clients without blocking.
+def send_tickles(
+    records: Iterable[Record], scope: int, *, with_syn: bool, tracked: bool = False
+) -> list[Record]:
+    """Tickle these clients without blocking, and return those for which the firewall refused it.
 
-    ``scope`` is the index of the interface for link-local addresses.
+    ``scope`` is the index of the interface for link-local addresses. Connection tracking sees the
+    tickles only if ``tracked`` is set.
     """
+    refused = []
+    priority = TRACKED_PRIORITY if tracked else TICKLE_PRIORITY
     with contextlib.ExitStack() as stack:
         senders: dict[bytes, socket.socket] = {}
         for key, numbers in records:
             server = server_of(key)
-            # Treat an error, as from a firewall or a missing route, like a lost packet.
-            with contextlib.suppress(OSError):
+            try:
                 if server not in senders:
-                    senders[server] = _open_sender(stack, server, scope)
+                    senders[server] = _open_sender(stack, server, scope, priority)
                 senders[server].sendto(
                     encode_tickle(key, numbers, with_syn=with_syn),
                     _socket_address(client_of(key), scope),
                 )
+            except PermissionError:
+                refused.append((key, numbers))
+            except OSError:
+                continue  # A missing route or a full buffer is like a lost packet.
+    return refused
 
 
-def _open_sender(stack: contextlib.ExitStack, server: bytes, scope: int) -> socket.socket:
+def _open_sender(
+    stack: contextlib.ExitStack, server: bytes, scope: int, priority: bytes
+) -> socket.socket:
     family = socket.AF_INET if len(server) == 4 else socket.AF_INET6
     sender = stack.enter_context(
         socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_RAW)
     )
-    sender.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, TICKLE_PRIORITY)
+    sender.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, priority)
     enlarge_buffers(sender, send=_BUFFER_BYTES)
     # Source-based policy routing applies only to a bound socket.
     sender.bind(_socket_address(server, scope))

@@ -24,6 +24,7 @@ After any other reason, such as a lost carrier, this host may be master again in
 _RANK = struct.Struct("!BBBQ")
 """The sort key of a backup: its ability to serve, its total penalty, its advskew and its ID."""
 _NEVER_MASTER = 255
+_HIGHEST_ID = 2**64 - 1
 
 
 def role_of(runner: GroupRunner | None, snapshot: Links) -> Role:
@@ -44,6 +45,7 @@ def role_of(runner: GroupRunner | None, snapshot: Links) -> Role:
         rank=_rank(runner),
         link=runner.link.index if runner.link else 0,
         advert_link=runner.advert_link.index if runner.advert_link else 0,
+        reclaims_above=_reclaims_above(runner),
     )
 
 
@@ -75,6 +77,20 @@ def _rank(runner: GroupRunner) -> bytes:
         runner.config.advskew,
         engine.strict.sender_id if engine.strict else 0,
     )
+
+
+def _reclaims_above(runner: GroupRunner) -> bytes | None:
+    """Return the worst rank with which a successor keeps the addresses once this member is back.
+
+    Without preemption, that is any healthy successor. After the command ``handover``, it is any.
+    """
+    engine = runner.engine
+    config = runner.config
+    if engine.hold_off.handed_over:
+        return None
+    if config.preemption.enabled and config.preemption.delay_s < config.silence_limit_s:
+        return _RANK.pack(0, 0, config.advskew, engine.strict.sender_id if engine.strict else 0)
+    return _RANK.pack(0, 0, _NEVER_MASTER, _HIGHEST_ID)
 
 
 def missing_addresses(snapshot: Links, addresses: Collection[bytes]) -> list[bytes]:

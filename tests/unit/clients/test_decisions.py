@@ -118,6 +118,7 @@ class Member:
         return self.group.status()["state"]
 
     def subscribe(self, subscription):
+        self.subscription = subscription
         master = self._others.get(subscription.endpoint.address)
         if master and not (subscription.channel or master.is_cut_off or self.is_cut_off):
             back = Pipe((self, master), lambda message: subscription.channel and subscription.receive(message))
@@ -215,7 +216,7 @@ async def test_a_split_brain_wakes_no_client_until_the_former_master_falls_silen
 async def test_a_backup_that_has_long_lacked_the_list_wakes_no_client_in_a_split_brain():
     a, b = await members()
     a.is_cut_off = True  # Only the stream. The adverts still arrive.
-    b.group._subscription.problem = "the port is closed"
+    b.subscription.problem = "the port is closed"
     for _ in range(5):
         await asyncio.sleep(3)
         b.group.review()

@@ -1,0 +1,113 @@
+"""The phase of a backup: it copies the master's client list, and closes its own dead sockets."""
+
+__all__ = ["Backup"]
+
+import asyncio
+
+from carp_sidecar.clients.leftovers import Leftovers
+from carp_sidecar.clients.member import Member, Role
+from carp_sidecar.clients.stream import MAX_RECORDS, Kind, Message
+from carp_sidecar.clients.table import OUTGOING, UNKNOWN
+from carp_sidecar.clients.tasks import in_batches, select, take_turn
+from carp_sidecar.clients.upstream import Upstream
+
+_STALE_S = 10.0
+"""A backup that receives a master's adverts but cannot connect drops its copy after this time."""
+
+
+class Backup:
+    """Lasts from the start, or from the end of a time as master, until the next takeover."""
+
+    def __init__(self, member: Member, upstream: Upstream, leftovers: Leftovers) -> None:
+        self._member = member
+        self._upstream = upstream
+        self._leftovers = leftovers
+        self._last_contact_at = member.now()
+        self._has_met_master = False
+        self._unshared = {} if leftovers.are_reported else member.table.own.copy()
+        """Our connections that the master may not know, as after a split brain."""
+
+    def review(self, role: Role) -> None:
+        """Follow the master, and drop the copy if it advertises but has long been unreachable.
+
+        Such a master could not confirm that it still serves. In a split brain, we would then wake
+        its clients and reset their working connections.
+        """
+        self._upstream.subscribe(role)
+        subscription = self._upstream.subscription
+        now = self._member.now()
+        limit_s = max(_STALE_S, 4 * self._member.config.advertisement_interval_s)
+        if not (role.master and subscription and subscription.problem):
+            self._last_contact_at = now
+        elif now - self._last_contact_at > limit_s:
+            self._drop_copy()
+
+    def from_master(self, message: Message) -> None:
+        """Handle a message of the master."""
+        match message.kind:
+            case Kind.RECORDS | Kind.OUTGOING:
+                self._member.table.inherit(message.records)
+                self._leftovers.close_ended(message.records)
+            case Kind.HOME:
+                self._member.table.set_home([key for key, _ in message.records], message.home)
+            case Kind.BEGIN | Kind.COMPLETE | Kind.STANDBY:
+                self._upstream.copy_status = message
+                if message.kind is not Kind.COMPLETE:
+                    self._drop_copy()
+                if message.kind is not Kind.BEGIN and not self._has_met_master:
+                    self._has_met_master = True
+                    self._member.tasks.start(self._clean_up())
+
+    def _drop_copy(self) -> None:
+        self._member.lasting_tasks.start(_free(self._member.table.clear()))
+
+    @property
+    def _has_list(self) -> bool:
+        return self._upstream.state()[0] == "Copied"
+
+    async def _clean_up(self) -> None:
+        """Close the sockets that are left from this host's time as master.
+
+        This begins only when the new master has answered. A master without a client list would not
+        wake the clients. If the addresses came back, they would wait for sockets that are gone.
+        """
+        member = self._member
+        await self._upstream.send_records(Kind.RESET, member.table.take_reset())
+        if not self._leftovers.are_reported:
+            await self._report_held()
+        await asyncio.sleep(self._leftovers.close_at - member.now())
+        dead = await self._leftovers.find_dead(has_list=self._has_list)
+        lost = list(dead)
+        if self._has_list:
+            lost += await select(
+                list(self._unshared), lambda key: key not in member.table and key not in dead
+            )
+        async for batch in in_batches(lost, MAX_RECORDS):
+            records = [(key, self._unshared.get(key, UNKNOWN)) for key in batch]
+            await self._upstream.send_records(Kind.DEAD, records)
+        await member.close_sockets(list(dead.items()))
+        await _free([self._unshared])
+
+    async def _report_held(self) -> None:
+        """Tell the master which clients this host can still answer.
+
+        After a short fault, this spares them. After a reboot, it shows that the others are lost.
+        """
+        member = self._member
+        found = await member.inspector.survey(member.addresses)
+        if found is None:
+            return
+        async for batch in in_batches(found, MAX_RECORDS):
+            member.table.inherit([record for record in batch if record[1] == OUTGOING])
+        dead = await self._leftovers.find_dead(has_list=self._has_list) if found else {}
+        held = await select(found, lambda record: record[1] != OUTGOING and record[0] not in dead)
+        await self._upstream.send_records(Kind.HELD, held, end=Kind.ALL_HELD)
+
+
+async def _free(dictionaries: list[dict[bytes, bytes]]) -> None:
+    """Empty large dictionaries in steps, because freeing one at once would delay adverts."""
+    for dictionary in dictionaries:
+        while dictionary:
+            for _ in range(min(len(dictionary), 4 * MAX_RECORDS)):
+                dictionary.popitem()
+            await take_turn()

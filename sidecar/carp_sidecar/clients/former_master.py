@@ -1,0 +1,70 @@
+"""The phase after a planned handover: the former master says which connections cannot continue."""
+
+__all__ = ["SUCCESSOR_TIMEOUT_S", "FormerMaster"]
+
+import asyncio
+
+from carp_sidecar.clients.audience import Subscriber
+from carp_sidecar.clients.leftovers import Leftovers
+from carp_sidecar.clients.member import Member, pause
+from carp_sidecar.clients.stream import MAX_RECORDS, Kind, Message
+from carp_sidecar.clients.table import AWAY, NOWHERE, UNKNOWN
+from carp_sidecar.clients.tasks import in_batches, select
+
+SUCCESSOR_TIMEOUT_S = 2.0
+"""How long a former master waits for the ``ASK`` message of its successor."""
+
+
+class FormerMaster:
+    """Reports to the successor. If none asks, the phase ``Backup`` closes the sockets later.
+
+    ``unsettled`` are the connections of earlier masters that this member had no time to wake.
+    """
+
+    def __init__(self, member: Member, leftovers: Leftovers, unsettled: list[bytes]) -> None:
+        self.leftovers = leftovers
+        self._member = member
+        self._unsettled = unsettled
+        self._reclaims_above = member.role().reclaims_above
+        self.task = member.tasks.create(self._leave())
+
+    async def _leave(self) -> None:
+        member = self._member
+        audience = member.audience
+        ends_at = member.now() + SUCCESSOR_TIMEOUT_S
+        while not (successor := audience.successor) or member.role().has_addresses:
+            if member.now() >= ends_at or not audience.subscribers:
+                return
+            await pause()
+        await self._hand_over(successor)
+        # The successor unsubscribes when it has read everything. If this process exited earlier,
+        # the kernel would reset our connection to the successor.
+        while successor.channel in audience.subscribers and member.now() < ends_at:
+            await pause()
+
+    async def _hand_over(self, successor: Subscriber) -> None:
+        member = self._member
+        member.audience.supply(successor)
+        dead = await self.leftovers.find_dead()
+        unsettled = await select(self._unsettled, member.table.depends_on_master)
+        if successor.sending:
+            await asyncio.wait([successor.sending])
+        will_return = self._reclaims_above is not None and successor.rank > self._reclaims_above
+        gets_grace = will_return and successor.knows_homes
+        at_once = Message(Kind.DEAD)
+        after_limit = Message(Kind.HOME, home=NOWHERE)
+        after_grace = Message(Kind.HOME, home=AWAY)
+        await self._send(successor, after_limit if successor.knows_homes else at_once, unsettled)
+        await self._send(successor, after_grace if gets_grace else at_once, list(dead))
+        successor.channel.send(Message(Kind.LEFT))
+        self.leftovers.are_reported = True
+        if gets_grace:
+            self.leftovers.close_at = member.now() + member.grace_s
+        else:
+            await member.close_sockets(list(dead.items()))
+
+    async def _send(self, successor: Subscriber, message: Message, keys: list[bytes]) -> None:
+        async for batch in in_batches(keys, MAX_RECORDS):
+            records = [(key, self._member.table.numbers(key) or UNKNOWN) for key in batch]
+            successor.channel.send(message._replace(records=records))
+            await successor.channel.connection.drain()

@@ -1,0 +1,118 @@
+"""Asks the kernel which connections this host has, for the times at which it reported none."""
+
+__all__ = ["KernelInspector"]
+
+import asyncio
+import contextlib
+import socket
+import struct
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from itertools import chain, islice
+from pathlib import Path
+
+from carp_common.kernel import conntrack
+from carp_common.kernel.netfilter import Netfilter
+from carp_sidecar.clients import sockets
+from carp_sidecar.clients.member import Inspector
+from carp_sidecar.clients.table import (
+    MAX_CONNECTIONS,
+    OUTGOING,
+    UNKNOWN,
+    Record,
+    client_of,
+    server_of,
+)
+from carp_sidecar.clients.tasks import Tasks
+from carp_sidecar.runtime.timers import in_slices
+
+_GATHER_S = 0.2
+"""How long a survey waits, so that all groups that ask share it."""
+_TRACKED_COUNT = Path("/proc/sys/net/netfilter/nf_conntrack_count")
+_OPEN_STATES = (conntrack.ESTABLISHED, conntrack.FIN_WAIT, conntrack.CLOSE_WAIT)
+_PORTS = struct.Struct("!HH")
+
+_ByAddress = dict[bytes, list[Record]]
+
+
+class KernelInspector(Inspector):
+    """The inspector of all groups. ``lacks`` returns the addresses that no interface has."""
+
+    def __init__(self, lacks: Callable[[Collection[bytes]], list[bytes]]) -> None:
+        self._lacks = lacks
+        self._loop = asyncio.get_running_loop()
+        self._thread = ThreadPoolExecutor(1, "client-survey")
+        self._tasks = Tasks("the search for existing connections")
+        self._running = asyncio.Lock()
+        self._wanted: set[bytes] = set()
+        self._next: asyncio.Future[_ByAddress | None] | None = None
+
+    def close(self) -> None:
+        """Stop all work."""
+        self._tasks.cancel()
+        self._thread.shutdown(wait=False, cancel_futures=True)
+
+    def own_addresses(self, addresses: Collection[bytes], /) -> set[bytes]:
+        return set(addresses).difference(self._lacks(addresses))
+
+    async def survey(self, addresses: Collection[bytes], /) -> list[Record] | None:
+        self._wanted.update(addresses)
+        if self._next is None:
+            self._next = self._loop.create_future()
+            self._tasks.start(self._run(self._next))
+        found = await asyncio.shield(self._next)
+        if found is None:
+            return None
+        return list(chain.from_iterable(found.get(address, ()) for address in addresses))
+
+    async def _run(self, result: asyncio.Future[_ByAddress | None]) -> None:
+        async with self._running:
+            await asyncio.sleep(_GATHER_S)
+            addresses = self._wanted
+            self._wanted = set()
+            self._next = None
+            found = None
+            try:
+                with contextlib.suppress(OSError):
+                    found = await self._loop.run_in_executor(
+                        self._thread, in_slices, self._loop, _survey, addresses
+                    )
+            finally:
+                result.set_result(found)
+
+
+def _survey(addresses: Collection[bytes]) -> _ByAddress:
+    found = defaultdict(list)
+    for record in islice(chain(_of_sockets(addresses), _of_nat(addresses)), MAX_CONNECTIONS):
+        found[server_of(record[0])].append(record)
+    return found
+
+
+def _of_sockets(addresses: Collection[bytes]) -> Iterator[Record]:
+    """Yield the connections of sockets. Only a listener at its port shows that one was accepted."""
+    ports = sockets.listening_ports()
+    for key in sockets.find_sockets(addresses):
+        has_client = key[-2:] in ports or client_of(key) in addresses
+        yield key, UNKNOWN if has_client else OUTGOING
+
+
+def _of_nat(addresses: Collection[bytes]) -> Iterator[Record]:
+    """Yield the connections that this host translates from or to these addresses."""
+    # The request would load the modules of connection tracking on a host that does not use it.
+    if not _TRACKED_COUNT.exists() or not int(_TRACKED_COUNT.read_text()):
+        return
+    with contextlib.closing(Netfilter()) as kernel:
+        for entry in conntrack.connections(kernel, hints=addresses):
+            if entry.original.protocol != socket.IPPROTO_TCP or entry.tcp_state not in _OPEN_STATES:
+                continue
+            if entry.original.destination in addresses:
+                if entry.status & conntrack.TRANSLATED:
+                    yield _key(entry.original), UNKNOWN
+            elif entry.reply.destination in addresses and entry.original.source not in addresses:
+                yield _key(entry.reply), OUTGOING
+
+
+def _key(arriving: conntrack.Direction) -> bytes:
+    ports = _PORTS.pack(arriving.source_port, arriving.destination_port)
+    return arriving.source + arriving.destination + ports

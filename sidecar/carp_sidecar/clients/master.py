@@ -1,0 +1,202 @@
+"""The phase of a master: it keeps the client list, and watches the hosts that clients depend on."""
+
+__all__ = ["Master"]
+
+import asyncio
+from collections.abc import Collection, Sequence
+
+from carp_sidecar.clients.audience import Subscriber
+from carp_sidecar.clients.member import Member
+from carp_sidecar.clients.new_master import NewMaster
+from carp_sidecar.clients.stream import MAX_RECORDS, Kind, Message
+from carp_sidecar.clients.table import (
+    AWAY,
+    CLOSED,
+    MAX_CONNECTIONS,
+    NOWHERE,
+    OUTGOING,
+    Record,
+    client_of,
+    home_at,
+    server_of,
+)
+from carp_sidecar.clients.tasks import in_batches, select
+from carp_sidecar.clients.upstream import Upstream
+from carp_sidecar.clients.waker import Waker
+
+_GATHER_S = 0.2
+"""How long we collect ``RESET`` messages, so that they share one search for sockets."""
+_STRANDED_S = 3600.0
+"""After this time, the clients of a former master are woken although that host lives.
+
+Its server may never speak again, and a listening client looks the same as a slow request.
+"""
+
+
+class Master:
+    """Lasts from a takeover until this member steps down."""
+
+    def __init__(self, member: Member, upstream: Upstream) -> None:
+        self._member = member
+        self._waker = Waker(member)
+        self._watched: set[bytes] = set()
+        """The homes that a task watches."""
+        self._ended: dict[bytes, bytes] = {}
+        """The connections that ended at another master, for which this host may have sockets."""
+        self._takeover: NewMaster | None = NewMaster(member, upstream, self._waker)
+        member.audience.successor = None
+        member.tasks.start(self._settle(self._takeover))
+
+    def review(self) -> None:
+        """Choose the backups that get the list, and begin the work that is due."""
+        member = self._member
+        member.audience.report_problem(member.host.kernel_problem)
+        member.audience.choose()
+        self._watch_homes()
+        if member.has_missed_reports and not member.host.kernel_problem:
+            member.has_missed_reports = False
+            member.tasks.start(self._list_existing())
+
+    def state(self) -> tuple[str, str]:
+        """Return the state of the list for the status, and the reason for it."""
+        if self._member.host.kernel_problem:
+            return "Unshared", self._member.host.kernel_problem
+        if not self._member.audience.backups_with_list:
+            return "Unshared", "no backup has fetched the list; the status of a backup says why"
+        return "Shared", ""
+
+    def unsettled(self) -> list[bytes]:
+        """Return the connections whose clients this member may still have to wake."""
+        return [*self._waker.lost, *(self._takeover.connections() if self._takeover else ())]
+
+    def observe(self, records: Sequence[Record]) -> None:
+        """Apply the reports of this host's kernel."""
+        self._member.audience.publish(self._member.table.observe(records))
+        self._waker.observe(records)
+
+    async def wake(self, addresses: Collection[bytes]) -> None:
+        """Wake all clients of these addresses."""
+        keys = await select(self._member.table.all_keys(), lambda key: server_of(key) in addresses)
+        await self._waker.wake(keys)
+
+    def from_master(self, message: Message) -> None:
+        """Handle a message of the predecessor."""
+        if message.kind is Kind.DEAD:
+            self._give_up(message.records)
+        elif self._takeover:
+            self._takeover.from_master(message)
+
+    def from_backup(self, subscriber: Subscriber, message: Message) -> None:
+        """Handle a message of a subscriber."""
+        member = self._member
+        match message.kind:
+            case Kind.ASK:
+                # This reply comes from the event loop that also sends the adverts. So a daemon that
+                # hangs, and whose fence therefore blocks its clients, does not reply.
+                subscriber.channel.send(Message(Kind.SERVING))
+            case Kind.DEAD:
+                self._give_up(message.records)
+            case Kind.HELD if len(subscriber.held) < MAX_CONNECTIONS:
+                subscriber.held.update(key for key, _ in message.records)
+            case Kind.ALL_HELD:
+                member.tasks.start(self._compare_held(home_at(subscriber.peer), subscriber.held))
+                subscriber.held = set()
+            case Kind.RESET if (
+                not member.host.kernel_problem and len(self._ended) < MAX_CONNECTIONS
+            ):
+                if not self._ended:
+                    member.tasks.start(self._close_ended())
+                self._ended.update(message.records)
+
+    def _give_up(self, records: Sequence[Record]) -> None:
+        table = self._member.table
+        if len(self._waker.lost) < MAX_CONNECTIONS:
+            unlisted = [record for record in records if record[0] not in table]
+            self._member.audience.publish(table.inherit(unlisted))
+            self._waker.give_up([key for key, _ in records])
+
+    # ---- the connections of other hosts ----------------------------------------------------------
+
+    async def _settle(self, takeover: NewMaster) -> None:
+        await takeover.run()
+        self._takeover = None
+        # These connections have come home. A tickle shows whether this host still has them.
+        for home in self._homes_here():
+            async for batch in in_batches(self._member.table.keys_at(home), MAX_RECORDS):
+                self._waker.give_up(batch)
+        self._watch_homes()
+
+    def _homes_here(self) -> set[bytes]:
+        hosts = self._member.table.homes() - {NOWHERE, AWAY}
+        return self._member.inspector.own_addresses(hosts) if hosts else set()
+
+    def _watch_homes(self) -> None:
+        for home in self._member.table.homes() - self._watched - self._homes_here():
+            self._watched.add(home)
+            self._member.tasks.start(self._watch(home))
+
+    async def _watch(self, home: bytes) -> None:
+        """Wake the clients that depend on ``home`` when it has been gone for too long."""
+        member = self._member
+        if home in (NOWHERE, AWAY):
+            await asyncio.sleep(member.grace_s if home == AWAY else member.config.silence_limit_s)
+        else:
+            await self._probe_until_gone(home)
+        await self._waker.presume_lost(member.table.keys_at(home))
+        self._watched.remove(home)
+
+    async def _probe_until_gone(self, home: bytes) -> None:
+        """Probe a host and not its daemon, because sockets and containers work without that."""
+        member = self._member
+        answered_at = member.now()
+        stranded_at = member.now()
+        while home in member.table.homes() and (endpoint := member.endpoint(home)):
+            if await member.host.probe(endpoint):
+                answered_at = member.now()
+            elif member.now() - answered_at >= member.config.silence_limit_s:
+                return
+            if member.now() - stranded_at >= max(_STRANDED_S, member.config.silence_limit_s):
+                stranded_at = member.now()
+                member.tasks.start(self._waker.wake(member.table.keys_at(home)))
+
+    async def _compare_held(self, home: bytes, held: set[bytes]) -> None:
+        """Spare the clients that a returning member can still answer, and wake its other ones."""
+        table = self._member.table
+        if self._takeover and self._takeover.predecessor == home:
+            async for batch in in_batches(list(held), MAX_RECORDS):
+                self._member.audience.set_home(list(filter(table.depends_on_master, batch)), home)
+            self._watch_homes()
+        async for batch in in_batches(table.keys_at(home), MAX_RECORDS):
+            self._waker.give_up([key for key in batch if key not in held])
+
+    # ---- the connections of this host ------------------------------------------------------------
+
+    async def _list_existing(self) -> None:
+        """Add the connections that have been silent since before the kernel began to report."""
+        member = self._member
+        found = await member.inspector.survey(member.addresses)
+        async for batch in in_batches(found or (), MAX_RECORDS):
+            # The kernel would not report the end of a connection from this host itself.
+            own = member.inspector.own_addresses({client_of(key) for key, _ in batch})
+            missed = [
+                (key, numbers)
+                for key, numbers in batch
+                if client_of(key) not in own and (numbers == OUTGOING or key not in member.table)
+            ]
+            member.audience.publish(member.table.observe(missed))
+
+    async def _close_ended(self) -> None:
+        """Close the sockets of clients that another master reset while this host was cut off."""
+        member = self._member
+        await asyncio.sleep(_GATHER_S)
+        ended = self._ended
+        self._ended = {}
+        sockets = await member.host.find_sockets(member.addresses)
+        own = member.table.own
+        # If the numbers differ, the client has connected again from the same port.
+        dead = await select(
+            list(sockets), lambda key: key in ended and own.get(key, ended[key]) == ended[key]
+        )
+        async for batch in in_batches(dead, MAX_RECORDS):
+            member.audience.publish(member.table.observe([(key, CLOSED) for key in batch]))
+        await member.close_sockets([(key, sockets[key]) for key in dead])

@@ -1,0 +1,137 @@
+"""What the phases of one group's client list share: the list, the role, and the host's IO."""
+
+__all__ = ["Host", "Inspector", "Member", "Role", "pause"]
+
+import asyncio
+from collections.abc import Callable, Collection, Sequence
+from ipaddress import ip_address
+from typing import NamedTuple, Protocol
+
+from carp_protocol.config import GroupConfig
+from carp_sidecar.clients.audience import Audience
+from carp_sidecar.clients.follower import Endpoint, Subscription
+from carp_sidecar.clients.table import Quota, Record, Table
+from carp_sidecar.clients.tasks import Tasks, take_turn
+
+_POLL_S = 0.02
+_MISSED_ADVERTS = 3
+_SSH_PORT = (22).to_bytes(2)
+
+
+class Role(NamedTuple):
+    """This member's role in the group, according to the election."""
+
+    is_master: bool = False
+    has_addresses: bool = False
+    """Whether the kernel has the virtual IPs. This follows ``is_master`` with a short delay."""
+    has_handed_over: bool = False
+    """Whether this member's last state change was an orderly handover to a successor."""
+    master: str = ""
+    """The address of the master that this backup follows."""
+    rank: bytes = bytes(11)
+    """A sort key. The backup with the lowest rank takes over first."""
+    link: int = 0
+    """The index of the interface with the addresses."""
+    advert_link: int = 0
+    """The index of the interface for adverts."""
+    reclaims_above: bytes | None = None
+    """After a planned absence, this member takes the addresses back from any higher rank."""
+
+
+class Host(Protocol):
+    """The IO that all groups of one daemon share."""
+
+    port: int
+    quota: Quota
+
+    @property
+    def kernel_problem(self) -> str:
+        """Why the kernel reports no connections. Empty if it does."""
+
+    def subscribe(self, subscription: Subscription) -> None:
+        """Start to fetch a master's list."""
+
+    def unsubscribe(self, subscription: Subscription) -> None:
+        """Stop fetching a master's list."""
+
+    async def probe(self, endpoint: Endpoint) -> bool:
+        """Return whether the host answers. This takes half a second."""
+
+    def tickle(self, records: Sequence[Record], scope: int, *, with_syn: bool) -> None:
+        """Send tickles. ``scope`` is the interface index for link-local addresses."""
+
+    def lacks(self, addresses: Collection[bytes]) -> list[bytes]:
+        """Return those of ``addresses`` that no interface of this host has."""
+
+    async def find_sockets(self, addresses: Collection[bytes]) -> dict[bytes, bytes]:
+        """Return the handles of the TCP sockets at these addresses, by connection key."""
+
+    async def close_sockets(self, chosen: Sequence[tuple[bytes, bytes]]) -> None:
+        """Abort these sockets, each given as its connection key and its handle."""
+
+
+class Inspector:
+    """Answers questions about this host. This base class knows nothing about it."""
+
+    def own_addresses(self, _addresses: Collection[bytes], /) -> set[bytes]:
+        """Return those of these addresses that an interface of this host has."""
+        return set()
+
+    async def survey(self, _addresses: Collection[bytes], /) -> list[Record] | None:
+        """Return the connections at these addresses whose socket or NAT entry this host has.
+
+        Their numbers are ``UNKNOWN`` or ``OUTGOING``. None means that the kernel does not tell.
+        """
+        return None
+
+    async def reaches_gateway(self, _link: int, /) -> bool:
+        """Return whether a router on the interface with this index answers."""
+        return False
+
+
+class Member:
+    """The state of one group on this host that outlives a change of its role."""
+
+    def __init__(
+        self, config: GroupConfig, host: Host, role: Callable[[], Role], inspector: Inspector
+    ) -> None:
+        self.config = config
+        self.addresses: frozenset[bytes] = frozenset()
+        self.host = host
+        self.role = role
+        self.inspector = inspector
+        self.now = asyncio.get_running_loop().time
+        self.table = Table(host.quota)
+        self.tasks = Tasks(f"the list of clients of group {config.name}")
+        """The tasks that are cancelled when this member takes over or steps down."""
+        self.lasting_tasks = Tasks(f"the list of clients of group {config.name}")
+        self.audience = Audience(self.table, self.lasting_tasks)
+        self.has_missed_reports = True
+        """Whether this host may have connections that the kernel has not reported."""
+        self.woken = 0
+        """How many clients have replied to a tickle."""
+        self.unanswered = 0
+        """How many clients have replied to none of their tickles."""
+
+    @property
+    def grace_s(self) -> float:
+        """How long a planned absence may last: as long as a crash, including its detection."""
+        return self.config.silence_limit_s + _MISSED_ADVERTS * self.config.advertisement_interval_s
+
+    def endpoint(self, packed: bytes) -> Endpoint | None:
+        """Return where the member with this address listens, or None if it has no address."""
+        if not any(packed):
+            return None
+        address = ip_address(packed)
+        needs_scope = address.version == 6 and address.is_link_local
+        return Endpoint(str(address), self.host.port, self.role().advert_link if needs_scope else 0)
+
+    async def close_sockets(self, chosen: Sequence[tuple[bytes, bytes]]) -> None:
+        """Abort these sockets, except those of logins, because sshd would hang up on their jobs."""
+        await self.host.close_sockets([one for one in chosen if not one[0].endswith(_SSH_PORT)])
+
+
+async def pause() -> None:
+    """Wait before the next check of the role or the subscribers."""
+    await asyncio.sleep(_POLL_S)
+    await take_turn()

@@ -1,0 +1,85 @@
+"""The phase after a takeover: the new master finds out what has become of its predecessor."""
+
+__all__ = ["NewMaster"]
+
+import asyncio
+import contextlib
+from collections.abc import Sequence
+
+from carp_sidecar.clients.member import Member
+from carp_sidecar.clients.stream import MAX_RECORDS, Kind, Message
+from carp_sidecar.clients.table import CLOSED, Record, home_at
+from carp_sidecar.clients.tasks import in_batches, select, take_turn
+from carp_sidecar.clients.upstream import Upstream
+from carp_sidecar.clients.waker import Waker
+
+_ASK_INTERVAL_S = 0.2
+"""How often a new master asks the former master whether it still serves."""
+
+
+class NewMaster:
+    """Runs beside ``Master``, until the predecessor has handed over or counts as gone."""
+
+    def __init__(self, member: Member, upstream: Upstream, waker: Waker) -> None:
+        self.predecessor = home_at(upstream.master)
+        self._member = member
+        self._upstream = upstream
+        self._waker = waker
+        self._copied = member.table.inherited.copy()
+        """The predecessor's list. A client stays in it when its packets pass through this host."""
+        self._served_at = member.now()
+        """When the predecessor last confirmed that it still serves."""
+        self._has_left = asyncio.Event()
+
+    def connections(self) -> list[bytes]:
+        """Return the keys of the predecessor's list."""
+        return list(self._copied)
+
+    def from_master(self, message: Message) -> None:
+        """Handle a message of the predecessor."""
+        match message.kind:
+            case Kind.RECORDS | Kind.OUTGOING:
+                self._inherit(message.records)
+            case Kind.HOME:
+                self._inherit([one for one in message.records if one[0] not in self._member.table])
+                self._member.audience.set_home([key for key, _ in message.records], message.home)
+            case Kind.SERVING:
+                self._served_at = self._member.now()
+            case Kind.LEFT:
+                self._has_left.set()
+
+    def _inherit(self, records: Sequence[Record]) -> None:
+        self._member.audience.publish(self._member.table.inherit(records))
+        for key, numbers in records:
+            if numbers == CLOSED:
+                self._copied.pop(key, None)
+            else:
+                self._copied[key] = numbers
+
+    async def run(self) -> None:
+        """Wake the predecessor's clients if it is gone, or else note that they depend on it."""
+        member = self._member
+        await self._ask_while_it_serves()
+        self._upstream.unsubscribe()
+        keys = await select(
+            self.connections(),
+            lambda key: member.table.depends_on_master(key) and key not in self._waker.lost,
+        )
+        if self._has_left.is_set():
+            async for batch in in_batches(keys, MAX_RECORDS):
+                member.audience.set_home(batch, self.predecessor)
+        else:
+            await self._waker.presume_lost(keys)
+
+    async def _ask_while_it_serves(self) -> None:
+        member = self._member
+        while not self._has_left.is_set():
+            await take_turn()
+            remaining_s = self._served_at + member.config.silence_limit_s - member.now()
+            if remaining_s <= 0:
+                return
+            self._upstream.send(Kind.KNOWS_HOMES)
+            self._upstream.send(Kind.ASK)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(min(remaining_s, _ASK_INTERVAL_S)):
+                    await self._has_left.wait()

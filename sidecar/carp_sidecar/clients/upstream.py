@@ -1,0 +1,87 @@
+"""One group's subscription to the client list of another member."""
+
+__all__ = ["Upstream"]
+
+from collections.abc import Callable, Sequence
+
+from carp_sidecar.clients.follower import Subscription
+from carp_sidecar.clients.member import Member, Role
+from carp_sidecar.clients.stream import Kind, Message
+from carp_sidecar.clients.table import Record, home_at
+
+
+class Upstream:
+    """A backup follows its master. A new master keeps following until that one has left."""
+
+    def __init__(self, member: Member, receive: Callable[[Message], None]) -> None:
+        self.master = ""
+        """The address of the member to follow."""
+        self.subscription: Subscription | None = None
+        self.copy_status: Message | None = None
+        """The last ``BEGIN``, ``COMPLETE`` or ``STANDBY`` message of this subscription."""
+        self._member = member
+        self._receive = receive
+
+    def subscribe(self, role: Role) -> None:
+        """Subscribe to the list of ``master``, or update the subscription's key and rank."""
+        member = self._member
+        endpoint = member.endpoint(home_at(self.master))
+        key = member.config.authentication.key
+        current = self.subscription
+        if current and (current.endpoint != endpoint or current.key != key):
+            self.unsubscribe()
+        if endpoint is None:
+            return
+        request = Message(Kind.SUBSCRIBE, rank=role.rank, addresses=member.addresses)
+        if self.subscription is None:
+            self.subscription = Subscription(
+                endpoint, member.config.vhid, key, request, self._receive
+            )
+        elif self.subscription.request != request:
+            self.subscription.request = request
+            self.subscription.send(request)
+        member.host.subscribe(self.subscription)
+
+    def unsubscribe(self) -> None:
+        """Cancel the subscription.
+
+        We keep our copy of the list until a new copy begins, because the next master may die at
+        once.
+        """
+        if self.subscription:
+            self._member.host.unsubscribe(self.subscription)
+        self.subscription = None
+        self.copy_status = None
+
+    def send(self, kind: Kind) -> None:
+        """Send a message without content. Without a connection, it is dropped."""
+        if self.subscription:
+            self.subscription.send(Message(kind))
+
+    async def send_records(
+        self, kind: Kind, records: Sequence[Record], end: Kind | None = None
+    ) -> None:
+        """Send records, and then ``end`` on the same channel, if there is a connection."""
+        if self.subscription and (channel := self.subscription.channel):
+            await channel.send_records(kind, records)
+            if end:
+                channel.send(Message(end))
+
+    def state(self) -> tuple[str, str]:
+        """Return the state of a backup's copy for the status, and the reason for it."""
+        if not self.subscription:
+            return (
+                "Missing",
+                "the master has no address of its own" if self.master else "no master is known",
+            )
+        if self.subscription.problem:
+            return "Missing", self.subscription.problem
+        if self.copy_status is None or self.copy_status.kind is Kind.BEGIN:
+            return "Missing", f"{self.master} has not sent the list yet"
+        if self.copy_status.text:
+            return "Missing", f"on {self.master}, {self.copy_status.text}"
+        return (
+            ("Standby", "two better backups have the list")
+            if self.copy_status.kind is Kind.STANDBY
+            else ("Copied", "")
+        )

@@ -1,0 +1,144 @@
+"""Wakes the clients of a master: sends them tickles, in rounds, until they reply."""
+
+__all__ = ["Waker"]
+
+import asyncio
+from collections.abc import Sequence
+
+from carp_sidecar.clients.member import Member, pause
+from carp_sidecar.clients.stream import MAX_RECORDS
+from carp_sidecar.clients.table import CLOSED, MASTER, Record, client_of, home_at
+from carp_sidecar.clients.tasks import in_batches
+
+_ROUNDS = (
+    (False, 0.2),
+    (True, 0.8),
+    (False, 2.0),
+    (True, 4.0),
+    (False, 8.0),
+    (True, 16.0),
+    (False, 1.0),
+)
+"""For each round of tickles: whether they have the SYN flag, and the seconds to wait for replies.
+
+A host answers only a limited number of SYNs a second, so the first round has no SYN. Linux replies
+to at most one tickle per connection every half second. The later rounds reach a client whose switch
+port did not forward at first, which can take 30 s with spanning tree.
+"""
+_TICKLES_AT_ONCE = 16
+_DOUBT_S = 60.0
+"""How long a host that reaches no other host spares its own clients."""
+_CONTACT_POLL_S = 0.1
+
+
+class Waker:
+    """The tickles of one time as master."""
+
+    def __init__(self, member: Member) -> None:
+        self.lost: set[bytes] = set()
+        """The connections that are known to be lost, and whose clients have yet to reply."""
+        self._member = member
+        self._awaited: dict[bytes, object] = {}
+        """For each tickled connection, the call of ``wake`` that repeats its tickle."""
+        self._queue: list[bytes] = []
+
+    def observe(self, records: Sequence[Record]) -> None:
+        """Note the kernel's reports. A client that has sent a packet needs no further tickle."""
+        for key, _ in records if self._awaited else ():
+            if self._awaited.pop(key, None):
+                self.lost.discard(key)
+                self._member.woken += 1
+
+    def give_up(self, keys: Sequence[bytes]) -> None:
+        """Wake the clients of one batch of lost connections. Many calls share one task."""
+        if (fresh := self._mark_lost(keys)) and not self._queue:
+            self._member.tasks.start(self._wake_queued())
+        self._queue += fresh
+
+    async def presume_lost(self, keys: Sequence[bytes]) -> None:
+        """Begin to wake the clients of a host that has been silent for too long.
+
+        It may be this host that is cut off. Its tickles then reach only its own clients, whose
+        connections would work again later. So those clients wait until another host answers.
+        """
+        member = self._member
+        local: list[bytes] = []
+        remote: list[bytes] = []
+        async for batch in in_batches(keys, MAX_RECORDS):
+            own = member.inspector.own_addresses({client_of(key) for key in batch})
+            for key in self._mark_lost(batch):
+                (local if client_of(key) in own else remote).append(key)
+        if local:
+            member.tasks.start(self._wake_after_contact(local))
+        member.tasks.start(self.wake(remote))
+
+    async def wake(self, keys: Sequence[bytes]) -> None:
+        """Tickle these clients until they reply. A later call takes its clients over."""
+        member = self._member
+        # A member that does not get the addresses steps down, which ends this task.
+        while not member.role().has_addresses:
+            await pause()
+        scope = member.role().link
+        call = object()
+        silent = keys[::-1]  # Clients that were active lately come first.
+        for round_number, (with_syn, reply_s) in enumerate(_ROUNDS):
+            tickled: list[bytes] = []
+            async for batch in in_batches(silent, _TICKLES_AT_ONCE):
+                if round_number == 0:
+                    self._awaited |= dict.fromkeys(batch, call)
+                if records := self._still_silent(batch, call):
+                    member.host.tickle(records, scope, with_syn=with_syn)
+                    tickled += [key for key, _ in records]
+            silent = tickled
+            if not silent:
+                return
+            await asyncio.sleep(reply_s)
+        async for batch in in_batches(silent, MAX_RECORDS):
+            unanswered = [key for key, _ in self._still_silent(batch, call)]
+            member.unanswered += len(unanswered)
+            ended = [(key, CLOSED) for key in unanswered if key in self.lost]
+            member.audience.publish(member.table.inherit(ended))
+            self._stop_awaiting(unanswered)
+
+    def _still_silent(self, keys: Sequence[bytes], call: object) -> list[Record]:
+        table = self._member.table
+        self._stop_awaiting([key for key in keys if key not in table])
+        return [(key, table.numbers(key)) for key in keys if self._awaited.get(key) is call]
+
+    def _stop_awaiting(self, keys: Sequence[bytes]) -> None:
+        for key in keys:
+            self._awaited.pop(key, None)
+            self.lost.discard(key)
+
+    def _mark_lost(self, keys: Sequence[bytes]) -> list[bytes]:
+        """Mark connections as lost, and return those that were not marked yet.
+
+        They depend on this host from now on, so the next master wakes them if this host dies.
+        """
+        self._member.audience.set_home(keys, MASTER)
+        fresh = [key for key in keys if key not in self.lost]
+        self.lost.update(fresh)
+        return fresh
+
+    async def _wake_queued(self) -> None:
+        await pause()
+        keys = self._queue
+        self._queue = []
+        await self.wake(keys)
+
+    async def _wake_after_contact(self, keys: list[bytes]) -> None:
+        member = self._member
+        woken_before = member.woken
+        ends_at = member.now() + _DOUBT_S
+        while member.now() < ends_at:
+            await asyncio.sleep(_CONTACT_POLL_S)
+            if member.woken > woken_before or await self._reaches_another_host():
+                break
+        await self.wake(keys)
+
+    async def _reaches_another_host(self) -> bool:
+        member = self._member
+        if await member.inspector.reaches_gateway(member.role().link):
+            return True
+        peers = [member.endpoint(home_at(one.peer)) for one in member.audience.subscribers.values()]
+        return any(await asyncio.gather(*(member.host.probe(peer) for peer in peers if peer)))
