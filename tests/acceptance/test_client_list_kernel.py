@@ -13,9 +13,10 @@ LIMIT_S = 900
 
 @pytest.mark.needs("qemu-system-x86_64")
 @pytest.mark.timeout(2 * LIMIT_S)
-def test_silent_clients_are_reset_on_debians_kernel(tmp_path):
+@pytest.mark.parametrize("release", [11, 12], ids=["Linux 5.10", "Linux 6.1"])
+def test_silent_clients_are_reset_and_sockets_closed_on_debians_kernel(tmp_path, release):
     program = Path(silent_clients_in_qemu.__file__)
-    said = run_python(program, tmp_path, f"{SOURCES}:{program.parents[1]}", LIMIT_S)
+    said = run_python(program, tmp_path, f"{SOURCES}:{program.parents[1]}", LIMIT_S, release=release)
     print(said)
     assert "passed: handover" in said, said
     assert "passed: death" in said, said

@@ -8,7 +8,7 @@ from carp_common.kernel import netlink
 from carp_sidecar.clients import stream
 from carp_sidecar.clients.reports import parse_reports_untrusted
 from carp_sidecar.clients.stream import BadStream, Cipher, Kind, Message
-from carp_sidecar.clients.table import CLOSED
+from carp_sidecar.clients.table import AWAY, CLOSED, MASTER
 from carp_sidecar.clients.tickles import encode_tickle
 
 RECORDS = [
@@ -20,7 +20,8 @@ RECORDS = [
 MESSAGES = [
     Message(Kind.SUBSCRIBE, rank=bytes(range(11)), addresses=frozenset({bytes(4), bytes(16)})),
     Message(Kind.COMPLETE, text="the kernel cannot report connections"),
-    *(Message(kind, records=RECORDS) for kind in (Kind.RECORDS, Kind.RESET, Kind.DEAD)),
+    *(Message(kind, records=RECORDS) for kind in (Kind.RECORDS, Kind.RESET, Kind.DEAD, Kind.HELD, Kind.OUTGOING)),
+    *(Message(Kind.HOME, records=RECORDS, home=home) for home in (MASTER, AWAY, bytes(range(16)))),
     *(Message(kind) for kind in (Kind.ASK, Kind.BEGIN, Kind.LEFT)),
 ]
 

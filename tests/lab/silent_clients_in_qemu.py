@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import socket
 
 from lab.namespace import wait_until
 from lab.network import Lab
@@ -25,11 +26,17 @@ def main():
         )
         clients = stack.enter_context(Clients(lab.client.namespace))
 
+        # Before Linux 6.0, the kernel refuses to abort what remains of these sockets.
+        listener = stack.enter_context(a.host.namespace.call(socket.create_server, ("", 81)))
+        for _ in range(10):
+            stack.enter_context(lab.client.namespace.call(socket.create_connection, (VIP4, 81), 30))
+            listener.accept()[0].close()
         first = clients.open(VIP4, QUIET, "a")
         wait_copied(b, len(first))
         hand_over(a, b)
         wait_outcome(first, "reset")
         wait_until(lambda: not sockets_at(a.host, VIP4), 30, "the former master has closed its sockets")
+        assert a.group()["client_list"]["unprotected"] == []
         print("passed: handover", flush=True)
 
         second = clients.open(VIP4, QUIET, "b") + clients.open(VIP6, QUIET, "b")

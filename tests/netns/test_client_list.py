@@ -271,6 +271,177 @@ def test_a_group_whose_adverts_come_from_link_local_addresses_has_a_list(lab, cl
     wait_outcome(silent, "reset")
 
 
+@pytest.mark.slow
+def test_half_closed_clients_and_those_from_before_the_rules_are_woken_through_a_strict_output_chain(lab, clients):
+    wall = "type filter hook output priority 0; meta l4proto tcp ct state != { new, established, related } drop"
+    lab["b"].namespace.run("nft", f"table inet wall {{ chain output {{ {wall}; }}; }}")
+    a = Sidecar(lab, lab["a"], [group(addresses=BOTH, reset_after="Never", **STEADY)]).start()
+    b = Sidecar(lab, lab["b"], [group(addresses=BOTH, advskew=50, **STEADY, **SOON)])
+    wait_master(a)
+    early = clients.open(VIP4, QUIET) + clients.open(VIP6, QUIET)
+    a.configure([group(addresses=BOTH, **STEADY, **SOON)])
+    a.request("reload")
+    wait_copied(b.start(), len(early))
+    wait_rules(b)
+    half_closed = clients.connect(VIP4, "a")
+    half_closed.shutdown(socket.SHUT_WR)
+    late = clients.open(VIP4, QUIET)
+    wait_copied(b, 7)
+    lab.kill(a.host)
+    wait_outcome(early + late, "reset")
+    with pytest.raises(ConnectionResetError):
+        half_closed.recv(1)
+    assert b.group()["client_list"]["refused"] >= 7
+    b.wait_logged("meta priority ca7b:0 accept")
+
+
+@pytest.mark.acceptance
+def test_the_status_names_a_firewall_that_refuses_every_tickle_until_the_advised_rule_is_added(lab, clients):
+    (a,) = start(lab, 1)
+    clients.open(VIP4, QUIET)
+    a.wait_for(lambda one: one["client_list"]["connections"] == 2, "lists the clients")
+    a.host.namespace.run(
+        "nft", "table inet wall { chain output { type filter hook output priority 0; tcp sport 80 drop; }; }"
+    )
+    a.request("wake", addresses=[VIP4])
+    assert a.wait_for(lambda one: one["client_list"]["unprotected"], "is refused")["client_list"]["woken"] == 0
+    assert "Not protected in web: the firewall" in a.cli("status").stdout
+    assert "the firewall of this host refuses" in a.cli("status", "web").stdout
+    a.host.namespace.run("nft", "insert rule inet wall output meta priority ca7b:0 accept")
+    a.request("wake", addresses=[VIP4])
+    assert not a.wait_for(lambda one: one["client_list"]["woken"] >= 2, "gets replies")["client_list"]["unprotected"]
+
+
+@pytest.mark.acceptance
+@pytest.mark.parametrize("absence", ["restart", "demotion"])
+def test_idle_connections_survive_a_planned_absence_of_a_master_that_preempts(lab, clients, absence):
+    a, b = start(lab, preemption={"enabled": True}, **LATE)
+    idle = [clients.connect(VIP4, "a") for _ in range(5)]
+    wait_copied(b, len(idle))
+    if absence == "restart":
+        a.stop()
+        a.start()
+    else:
+        a.request("demote")
+        wait_copied(a, len(idle))
+        a.request("undemote")
+    wait_master(a, b)
+    wait_copied(b, len(idle))
+    assert [ask(one) for one in idle] == ["a"] * len(idle)
+
+
+@pytest.mark.acceptance
+def test_a_handover_resets_a_login_but_leaves_its_socket_and_an_outgoing_one_open(lab, clients):
+    a, b = start(lab, **LATE)
+    with (
+        serve(a.host.namespace, "a", 22),
+        lab.client.namespace.call(socket.create_connection, (VIP4, 22), LIMIT_S) as login,
+        a.host.namespace.call(socket.create_connection, (lab["c"].address(), 80), LIMIT_S, (VIP4, 0)) as outgoing,
+    ):
+        assert (ask(login), ask(outgoing)) == ("a", "c")
+        clients.open(VIP4, QUIET)
+        assert wait_copied(b, 3)["client_list"]["connections"] == 3
+        hand_over(a, b)
+        with pytest.raises(ConnectionResetError):
+            login.recv(1)
+        wait_copied(a, 0)
+        assert len(sockets_at(a.host, VIP4)) == 2
+
+
+def translate(lab, rules):
+    """Let the hosts a and b route with these NAT chains."""
+    for name in "ab":
+        lab[name].namespace.sysctl("net.ipv4.ip_forward", 1)
+        for interface in ("all", "default", "eth0"):
+            lab[name].namespace.sysctl(f"net.ipv4.conf.{interface}.send_redirects", 0)
+        lab[name].namespace.run("nft", f"table ip nat {{ {rules}; }}")
+
+
+@pytest.mark.acceptance
+def test_idle_connections_through_a_nat_gateway_survive_a_handover_and_a_death(lab, clients):
+    far = lab["c"].address()
+    translate(lab, f"chain out {{ type nat hook postrouting priority 100; tcp dport 80 snat to {VIP4}; }}")
+    lab.client.namespace.ip(f"route add {far} via {VIP4}")
+    a, b = start(lab, **SOON)
+    idle = [clients.connect(far, "c") for _ in range(5)]
+    wait_copied(b, 0)
+    hand_over(a, b)
+    wait_copied(a, 0)
+    assert [ask(one) for one in idle] == ["c"] * len(idle)  # b has picked them up without a SYN.
+    silent = clients.open(VIP4, QUIET)
+    assert wait_copied(a, len(silent))["client_list"]["connections"] == len(silent)
+    lab.kill(b.host)
+    wait_outcome(silent, "reset")
+    assert [ask(one) for one in idle] == ["c"] * len(idle)
+
+
+@pytest.mark.acceptance
+@pytest.mark.needs("conntrack")
+@pytest.mark.parametrize("entries, outcome", [("kept", "answered"), ("lost", "reset")])
+def test_clients_behind_dnat_are_reset_only_if_a_restarted_former_master_has_lost_their_entries(
+    lab, servers, clients, entries, outcome
+):
+    inward = f"chain in {{ type nat hook prerouting priority -100; tcp dport 80 dnat to {lab['c'].address()}; }}"
+    translate(lab, inward)
+    lab["b"].namespace.run("nft", "delete table ip nat")
+    lab["c"].namespace.ip(f"route add {lab.client.address()} via {lab['a'].address()}")
+    a, b = start(lab, **LATE)
+    silent = clients.open(VIP4, QUIET, "c")
+    wait_copied(b, len(silent))
+    a.stop()
+    if entries == "lost":
+        a.host.namespace.run("conntrack", "-F")
+    wait_copied(a.start(), 0)
+    if entries == "kept":
+        time.sleep(2)
+        servers["c"].speak()
+    wait_outcome(silent, outcome)
+
+
+@pytest.mark.acceptance
+def test_a_backup_resets_its_own_clients_when_the_master_dies_but_not_when_it_is_cut_off_itself(lab, servers):
+    lab["b"].namespace.ip(f"route add default via {lab['c'].address()}")
+    a, b = start(lab, **SOON)
+    with Clients(b.host.namespace) as local:
+        silent = local.open(VIP4, QUIET, "a")
+        wait_copied(b, len(silent))
+        lab.cut(b.host)
+        b.wait_state("MASTER", LIMIT_S)
+        time.sleep(3)
+        lab.heal(b.host)
+        wait_master(a, b)
+        wait_copied(b, len(silent))
+        assert {client.outcome for client in silent} == {"hangs"}
+        lab.kill(a.host)
+        wait_outcome(silent, "reset")
+
+
+@pytest.mark.acceptance
+@pytest.mark.parametrize("old", ["a", "b"])
+def test_a_group_with_a_member_of_0_4_0_wakes_and_spares_the_same_clients(lab, servers, clients, tmp_path, old):
+    under = {old: ["env", f"PYTHONPATH={unpack('5f5ab707', tmp_path)}/sidecar"]}
+    fields = STEADY | {"addresses": BOTH, "preemption": {"enabled": True}}
+    a = Sidecar(lab, lab["a"], [group(**fields)]).start(under=under.get("a", []))
+    wait_master(a)
+    b = Sidecar(lab, lab["b"], [group(advskew=50, **fields)]).start(under=under.get("b", []))
+    assert ["refused" in one.group()["client_list"] for one in (a, b)] == [old != "a", old != "b"]
+    wait_rules(a)
+    wait_rules(b)
+    dead, going_on = clients.open(VIP4, QUIET), clients.open(VIP6, QUIET)
+    wait_copied(b, 4)
+    a.request("demote")
+    wait_outcome(dead, "reset")
+    wait_no_sockets(a.host, VIP4)
+    time.sleep(4)
+    servers["a"].speak()
+    wait_outcome(going_on, "answered")
+
+    silent = clients.open(VIP4, QUIET, "b") + clients.open(VIP6, QUIET, "b")
+    wait_copied(a, len(silent))
+    lab.kill(b.host)
+    wait_outcome(silent, "reset")
+
+
 # ---- the stream -----------------------------------------------------------------------------------------------------
 
 

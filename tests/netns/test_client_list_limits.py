@@ -2,6 +2,7 @@
 
 import contextlib
 import socket
+import time
 
 import pytest
 
@@ -55,3 +56,16 @@ def test_an_address_that_changes_its_group_takes_its_clients_along(lab):
             member.request("reload")
         wait_copied(backup, 1, "two")
         wait_copied(backup, 0, "one")
+
+
+def test_the_port_of_another_program_is_left_to_it_until_a_reload(lab):
+    def listen():
+        return lab["a"].namespace.call(socket.create_server, ("0.0.0.0", 9112))
+
+    with listen():
+        (member,) = start_cluster(lab, 1, **STEADY)
+        member.wait_for(lambda one: "cannot be opened" in one["client_list"]["reason"], "finds the port in use")
+    time.sleep(3.5)  # longer than the interval of retries
+    listen().close()
+    member.request("reload")
+    member.wait_for(lambda one: "cannot be opened" not in one["client_list"]["reason"], "opens the port")

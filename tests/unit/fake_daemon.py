@@ -69,7 +69,10 @@ def group_status(name: str = "intranet", **fields: Any) -> dict[str, Any]:
             "connections": 3,
             "backups": [],
             "woken": 0,
+            "unanswered": 0,
+            "refused": 0,
             "evicted": 0,
+            "unprotected": [],
             "reset_after_s": 3.0,
         },
     } | fields

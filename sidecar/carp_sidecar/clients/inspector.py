@@ -1,4 +1,4 @@
-"""Asks the kernel which connections this host has, for the times at which it reported none."""
+"""Finds out which connections this host has, and whether it is connected to its network."""
 
 __all__ = ["KernelInspector"]
 
@@ -25,6 +25,7 @@ from carp_sidecar.clients.table import (
     server_of,
 )
 from carp_sidecar.clients.tasks import Tasks
+from carp_sidecar.packets.mac_test import gateway_replies
 from carp_sidecar.runtime.timers import in_slices
 
 _GATHER_S = 0.2
@@ -45,16 +46,24 @@ class KernelInspector(Inspector):
         self._thread = ThreadPoolExecutor(1, "client-survey")
         self._tasks = Tasks("the search for existing connections")
         self._running = asyncio.Lock()
+        self._gateway_probes: dict[int, asyncio.Task[bool]] = {}
         self._wanted: set[bytes] = set()
         self._next: asyncio.Future[_ByAddress | None] | None = None
 
     def close(self) -> None:
         """Stop all work."""
         self._tasks.cancel()
+        for probe in self._gateway_probes.values():
+            probe.cancel()
         self._thread.shutdown(wait=False, cancel_futures=True)
 
     def own_addresses(self, addresses: Collection[bytes], /) -> set[bytes]:
         return set(addresses).difference(self._lacks(addresses))
+
+    async def reaches_gateway(self, link: int, /) -> bool:
+        if link not in self._gateway_probes or self._gateway_probes[link].done():
+            self._gateway_probes[link] = asyncio.create_task(gateway_replies(link))
+        return await asyncio.shield(self._gateway_probes[link])
 
     async def survey(self, addresses: Collection[bytes], /) -> list[Record] | None:
         self._wanted.update(addresses)

@@ -122,9 +122,12 @@ class Master:
         self._takeover = None
         # These connections have come home. A tickle shows whether this host still has them.
         for home in self._homes_here():
-            async for batch in in_batches(self._member.table.keys_at(home), MAX_RECORDS):
-                self._waker.give_up(batch)
+            await self._give_up_at(home)
         self._watch_homes()
+
+    async def _give_up_at(self, home: bytes, spared: Collection[bytes] = ()) -> None:
+        async for batch in in_batches(self._member.table.keys_at(home), MAX_RECORDS):
+            self._waker.give_up([key for key in batch if key not in spared])
 
     def _homes_here(self) -> set[bytes]:
         hosts = self._member.table.homes() - {NOWHERE, AWAY}
@@ -140,9 +143,10 @@ class Master:
         member = self._member
         if home in (NOWHERE, AWAY):
             await asyncio.sleep(member.grace_s if home == AWAY else member.config.silence_limit_s)
+            await self._give_up_at(home)
         else:
             await self._probe_until_gone(home)
-        await self._waker.presume_lost(member.table.keys_at(home))
+            await self._waker.presume_lost(member.table.keys_at(home), home)
         self._watched.remove(home)
 
     async def _probe_until_gone(self, home: bytes) -> None:
@@ -166,8 +170,7 @@ class Master:
             async for batch in in_batches(list(held), MAX_RECORDS):
                 self._member.audience.set_home(list(filter(table.depends_on_master, batch)), home)
             self._watch_homes()
-        async for batch in in_batches(table.keys_at(home), MAX_RECORDS):
-            self._waker.give_up([key for key in batch if key not in held])
+        await self._give_up_at(home, spared=held)
 
     # ---- the connections of this host ------------------------------------------------------------
 

@@ -10,7 +10,7 @@ from typing import NamedTuple, Protocol
 from carp_protocol.config import GroupConfig
 from carp_sidecar.clients.audience import Audience
 from carp_sidecar.clients.follower import Endpoint, Subscription
-from carp_sidecar.clients.table import Quota, Record, Table
+from carp_sidecar.clients.table import AWAY, NOWHERE, Quota, Record, Table
 from carp_sidecar.clients.tasks import Tasks, take_turn
 
 _POLL_S = 0.02
@@ -120,7 +120,7 @@ class Member:
 
     def endpoint(self, packed: bytes) -> Endpoint | None:
         """Return where the member with this address listens, or None if it has no address."""
-        if not any(packed):
+        if packed in (NOWHERE, AWAY) or not any(packed):
             return None
         address = ip_address(packed)
         needs_scope = address.version == 6 and address.is_link_local

@@ -69,7 +69,7 @@ class NewMaster:
             async for batch in in_batches(keys, MAX_RECORDS):
                 member.audience.set_home(batch, self.predecessor)
         else:
-            await self._waker.presume_lost(keys)
+            await self._waker.presume_lost(keys, self.predecessor)
 
     async def _ask_while_it_serves(self) -> None:
         member = self._member

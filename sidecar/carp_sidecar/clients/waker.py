@@ -55,8 +55,8 @@ class Waker:
             self._member.tasks.start(self._wake_queued())
         self._queue += fresh
 
-    async def presume_lost(self, keys: Sequence[bytes]) -> None:
-        """Begin to wake the clients of a host that has been silent for too long.
+    async def presume_lost(self, keys: Sequence[bytes], home: bytes) -> None:
+        """Begin to wake the clients of ``home``, which has been silent for too long.
 
         It may be this host that is cut off. Its tickles then reach only its own clients, whose
         connections would work again later. So those clients wait until another host answers.
@@ -69,7 +69,7 @@ class Waker:
             for key in self._mark_lost(batch):
                 (local if client_of(key) in own else remote).append(key)
         if local:
-            member.tasks.start(self._wake_after_contact(local))
+            member.tasks.start(self._wake_after_contact(local, home))
         member.tasks.start(self.wake(remote))
 
     async def wake(self, keys: Sequence[bytes]) -> None:
@@ -126,19 +126,20 @@ class Waker:
         self._queue = []
         await self.wake(keys)
 
-    async def _wake_after_contact(self, keys: list[bytes]) -> None:
+    async def _wake_after_contact(self, keys: list[bytes], home: bytes) -> None:
         member = self._member
         woken_before = member.woken
         ends_at = member.now() + _DOUBT_S
         while member.now() < ends_at:
             await asyncio.sleep(_CONTACT_POLL_S)
-            if member.woken > woken_before or await self._reaches_another_host():
+            if member.woken > woken_before or await self._reaches_another_host(home):
                 break
         await self.wake(keys)
 
-    async def _reaches_another_host(self) -> bool:
+    async def _reaches_another_host(self, home: bytes) -> bool:
         member = self._member
         if await member.inspector.reaches_gateway(member.role().link):
             return True
-        peers = [member.endpoint(home_at(one.peer)) for one in member.audience.subscribers.values()]
+        backups = [home_at(one.peer) for one in member.audience.subscribers.values()]
+        peers = map(member.endpoint, {home, *backups})
         return any(await asyncio.gather(*(member.host.probe(peer) for peer in peers if peer)))

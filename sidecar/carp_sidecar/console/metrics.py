@@ -183,7 +183,7 @@ _FAMILIES = (
     _Family(
         CounterMetricFamily,
         "carp_clients_woken",
-        "Connections of a former master to whose clients this member has sent a keep-alive.",
+        "Clients that have replied to a keep-alive of this member.",
         _single(lambda group: group["client_list"]["woken"]),
     ),
     _Family(

@@ -141,15 +141,18 @@ def _clients_detail(clients: Mapping[str, Any]) -> str:
 
 
 def missing_client_lists(status: Mapping[str, Any]) -> list[str]:
-    """Return a line for each reason why this backup has no copy of a master's client list."""
-    names: dict[str, list[str]] = {}
+    """Return a line for each reason why silent clients may not be woken."""
+    names: dict[tuple[str, str], list[str]] = {}
     for group in status["groups"]:
         clients = group.get("client_list")
         if clients and clients["state"] == "Missing" and group["master"]:
-            names.setdefault(clients["reason"], []).append(group["name"])
+            missing = "No list of the clients of", clients["reason"]
+            names.setdefault(missing, []).append(group["name"])
+        for reason in (clients or {}).get("unprotected", ()):
+            names.setdefault(("Not protected in", reason), []).append(group["name"])
     return [
-        f"No list of the clients of {', '.join(groups)}: {printable(reason)}"
-        for reason, groups in names.items()
+        f"{heading} {', '.join(groups)}: {printable(reason)}"
+        for (heading, reason), groups in names.items()
     ]
 
 
@@ -242,6 +245,7 @@ def group_detail(status: Mapping[str, Any], group: _Group) -> list[str]:
     ]
     if "client_list" in group:  # Earlier releases do not report it.
         facts.append(("Clients", _clients_detail(group["client_list"])))
+        facts += [("Unprotected", text) for text in group["client_list"].get("unprotected", ())]
     lines = [f"{name + ':':<14}{printable(value)}" for name, value in facts]
     lines += _section(
         f"Addresses ({held} of {len(group['addresses'])} held)",

@@ -13,7 +13,7 @@ default gateway. Some routers ignore ARP probes, so a missing reply from the gat
 only if it answers the same probe from the interface's own MAC.
 """
 
-__all__ = ["NO_OTHER_MEMBER", "check_virtual_macs"]
+__all__ = ["NO_OTHER_MEMBER", "check_virtual_macs", "gateway_replies"]
 
 import asyncio
 import contextlib
@@ -77,6 +77,22 @@ async def check_virtual_macs(interface: str, own: str, responder: Responder) -> 
         # Closing a packet socket takes the kernel up to 16 ms, which must not delay the event loop.
         Thread(target=sock.close).start()
     return _PASSED
+
+
+async def gateway_replies(link: int) -> bool:
+    """Return whether the default gateway on the interface with this index answers an ARP probe."""
+    with contextlib.suppress(OSError):
+        interface = socket.if_indextoname(link)
+        if gateway := default_gateway(interface):
+            sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK)
+            try:
+                sock.bind((interface, _ETH_P_ARP))
+                own_mac = sock.getsockname()[4]
+                attach(sock, reply_filter(own_mac))
+                return await _any_replies({gateway}, sock, own_mac)
+            finally:
+                Thread(target=sock.close).start()
+    return False
 
 
 async def _probe_members(

@@ -10,7 +10,7 @@ import pytest
 from carp_protocol.config import GroupConfig
 from carp_sidecar.clients.group import GroupClients, Role
 from carp_sidecar.clients.stream import Kind, Message, encode, parse_message_untrusted
-from carp_sidecar.clients.table import CLOSED, UNKNOWN, Quota
+from carp_sidecar.clients.table import CLOSED, OUTGOING, UNKNOWN, Quota
 
 VIP4, VIP6 = ip_address("192.0.2.10"), ip_address("2001:db8::10")
 CONFIG = GroupConfig(name="web", vhid=1, addresses=(VIP4, VIP6))
@@ -95,7 +95,11 @@ class Member:
         self.sockets = set()
         self.tickles = []
         self.deaf = set()
-        self.group = GroupClients(CONFIG, self, lambda: self.role)
+        self.living = set()
+        """The connections that continue when their client replies."""
+        self.held = None
+        self.has_gateway = False
+        self.group = GroupClients(CONFIG, self, lambda: self.role, self)
         self._others = others
         others[self.address] = self
 
@@ -132,12 +136,22 @@ class Member:
     def tickle(self, records, scope, *, with_syn):
         self.tickles += [(key, numbers, with_syn) for key, numbers in records]
         asyncio.get_running_loop().call_soon(
-            self.group.observe, [(key, CLOSED) for key, _ in records if key not in self.deaf]
+            self.group.observe,
+            [(key, NUMBERS if key in self.living else CLOSED) for key, _ in records if key not in self.deaf],
         )
 
     async def probe(self, endpoint):
         await asyncio.sleep(0.5)
-        return not self._others[endpoint.address].is_cut_off
+        return not (self.is_cut_off or self._others[endpoint.address].is_cut_off)
+
+    def own_addresses(self, addresses):
+        return {ip_address(self.address).packed} & set(addresses)
+
+    async def survey(self, addresses):
+        return None if self.held is None else [(key, UNKNOWN) for key in self.held]
+
+    async def reaches_gateway(self, link):
+        return self.has_gateway
 
     def lacks(self, addresses):
         return [] if self.role.has_addresses else list(addresses)
@@ -185,6 +199,7 @@ async def test_a_client_that_never_replies_is_tickled_for_half_a_minute_and_is_f
     await asyncio.sleep(60)
     assert [with_syn for key, _, with_syn in b.tickles if key == V4] == [False, True] * 3 + [False]
     assert b.group.status()["connections"] == c.group.status()["connections"] == 0
+    assert (b.group.status()["woken"], b.group.status()["unanswered"]) == (2, 1)
 
 
 @on_virtual_clock
@@ -283,9 +298,9 @@ async def test_many_groups_wake_their_clients_in_different_turns_of_the_loop():
 
 
 @on_virtual_clock
-async def test_a_half_closed_ipv6_connection_outlasts_a_handover():
+async def test_an_unlisted_ipv6_connection_outlasts_a_handover():
     a, b = await members()
-    a.group.observe([(V6, CLOSED)])  # The client has sent its request and a FIN.
+    a.group.observe([(V6, CLOSED)])
     b.take_over()
     a.follow(b, has_handed_over=True)
     await asyncio.sleep(60)
@@ -384,3 +399,141 @@ async def test_an_unexpected_error_is_reported_and_not_raised():
     a.role = None
     a.group.review()
     assert "internal error" in a.group.status()["reason"]
+
+
+async def move(master, successor, *others):
+    successor.take_over()
+    master.follow(successor, has_handed_over=True)
+    for other in others:
+        other.follow(successor)
+    await asyncio.sleep(0.5)
+
+
+@pytest.mark.parametrize("second_move", ["handover", "death"])
+@on_virtual_clock
+async def test_clients_depend_on_their_first_master_through_later_moves(second_move):
+    a, b, c = await members(3)
+    await move(a, b, c)
+    b.group.observe([(POD, NUMBERS)])  # The client has talked to its pod through b.
+    await asyncio.sleep(5)
+    b.is_cut_off = second_move == "death"
+    await move(b, c, a)
+    b.is_cut_off = True
+    await asyncio.sleep(60)
+    assert (c.tickles, a.sockets) == ([], {V6})
+    a.is_cut_off = True
+    await asyncio.sleep(3.6)
+    assert c.woken == {V6, POD}
+
+
+@on_virtual_clock
+async def test_a_former_master_that_restarts_unnoticed_has_the_clients_woken_that_it_has_lost():
+    a, b = await members()
+    await move(a, b)
+    await a.group.close()
+    again = Member(1, a._others)
+    again.held = {POD}
+    again.follow(b)
+    await asyncio.sleep(1)
+    assert b.woken == {V4, LOCAL6, V6}
+
+
+@on_virtual_clock
+async def test_a_master_that_returns_in_time_as_a_backup_keeps_the_clients_that_it_can_answer():
+    a, b = await members()
+    a.held = {V4, V6, POD}
+    b.take_over()
+    a.follow(b)
+    await asyncio.sleep(60)
+    assert (b.woken, a.sockets) == ({V4, LOCAL6}, {V6})
+    a.is_cut_off = True
+    await asyncio.sleep(3.6)
+    assert b.woken >= {V6, POD}
+
+
+@on_virtual_clock
+async def test_the_clients_of_a_living_former_master_are_woken_after_an_hour():
+    a, b = await members()
+    await move(a, b)
+    await asyncio.sleep(3590)
+    assert b.woken == {V4, LOCAL6}
+    await asyncio.sleep(20)
+    assert (b.woken, a.sockets) == ({V4, LOCAL6, V6, POD}, set())
+
+
+@pytest.mark.parametrize("then", ["returns", "stays a backup", "has exited"])
+@on_virtual_clock
+async def test_a_master_that_would_preempt_gets_the_grace_of_a_crash(then):
+    a, b = await members()
+    a.role = a.role._replace(reclaims_above=a.role.rank)
+    await move(a, b)
+    if then == "has exited":
+        await a.group.close()
+    await asyncio.sleep(2.9)
+    assert (b.tickles, a.sockets) == ([], {V4, V6, LOCAL6})
+    if then == "returns":
+        a.living = {V4, V6, POD, LOCAL6}
+        await move(b, a)
+    await asyncio.sleep(10)
+    assert b.woken == (set() if then == "returns" else {V4, LOCAL6})
+    assert a.sockets == ({V6} if then == "stays a backup" else {V4, V6, LOCAL6})
+
+
+@on_virtual_clock
+async def test_a_master_that_cannot_preempt_its_successor_gets_no_grace():
+    a, b = await members()
+    a.role = a.role._replace(reclaims_above=b.role.rank)
+    await move(a, b)
+    assert b.woken == {V4, LOCAL6}
+
+
+@pytest.mark.parametrize("witness", ["none", "client", "gateway", "backup"])
+@on_virtual_clock
+async def test_a_new_master_spares_its_own_clients_for_a_minute_unless_another_host_answers(witness):
+    a, b, c = await members(3)
+    a.group.observe([(local := connection(b.address), NUMBERS)])
+    await asyncio.sleep(1)
+    a.is_cut_off = True
+    b.deaf = set() if witness == "client" else {V4, V6, POD}
+    b.has_gateway = witness == "gateway"
+    b.take_over()
+    if witness == "backup":
+        c.follow(b)
+    await asyncio.sleep(62 if witness == "none" else 3.7)
+    assert (local in b.woken) == (witness != "none")
+    await asyncio.sleep(2)
+    assert local in b.woken
+
+
+@on_virtual_clock
+async def test_a_handover_closes_neither_a_login_nor_an_outgoing_connection():
+    a, b = await members()
+    login, outgoing = V4[:-2] + (22).to_bytes(2), connection("192.0.2.202")
+    a.sockets = {login, outgoing}
+    a.group.observe([(login, NUMBERS), (outgoing, OUTGOING)])
+    await move(a, b)
+    await asyncio.sleep(60)
+    assert (b.woken, a.sockets) == ({login}, {login, outgoing})
+
+
+@on_virtual_clock
+async def test_the_loser_of_a_split_brain_has_the_clients_of_its_containers_woken():
+    a, b = await members()
+    b.take_over()
+    b.group.observe([(late := connection("192.0.2.202"), NUMBERS)])
+    b.follow(a)
+    await asyncio.sleep(3.5)
+    assert a.tickles == [(late, NUMBERS, False)]
+
+
+@on_virtual_clock
+async def test_each_request_to_wake_tickles_all_clients_of_the_address_and_forgets_none():
+    a, _ = await members()
+    a.living, a.deaf = {V4}, {POD}
+    for _ in range(2):
+        a.group.wake({VIP4.packed})
+        await asyncio.sleep(0.1)
+    await asyncio.sleep(60)
+    tickled = [key for key, _, _ in a.tickles]
+    assert [tickled.count(key) for key in (V4, POD, V6)] == [2, 1 + 7, 0]
+    assert a.group.status()["connections"] == 3

@@ -5,17 +5,17 @@ import struct
 
 import pytest
 
-from carp_detour.kernel import segments
+from carp_detour.kernel import ring_rules, segments
 from carp_protocol.config_agent import read_agent_document
 from carp_protocol.config_reader import read_document
 from carp_protocol.config_writer import group_to_document
 from carp_protocol.errors import ConfigError
 from carp_protocol.packet import checksum
-from carp_sidecar.clients import stream
+from carp_sidecar.clients import reports, stream
 from carp_sidecar.clients.reports import parse_reports_untrusted
 from carp_sidecar.clients.rules import TICKLE_PRIORITY
 from carp_sidecar.clients.stream import BadStream, Cipher, Kind, Message
-from carp_sidecar.clients.table import CLOSED, Quota, Table
+from carp_sidecar.clients.table import CLOSED, OUTGOING, Quota, Table
 from carp_sidecar.clients.tickles import encode_tickle
 from fuzz.clients import MESSAGES, RECORDS, report
 
@@ -38,7 +38,7 @@ def test_messages_arrive_as_they_were_sent_and_no_record_is_readable():
 
 
 def test_the_largest_message_fits_into_a_frame():
-    frame = cipher().seal(stream.encode(Message(Kind.RECORDS, records=[RECORDS[1]] * stream.MAX_RECORDS)))
+    frame = cipher().seal(stream.encode(Message(Kind.HOME, [RECORDS[1]] * stream.MAX_RECORDS, home=bytes(16))))
     assert stream.parse_header_untrusted(frame[: stream.HEADER_SIZE]).size == len(frame) - stream.HEADER_SIZE
 
 
@@ -72,6 +72,38 @@ def test_a_tickle_goes_to_the_client_with_a_number_that_it_has_acknowledged(key)
 
 def test_the_detour_recognises_our_tickles():
     assert TICKLE_PRIORITY in segments.is_ours()
+
+
+def test_the_sidecar_recognises_the_tables_of_the_detour():
+    assert set(reports._DETOUR_TABLES) == set(ring_rules.TABLES.values())
+
+
+@pytest.mark.parametrize("body", [b"", b"\4abc", b"\3abc", b"\1\7"])
+def test_a_malformed_home_is_refused(body):
+    with pytest.raises(BadStream, match="a home"):
+        stream.parse_message_untrusted(bytes([Kind.HOME]) + body)
+
+
+def test_only_the_latest_half_closed_connections_stay_listed_and_a_reused_port_is_not_among_them():
+    table = Table(Quota())
+    table.observe([(b"reused", NUMBERS)])
+    table.half_close([b"reused"])
+    table.observe([(b"reused", NUMBERS)])
+    keys = [number.to_bytes(12) for number in range(2000)]
+    for key in keys:
+        table.observe([(key, NUMBERS)])
+        table.observe(table.half_close([key]))
+    assert table.all_keys() == [b"reused", *keys[-1024:]]
+
+
+def test_outgoing_connections_count_towards_the_limit_and_displace_no_client():
+    quota = Quota(limit=1000)
+    table = Table(quota)
+    quota.tables.add(table)
+    table.observe([(b"client", NUMBERS)])
+    table.observe([(number.to_bytes(12), OUTGOING) for number in range(5000)])
+    assert table.size() <= 1000
+    assert table.all_keys() == [b"client"]
 
 
 def test_the_largest_list_forgets_its_oldest_connections():
