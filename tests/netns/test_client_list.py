@@ -272,9 +272,24 @@ def test_a_group_whose_adverts_come_from_link_local_addresses_has_a_list(lab, cl
 
 
 @pytest.mark.slow
-def test_half_closed_clients_and_those_from_before_the_rules_are_woken_through_a_strict_output_chain(lab, clients):
+def test_half_closed_clients_are_woken_through_an_output_chain_that_drops_untracked_packets(lab, clients):
     wall = "type filter hook output priority 0; meta l4proto tcp ct state != { new, established, related } drop"
     lab["b"].namespace.run("nft", f"table inet wall {{ chain output {{ {wall}; }}; }}")
+    a, b = start(lab, addresses=BOTH, **SOON)
+    half_closed = clients.connect(VIP4, "a")
+    half_closed.shutdown(socket.SHUT_WR)
+    silent = clients.open(VIP6, QUIET)
+    wait_copied(b, 3)
+    lab.kill(a.host)
+    wait_outcome(silent, "reset")
+    with pytest.raises(ConnectionResetError):
+        half_closed.recv(1)
+    assert b.group()["client_list"]["refused"] >= 3
+    b.wait_logged("meta priority ca7b:0 accept")
+
+
+@pytest.mark.acceptance
+def test_clients_that_have_been_silent_since_before_the_rules_or_their_flush_are_woken(lab, clients):
     a = Sidecar(lab, lab["a"], [group(addresses=BOTH, reset_after="Never", **STEADY)]).start()
     b = Sidecar(lab, lab["b"], [group(addresses=BOTH, advskew=50, **STEADY, **SOON)])
     wait_master(a)
@@ -283,16 +298,11 @@ def test_half_closed_clients_and_those_from_before_the_rules_are_woken_through_a
     a.request("reload")
     wait_copied(b.start(), len(early))
     wait_rules(b)
-    half_closed = clients.connect(VIP4, "a")
-    half_closed.shutdown(socket.SHUT_WR)
+    a.host.namespace.run("nft", "delete", "table", "inet", wait_rules(a))
     late = clients.open(VIP4, QUIET)
-    wait_copied(b, 7)
+    wait_copied(b, len(early + late))
     lab.kill(a.host)
     wait_outcome(early + late, "reset")
-    with pytest.raises(ConnectionResetError):
-        half_closed.recv(1)
-    assert b.group()["client_list"]["refused"] >= 7
-    b.wait_logged("meta priority ca7b:0 accept")
 
 
 @pytest.mark.acceptance
@@ -358,6 +368,7 @@ def translate(lab, rules):
 
 
 @pytest.mark.acceptance
+@pytest.mark.needs("conntrack")
 def test_idle_connections_through_a_nat_gateway_survive_a_handover_and_a_death(lab, clients):
     far = lab["c"].address()
     translate(lab, f"chain out {{ type nat hook postrouting priority 100; tcp dport 80 snat to {VIP4}; }}")
@@ -368,6 +379,7 @@ def test_idle_connections_through_a_nat_gateway_survive_a_handover_and_a_death(l
     hand_over(a, b)
     wait_copied(a, 0)
     assert [ask(one) for one in idle] == ["c"] * len(idle)  # b has picked them up without a SYN.
+    a.host.namespace.run("conntrack", "-F")  # Its outdated entries would make the next packets invalid.
     silent = clients.open(VIP4, QUIET)
     assert wait_copied(a, len(silent))["client_list"]["connections"] == len(silent)
     lab.kill(b.host)
@@ -401,9 +413,9 @@ def test_clients_behind_dnat_are_reset_only_if_a_restarted_former_master_has_los
 @pytest.mark.acceptance
 def test_a_backup_resets_its_own_clients_when_the_master_dies_but_not_when_it_is_cut_off_itself(lab, servers):
     lab["b"].namespace.ip(f"route add default via {lab['c'].address()}")
-    a, b = start(lab, **SOON)
+    a, b = start(lab, addresses=BOTH, **SOON)
     with Clients(b.host.namespace) as local:
-        silent = local.open(VIP4, QUIET, "a")
+        silent = local.open(VIP4, QUIET, "a") + local.open(VIP6, QUIET, "a")
         wait_copied(b, len(silent))
         lab.cut(b.host)
         b.wait_state("MASTER", LIMIT_S)

@@ -33,7 +33,7 @@ from carp_sidecar.clients.reports import Reports
 from carp_sidecar.clients.rules import Rules
 from carp_sidecar.clients.server import Server
 from carp_sidecar.clients.stream import MAX_RECORDS
-from carp_sidecar.clients.table import Quota, Record, server_of
+from carp_sidecar.clients.table import UNKNOWN, Quota, Record, server_of
 from carp_sidecar.clients.tasks import Tasks, in_batches
 from carp_sidecar.clients.tickles import send_tickles
 from carp_sidecar.runtime.timers import in_slices
@@ -299,8 +299,10 @@ class SilentClients:
             log_event(_log, logging.WARNING, _REFUSED)
         self._refused.update(server_of(key) for key, _ in refused)
         if refused and not self._reports.has_detour:
-            # Connection tracking considers a SYN-ACK without a SYN invalid.
-            refused = send_tickles(refused, scope, with_syn=False, tracked=True)
+            # Connection tracking considers a SYN-ACK without a SYN invalid. But without that flag,
+            # a tickle with unknown numbers may not pass the client's firewall.
+            doubtful = [record for record in refused if record[1] == UNKNOWN]
+            refused = doubtful + send_tickles(refused, scope, with_syn=False, tracked=True)
         self._blocked -= {server_of(key) for key, _ in records}
         self._blocked |= {server_of(key) for key, _ in refused}
 

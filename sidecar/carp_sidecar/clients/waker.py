@@ -134,6 +134,8 @@ class Waker:
             await asyncio.sleep(_CONTACT_POLL_S)
             if member.woken > woken_before or await self._reaches_another_host(home):
                 break
+        # If a cut has just ended, the next advert of the other master makes this one step down.
+        await asyncio.sleep(1.5 * member.config.advertisement_interval_s)
         await self.wake(keys)
 
     async def _reaches_another_host(self, home: bytes) -> bool:

@@ -499,7 +499,7 @@ async def test_a_new_master_spares_its_own_clients_for_a_minute_unless_another_h
     b.take_over()
     if witness == "backup":
         c.follow(b)
-    await asyncio.sleep(62 if witness == "none" else 3.7)
+    await asyncio.sleep(62 if witness == "none" else 4)
     assert (local in b.woken) == (witness != "none")
     await asyncio.sleep(2)
     assert local in b.woken
