@@ -22,6 +22,7 @@ MESSAGES = [
     Message(Kind.COMPLETE, text="the kernel cannot report connections"),
     *(Message(kind, records=RECORDS) for kind in (Kind.RECORDS, Kind.RESET, Kind.DEAD, Kind.HELD, Kind.OUTGOING)),
     *(Message(Kind.HOME, records=RECORDS, home=home) for home in (MASTER, AWAY, bytes(range(16)))),
+    Message(Kind.RIVAL, records=[], home=bytes(range(4))),
     *(Message(kind) for kind in (Kind.ASK, Kind.BEGIN, Kind.LEFT)),
 ]
 

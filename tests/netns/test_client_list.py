@@ -429,6 +429,17 @@ def test_a_backup_resets_its_own_clients_when_the_master_dies_but_not_when_it_is
 
 
 @pytest.mark.acceptance
+def test_an_ipv6_client_on_the_new_master_is_reset_although_its_socket_has_cached_the_old_route(lab, clients):
+    a, b = start(lab, addresses=BOTH, virtual_mac=False, **SOON)
+    with Clients(b.host.namespace) as local:
+        silent = local.open(VIP6, QUIET, "a") + clients.open(VIP4, QUIET)
+        wait_copied(b, len(silent))
+        lab.kill(a.host)
+        wait_outcome(silent, "reset", 20)
+    assert not b.host.namespace.run("ip", "-6", "route", "show", VIP6)
+
+
+@pytest.mark.acceptance
 @pytest.mark.parametrize("old", ["a", "b"])
 def test_a_group_with_a_member_of_0_4_0_wakes_and_spares_the_same_clients(lab, servers, clients, tmp_path, old):
     under = {old: ["env", f"PYTHONPATH={unpack('5f5ab707', tmp_path)}/sidecar"]}

@@ -7,10 +7,12 @@ import asyncio
 from carp_sidecar.clients.leftovers import Leftovers
 from carp_sidecar.clients.member import Member, Role
 from carp_sidecar.clients.stream import MAX_RECORDS, Kind, Message
-from carp_sidecar.clients.table import OUTGOING, UNKNOWN
+from carp_sidecar.clients.table import OUTGOING, UNKNOWN, home_at
 from carp_sidecar.clients.tasks import in_batches, select, take_turn
 from carp_sidecar.clients.upstream import Upstream
 
+_WITNESS_INTERVAL_S = 0.2
+_LAST_RANK = b"\xff" * 11
 _STALE_S = 10.0
 """A backup that receives a master's adverts but cannot connect drops its copy after this time."""
 
@@ -24,6 +26,7 @@ class Backup:
         self._leftovers = leftovers
         self._last_contact_at = member.now()
         self._has_met_master = False
+        self._is_witness = False
         self._unshared = {} if leftovers.are_reported else member.table.own.copy()
         """Our connections that the master may not know, as after a split brain."""
 
@@ -34,6 +37,9 @@ class Backup:
         its clients and reset their working connections.
         """
         self._upstream.subscribe(role)
+        if self._upstream.master in role.rivals and not self._is_witness:
+            self._is_witness = True
+            self._member.tasks.start(self._witness(role.rivals))
         subscription = self._upstream.subscription
         now = self._member.now()
         limit_s = max(_STALE_S, 4 * self._member.config.advertisement_interval_s)
@@ -57,6 +63,25 @@ class Backup:
                 if message.kind is not Kind.BEGIN and not self._has_met_master:
                     self._has_met_master = True
                     self._member.tasks.start(self._clean_up())
+
+    async def _witness(self, rivals: frozenset[str]) -> None:
+        """Tell two masters that do not hear each other that the other one still serves."""
+        member = self._member
+        first = self._upstream
+        second = Upstream(member, lambda _: None)
+        second.master = min(rivals - {first.master})
+        try:
+            while (role := member.role()).rivals == rivals:
+                second.subscribe(role._replace(rank=_LAST_RANK))
+                first.send(Message(Kind.RIVAL, home=home_at(second.master)))
+                second.send(Message(Kind.RIVAL, home=home_at(first.master)))
+                await asyncio.sleep(_WITNESS_INTERVAL_S)
+                await take_turn()
+        finally:
+            second.unsubscribe()
+            self._is_witness = False
+        first.master = role.master or first.master
+        self.review(role)
 
     def _drop_copy(self) -> None:
         self._member.lasting_tasks.start(_free(self._member.table.clear()))

@@ -183,7 +183,9 @@ class GroupClients:
         if isinstance(self._phase, Master) and not role.is_master:
             self._step_down(self._phase, role)
         if not isinstance(self._phase, Master):
-            self._upstream.master = role.master or heard or self._upstream.master
+            # Between two masters, a backup stays with one instead of fetching each list in turn.
+            if self._upstream.master not in role.rivals:
+                self._upstream.master = role.master or heard or self._upstream.master
             if role.is_master:
                 self._member.tasks.cancel()
                 self._upstream.subscribe(role)

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from itertools import chain, islice
 from pathlib import Path
 
-from carp_common.kernel import conntrack
+from carp_common.kernel import conntrack, netlink
 from carp_common.kernel.netfilter import Netfilter
 from carp_sidecar.clients import sockets
 from carp_sidecar.clients.member import Inspector
@@ -25,6 +25,7 @@ from carp_sidecar.clients.table import (
     server_of,
 )
 from carp_sidecar.clients.tasks import Tasks
+from carp_sidecar.kernel.requests import PROTOCOL_CARP
 from carp_sidecar.packets.mac_test import gateway_replies
 from carp_sidecar.runtime.timers import in_slices
 
@@ -33,6 +34,17 @@ _GATHER_S = 0.2
 _TRACKED_COUNT = Path("/proc/sys/net/netfilter/nf_conntrack_count")
 _OPEN_STATES = (conntrack.ESTABLISHED, conntrack.FIN_WAIT, conntrack.CLOSE_WAIT)
 _PORTS = struct.Struct("!HH")
+_LAST_METRIC = struct.pack("=I", 2**31 - 1)
+
+# linux/rtnetlink.h
+_ROUTE = struct.Struct("=BBxxBBxB4x")
+_NEWROUTE = 24
+_DELROUTE = 25
+_RTA_DST = 1
+_RTA_OIF = 4
+_RTA_PRIORITY = 6
+_RT_TABLE_MAIN = 254
+_RTN_UNICAST = 1
 
 _ByAddress = dict[bytes, list[Record]]
 
@@ -65,6 +77,10 @@ class KernelInspector(Inspector):
             self._gateway_probes[link] = asyncio.create_task(gateway_replies(link))
         return await asyncio.shield(self._gateway_probes[link])
 
+    async def reroute(self, addresses: Collection[bytes], link: int, /) -> None:
+        if ipv6 := [address for address in addresses if len(address) == 16]:
+            await self._loop.run_in_executor(self._thread, _outdate_cached_routes, ipv6, link)
+
     async def survey(self, addresses: Collection[bytes], /) -> list[Record] | None:
         self._wanted.update(addresses)
         if self._next is None:
@@ -89,6 +105,23 @@ class KernelInspector(Inspector):
                     )
             finally:
                 result.set_result(found)
+
+
+def _outdate_cached_routes(addresses: Collection[bytes], link: int) -> None:
+    """Add and delete a route to each IPv6 address, so that sockets look their route up again.
+
+    A socket keeps its route until that route's own table changes, but a new address changes only
+    the local table. So a client on the new master would go on sending to the network.
+    """
+    header = _ROUTE.pack(socket.AF_INET6, 128, _RT_TABLE_MAIN, PROTOCOL_CARP, _RTN_UNICAST)
+    header += netlink.attribute(_RTA_OIF, struct.pack("=I", link))
+    header += netlink.attribute(_RTA_PRIORITY, _LAST_METRIC)
+    with contextlib.closing(Netfilter(socket.NETLINK_ROUTE)) as kernel:
+        for address in addresses:
+            route = header + netlink.attribute(_RTA_DST, address)
+            for kind, flags in ((_NEWROUTE, netlink.CREATE), (_DELROUTE, 0)):
+                with contextlib.suppress(OSError):
+                    kernel.ask(netlink.request(kind, netlink.ACK | flags, route))
 
 
 def _survey(addresses: Collection[bytes]) -> _ByAddress:

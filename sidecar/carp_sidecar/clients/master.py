@@ -3,6 +3,7 @@
 __all__ = ["Master"]
 
 import asyncio
+import math
 from collections.abc import Collection, Sequence
 
 from carp_sidecar.clients.audience import Subscriber
@@ -96,6 +97,8 @@ class Master:
                 subscriber.channel.send(Message(Kind.SERVING))
             case Kind.DEAD:
                 self._give_up(message.records)
+            case Kind.RIVAL if self._takeover and self._takeover.predecessor == message.home:
+                self._takeover.still_serves()
             case Kind.HELD if len(subscriber.held) < MAX_CONNECTIONS:
                 subscriber.held.update(key for key, _ in message.records)
             case Kind.ALL_HELD:
@@ -106,7 +109,10 @@ class Master:
             ):
                 if not self._ended:
                     member.tasks.start(self._close_ended())
-                self._ended.update(message.records)
+                # Another master cannot reset a client that has the virtual IP itself.
+                self._ended.update(
+                    one for one in message.records if client_of(one[0]) not in member.addresses
+                )
 
     def _give_up(self, records: Sequence[Record]) -> None:
         table = self._member.table
@@ -154,9 +160,13 @@ class Master:
         member = self._member
         answered_at = member.now()
         stranded_at = member.now()
+        reroute_at = member.now() + member.grace_s
         while home in member.table.homes() and (endpoint := member.endpoint(home)):
             if await member.host.probe(endpoint):
                 answered_at = member.now()
+                if answered_at >= reroute_at:
+                    reroute_at = math.inf
+                    await member.inspector.reroute(member.addresses, member.role().link)
             elif member.now() - answered_at >= member.config.silence_limit_s:
                 return
             if member.now() - stranded_at >= max(_STRANDED_S, member.config.silence_limit_s):

@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Sequence
 from ipaddress import ip_address
 from typing import NamedTuple, Protocol
 
-from carp_protocol.config import GroupConfig
+from carp_protocol.config import Detection, GroupConfig
 from carp_sidecar.clients.audience import Audience
 from carp_sidecar.clients.follower import Endpoint, Subscription
 from carp_sidecar.clients.table import AWAY, NOWHERE, Quota, Record, Table
@@ -15,6 +15,8 @@ from carp_sidecar.clients.tasks import Tasks, take_turn
 
 _POLL_S = 0.02
 _MISSED_ADVERTS = 3
+_PROBING_S = 1.0
+"""An upper bound for the time in which probes detect a crash."""
 _SSH_PORT = (22).to_bytes(2)
 
 
@@ -36,6 +38,8 @@ class Role(NamedTuple):
     """The index of the interface for adverts."""
     reclaims_above: bytes | None = None
     """After a planned absence, this member takes the addresses back from any higher rank."""
+    rivals: frozenset[str] = frozenset()
+    """The addresses of two masters, while this backup hears both."""
 
 
 class Host(Protocol):
@@ -71,7 +75,7 @@ class Host(Protocol):
 
 
 class Inspector:
-    """Answers questions about this host. This base class knows nothing about it."""
+    """Looks after the connections of this host itself. This base class knows of none."""
 
     def own_addresses(self, _addresses: Collection[bytes], /) -> set[bytes]:
         """Return those of these addresses that an interface of this host has."""
@@ -87,6 +91,9 @@ class Inspector:
     async def reaches_gateway(self, _link: int, /) -> bool:
         """Return whether a router on the interface with this index answers."""
         return False
+
+    async def reroute(self, _addresses: Collection[bytes], _link: int, /) -> None:
+        """Make the sockets of this host's own clients notice that it has these addresses now."""
 
 
 class Member:
@@ -116,7 +123,10 @@ class Member:
     @property
     def grace_s(self) -> float:
         """How long a planned absence may last: as long as a crash, including its detection."""
-        return self.config.silence_limit_s + _MISSED_ADVERTS * self.config.advertisement_interval_s
+        config = self.config
+        if config.detection is Detection.DEAD_TIME:
+            return config.silence_limit_s + _MISSED_ADVERTS * config.advertisement_interval_s
+        return config.silence_limit_s + _PROBING_S
 
     def endpoint(self, packed: bytes) -> Endpoint | None:
         """Return where the member with this address listens, or None if it has no address."""

@@ -44,9 +44,13 @@ class NewMaster:
                 self._inherit([one for one in message.records if one[0] not in self._member.table])
                 self._member.audience.set_home([key for key, _ in message.records], message.home)
             case Kind.SERVING:
-                self._served_at = self._member.now()
+                self.still_serves()
             case Kind.LEFT:
                 self._has_left.set()
+
+    def still_serves(self) -> None:
+        """Note that the predecessor is still a master, as it or a backup has said."""
+        self._served_at = self._member.now()
 
     def _inherit(self, records: Sequence[Record]) -> None:
         self._member.audience.publish(self._member.table.inherit(records))
@@ -78,8 +82,8 @@ class NewMaster:
             remaining_s = self._served_at + member.config.silence_limit_s - member.now()
             if remaining_s <= 0:
                 return
-            self._upstream.send(Kind.KNOWS_HOMES)
-            self._upstream.send(Kind.ASK)
+            self._upstream.send(Message(Kind.KNOWS_HOMES))
+            self._upstream.send(Message(Kind.ASK))
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(min(remaining_s, _ASK_INTERVAL_S)):
                     await self._has_left.wait()

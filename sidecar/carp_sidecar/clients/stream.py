@@ -78,6 +78,8 @@ class Kind(IntEnum):
     """I am back after a fault or a start, and can still answer these clients."""
     ALL_HELD = 7
     """I can answer no other clients than those of ``HELD``."""
+    RIVAL = 8
+    """I hear the adverts of this other master too, so it is not gone."""
 
     # From a master.
     BEGIN = 16
@@ -102,6 +104,7 @@ class Kind(IntEnum):
     """I am closing the sockets of these connections, so wake their clients."""
 
 
+_WITH_HOME = (Kind.RIVAL, Kind.HOME)
 _WITH_RECORDS = (Kind.RESET, Kind.HELD, Kind.RECORDS, Kind.OUTGOING, Kind.DEAD)
 
 
@@ -156,7 +159,7 @@ def encode_refusal(channel: int, vhid: int) -> bytes:
 def encode(message: Message) -> bytes:
     """Encode a message, without encrypting it."""
     parts = [bytes([message.kind]), message.rank, message.text.encode()[:_LONGEST_TEXT]]
-    if message.kind is Kind.HOME:
+    if message.kind in _WITH_HOME:
         parts.append(bytes([len(message.home)]) + message.home)
     parts += [bytes([len(address)]) + address for address in sorted(message.addresses)]
     parts += [
@@ -180,8 +183,8 @@ def parse_message_untrusted(plain: bytes) -> Message | None:
     body = plain[1:]
     if kind in _WITH_RECORDS:
         return Message(kind, records=_parse_records_untrusted(body))
-    if kind is Kind.HOME:
-        return _parse_home_untrusted(body)
+    if kind in _WITH_HOME:
+        return _parse_home_untrusted(kind, body)
     if kind is Kind.SUBSCRIBE:
         if len(body) < _RANK_SIZE:
             raise BadStream("a rank is cut off")
@@ -194,14 +197,14 @@ def parse_message_untrusted(plain: bytes) -> Message | None:
     return Message(kind)
 
 
-def _parse_home_untrusted(body: bytes) -> Message:
+def _parse_home_untrusted(kind: Kind, body: bytes) -> Message:
     if not body or len(body) <= body[0]:
         raise BadStream("a home is cut off")
     end = 1 + body[0]
     home = body[1:end]
     if len(home) not in _ADDRESS_SIZES and home not in (MASTER, NOWHERE, AWAY):
         raise BadStream("a home is not an address")
-    return Message(Kind.HOME, records=_parse_records_untrusted(body[end:]), home=home)
+    return Message(kind, records=_parse_records_untrusted(body[end:]), home=home)
 
 
 def _parse_records_untrusted(body: bytes) -> list[Record]:

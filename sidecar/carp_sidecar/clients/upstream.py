@@ -53,10 +53,10 @@ class Upstream:
         self.subscription = None
         self.copy_status = None
 
-    def send(self, kind: Kind) -> None:
-        """Send a message without content. Without a connection, it is dropped."""
+    def send(self, message: Message) -> None:
+        """Send a message. Without a connection, it is dropped."""
         if self.subscription:
-            self.subscription.send(Message(kind))
+            self.subscription.send(message)
 
     async def send_records(
         self, kind: Kind, records: Sequence[Record], end: Kind | None = None

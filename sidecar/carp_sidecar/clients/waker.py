@@ -130,12 +130,16 @@ class Waker:
         member = self._member
         woken_before = member.woken
         ends_at = member.now() + _DOUBT_S
+        was_cut_off = False
         while member.now() < ends_at:
             await asyncio.sleep(_CONTACT_POLL_S)
-            if member.woken > woken_before or await self._reaches_another_host(home):
+            has_contact = member.woken > woken_before or await self._reaches_another_host(home)
+            if has_contact or member.woken > woken_before:  # A client may have replied meanwhile.
                 break
-        # If a cut has just ended, the next advert of the other master makes this one step down.
-        await asyncio.sleep(1.5 * member.config.advertisement_interval_s)
+            was_cut_off = True
+        if was_cut_off:  # The next advert of another master may make this one step down.
+            await asyncio.sleep(1.5 * member.config.advertisement_interval_s)
+        await member.inspector.reroute(member.addresses, member.role().link)
         await self.wake(keys)
 
     async def _reaches_another_host(self, home: bytes) -> bool:

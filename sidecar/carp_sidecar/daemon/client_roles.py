@@ -6,6 +6,7 @@ failover. It must not import the election code, so the daemon gives it these rea
 
 __all__ = ["missing_addresses", "role_of"]
 
+import asyncio
 import struct
 from collections.abc import Collection
 from ipaddress import ip_address
@@ -46,6 +47,7 @@ def role_of(runner: GroupRunner | None, snapshot: Links) -> Role:
         link=runner.link.index if runner.link else 0,
         advert_link=runner.advert_link.index if runner.advert_link else 0,
         reclaims_above=_reclaims_above(runner),
+        rivals=_rivals(runner),
     )
 
 
@@ -77,6 +79,11 @@ def _rank(runner: GroupRunner) -> bytes:
         runner.config.advskew,
         engine.strict.sender_id if engine.strict else 0,
     )
+
+
+def _rivals(runner: GroupRunner) -> frozenset[str]:
+    now = asyncio.get_running_loop().time()
+    return runner.statistics.rivals(since=now - 3 * runner.config.advertisement_interval_s)
 
 
 def _reclaims_above(runner: GroupRunner) -> bytes | None:

@@ -72,6 +72,7 @@ class EventReporter:
         master = self._group.engine.master
         if master and master.source != self.followed:
             self.followed = master.source
+            self._group.statistics.master_changes.append((master.source, master.seen_at))
             if self._master_event_limit.take(self._group.now()):
                 self._emit("master", source=master.source)
 

@@ -3,7 +3,7 @@
 __all__ = ["Sighting", "Statistics"]
 
 import time
-from collections import Counter
+from collections import Counter, deque
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -46,6 +46,15 @@ class Statistics:
     """The last host that sent an advert signed with a different key."""
     other_owner: Sighting | None = None
     """The MAC of the last host that answered for a virtual IP without sending adverts."""
+    master_changes: deque[tuple[str, float]] = field(default_factory=lambda: deque(maxlen=3))
+    """The last masters that this backup has begun to follow, each with the time."""
+
+    def rivals(self, since: float) -> frozenset[str]:
+        """Return the two masters that this backup has heard in turn since then, or none."""
+        match [source for source, at in self.master_changes if at >= since]:
+            case [first, second, third] if first == third != second:
+                return frozenset({first, second})
+        return frozenset()
 
     def reject(self, reason: str, source: str, now: float) -> None:
         """Count a rejected advert from ``source``."""

@@ -9,6 +9,7 @@ import pytest
 
 from carp_protocol.config import GroupConfig
 from carp_sidecar.clients.group import GroupClients, Role
+from carp_sidecar.clients.member import Inspector
 from carp_sidecar.clients.stream import Kind, Message, encode, parse_message_untrusted
 from carp_sidecar.clients.table import CLOSED, OUTGOING, UNKNOWN, Quota
 
@@ -81,7 +82,7 @@ class Pipe:
         pass
 
 
-class Member:
+class Member(Inspector):
     """The host of one member. Its clients reply to a tickle, and are reset, unless they are in ``deaf``."""
 
     port = 9112
@@ -501,7 +502,7 @@ async def test_a_new_master_spares_its_own_clients_for_a_minute_unless_another_h
         c.follow(b)
     await asyncio.sleep(62 if witness == "none" else 4)
     assert (local in b.woken) == (witness != "none")
-    await asyncio.sleep(2)
+    await asyncio.sleep(4)
     assert local in b.woken
 
 
@@ -537,3 +538,19 @@ async def test_each_request_to_wake_tickles_all_clients_of_the_address_and_forge
     tickled = [key for key, _, _ in a.tickles]
     assert [tickled.count(key) for key in (V4, POD, V6)] == [2, 1 + 7, 0]
     assert a.group.status()["connections"] == 3
+
+
+@on_virtual_clock
+async def test_an_unreachable_master_is_not_gone_while_a_backup_hears_it():
+    a, b, c = await members(3)
+    b.subscription.channel.send = lambda _: None
+    b.take_over()
+    c.role = c.role._replace(rivals=frozenset({a.address, b.address}))
+    c.follow(b)
+    await asyncio.sleep(60)
+    assert b.tickles == []
+    c.role = c.role._replace(rivals=frozenset())
+    await asyncio.sleep(3.1)
+    assert b.woken == {V4, V6, POD}
+    assert (a.state, b.state, c.state) == ("Shared", "Shared", "Copied")
+    assert c.address not in a.group.status()["backups"]
