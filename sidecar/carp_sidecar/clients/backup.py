@@ -27,8 +27,10 @@ class Backup:
         self._last_contact_at = member.now()
         self._has_met_master = False
         self._is_witness = False
-        self._unshared = {} if leftovers.are_reported else member.table.own.copy()
-        """Our connections that the master may not know, as after a split brain."""
+        self._unshared: dict[bytes, bytes] = {}
+        """The connections that the master may not know, because it never fetched our list."""
+        if not leftovers.are_reported:
+            self._unshared = member.table.inherited | member.table.own
 
     def review(self, role: Role) -> None:
         """Follow the master, and drop the copy if it advertises but has long been unreachable.

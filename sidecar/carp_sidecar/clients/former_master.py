@@ -8,23 +8,33 @@ from carp_sidecar.clients.audience import Subscriber
 from carp_sidecar.clients.leftovers import Leftovers
 from carp_sidecar.clients.member import Member, pause
 from carp_sidecar.clients.stream import MAX_RECORDS, Kind, Message
-from carp_sidecar.clients.table import AWAY, NOWHERE, UNKNOWN
+from carp_sidecar.clients.table import AWAY, NOWHERE, UNKNOWN, home_at
 from carp_sidecar.clients.tasks import in_batches, select
 
 SUCCESSOR_TIMEOUT_S = 2.0
 """How long a former master waits for the ``ASK`` message of its successor."""
+_SUBSCRIBER_TIMEOUT_S = 0.5
+"""The same without any subscriber. A member that preempts at its start subscribes only then."""
 
 
 class FormerMaster:
     """Reports to the successor. If none asks, the phase ``Backup`` closes the sockets later.
 
     ``unsettled`` are the connections of earlier masters that this member had no time to wake.
+    ``awaited_host`` is this member's own predecessor, if that may still return.
     """
 
-    def __init__(self, member: Member, leftovers: Leftovers, unsettled: list[bytes]) -> None:
+    def __init__(
+        self,
+        member: Member,
+        leftovers: Leftovers,
+        unsettled: list[bytes],
+        awaited_host: bytes | None,
+    ) -> None:
         self.leftovers = leftovers
         self._member = member
         self._unsettled = unsettled
+        self._awaited_host = awaited_host
         self._reclaims_above = member.role().reclaims_above
         self.task = member.tasks.create(self._leave())
 
@@ -32,8 +42,9 @@ class FormerMaster:
         member = self._member
         audience = member.audience
         ends_at = member.now() + SUCCESSOR_TIMEOUT_S
+        alone_until = member.now() + _SUBSCRIBER_TIMEOUT_S
         while not (successor := audience.successor) or member.role().has_addresses:
-            if member.now() >= ends_at or not audience.subscribers:
+            if member.now() >= (ends_at if audience.subscribers else alone_until):
                 return
             await pause()
         await self._hand_over(successor)
@@ -51,10 +62,14 @@ class FormerMaster:
             await asyncio.wait([successor.sending])
         will_return = self._reclaims_above is not None and successor.rank > self._reclaims_above
         gets_grace = will_return and successor.knows_homes
+        is_in_doubt = successor.knows_homes and self._awaited_host not in (
+            None,
+            home_at(successor.peer),
+        )
         at_once = Message(Kind.DEAD)
         after_limit = Message(Kind.HOME, home=NOWHERE)
         after_grace = Message(Kind.HOME, home=AWAY)
-        await self._send(successor, after_limit if successor.knows_homes else at_once, unsettled)
+        await self._send(successor, after_limit if is_in_doubt else at_once, unsettled)
         await self._send(successor, after_grace if gets_grace else at_once, list(dead))
         successor.channel.send(Message(Kind.LEFT))
         self.leftovers.are_reported = True

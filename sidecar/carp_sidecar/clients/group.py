@@ -185,7 +185,9 @@ class GroupClients:
         if not isinstance(self._phase, Master):
             # Between two masters, a backup stays with one instead of fetching each list in turn.
             if self._upstream.master not in role.rivals:
-                self._upstream.master = role.master or heard or self._upstream.master
+                self._upstream.master = (
+                    role.master or heard or self._upstream.master or role.predecessor
+                )
             if role.is_master:
                 self._member.tasks.cancel()
                 self._upstream.subscribe(role)
@@ -201,8 +203,8 @@ class GroupClients:
         self._upstream.master = ""
         self._upstream.unsubscribe()
         leftovers = Leftovers(member, self.config.silence_limit_s)
-        if role.has_handed_over and member.audience.subscribers:
-            leaving = FormerMaster(member, leftovers, master.unsettled())
+        if role.has_handed_over and (member.audience.subscribers or role.master):
+            leaving = FormerMaster(member, leftovers, master.unsettled(), master.awaited_host)
             leaving.task.add_done_callback(lambda _: self._has_left(leaving))
             self._phase = leaving
         else:

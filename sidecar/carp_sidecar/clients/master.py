@@ -66,6 +66,11 @@ class Master:
             return "Unshared", "no backup has fetched the list; the status of a backup says why"
         return "Shared", ""
 
+    @property
+    def awaited_host(self) -> bytes | None:
+        """The predecessor, until it has handed over or counts as gone."""
+        return self._takeover.predecessor if self._takeover else None
+
     def unsettled(self) -> list[bytes]:
         """Return the connections whose clients this member may still have to wake."""
         return [*self._waker.lost, *(self._takeover.connections() if self._takeover else ())]

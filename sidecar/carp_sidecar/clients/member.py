@@ -38,6 +38,8 @@ class Role(NamedTuple):
     """The index of the interface for adverts."""
     reclaims_above: bytes | None = None
     """After a planned absence, this member takes the addresses back from any higher rank."""
+    predecessor: str = ""
+    """The address of the master from which this master has taken over, if it is known."""
     rivals: frozenset[str] = frozenset()
     """The addresses of two masters, while this backup hears both."""
 

@@ -47,6 +47,7 @@ def role_of(runner: GroupRunner | None, snapshot: Links) -> Role:
         link=runner.link.index if runner.link else 0,
         advert_link=runner.advert_link.index if runner.advert_link else 0,
         reclaims_above=_reclaims_above(runner),
+        predecessor=engine.predecessor.source if is_master and engine.predecessor else "",
         rivals=_rivals(runner),
     )
 

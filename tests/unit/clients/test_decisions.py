@@ -554,3 +554,19 @@ async def test_an_unreachable_master_is_not_gone_while_a_backup_hears_it():
     assert b.woken == {V4, V6, POD}
     assert (a.state, b.state, c.state) == ("Shared", "Shared", "Copied")
     assert c.address not in a.group.status()["backups"]
+
+
+@pytest.mark.parametrize("knows_predecessor, limit_s", [(True, 0.2), (False, 3.2)])
+@on_virtual_clock
+async def test_the_clients_of_a_rebooted_master_are_woken_although_it_preempts_at_its_start(knows_predecessor, limit_s):
+    a, b = await members()
+    a.is_cut_off = True
+    b.take_over()
+    await asyncio.sleep(2)
+    again = Member(1, a._others)
+    again.role = again.role._replace(predecessor=b.address if knows_predecessor else "")
+    b.follow(again, has_handed_over=True)
+    await asyncio.sleep(0.1)
+    again.take_over()
+    await asyncio.sleep(limit_s)
+    assert again.woken == {V4, V6, POD}
