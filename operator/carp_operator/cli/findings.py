@@ -54,7 +54,7 @@ _RESETS_IN_HANDOVER = "ResetsInHandover"
 _SILENT = "OperatorSilent"
 _UNINSTALLED = "Uninstalled"
 _OPERATOR_HEADLINES = {_SILENT: "the operator is silent", _UNINSTALLED: "kubecarp is not installed"}
-_RESET_SUFFIX = ", and clients that wait for them are reset"
+_RESET_SUFFIX = ", and its clients are reset as resetAfter says"
 
 
 class Level(IntEnum):

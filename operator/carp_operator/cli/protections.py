@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
+from carp_common.detour_view import SkipReason
 from carp_operator.api.node import DetourReport
 
 from .snapshot import OperatorLease, Snapshot
@@ -125,6 +126,15 @@ def _evaluate_new_connections(
         return by_marks
     if off := _describe_off(detours):
         return Protection(State.NOT_PROTECTED, off)
+    # With the policy Local, clients from outside get only the pods of the node that they reach.
+    skipped = {
+        f"{service}: {reason}"
+        for detour in detours.values()
+        for service, reason in detour.skipped.items()
+        if reason != SkipReason.POLICY_LOCAL
+    }
+    if skipped:
+        return Protection(State.NOT_PROTECTED, f"those to {listed(sorted(skipped))}")
     # A problem that is also a handover warning affects only open connections.
     failing = [
         name

@@ -33,7 +33,7 @@ def test_an_avoided_member_is_neither_successor_nor_a_second_master(state):
     assert code == 1
     assert re.search(r"node-a +1h +node-c +2/3 +Avoided\n", shown)
     assert re.search(rf"node-b +Ready,{state} +- +Avoided\n", shown)
-    assert ("clients that wait for them are reset" in shown) is (state == "Dead")
+    assert ("its clients are reset as resetAfter says" in shown) is (state == "Dead")
     text = run(api, "describe", "web")[1]
     assert "Successor:     node-c\n" in text
     assert "(2 of 3 could have the addresses)" in text

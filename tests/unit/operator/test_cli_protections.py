@@ -12,6 +12,9 @@ CILIUM = {"active": False, "probing": True, "reason": "Cilium runs without kube-
 HANGS = {"active": False, "reason": "carp-detour hangs or does not run"}
 REFUSAL = "open connections over IPv4 are reset in a move, because the kernel refuses the rules"
 NO_RING = ON | {"problems": [REFUSAL], "handoverWarnings": [REFUSAL]}
+SKIPS = ON | {
+    "skippedServices": [{"name": "shop/web", "reason": "TooLarge"}, {"name": "shop/dns", "reason": "PolicyLocal"}]
+}
 BEHIND = "pods behind an ingress controller"
 NO_MARKS = f"{BEHIND} (detour.markPods is off)"
 BOTH_OFF = "new connections (the detour is off), open connections (the detour is off)"
@@ -43,6 +46,7 @@ def shown(api):
             None,
             f"protected: new connections, open connections; unknown: {BEHIND} (the operator's Lease is not visible)",
         ),
+        ([ON, ON, SKIPS], False, "not protected: new connections (those to shop/web: TooLarge),"),
         ([{}] * 3, False, f"not protected: {BOTH_OFF}, {NO_MARKS}"),
         ([CILIUM] * 3, False, f"not protected: {BOTH_OFF}, {NO_MARKS}"),
         (
