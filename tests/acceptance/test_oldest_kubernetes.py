@@ -6,6 +6,7 @@ import time
 import pytest
 import yaml
 
+from lab.alarms import no_alarms
 from lab.connections import NewConnections, OpenConnections
 from lab.namespace import wait_until
 from lab.real_cluster import CHART, NAMESPACE, READY_S, RELEASE, RealCluster
@@ -15,7 +16,7 @@ from lab.web_server import ask, wait_served, wait_web_servers, web_server, web_s
 from tools.programs import from_conda_forge
 
 pytestmark = [
-    pytest.mark.needs("machines", "kubernetes", "containerd", "buildah", "micromamba"),
+    pytest.mark.needs("machines", "kubernetes", "containerd", "buildah", "promtool", "micromamba"),
     pytest.mark.timeout(1200),
     pytest.mark.timing,
 ]
@@ -53,7 +54,7 @@ def test_a_service_is_served_and_survives_a_handover_an_upgrade_and_a_dead_node(
         wait_all_pods(cluster, address)
         wait_detours(cluster, address)
 
-        with OpenConnections(cluster.client.namespace) as connections:
+        with no_alarms(cluster), OpenConnections(cluster.client.namespace) as connections:
             connections.open(address, 10)
             hand_over(cluster, address)
             cluster.install(values | {"agent": {"podAnnotations": {"example.com/version": "2"}}})

@@ -4,11 +4,12 @@ import contextlib
 
 import pytest
 
+from lab.alarms import no_alarms
 from lab.manifests import carp_group
 from lab.real_cluster import NAMESPACE, READY_S, VIP, RealCluster
 
 pytestmark = [
-    pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"),
+    pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah", "promtool"),
     pytest.mark.timeout(600),
     pytest.mark.timing,
 ]
@@ -31,10 +32,11 @@ def test_a_single_node():
         cluster.install()
         cluster.apply(carp_group("intranet", VIP))
         cluster.wait_ready("intranet", address=VIP)
-        drain(cluster, "node-1")
-        assert cluster.holders(VIP) == ["node-1"]
-        cluster.plane.kubectl("uncordon", "node-1")
-        upgrade(cluster)
+        with no_alarms(cluster):
+            drain(cluster, "node-1")
+            assert cluster.holders(VIP) == ["node-1"]
+            cluster.plane.kubectl("uncordon", "node-1")
+            upgrade(cluster)
 
 
 def test_one_worker_beside_a_tainted_control_plane():
@@ -42,14 +44,16 @@ def test_one_worker_beside_a_tainted_control_plane():
         cluster.plane.kubectl("taint", "node", "node-1", "node-role.kubernetes.io/control-plane:NoSchedule")
         cluster.install()
         cluster.apply(carp_group("intranet", VIP))
-        for drained, other in (("node-2", "node-1"), ("node-1", "node-2")):
-            drain(cluster, drained)
-            operators = (
-                "kubecarp-operator",
-                lambda body: body["status"].get("readyReplicas") == 2,
-                "runs on the other node",
-            )
-            cluster.api.wait("apps/v1/Deployment", *operators, namespace=NAMESPACE, timeout_s=READY_S)
-            assert cluster.wait_ready("intranet", other_than=drained, address=VIP)["master"]["node"] == other
-            cluster.plane.kubectl("uncordon", drained)
-        upgrade(cluster)
+        cluster.wait_ready("intranet", address=VIP)
+        with no_alarms(cluster):
+            for drained, other in (("node-2", "node-1"), ("node-1", "node-2")):
+                drain(cluster, drained)
+                operators = (
+                    "kubecarp-operator",
+                    lambda body: body["status"].get("readyReplicas") == 2,
+                    "runs on the other node",
+                )
+                cluster.api.wait("apps/v1/Deployment", *operators, namespace=NAMESPACE, timeout_s=READY_S)
+                assert cluster.wait_ready("intranet", other_than=drained, address=VIP)["master"]["node"] == other
+                cluster.plane.kubectl("uncordon", drained)
+            upgrade(cluster)

@@ -8,6 +8,7 @@ import time
 
 import pytest
 
+from lab.alarms import no_alarms
 from lab.namespace import wait_until
 from lab.real_cluster import NAMESPACE, READY_S, RealCluster
 from lab.services import SERVICE, assigned, carp_pool
@@ -15,7 +16,7 @@ from lab.survival import kubectl_carp
 from lab.web_server import ask, web_server, web_service
 
 pytestmark = [
-    pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"),
+    pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah", "promtool"),
     pytest.mark.timeout(1200),
     pytest.mark.timing,
 ]
@@ -105,20 +106,12 @@ class User:
     def others(self):
         return [name for name in self.cluster.nodes if name != self.node]
 
-    def warnings(self):
-        return {
-            event["metadata"]["name"]
-            for event in self.api.list("events.k8s.io/v1/Event", "default")
-            if event["reason"] == "Unserved"
-        }
-
     # ---- everyday changes ---------------------------------------------------------------------------------------
 
     def roll_out(self):
-        before = self.warnings()
-        self.run_pod(self.random.choice(self.others()))
-        self.wait_well()
-        assert self.warnings() == before
+        with no_alarms(self.cluster):
+            self.run_pod(self.random.choice(self.others()))
+            self.wait_well()
 
     def scale_to_zero(self):
         self.run_pod(self.node, replicas=0)
@@ -146,8 +139,10 @@ class User:
 
     def replace_the_pod_of_kubecarp(self):
         before = self.cluster.node_pod(self.node)["metadata"]
-        self.api.delete("v1/Pod", before["name"], NAMESPACE)
-        wait_until(lambda: self.look() and not self._exists(before["name"]), READY_S, "the pod is gone", 0.5)
+        with no_alarms(self.cluster):
+            self.api.delete("v1/Pod", before["name"], NAMESPACE)
+            wait_until(lambda: self.look() and not self._exists(before["name"]), READY_S, "the pod is gone", 0.5)
+            self.wait_well()
 
     def _exists(self, pod):
         return any(one["metadata"]["name"] == pod for one in self.api.list("v1/Pod", NAMESPACE))

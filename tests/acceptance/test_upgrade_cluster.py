@@ -5,6 +5,7 @@ import contextlib
 import pytest
 import yaml
 
+from lab.alarms import no_alarms
 from lab.connections import OpenConnections
 from lab.image import kubecarp_image
 from lab.manifests import carp_group
@@ -18,7 +19,7 @@ from lab.survival import detour, wait_all_pods
 from lab.web_server import wait_served, wait_web_servers, web_server, web_service
 
 pytestmark = [
-    pytest.mark.needs("machines", "kubernetes", "kubelet", "helm4", "containerd", "buildah"),
+    pytest.mark.needs("machines", "kubernetes", "kubelet", "helm4", "containerd", "buildah", "promtool"),
     pytest.mark.timeout(1200),
     pytest.mark.timing,
 ]
@@ -169,7 +170,8 @@ def test_an_upgrade_loses_no_probe_and_no_connection(release, tmp_path, record_p
         apply_manifests(cluster, release, tree)
         if has_detour:
             start_services(cluster)
-        with connections_kept("upgrade"), unnoticed(cluster, "upgrade", record_property):
+        vhids(cluster)  # Waits until the groups are ready.
+        with connections_kept("upgrade"), no_alarms(cluster), unnoticed(cluster, "upgrade", record_property):
             helm(cluster, "upgrade", cluster.release.chart, *values, *CONSENT)
             apply_manifests(cluster, release, tree)
             cluster.apply(carp_group("after-upgrade", "10.77.0.110"))

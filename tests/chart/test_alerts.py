@@ -10,6 +10,7 @@ import yaml
 
 from chart.extremes import ALERTS
 from chart.helm import NAMESPACE, Helm, one_of
+from lab import alarms
 
 pytestmark = pytest.mark.needs("promtool", "helm4")
 
@@ -304,3 +305,10 @@ def test_a_restart_of_the_api_server_alarms_nobody(rules):
 def test_parked_addresses_need_no_master(rules):
     series = gone("a") | gone("b") | gone("c") | {MEMBERS.replace("members", "parked"): "_ _ 1 1"}
     assert evaluate(rules, healthy() | series, 3, {}) == ""
+
+
+def test_the_cluster_tests_notice_an_alert_that_has_ended_again():
+    series = f'carp_masters_seen{{namespace="{alarms.NAMESPACE}",group="web"}}'
+    alarms.assert_no_alert([{series: masters} for masters in "1001"])
+    with pytest.raises(AssertionError, match="KubecarpNoMaster"):
+        alarms.assert_no_alert([{series: masters} for masters in "1000000001"])

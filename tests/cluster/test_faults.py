@@ -1,7 +1,10 @@
 """Faults of nodes, pods and the control plane, and the outage of a client that probes each millisecond."""
 
+import contextlib
+
 import pytest
 
+from lab.alarms import no_alarms
 from lab.cluster_faults import FAULTS, NOTHING_MS, ClusterFault, suffer
 from lab.groups import GROUP
 from lab.kube_client import Json
@@ -9,12 +12,18 @@ from lab.manifests import carp_group, condition
 from lab.namespace import wait_until
 from lab.real_cluster import NAMESPACE, VIP, RealCluster
 
-pytestmark = [pytest.mark.needs("machines", "kubernetes", "kubelet", "containerd", "buildah"), pytest.mark.timeout(420)]
+pytestmark = [
+    pytest.mark.needs("machines", "kubernetes", "kubelet", "containerd", "buildah", "promtool"),
+    pytest.mark.timeout(420),
+]
 
 BUSY = 3
 """What two cores that run three nodes and a control plane may add to a takeover, as a factor."""
 JITTER_MS = 25
 """The longest silence that is put down to the machine, not to kubecarp, where nothing should be lost."""
+
+ORDINARY = ("pod deleted", "node drained", "DaemonSet restarted")
+"""Planned operations, which must raise no alarm."""
 
 LEASE_S = 20.0
 """After which another operator acts; its start and two busy cores come on top, as a factor."""
@@ -23,7 +32,8 @@ LEASE_S = 20.0
 @pytest.mark.acceptance
 @pytest.mark.parametrize("fault", FAULTS.values(), ids=lambda fault: fault.name.replace(" ", "-"))
 def test_a_fault_costs_what_it_may(kubecarp: RealCluster, fault: ClusterFault, goal) -> None:
-    suffered = suffer(kubecarp, fault, "intranet", VIP)
+    with no_alarms(kubecarp) if fault.name in ORDINARY else contextlib.nullcontext():
+        suffered = suffer(kubecarp, fault, "intranet", VIP)
     result = suffered.result
     assert all(outage.ended for outage in result.outages)
     goal("outage", result.longest_ms, limit_ms=JITTER_MS if fault.bound_ms == NOTHING_MS else BUSY * fault.bound_ms)

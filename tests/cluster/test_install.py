@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from lab.alarms import no_alarms
 from lab.groups import GROUP
 from lab.kube_client import Json
 from lab.manifests import carp_group
@@ -16,7 +17,7 @@ from lab.survival import wait_detours
 from lab.web_server import web_service
 
 pytestmark = [
-    pytest.mark.needs("machines", "kubernetes", "kubelet", "helm4", "containerd", "buildah"),
+    pytest.mark.needs("machines", "kubernetes", "kubelet", "helm4", "containerd", "buildah", "promtool"),
     pytest.mark.timeout(600),
 ]
 
@@ -61,7 +62,7 @@ def test_an_upgrade_causes_no_outage(kubecarp: RealCluster, tmp_path: Path, roll
     pods = {name: kubecarp.node_pod(name)["metadata"]["uid"] for name in kubecarp.nodes}
     kubecarp.apply(carp_group("calm", CALM_ADDRESS, advertisementInterval="1s"))
     kubecarp.wait_ready("calm", address=CALM_ADDRESS)
-    with kubecarp.prober(CALM_ADDRESS) as prober:
+    with no_alarms(kubecarp), kubecarp.prober(CALM_ADDRESS) as prober:
         prober.wait_answering()
         kubecarp.install({"sidecar": {"seccompProfile": PROFILE}, "operator": {"logLevel": "debug"}}, changed)
         for name, uid in pods.items():

@@ -2,6 +2,7 @@
 
 import pytest
 
+from lab.alarms import no_alarms
 from lab.namespace import wait_until
 from lab.prober import Prober
 from lab.real_cluster import RealCluster
@@ -9,7 +10,7 @@ from lab.services import SERVICE, assigned
 from lab.web_server import ask, connect, wait_served, wait_web_servers, web_service
 
 pytestmark = [
-    pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"),
+    pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah", "promtool"),
     pytest.mark.timeout(420),
 ]
 
@@ -90,7 +91,7 @@ def test_a_rolling_update_loses_no_connection(web: RealCluster, policy: str, goa
     web.apply(web_service("web", externalTrafficPolicy=policy))
     (address,) = assigned(web.api)
     wait_served(web, address)
-    with Prober(web.client, address, every_ms=KNOCK_MS, how=["--knock", "80"]) as knocks:
+    with no_alarms(web), Prober(web.client, address, every_ms=KNOCK_MS, how=["--knock", "80"]) as knocks:
         knocks.wait_answering()
         another = {"metadata": {"annotations": {"release": "2"}}}
         web.api.patch("apps/v1/DaemonSet", "web", {"spec": {"template": another}}, "default", how="strategic")

@@ -4,6 +4,7 @@ import time
 
 import pytest
 
+from lab.alarms import no_alarms
 from lab.cluster_faults import FAULTS
 from lab.connections import NewConnections, OpenConnections
 from lab.namespace import wait_until
@@ -13,7 +14,7 @@ from lab.survival import avoided, detour, hand_over, wait_all_pods, wait_detours
 from lab.web_server import wait_served, web_service
 
 pytestmark = [
-    pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"),
+    pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah", "promtool"),
     pytest.mark.timeout(420),
 ]
 
@@ -41,7 +42,7 @@ def leader_node(cluster):
 @pytest.mark.parametrize("mode", [pytest.param("iptables", marks=pytest.mark.acceptance), "nftables"])
 def test_open_connections_survive_moves_and_new_ones_avoid_a_dead_node(web, mode):
     address = served(web, mode)
-    with OpenConnections(web.client.namespace) as connections:
+    with no_alarms(web), OpenConnections(web.client.namespace) as connections:
         connections.open(address, 10)
         first = hand_over(web, address)
         connections.open(address, 10)

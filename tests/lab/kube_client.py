@@ -58,6 +58,10 @@ class KubeClient:
             self._connection.close()
             self._connection = None
 
+    def copy(self) -> "KubeClient":
+        """The same user with a connection of its own, for another thread."""
+        return KubeClient(self._connect, self._headers.get("Authorization", "").removeprefix("Bearer "))
+
     def forget_kinds(self) -> None:
         """What was served may go, and come again later."""
         self._resources.clear()
