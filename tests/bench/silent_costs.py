@@ -18,6 +18,7 @@ from lab.silent_clients import wait_copied, wait_rules
 CROWD = 10_000
 """The connections of one process, to one port."""
 INTERVAL_S = 0.2
+PARTS = ("the kernel", "the master's sidecar", "the backup's sidecar")
 _SO_TIMESTAMP = 29
 
 
@@ -90,12 +91,15 @@ def memory(earlier_release, count):
 
 
 def _processor_s(members):
-    """Of the sidecars, and of this thread.
+    """Of this thread, and of each sidecar.
 
     The kernel charges the packets of a namespace to the thread that sends them.
     """
-    threads = [path for member in members for path in Path(f"/proc/{member.pid}/task").glob("*/schedstat")]
-    return time.thread_time() + sum(int(path.read_text().split()[0]) for path in threads) / 1e9
+    times = [time.thread_time()]
+    for member in members:
+        threads = Path(f"/proc/{member.pid}/task").glob("*/schedstat")
+        times.append(sum(int(path.read_text().split()[0]) for path in threads) / 1e9)
+    return times
 
 
 def _exchange(client, server):
@@ -105,7 +109,7 @@ def _exchange(client, server):
 
 
 def _request_us(listener, members, *, reconnects):
-    """Call this in the client's namespace."""
+    """The time in all, and that of each of PARTS. Call this in the client's namespace."""
 
     def connect():
         client = socket.socket()
@@ -122,10 +126,14 @@ def _request_us(listener, members, *, reconnects):
             client.close()
             client, server = connect()
     time.sleep(0.03)  # for the last reports
-    used_s = _processor_s(members) - began_s
+    used_us = [1e6 * (late - early) / count for early, late in zip(began_s, _processor_s(members), strict=True)]
     server.close()
     client.close()
-    return 1e6 * used_s / count
+    return [sum(used_us), *used_us]
+
+
+def _medians(rows):
+    return [statistics.median(column) for column in zip(*rows, strict=True)]
 
 
 def processor_time():
@@ -144,9 +152,11 @@ def processor_time():
             def measure(lab, listener, members, reconnects=reconnects):
                 return lab.client.namespace.call(lambda: _request_us(listener, members, reconnects=reconnects))
 
-            on, off = map(
-                statistics.median, zip(*([measure(*setup) for setup in setups] for _ in range(5)), strict=True)
-            )
+            runs = [[measure(*setup) for setup in setups] for _ in range(5)]
+            on, *parts_on = _medians(with_list for with_list, _ in runs)
+            off, *parts_off = _medians(without for _, without in runs)
             figures[f"processor time of a request on {name} connection, without the list (µs)"] = off
             figures[f"processor time of a request on {name} connection, more with the list (%)"] = 100 * (on / off - 1)
+            for part, part_on, part_off in zip(PARTS, parts_on, parts_off, strict=True):
+                figures[f"of that on {name} connection, in {part} (%)"] = 100 * (part_on - part_off) / off
         return figures
