@@ -19,6 +19,7 @@ from carp_sidecar.clients.table import (
     Record,
     client_of,
     home_at,
+    is_ipv4,
     server_of,
 )
 from carp_sidecar.clients.tasks import in_batches, select
@@ -165,18 +166,29 @@ class Master:
         member = self._member
         answered_at = member.now()
         stranded_at = member.now()
-        reroute_at = member.now() + member.grace_s
+        returns_by = member.now() + member.grace_s
         while home in member.table.homes() and (endpoint := member.endpoint(home)):
             if await member.host.probe(endpoint):
                 answered_at = member.now()
-                if answered_at >= reroute_at:
-                    reroute_at = math.inf
-                    await member.inspector.reroute(member.addresses, member.role().link)
+                if answered_at >= returns_by:
+                    returns_by = math.inf
+                    await self._release_own_clients(home)
             elif member.now() - answered_at >= member.config.silence_limit_s:
                 return
             if member.now() - stranded_at >= max(_STRANDED_S, member.config.silence_limit_s):
                 stranded_at = member.now()
                 member.tasks.start(self._waker.wake(member.table.keys_at(home)))
+
+    async def _release_own_clients(self, home: bytes) -> None:
+        """Keep the clients on this host from hanging, now that ``home`` has not taken over again.
+
+        IPv4 drops the answers of that host, because their source is an address of this host.
+        """
+        member = self._member
+        await member.inspector.reroute(member.addresses, member.role().link)
+        async for batch in in_batches(member.table.keys_at(home), MAX_RECORDS):
+            own = member.inspector.own_addresses({client_of(key) for key in batch if is_ipv4(key)})
+            self._waker.give_up([key for key in batch if client_of(key) in own])
 
     async def _compare_held(self, home: bytes, held: set[bytes]) -> None:
         """Spare the clients that a returning member can still answer, and wake its other ones."""

@@ -570,3 +570,14 @@ async def test_the_clients_of_a_rebooted_master_are_woken_although_it_preempts_a
     again.take_over()
     await asyncio.sleep(limit_s)
     assert again.woken == {V4, V6, POD}
+
+
+@on_virtual_clock
+async def test_an_ipv4_client_on_the_successor_is_woken_although_its_container_lives():
+    a, b = await members()
+    a.group.observe([(local := connection(b.address), NUMBERS)])
+    await move(a, b)
+    await asyncio.sleep(3)
+    assert local not in b.woken
+    await asyncio.sleep(1.2)
+    assert b.woken == {V4, LOCAL6, local}
