@@ -23,13 +23,18 @@ class OwnSource:
         self._group = group
         self._requests: list[bytes] = []
         """The requests that bring the routes into the desired state, encoded before a takeover."""
+        self._fence_problem = ""
+        """The state of the fence for which the requests were encoded."""
         self._is_started = False
         self._last_error = 0
 
     def start(self) -> None:
         """Add the routes. The caller has just asked the kernel for the addresses."""
         self._is_started = True
-        self._submit()
+        if self._fence_problem == self._group.services.fence.problem:
+            self._submit()
+        else:
+            self.reconcile()
 
     def stop(self) -> None:
         """Stop maintaining the routes. The caller removes them."""
@@ -41,12 +46,13 @@ class OwnSource:
         Even unchanged routes are sent again, because an IPv6 route forgets a source that was gone
         for a moment.
         """
+        self._fence_problem = self._group.services.fence.problem
         self._requests = self._desired_requests()
         self._submit()
 
     def poll(self) -> None:
         """Follow a change of the fence or of another interface."""
-        if self._is_started and self._desired_requests() != self._requests:
+        if self._desired_requests() != self._requests:
             self.reconcile()
 
     def _desired_requests(self) -> list[bytes]:
