@@ -46,7 +46,7 @@ def shown(api):
             None,
             f"protected: new connections, open connections; unknown: {BEHIND} (the operator's Lease is not visible)",
         ),
-        ([ON, ON, SKIPS], False, "not protected: new connections (those to shop/web: TooLarge),"),
+        ([ON, ON, SKIPS], False, f"not protected: new connections (those to shop/web: TooLarge), {NO_MARKS}"),
         ([{}] * 3, False, f"not protected: {BOTH_OFF}, {NO_MARKS}"),
         ([CILIUM] * 3, False, f"not protected: {BOTH_OFF}, {NO_MARKS}"),
         (
