@@ -66,11 +66,13 @@ class Module:
     """A Go module in tests/kubernetes, which pins the version of the upstream module ``source``.
 
     ``variables`` are those that upstream's release builds set with the linker's -X flag.
+    ``options`` are further arguments for `go build`.
     """
 
     name: str
     source: str
     variables: tuple[str, ...] = ()
+    options: tuple[str, ...] = ()
 
     @property
     def files(self) -> tuple[Path, Path]:
@@ -121,6 +123,10 @@ MODULES = {
         Module("kube-router", "github.com/cloudnativelabs/kube-router/v2"),
         Module("metallb", "go.universe.tf/metallb"),
         Module("kube-vip", "github.com/kube-vip/kube-vip", ("main.Version={version}",)),
+        # These tests mostly wait, so optimizing them would only prolong the build.
+        Module(
+            "e2e", "k8s.io/kubernetes", options=("-gcflags=all=-N -l -dwarf=false", "-gcflags=std=")
+        ),
     )
 }
 PROGRAMS = {
@@ -138,6 +144,9 @@ PROGRAMS = {
     "metallb-controller": ("metallb", "go.universe.tf/metallb/controller"),
     "metallb-speaker": ("metallb", "go.universe.tf/metallb/speaker"),
     "kube-vip": ("kube-vip", "github.com/kube-vip/kube-vip"),
+    "e2e": ("e2e", "kubecarp.test/e2e"),
+    "agnhost": ("e2e", "k8s.io/kubernetes/test/images/agnhost"),
+    "regression-issue-74839": ("e2e", "k8s.io/kubernetes/test/images/regression-issue-74839"),
 }
 """For each program, its module and the Go package that contains its main()."""
 CONTROL_PLANE = ("etcd", "kube-apiserver", "kube-controller-manager", "kubectl")
@@ -290,7 +299,7 @@ def provide_traefik() -> Path | None:
 def _cache(module: Module) -> Path:
     """Return the cache folder of a module's programs. It depends on the versions and flags."""
     content = hashlib.sha256(module.flags().encode())
-    for path in module.files:
+    for path in (*module.files, *sorted((SOURCES / module.name).glob("*.go"))):
         content.update(path.read_bytes())
     return cache_folder(f"{module.name}-{content.hexdigest()[:12]}")
 
@@ -353,6 +362,7 @@ def _build(module: Module, program: str, target: Path) -> None:
             "-C",
             str(SOURCES / module.name),
             *options,
+            *module.options,
             "-o",
             str(unfinished),
             PROGRAMS[program][1],

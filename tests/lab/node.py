@@ -281,14 +281,15 @@ class Node:
                 "--kubeconfig=/etc/kubernetes/kubelet.conf",
                 "--cert-dir=/var/lib/kubelet/pki",
             ]
-            return [path, *files, f"--hostname-override={self.name}", f"--node-ip={','.join(self._addresses)}"]
+            identity = [f"--hostname-override={self.name}", f"--node-ip={','.join(self._addresses)}"]
+            return [path, *files, *identity, *self._network.kubelet_flags]
         limits = [
             "--conntrack-max-per-core=0",
             "--conntrack-tcp-timeout-established=0",
             "--conntrack-tcp-timeout-close-wait=0",
         ]
-        mode = f"--proxy-mode={self._proxy_mode}"
-        return [path, "--kubeconfig=/etc/kubernetes/kube-proxy.conf", mode, f"--hostname-override={self.name}", *limits]
+        flags = [f"--proxy-mode={self._proxy_mode}", f"--hostname-override={self.name}", *self._network.proxy_flags]
+        return [path, "--kubeconfig=/etc/kubernetes/kube-proxy.conf", *flags, *limits]
 
     def log_path(self, program: str) -> Path:
         """What it says; on the disk, so it holds the time before a power cut as well."""

@@ -26,6 +26,8 @@ class PodNetwork:
     """Whether Nodes, pods and Services have IPv6 addresses too."""
     launcher = ()
     """What stands before the command line of containerd, and of other programs that connect to Services."""
+    kubelet_flags = ()
+    proxy_flags = ()
 
     def check(self):
         """Raises LabError if something that it needs is missing."""
