@@ -45,6 +45,8 @@ class Master:
         """The homes that a task watches."""
         self._ended: dict[bytes, bytes] = {}
         """The connections that ended at another master, for which this host may have sockets."""
+        self._postponed: set[bytes] = set()
+        """The addresses for which ``wake`` has left out the clients of the predecessor."""
         self._takeover: NewMaster | None = NewMaster(member, upstream, self._waker)
         member.audience.successor = None
         member.tasks.start(self._settle(self._takeover))
@@ -82,8 +84,14 @@ class Master:
         self._waker.observe(records)
 
     async def wake(self, addresses: Collection[bytes]) -> None:
-        """Wake all clients of these addresses."""
+        """Wake all clients of these addresses.
+
+        Those of a predecessor that may still serve them wait until that is settled.
+        """
         keys = await select(self._member.table.all_keys(), lambda key: server_of(key) in addresses)
+        if takeover := self._takeover:
+            self._postponed.update(addresses)
+            keys = await select(keys, lambda key: key not in takeover)
         await self._waker.wake(keys)
 
     def from_master(self, message: Message) -> None:
@@ -132,10 +140,19 @@ class Master:
     async def _settle(self, takeover: NewMaster) -> None:
         await takeover.run()
         self._takeover = None
+        if self._postponed:
+            self._member.tasks.start(self._wake_postponed(takeover))
         # These connections have come home. A tickle shows whether this host still has them.
         for home in self._homes_here():
             await self._give_up_at(home)
         self._watch_homes()
+
+    async def _wake_postponed(self, takeover: NewMaster) -> None:
+        keys = await select(
+            takeover.connections(),
+            lambda key: server_of(key) in self._postponed and key not in self._waker.lost,
+        )
+        await self._waker.wake(keys)
 
     async def _give_up_at(self, home: bytes, spared: Collection[bytes] = ()) -> None:
         async for batch in in_batches(self._member.table.keys_at(home), MAX_RECORDS):

@@ -31,6 +31,9 @@ class NewMaster:
         """When the predecessor last confirmed that it still serves."""
         self._has_left = asyncio.Event()
 
+    def __contains__(self, key: bytes) -> bool:
+        return key in self._copied
+
     def connections(self) -> list[bytes]:
         """Return the keys of the predecessor's list."""
         return list(self._copied)

@@ -581,3 +581,16 @@ async def test_an_ipv4_client_on_the_successor_is_woken_although_its_container_l
     assert local not in b.woken
     await asyncio.sleep(1.2)
     assert b.woken == {V4, LOCAL6, local}
+
+
+@on_virtual_clock
+async def test_a_request_to_wake_spares_the_clients_of_another_master_until_that_one_has_left():
+    a, b = await members()
+    b.take_over()
+    b.group.observe([(own := connection("192.0.2.202"), NUMBERS)])
+    b.group.wake({VIP4.packed})
+    await asyncio.sleep(10)
+    assert b.woken == {own}
+    a.follow(b, has_handed_over=True)
+    await asyncio.sleep(0.5)
+    assert b.woken == {own, V4, LOCAL6, POD}
