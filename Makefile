@@ -17,7 +17,7 @@ endif
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help demo test test-slow test-kubernetes acceptance check lint format fuzz bench bench-clients bench-goals bench-scale bench-simulation bench-apply bench-hosts bench-detour bench-costs bench-micro bench-cluster bench-cni soak chaos cluster cluster-down cluster-shell cluster-kill cluster-boot pages pictures coverage release deb rpm site lock clean programs cluster-programs
+.PHONY: help demo test test-slow test-kubernetes acceptance check lint format fuzz bench bench-clients bench-overload bench-goals bench-scale bench-simulation bench-apply bench-hosts bench-detour bench-costs bench-micro bench-cluster bench-cni soak chaos cluster cluster-down cluster-shell cluster-kill cluster-boot pages pictures coverage release deb rpm site lock clean programs cluster-programs
 
 help: ## list these commands
 	@echo "kubecarp: virtual IP addresses that survive the death of their host"
@@ -109,6 +109,9 @@ bench: $(VENV)/.all programs ## measure outages beside keepalived and ucarp (six
 
 bench-clients: $(VENV)/.all programs ## measure how long psql, curl, mosquitto_sub and kubectl wait for a former master, beside keepalived (six minutes)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.silent_clients $(ARGS)
+
+bench-overload: $(VENV)/.all programs ## count the moves under a check that times out on every master, beside keepalived (ten minutes)
+	@PYTHONPATH=sidecar:tests $(PY) -m bench.overload $(ARGS)
 
 bench-goals: $(VENV)/.all programs ## judge the times that tests record, on a quiet machine (root; ARGS="tests/api tests/cluster" for those layers)
 	@PYTHONPATH=tests $(PY) -m bench.goals $(ARGS)

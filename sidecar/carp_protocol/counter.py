@@ -7,11 +7,12 @@ across restarts, whatever the clock does. The sender ID and the epoch together a
 sending a packet never waits for the disk.
 """
 
-__all__ = ["Counter", "Identity"]
+__all__ = ["Counter", "Identity", "is_same_host"]
 
 import hashlib
 from dataclasses import dataclass
 
+_GROUP_BITS = 32
 _SEQUENCE_BITS = 32
 _LAST_SEQUENCE = (1 << _SEQUENCE_BITS) - 1
 _LAST_EPOCH = 2**32 - 1
@@ -32,6 +33,21 @@ class Identity:
         """
         digest = hashlib.sha256(self.sender_id.to_bytes(8, "big") + name.encode()).digest()
         return Identity(int.from_bytes(digest[:8], "big") or 1, self.epoch)
+
+    def for_synced_group(self, name: str) -> "Identity":
+        """Derive the identity for one group of a sync group.
+
+        The upper half of the sender ID is the host's, so all these groups break a tie between equal
+        priorities in favor of the same host.
+        """
+        of_host = self.sender_id >> _GROUP_BITS
+        of_group = self.for_group(name).sender_id >> _GROUP_BITS
+        return Identity(of_host << _GROUP_BITS | of_group or 1, self.epoch)
+
+
+def is_same_host(sender_id: int, other_id: int) -> bool:
+    """Return whether two sender IDs in the groups of a sync group belong to one host."""
+    return sender_id >> _GROUP_BITS == other_id >> _GROUP_BITS
 
 
 class Counter:

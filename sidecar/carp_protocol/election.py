@@ -23,6 +23,9 @@ not forward yet, or before the hosts that should have the addresses. An establis
 beats a provisional one with the same demotion, whatever their advskews are. Earlier versions of
 kubecarp lack this rule, so it applies only if both masters report whether they are provisional.
 
+Between two masters that are equal so far, the one that has the clients wins before the advskews are
+compared (``claim.py``). This rule too applies only if both masters report a claim.
+
 HANDOVER is the state of a master that has sent a *bow-out*, an advert with advbase and advskew 255
 that means "I am leaving". The member keeps serving, so that clients lose nothing while the
 successor takes over. The state ends with the successor's first advert, or after a short timeout.
@@ -49,6 +52,7 @@ __all__ = [
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from .claim import Claim
 from .config import Dialect, GroupConfig, Mode
 from .effects import Reason, State
 from .fitness import Fitness, is_fitter, worst
@@ -127,6 +131,8 @@ class Rank(NamedTuple):
     """
     fitness: Fitness | None = None
     """Whether the sender can serve, or None if it does not report that."""
+    claim: Claim | None = None
+    """What a Strict master without preemption reports about its clients."""
 
     @property
     def is_bow_out(self) -> bool:
@@ -162,11 +168,11 @@ class Demotions:
             self._fitness.pop(name, None)
         else:
             self._fitness[name] = fitness
-        self.ranked_fitness = worst(self._fitness.values())
         if amount == 0:
             self._amounts.pop(name, None)
         else:
             self._amounts[name] = amount
+        self.ranked_fitness = worst([self.own_fitness, self.fitness_of(SHARED_DEMOTION_NAME)])
         own_total = sum(
             amount or 0 for cause, amount in self._amounts.items() if cause != SHARED_DEMOTION_NAME
         )
@@ -178,15 +184,20 @@ class Demotions:
 
     @property
     def fitness(self) -> Fitness:
-        """The fitness to show in the status, which reports ``LIMITED`` as ``UNREACHABLE``."""
+        """The fitness to show in the status, which has neither ``LIMITED`` nor ``TIMING_OUT``."""
+        if self.ranked_fitness is Fitness.TIMING_OUT:
+            return Fitness.FAILING
         return Fitness.UNREACHABLE if self.ranked_fitness.is_about_host else self.ranked_fitness
 
     @property
     def own_fitness(self) -> Fitness:
         """The fitness without what it inherits from groups that must stay on the same host."""
-        return worst(
+        own = worst(
             fitness for cause, fitness in self._fitness.items() if cause != SHARED_DEMOTION_NAME
         )
+        # Backups may wait for a master that merely times out, but not for one that is drained too.
+        is_demoted_otherwise = self._amounts.keys() - self._fitness.keys() - {SHARED_DEMOTION_NAME}
+        return Fitness.FAILING if own is Fitness.TIMING_OUT and is_demoted_otherwise else own
 
     def fitness_of(self, name: str) -> Fitness:
         """Return the fitness that the demotion with this name implies."""
@@ -251,6 +262,13 @@ def should_step_down(mine: Rank, theirs: Rank, mode: Mode, dialect: Dialect) -> 
         only_one_is_provisional = bool(theirs.provisional_s) != bool(mine.provisional_s)
         if both_report_it and only_one_is_provisional and theirs.demotion == mine.demotion:
             return bool(mine.provisional_s)
+        if (
+            mine.claim
+            and theirs.claim
+            and mine.claim.strength != theirs.claim.strength
+            and theirs.demotion == mine.demotion
+        ):
+            return mine.claim.strength < theirs.claim.strength
         return _strict_order(theirs) < _strict_order(mine)
     # carp(4) has no tie-break, so a master also steps down for an equal one.
     not_faster = (mine.advbase, mine.advskew) >= (theirs.advbase, theirs.advskew)

@@ -28,7 +28,7 @@ because adverts may be waiting in its socket.
 There are two modes. *Compatible* mode is the CARP of the BSDs, as described in carp(4). *Strict*
 mode is kubecarp's own: it protects against replayed packets, and adds packets with which members
 can query each other. The codecs in ``compatible.py`` and ``strict.py`` sign and verify the packets,
-``timing.py`` has the durations, and ``tie.py`` decides between two equal masters.
+``timing.py`` has the durations, and ``claim.py`` and ``tie.py`` decide between two equal masters.
 
 Further terms:
 
@@ -52,6 +52,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
+from .claim import ClaimTracker
 from .compatible import CompatibleCodec
 from .config import Detection, GroupConfig, Mode
 from .counter import Identity
@@ -115,6 +116,13 @@ _CONFIGURED_DEMOTION_NAME = "configuration"
 _ELECTION_KINDS = (Kind.ADVERT, Kind.SOLICIT, Kind.NOTICE)
 _REASONS_WITHOUT_PREEMPTION = (Reason.MASTER_BOWED_OUT, Reason.MASTER_DEMOTED)
 """For these reasons a backup takes over even if preemption is switched off."""
+_REASONS_OF_SILENCE = (
+    Reason.MASTER_TIMED_OUT,
+    Reason.MASTER_HOST_DEAD,
+    Reason.MASTER_PROCESS_DEAD,
+    Reason.NOBODY_THERE,
+)
+"""A backup that takes over for these reasons may itself be the host that is cut off."""
 _MISSED_TIMER_S = 0.01
 """A timer that fires more than this late shows that the process was paused."""
 _MAX_PENDING_EFFECTS = 1024
@@ -166,6 +174,7 @@ class Engine:
         self._tie = Tie()
         self._bidding = Bidding()
         self._vacancy: Vacancy | None = None
+        self._claim = ClaimTracker(config)
         self.demotions = Demotions()
         self.demotions.is_in_sync_group = bool(config.sync_group)
         self._is_fitness_ranked = True
@@ -336,6 +345,25 @@ class Engine:
             self._foreign_mac = owner
             self._stop_soliciting()
 
+    @property
+    def sends_claim(self) -> bool:
+        """Whether this member is a master whose clients count if it meets another master.
+
+        They do not with preemption, or in a sync group with a Compatible group. The priority would
+        move the addresses afterwards anyway.
+        """
+        is_strict_master = self.state is State.MASTER and self.strict is not None
+        return is_strict_master and self._is_fitness_ranked and not self.config.preemption.enabled
+
+    def client_seen(self, now: float) -> None:
+        """Note that clients have reached this master. Call this at least once a second if so."""
+        if self.sends_claim:
+            self._claim.client_seen(now)
+
+    def damping_pause_s(self, now: float) -> float:
+        """Return the pause between moves while a check times out on every master, or 0."""
+        return self.hold_off.damping.pause_s(self.master.rank if self.master else self._rank, now)
+
     def would_yield(self, now: float) -> bool:
         """Return whether this master would give way to a host that answers without adverts.
 
@@ -450,6 +478,12 @@ class Engine:
             self._is_fitness_ranked = counts
             self._update_derived_settings()
 
+    def use_sender_id(self, sender_id: int) -> None:
+        """Continue under another sender ID, which the other members verify like a new member."""
+        if self.strict:
+            self.strict.sender_id = sender_id
+            self._identity_changed(self.strict.counter.epoch, twin=False)
+
     def set_demotion(
         self, name: str, amount: int | None, now: float, fitness: Fitness = Fitness.ABLE
     ) -> None:
@@ -475,6 +509,7 @@ class Engine:
         self._step_down_if_stalled(now)
         could_be_master = self._may_be_master
         self.config = config
+        self._claim.config = config
         self._is_fitness_ranked |= not config.sync_group
         self.demotions.is_in_sync_group = bool(config.sync_group)
         self.demotions.set(_CONFIGURED_DEMOTION_NAME, config.demotion)
@@ -692,6 +727,8 @@ class Engine:
             self._reassert(now)
             return
         rank = self._current_rank(now)
+        if rank.claim:
+            rank = rank._replace(claim=self._claim.defended(rank.claim, now))
         mode_and_dialect = self.config.authentication.mode, self.config.authentication.dialect
         loses = should_step_down(rank, message.rank, *mode_and_dialect)
         action = TieAction.STEP_DOWN if loses else TieAction.STAY
@@ -718,9 +755,10 @@ class Engine:
         return self._timing.dead_time_s(self._timing.interval_s)
 
     def _current_rank(self, now: float) -> Rank:
-        """Return the rank to send. Only a Strict master adds whether it is provisional."""
+        """Return the rank to send. Only a Strict master adds its provisional time and its claim."""
         if self.strict and self.state is State.MASTER:
-            return self._rank._replace(provisional_s=self.provisional_s(now))
+            claim = self._claim.current(now) if self.sends_claim else None
+            return self._rank._replace(provisional_s=self.provisional_s(now), claim=claim)
         return self._rank
 
     def _report_overlap(self, message: Message, origin: Origin, now: float, *, won: bool) -> None:
@@ -772,8 +810,13 @@ class Engine:
         master = _sender_of_advert(self.master, message, origin, now)
         self._track_master(master, message.interval_s, now)
         self.hold_off.master_advertised(master.source, master.rank, now)
-        # A successor of this master would stay provisional for the same time.
-        self._provisional_until = now + (message.rank.provisional_s or 0)
+        self.hold_off.damping.observe(message.rank, now, is_own=False)
+        if message.rank.claim:
+            self._claim.follow(message.rank.claim, now)
+        # A successor of this master would stay provisional for the same time. Adverts round that
+        # time down, and a backup that is cut off must not be established before its master.
+        provisional_s = message.rank.provisional_s
+        self._provisional_until = now + provisional_s + 1 if provisional_s else now
         healthy_s = 0.0 if self.demotions.total else now - self.since
         # Only a higher priority displaces a provisional master. The sender IDs that break ties are
         # no reason to move an address.
@@ -782,7 +825,10 @@ class Engine:
         )
         preempt = self.hold_off.may_preempt(self.config.preemption, is_displaceable, healthy_s, now)
         reason = self._reason_to_take_over(message.rank, now, preempt=preempt or was_overtaken)
-        if reason:
+        is_damped = self.hold_off.damping.delays_takeover(
+            message.rank, message.master_for_s or 0.0, now
+        )
+        if reason and not is_damped:
             # After a handover, a demoted BSD host may have taken over before a healthy backup
             # could. The member that handed over waits longer than usual, so that the healthy backup
             # can go first.
@@ -953,6 +999,7 @@ class Engine:
         lost packet must not delay by a whole interval.
         """
         self._send(self._codec.advert(self._current_rank(now), now - self.since, now), now)
+        self.hold_off.damping.observe(self._rank, now, is_own=True)
         self._advertised_at = now
         self._advert_at = self._timing.next_advert_at(self._rank.advskew, now)
         if again and self.strict:
@@ -1100,6 +1147,7 @@ class Engine:
             self._effects.append(AddressConflict(self._foreign_mac))
         self.predecessor = self.master
         self.asked_since = self._detector.silent_since if self._detector else None
+        self._claim.take_over(now, after_silence=reason in _REASONS_OF_SILENCE)
         self._change_state(reason, now)
 
     def _change_state(self, reason: Reason, now: float) -> None:

@@ -51,6 +51,8 @@ class Fitness(Enum):
     """It cannot serve, because clients would not reach its host."""
     LIMITED = 5
     """Only some clients would reach its host. The status reports this as ``UNREACHABLE``."""
+    TIMING_OUT = 6
+    """Its checks fail, but only by timing out. The status reports this as ``FAILING``."""
 
     @classmethod
     def named(cls, name: object) -> "Fitness":
@@ -72,7 +74,7 @@ class Fitness(Enum):
     @property
     def is_unable(self) -> bool:
         """Whether some or all clients would not be served."""
-        return self is Fitness.FAILING or self.is_about_host
+        return self in (Fitness.FAILING, Fitness.TIMING_OUT) or self.is_about_host
 
     @property
     def is_about_host(self) -> bool:
@@ -88,12 +90,15 @@ _LEVELS = {
     Fitness.ABLE: 0,
     Fitness.RECOVERING: 1,
     Fitness.LIMITED: 1,
+    Fitness.TIMING_OUT: 2,
     Fitness.FAILING: 2,
     Fitness.UNREACHABLE: 2,
 }
+_BEST_TO_WORST = tuple(_LEVELS)
 _DESCRIPTIONS = {
     Fitness.ABLE: "{} can serve",
     Fitness.RECOVERING: "a health check on {} is still recovering",
+    Fitness.TIMING_OUT: "a health check does not pass on {}",
     Fitness.FAILING: "a health check does not pass on {}",
     Fitness.UNREACHABLE: "clients would not reach {}",
     Fitness.LIMITED: "some clients would not reach {}",
@@ -102,7 +107,7 @@ _DESCRIPTIONS = {
 
 def worst(causes: Iterable[Fitness]) -> Fitness:
     """Return the worst of the values, or ABLE if there are none."""
-    return max(causes, key=lambda fitness: (fitness.level, fitness.value), default=Fitness.ABLE)
+    return max(causes, key=_BEST_TO_WORST.index, default=Fitness.ABLE)
 
 
 def is_fitter(one: Fitness | None, other: Fitness | None) -> bool:
@@ -114,11 +119,15 @@ def is_fitter(one: Fitness | None, other: Fitness | None) -> bool:
     return one is not None and other is not None and one.level < other.level
 
 
-def fitness_of_checks(failing: int, recovering: int) -> Fitness:
-    """Return the fitness, given the summed demotions of the failing and the recovering checks."""
+def fitness_of_checks(failing: int, recovering: int, timing_out: int = 0) -> Fitness:
+    """Return the fitness, given the summed demotions of the checks with each status."""
     if failing >= FAILING_DEMOTION:
         return Fitness.FAILING
-    return Fitness.RECOVERING if failing + recovering >= FAILING_DEMOTION else Fitness.ABLE
+    if failing + timing_out >= FAILING_DEMOTION:
+        return Fitness.TIMING_OUT
+    if failing + timing_out + recovering >= FAILING_DEMOTION:
+        return Fitness.RECOVERING
+    return Fitness.ABLE
 
 
 def handover_error(

@@ -7,12 +7,13 @@ A check that fails again soon after it has recovered is *flapping*. It then has 
 *probation* time before it counts as passing, and that time doubles with each further failure.
 Without this, a check of something that all members share would fail on one host after another, and
 the virtual address would follow it. Each move breaks connections. If the checks of all members are
-equally bad, the master keeps the address. Probation does not help if a check fails only on the
+equally bad, the master keeps the address. ``damping.py`` handles a check that times out only on the
 current master, as under an overload that follows the address.
 """
 
 __all__ = ["HealthStatus", "Thresholds", "health_demotions", "health_fitness"]
 
+import math
 from collections.abc import Collection, Mapping
 from enum import Enum
 
@@ -27,6 +28,8 @@ _MIN_PROBATION_S = 1.0
 It is short because the check may be failing on all other hosts in the meantime, for example when
 the only pod of a Service moves back and forth.
 """
+_MIN_TIMEOUT_PROBATION_S = 30.0
+"""The first probation time after a timeout. An overloaded server passes as soon as it is idle."""
 _MAX_PROBATION_S = 300.0
 
 
@@ -36,6 +39,8 @@ class HealthStatus(Enum):
     PASSING = "passing"
     FAILING = "failing"
     """It fails, or it has not passed since the group started."""
+    TIMING_OUT = "timing-out"
+    """It fails, and its last failed attempt got no answer in time."""
     RECOVERING = "recovering"
     """It passes again, but not for long enough yet."""
     UNKNOWN = "unknown"
@@ -54,6 +59,10 @@ class Thresholds:
         """Until this time, a failure counts as flapping."""
         self.passing: bool | None = None
         """None until one of the two thresholds has been reached for the first time."""
+        self._is_up: bool | None = None
+        """What ``passing`` would be without probation."""
+        self.timed_out = False
+        """Whether the last failed result was a timeout."""
         self.consecutive = 0
         """How many equal results there have been in a row."""
         self.probation_s = 0.0
@@ -62,35 +71,39 @@ class Thresholds:
     @property
     def is_recovering(self) -> bool:
         """Whether the check has reached its success threshold, but is still on probation."""
-        return (
-            self.passing is False
-            and self._last_result is True
-            and self.consecutive >= self._needed[True]
-        )
+        return self.passing is False and self._is_up is True
 
     @property
     def recovered_at(self) -> float:
-        """When a recovering check counts as passing, unless it fails before."""
-        return self._since + self.probation_s
+        """When a recovering check counts as passing. Each failed result restarts the probation."""
+        return self._since + self.probation_s if self._last_result else math.inf
 
-    def observe(self, passed: bool, now: float) -> bool:
+    def observe(self, passed: bool, now: float, *, timed_out: bool = False) -> bool:
         """Record one result, and return whether ``passing`` has changed. ``now`` is in seconds."""
         if passed is not self._last_result:
             self._last_result = passed
             self._since = now
             self.consecutive = 0
         self.consecutive += 1
-        if passed is self.passing or self.consecutive < self._needed[passed]:
-            return False
-        if passed and now < self.recovered_at:
-            return False
-        if passed and self.passing is False:
-            self._flapping_until = now + _FLAP_WINDOW_S
         if not passed:
-            longer = min(_MAX_PROBATION_S, max(_MIN_PROBATION_S, 2 * self.probation_s))
-            self.probation_s = longer if now < self._flapping_until else 0.0
-        self.passing = passed
-        return True
+            self.timed_out = timed_out
+        before = self.passing
+        if passed is not self._is_up and self.consecutive >= self._needed[passed]:
+            if not passed:
+                self._fail(now)
+            self._is_up = passed
+        if self._is_up and not self.passing and now >= self.recovered_at:
+            if self.passing is False:
+                self._flapping_until = now + _FLAP_WINDOW_S
+            self.passing = True
+        return self.passing is not before
+
+    def _fail(self, now: float) -> None:
+        is_flapping = self.is_recovering or now < self._flapping_until
+        shortest_s = _MIN_TIMEOUT_PROBATION_S if self.timed_out else _MIN_PROBATION_S
+        longer_s = min(_MAX_PROBATION_S, max(shortest_s, 2 * self.probation_s))
+        self.probation_s = longer_s if is_flapping else 0.0
+        self.passing = False
 
 
 def health_demotions(
@@ -127,7 +140,9 @@ def health_fitness(
     for check, status in standings:
         amount = demotions[check.name]
         sums[status] += FAILING_DEMOTION if amount is None else amount
-    return fitness_of_checks(sums[HealthStatus.FAILING], sums[HealthStatus.RECOVERING])
+    return fitness_of_checks(
+        sums[HealthStatus.FAILING], sums[HealthStatus.RECOVERING], sums[HealthStatus.TIMING_OUT]
+    )
 
 
 def _demotion(check: HealthCheck, status: HealthStatus) -> int | None:

@@ -11,10 +11,11 @@ of them. "carp(4)" stands for the CARP of the BSDs.
 
 __all__ = ["FORCED_S", "PROVISIONAL_S", "PreemptionHoldOff", "Suspension"]
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 
 from .config import Preemption
+from .damping import Damping
 from .effects import Reason
 from .election import DEMOTED_ADVSKEW, Rank
 from .fitness import Fitness
@@ -60,6 +61,8 @@ class Suspension(Enum):
     """The kernel refused the addresses a short time ago."""
     DELAY = "delay"
     """It started, or its rank changed, less than ``preemption.delay`` ago."""
+    OVERLOAD = "overload"
+    """A health check has timed out on one master after another."""
 
 
 @dataclass(slots=True)
@@ -97,6 +100,7 @@ class PreemptionHoldOff:
     _is_successor_demoted: bool = False
     _successor: tuple[str, int] | None = None
     """The IP address of a carp(4) successor, and the lowest advskew that it has sent."""
+    damping: Damping = field(default_factory=Damping)
 
     def refused(self, now: float) -> None:
         """Start or extend the back-off, because the kernel has refused the addresses."""
@@ -170,6 +174,8 @@ class PreemptionHoldOff:
             return Suspension.HANDOVER
         if now < self.refused_until:
             return Suspension.ADDRESS_FAILED
+        if now < self.damping.active_until:
+            return Suspension.OVERLOAD
         return Suspension.DELAY if now < self.steady_since + delay_s else None
 
     def may_preempt(

@@ -1,6 +1,6 @@
 """Signs and verifies the packets of Strict mode, kubecarp's replay-protected variant of CARP.
 
-A packet consists of the CARP header, a 56-byte extension, at most one option, and two filler bytes.
+A packet consists of the CARP header, a 56-byte extension, some options, and two filler bytes.
 One digest covers all of it. ``docs/reference/protocol.md`` describes the format.
 
 Every packet has a counter, which must be higher than the last one from the same sender. A sender is
@@ -29,6 +29,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import NamedTuple
 
 from .auth import StrictDigest
+from .claim import Claim
 from .config import GroupConfig
 from .counter import Counter, Identity
 from .election import Rank
@@ -93,21 +94,22 @@ _FITNESS_MASK = 0x7
 
 Earlier versions send 0 and ignore them.
 """
-_FITNESSES: dict[int, Fitness] = {
-    fitness.value: fitness for fitness in Fitness if fitness is not Fitness.LIMITED
-}
+_COARSE_FITNESS = {Fitness.LIMITED: Fitness.RECOVERING, Fitness.TIMING_OUT: Fitness.FAILING}
+"""The fitnesses that need an option, each with the fitness of the same level that the flags carry.
+
+Earlier versions ignore the option, and so rank the members in the same order as we do. If the flags
+had a value that they do not support, they would compare only demotions.
+"""
+_FITNESSES = {fitness.value: fitness for fitness in Fitness if fitness not in _COARSE_FITNESS}
 _FILLER_LENGTH = 2
 _OWN_ADDRESS_OPTION = 1
 """The type byte of the option that carries ``StrictCodec.own_address``.
 
 A length byte and the address follow. Earlier versions ignore the option.
 """
-_LIMITED_OPTION = bytes([2, 2, 0, Fitness.LIMITED.value])
-"""The option that changes the fitness in the flags from RECOVERING to LIMITED.
-
-Version 0.3 ignores the option, and so ranks the members in the same order as we do. If the flags
-had a fitness value that version 0.3 does not support, that version would compare only demotions.
-"""
+_FITNESS_OPTION = 2
+_CLAIM_OPTION = 3
+_CLAIM = struct.Struct("!x?i")
 _DELAYED_INTERVALS = 1.5
 """An advert counts as delayed if it arrives this many intervals late.
 
@@ -136,11 +138,13 @@ class Extension(NamedTuple):
     """For how many more seconds the sender is a provisional master, if it reports that."""
     fitness: Fitness | None = None
     """Whether the sender can serve, or None if it is not reported."""
+    claim: Claim | None = None
+    own_address: IPv4Address | IPv6Address | None = None
 
     def encode(self) -> bytes:
         """Return the extension as bytes."""
         provisional = 0 if self.provisional_s is None else _KNOWS_PROVISIONAL | self.provisional_s
-        sent_fitness = Fitness.RECOVERING if self.fitness is Fitness.LIMITED else self.fitness
+        sent_fitness = _COARSE_FITNESS.get(self.fitness, self.fitness) if self.fitness else None
         fitness = sent_fitness.value << _FITNESS_SHIFT if sent_fitness else 0
         fields = _LAYOUT.pack(
             _VERSION,
@@ -155,7 +159,14 @@ class Extension(NamedTuple):
             self.peer_id,
             self.peer_counter,
         )
-        return fields + _LIMITED_OPTION if self.fitness is Fitness.LIMITED else fields
+        # Versions up to 0.4 read only the first option, so the most important one comes first.
+        if self.own_address:
+            fields += _option(_OWN_ADDRESS_OPTION, self.own_address.packed)
+        if self.fitness in _COARSE_FITNESS:
+            fields += _option(_FITNESS_OPTION, self.fitness.value.to_bytes(2))
+        if self.claim:
+            fields += _option(_CLAIM_OPTION, _CLAIM.pack(self.claim.is_busy, self.claim.term))
+        return fields
 
     @classmethod
     def decode_untrusted(cls, data: bytes) -> "Extension":
@@ -175,19 +186,35 @@ class Extension(NamedTuple):
             raise BadPacket("interval", f"{interval_ms} ms")
         provisional_s = flags & _PROVISIONAL_SECONDS if flags & _KNOWS_PROVISIONAL else None
         fitness = _FITNESSES.get(flags >> _FITNESS_SHIFT & _FITNESS_MASK)
-        if fitness is Fitness.RECOVERING and data.startswith(_LIMITED_OPTION, _LAYOUT.size):
-            fitness = Fitness.LIMITED
+        options = _options_untrusted(data[_LAYOUT.size :])
+        if detail := options.get(_FITNESS_OPTION):
+            for exact, coarse in _COARSE_FITNESS.items():
+                if fitness is coarse and detail == exact.value.to_bytes(2):
+                    fitness = exact
+        claim = None
+        if len(options.get(_CLAIM_OPTION, b"")) == _CLAIM.size:
+            is_busy, term = _CLAIM.unpack(options[_CLAIM_OPTION])
+            claim = Claim(term, is_busy)
+        address = options.get(_OWN_ADDRESS_OPTION, b"")
         return cls(kind, interval_ms, *fields)._replace(
-            provisional_s=provisional_s, fitness=fitness
+            provisional_s=provisional_s,
+            fitness=fitness,
+            claim=claim,
+            own_address=ip_address(address) if len(address) in (4, 16) else None,
         )
 
 
-def _own_address_untrusted(option: bytes) -> IPv4Address | IPv6Address | None:
-    """Return the address in the option, or None if the bytes are anything else."""
-    match list(option[:2]):
-        case [kind, 4 | 16 as length] if kind == _OWN_ADDRESS_OPTION and len(option) >= 2 + length:
-            return ip_address(option[2 : 2 + length])
-    return None
+def _option(kind: int, value: bytes) -> bytes:
+    return bytes([kind, len(value)]) + value
+
+
+def _options_untrusted(data: bytes) -> dict[int, bytes]:
+    """Return the value of each complete option by its type. The filler is too short to be one."""
+    options: dict[int, bytes] = {}
+    while len(data) > _FILLER_LENGTH and len(data) >= (end := 2 + data[1]):
+        options.setdefault(data[0], data[2:end])
+        data = data[end:]
+    return options
 
 
 @dataclass(slots=True)
@@ -401,9 +428,8 @@ class StrictCodec:
         header = Header(
             self._vhid, BOW_OUT, BOW_OUT, rank.demotion, self.counter.presigned_bow_out()
         )
-        return self._sign(
-            header, Extension(Kind.ADVERT, self._interval_ms, self.sender_id, self.generation)
-        )
+        extension = Extension(Kind.ADVERT, self._interval_ms, self.sender_id, self.generation)
+        return self._sign(header, extension._replace(own_address=self.own_address))
 
     def _answer_fields(self, message: Message) -> dict[str, int]:
         peer_id = message.rank.sender_id
@@ -422,20 +448,14 @@ class StrictCodec:
             self.generation,
             provisional_s=rank.provisional_s,
             fitness=rank.fitness,
+            claim=rank.claim,
+            own_address=self.own_address,
             **fields,
         )
         return self._sign(header, extension)
 
     def _sign(self, header: Header, extension: Extension) -> bytes:
-        if self.own_address and extension.fitness is Fitness.LIMITED:
-            # A packet has room for one option. This member is out of the election anyway, so the
-            # address matters more than the exact fitness.
-            extension = extension._replace(fitness=Fitness.UNREACHABLE)
         trailer = extension.encode()
-        if self.own_address:
-            trailer += (
-                bytes([_OWN_ADDRESS_OPTION, len(self.own_address.packed)]) + self.own_address.packed
-            )
         # Some BSDs compute the checksum over the header and others over the whole packet, before
         # they see that the VHID is not theirs. The filler makes the trailer sum to zero, so the
         # checksum is right for both, and their error counters do not rise.
@@ -476,12 +496,9 @@ class StrictCodec:
             self._change_identity()
             raise BadPacket("twin", f"{extension.sender_id:016x}")
         trust = self._check_freshness(header, extension, origin.source, now)
-        option = data[HEADER_LENGTH + _LAYOUT.size :]
-        has_option = len(option) > _FILLER_LENGTH
-        # With the option, the sender reports that a virtual address is its own. A packet without
-        # the option withdraws that report.
-        if trust is Trust.FRESH and (has_option or self.objections):
-            self._note_own_address(extension.sender_id, _own_address_untrusted(option), now)
+        # A packet without an own address withdraws the sender's earlier report of one.
+        if trust is Trust.FRESH:
+            self._note_own_address(extension.sender_id, extension.own_address, now)
         delay_s = 0.0
         if trust is Trust.FRESH and extension.kind is Kind.ADVERT:
             peer = self.peers[extension.sender_id]
@@ -496,6 +513,7 @@ class StrictCodec:
                 extension.sender_id,
                 extension.provisional_s,
                 extension.fitness,
+                extension.claim,
             ),
             interval_s=extension.interval_ms / 1000,
             master_for_s=extension.master_for_ms / 1000,

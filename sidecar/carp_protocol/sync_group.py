@@ -67,13 +67,15 @@ class SyncedGroupState(NamedTuple):
     """Whether another host is master."""
     fitness: Fitness = Fitness.ABLE
     """Whether this host can serve the group, without the effect of the other groups."""
+    has_just_lost: bool = False
+    """Whether this host has just stepped down for another master."""
 
 
 class SyncGroup:
     """Computes the shared demotions of one sync group on this host. It is not thread-safe."""
 
     def __init__(self) -> None:
-        self._apart_since: float | None = None
+        self._give_way_at: float | None = None
 
     def shared_demotions(
         self, situations: Sequence[SyncedGroupState], interval_s: float, now: float
@@ -107,12 +109,14 @@ class SyncGroup:
         """Return the demotion for being master of some groups, but not of the first one."""
         is_apart = situations[0].follows and any(group.is_master for group in situations)
         if not is_apart:
-            self._apart_since = None
+            self._give_way_at = None
             return 0
-        if self._apart_since is None:
-            self._apart_since = now
-        grace_s = _GRACE_S + _GRACE_INTERVALS * interval_s
-        return APART_DEMOTION if now - self._apart_since >= grace_s else 0
+        if situations[0].has_just_lost:
+            # The master of the first group is alive and has won, so waiting would change nothing.
+            self._give_way_at = now
+        elif self._give_way_at is None:
+            self._give_way_at = now + _GRACE_S + _GRACE_INTERVALS * interval_s
+        return APART_DEMOTION if now >= self._give_way_at else 0
 
 
 def shared_fitness(situations: Sequence[SyncedGroupState]) -> Fitness:

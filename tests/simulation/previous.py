@@ -16,11 +16,11 @@ class _PreviousCodec(StrictCodec):
     """Sends zeros where the new version says whether a master is provisional, and ignores what others say there."""
 
     def _encode(self, kind: Kind, rank: Rank, **fields: int) -> bytes:
-        return super()._encode(kind, rank._replace(provisional_s=None, fitness=None), **fields)
+        return super()._encode(kind, rank._replace(provisional_s=None, fitness=None, claim=None), **fields)
 
     def receive_untrusted(self, data: bytes, origin: Origin, now: float) -> Message:
         heard = super().receive_untrusted(data, origin, now)
-        return heard._replace(rank=heard.rank._replace(provisional_s=None, fitness=None))
+        return heard._replace(rank=heard.rank._replace(provisional_s=None, fitness=None, claim=None))
 
 
 class PreviousEngine(Engine):

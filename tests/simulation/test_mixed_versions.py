@@ -1,8 +1,8 @@
-"""Groups in which some members run the election of 0.3.0, as during an upgrade."""
+"""Groups in which some members run the election of 0.3.0 or 0.4.0, as during an upgrade."""
 
 import importlib
 import sys
-from itertools import combinations
+from itertools import combinations, permutations
 from types import ModuleType
 
 import pytest
@@ -18,21 +18,30 @@ from simulation.world import World
 
 pytestmark = pytest.mark.acceptance  # They need the history of the checkout.
 
-PACKAGE = "carp_protocol_0_3"
 SHARED = ("config", "counter", "effects", "errors", "failure_detector", "reason")
 """The types through which the simulated host talks to an engine. They decide nothing that changed."""
+
+
+def engine_module(commit, folder):
+    package = ModuleType(f"carp_protocol_{commit}")
+    package.__path__ = [str(unpack(commit, folder) / "sidecar/carp_protocol")]
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setitem(sys.modules, package.__name__, package)
+        for name in SHARED:
+            patch.setitem(sys.modules, f"{package.__name__}.{name}", importlib.import_module(f"carp_protocol.{name}"))
+        return importlib.import_module(f"{package.__name__}.engine")
+
+
+@pytest.fixture(scope="module")
+def without_claims(tmp_path_factory):
+    """The class ``Engine`` of 0.4.0."""
+    return engine_module("5f5ab707", tmp_path_factory.mktemp("released")).Engine
 
 
 @pytest.fixture(scope="module")
 def old(tmp_path_factory):
     """The class ``Engine`` of 0.3.0."""
-    package = ModuleType(PACKAGE)
-    package.__path__ = [str(unpack("e3a27670", tmp_path_factory.mktemp("released")) / "sidecar/carp_protocol")]
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setitem(sys.modules, PACKAGE, package)
-        for name in SHARED:
-            patch.setitem(sys.modules, f"{PACKAGE}.{name}", importlib.import_module(f"carp_protocol.{name}"))
-        released = importlib.import_module(f"{PACKAGE}.engine")
+    released = engine_module("e3a27670", tmp_path_factory.mktemp("released"))
 
     class OldEngine(released.Engine):
         def set_demotion(self, name, amount, now, fitness=released.Fitness.ABLE):
@@ -120,3 +129,16 @@ def test_both_versions_prefer_a_new_member_that_some_clients_reach(old, numbers,
         demote(world, number, *(LIMITED if number == limited else DOWN))
     assert world.masters() == [limited] or limited in numbers
     assert_one_lasting_master(world)
+
+
+@pytest.mark.parametrize("priorities", [*permutations((200, 100)), *permutations((200, 150, 100))], ids=str)
+def test_a_split_with_members_that_send_no_claim_ends_with_one_of_its_masters(without_claims, priorities):
+    for numbers in mixtures(len(priorities)):
+        world = established(priorities, versions=dict.fromkeys(numbers, without_claims))
+        world.network.partition(*({number} for number in world.hosts))
+        world.run(4)
+        assert world.masters() == list(world.hosts)
+        world.network.heal()
+        assert serves_throughout(world, 1), numbers
+        assert len(priorities) - len(numbers) > 1 or world.masters() == [priorities.index(200) + 1]
+        assert_one_lasting_master(world)

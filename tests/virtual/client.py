@@ -28,11 +28,14 @@ class Client:
 
     drops_udp = True
 
-    def __init__(self, clock, segment, address):
+    def __init__(self, clock, segment, address, number=CLIENT):
         self.address = address
         self.history = [(clock.now, "")]
         """Each change: its time, and the names of the hosts that reply from then on. An empty name is an outage."""
-        self.port = segment.add_port(CLIENT, f"02:00:00:00:c8:{len(segment.ports):02x}", self)
+        self.port = segment.add_port(number, f"02:00:00:00:c8:{len(segment.ports):02x}", self)
+        self.is_sending = True
+        """Whether the hosts notice the pings. If not, the client stands for one with an idle connection."""
+        segment.clients.append(self)
         self._clock = clock
         self._mac = None
         self._keep_asking()

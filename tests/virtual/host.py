@@ -204,7 +204,7 @@ class Host:
         self.calls.append(call)
         await asyncio.sleep(min(program.takes_s, timeout_s))
         if program.takes_s > timeout_s:
-            return Outcome(None, "", f"was killed after {timeout_s:g} s")
+            return Outcome(None, "", f"was killed after {timeout_s:g} s", timed_out=True)
         call.ended = self._world.now
         return Outcome(program.exit_code, "", f"exit code {program.exit_code}" if program.exit_code else "")
 

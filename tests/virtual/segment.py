@@ -32,6 +32,7 @@ class Segment:
     def __init__(self, clock, dice):
         self.network = Network(dice, STEADY)
         self.ports = []
+        self.clients = []
         self.frames = []
         """Everything that was sent: the time, the port and the frame."""
         self.drops = lambda _frame, _sender, _receiver: False

@@ -38,6 +38,7 @@ from carp_sidecar.kernel.nft import Tables
 from carp_sidecar.kernel.nft_portmap import Exemptions
 from carp_sidecar.kernel.sysctls import read_sysctl
 from carp_sidecar.packets import sockets
+from carp_sidecar.packets.client_sensor import ClientSensor
 from carp_sidecar.runtime.subprocesses import run_program
 from carp_sidecar.runtime.timers import in_slices
 from virtual.nftables import Transactions
@@ -119,6 +120,16 @@ class NoClients(SilentClients):
         pass
 
 
+class SensorWithoutPackets(ClientSensor):
+    """Clients only compute where their pings would end, so this asks them instead of a socket."""
+
+    def count(self):
+        port = kernel().ports.get(self._sockets.index)
+        clients = port.segment.clients if port else []
+        self._count += any(client.is_sending and kernel().name in client.server for client in clients)
+        return self._count
+
+
 def closing_thread(target, **_):
     """The only threads that are left close a socket."""
 
@@ -197,6 +208,7 @@ def stand_ins(clock, dice):
         (fence._exchange, exchange_with_nftables),
         (Exemptions, lambda _: SimpleNamespace(keep=lambda *_, **__: None)),
         (SilentClients, NoClients),
+        (ClientSensor, SensorWithoutPackets),
         (extend_transaction, lambda transaction, _: transaction),
         (read_host_ports, list),
         (interface_scanner.InterfaceScanner, lambda: SimpleNamespace(sockets=(), rule_sets=())),

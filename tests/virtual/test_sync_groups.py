@@ -142,17 +142,49 @@ def test_both_groups_move_to_a_demoted_host_that_can_serve(world):
     assert servers(world, began) == [["a", "b"]] * 2
 
 
+@pytest.mark.parametrize("interface", ["eth0", "eth1"])
+def test_a_split_in_one_network_ends_with_the_router_that_has_kept_all_groups(world, interface):
+    a, b = add_routers(world)
+    world.start_in_order(a.configure(*gateway(100)), b.configure(*gateway(200)))
+    a.cut(interface)
+    world.run(5)
+    a.heal(interface)
+    world.until(lambda: owners(world) == ["a", "a"] and not (b.has(LAN) or b.has(WAN)), 0.2)
+
+
+def test_all_groups_stay_with_the_successor_if_clients_have_reached_one_of_them(world):
+    a, _ = start_routers(world)
+    world.client(LAN).is_sending = False
+    for interface in ("eth0", "eth1"):
+        a.cut(interface)
+        world.clock.after(5, a.heal, interface)
+    world.run(5.2)
+    assert [world.masters("lan"), world.masters("wan")] == ["b", "b"]
+
+
 def test_groups_that_came_apart_find_together(world):
-    """In one network, the better host hears no adverts for a moment. The hosts have different names for that group."""
+    """The first group is removed from its master for a moment. The hosts have different names for that group."""
     a, b = add_routers(world)
     world.start_in_order(a.configure(*gateway(100)), b.configure(*gateway(200, "zone")))
-    a.port().is_mute = True
-    world.until(lambda: b.has(LAN))
-    a.heal()
-    world.until(lambda: not a.has(LAN))
-    assert a.has(WAN)
+    a.reload(gateway(100)[1])
+    world.run(0.5)
+    a.reload(*gateway(100))
+    assert owners(world) == ["b", "a"]
     world.run(5)
     assert owners(world) == ["b", "b"]
+
+
+@pytest.mark.parametrize("successor", [1, 2])
+def test_all_groups_go_to_the_named_member_among_equals_after_a_reload_has_tied_them(world, successor):
+    untied = [{name: value for name, value in one.items() if name != "sync_group"} for one in gateway(100)]
+    hosts = world.start_in_order(*(host.configure(*untied) for host in add_routers(world, 3)))
+    began = world.now
+    for host in hosts:
+        host.reload(*gateway(100))
+    world.run(1)
+    hosts[0].request("handover", group="lan", to=hosts[successor].address)
+    world.run(1)
+    assert servers(world, began) == [["a", hosts[successor].name]] * 2
 
 
 def test_an_address_does_not_move_between_hosts_without_the_first_group(world):

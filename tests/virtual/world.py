@@ -114,6 +114,10 @@ class World(logging.Handler):
             self._clients[address] = Client(self.clock, segment or self.lan, address)
         return self._clients[address]
 
+    def add_client_beside(self, host):
+        """A second client, which is on the side of this host in a partition."""
+        self._clients[host] = Client(self.clock, self.lan, VIP4, host.number)
+
     def partition(self, *hosts):
         """These hosts reach only each other, and the client stays with the rest.
 

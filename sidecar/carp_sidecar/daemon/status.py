@@ -215,6 +215,11 @@ def _preemption_suspended(runner: GroupRunner, now: float) -> str:
                 "this host could not hold the addresses or send adverts; "
                 f"it resumes in {hold_off.refused_until - now:.0f} s"
             )
+        case Suspension.OVERLOAD:
+            return (
+                "a health check has timed out on one master after another; "
+                f"it resumes in {hold_off.damping.active_until - now:.0f} s"
+            )
         case Suspension.DELAY:
             # The reader sees "... because of `preemption.delay`".
             return (
@@ -359,7 +364,7 @@ def _warnings(runner: GroupRunner, held: frozenset[str], now: float) -> list[str
     # In Compatible mode only the master sends, so only a backup can compare the settings.
     if engine.master and not engine.strict:
         warnings += rank_warnings(runner.config, engine.master)
-    return warnings + _duplicate_address_warnings(runner) + _unable_master_warnings(runner)
+    return warnings + _duplicate_address_warnings(runner) + _unable_master_warnings(runner, now)
 
 
 def _duplicate_address_warnings(runner: GroupRunner) -> list[str]:
@@ -376,12 +381,18 @@ def _duplicate_address_warnings(runner: GroupRunner) -> list[str]:
     ]
 
 
-def _unable_master_warnings(runner: GroupRunner) -> list[str]:
+def _unable_master_warnings(runner: GroupRunner, now: float) -> list[str]:
     """Warn, on every member, of a master that cannot serve.
 
     In that case no member can serve, because an able backup would have taken over.
     """
     engine = runner.engine
+    if pause_s := engine.damping_pause_s(now):
+        warning = (
+            "the service fails everywhere: a health check times out on each host that gets the "
+            f"addresses, so a master now keeps them for up to {pause_s:g} s; look for an overload"
+        )
+        return [warning]
     if engine.state is State.MASTER:
         name = "this host"
         fitness = engine.demotions.fitness

@@ -18,7 +18,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import partial
 
-from carp_protocol.effects import State
+from carp_protocol.effects import Reason, State
 from carp_protocol.fitness import Fitness
 from carp_protocol.sync_group import UNABLE_DEMOTION, SyncedGroupState, SyncGroup, shared_fitness
 from carp_sidecar.group.runner import SYNC_GROUP, GroupRunner
@@ -58,13 +58,11 @@ class SyncGroups:
     async def find_member(self, runner: GroupRunner, name: str) -> None:
         """Ask the member with this address or ID to reply, in every group of the sync group."""
         await runner.succession.call_backups(partial(runner.succession.peer_id, name))
-        followers = [other.succession for other in self.tied_to([runner])]
-        if followers and (member_id := runner.succession.peer_id(name)):
-            advskew = runner.succession.advskew_of(member_id)
+        if member_id := runner.succession.peer_id(name):
             await asyncio.gather(
                 *(
-                    follower.call_backups(partial(follower.peer_with, advskew))
-                    for follower in followers
+                    other.succession.call_backups(partial(_same_member, runner, member_id, other))
+                    for other in self.tied_to([runner])
                 )
             )
 
@@ -87,11 +85,8 @@ class SyncGroups:
             for other in self._groups_in(runner.config.sync_group)
             if other is not runner and other.engine.state is State.MASTER
         ]
-        # The successor has a different ID in each group, but the same advskew. So the other groups
-        # find it by its advskew.
-        advskew = runner.succession.advskew_of(successor_id) if others else None
         moves = [(runner, successor_id)]
-        moves += [(other, other.succession.peer_with(advskew)) for other in others]
+        moves += [(other, _same_member(runner, successor_id, other)) for other in others]
 
         # No group leaves before the successors of all groups have prepared. Otherwise the sync
         # group could end up on two hosts.
@@ -178,6 +173,28 @@ class SyncGroups:
             )
         amounts = sync_group.shared_demotions(states, interval_s, now)
         _apply_demotions(runners, amounts, shared_fitness(states))
+        _share_clients(runners, now)
+
+
+def _same_member(runner: GroupRunner, member_id: int, other: GroupRunner) -> int:
+    """Return the ID that a member of ``runner`` has in the group ``other``, or 0.
+
+    The IDs of versions before 0.5 do not show their host, so such a member is found by its advskew.
+    """
+    advskew = runner.succession.advskew_of(member_id)
+    return other.succession.peer_on_host_of(member_id) or other.succession.peer_with(advskew)
+
+
+def _share_clients(runners: Sequence[GroupRunner], now: float) -> None:
+    """Count the clients of each group for all, so that a split ends in the same way in all.
+
+    The clients of a host that has only some of the groups do not count. It therefore gives way to a
+    master that has kept all of them.
+    """
+    reached = [runner for runner in runners if runner.poll_clients()]
+    if reached and all(runner.engine.state is State.MASTER for runner in runners):
+        for runner in runners:
+            runner.engine.client_seen(now)
 
 
 def _apply_demotions(
@@ -197,6 +214,7 @@ def _apply_demotions(
 def _state_of(runner: GroupRunner, now: float) -> SyncedGroupState:
     engine = runner.engine
     has_recently_failed = now < engine.hold_off.refused_until and not engine.state.holds_addresses
+    has_just_changed = now - engine.since < runner.config.advertisement_interval_s
     return SyncedGroupState(
         demotions={
             name: amount or 0 for name, amount in engine.demotions.items() if name != SYNC_GROUP
@@ -205,4 +223,5 @@ def _state_of(runner: GroupRunner, now: float) -> SyncedGroupState:
         is_master=engine.state.holds_addresses,
         follows=engine.state is State.BACKUP and engine.master is not None,
         fitness=engine.demotions.own_fitness,
+        has_just_lost=has_just_changed and engine.reason is Reason.BETTER_MASTER,
     )

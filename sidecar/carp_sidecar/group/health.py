@@ -46,8 +46,9 @@ _log = logging.getLogger("carp_sidecar.health")
 class CheckFailed(Exception):
     """One attempt of a check has failed. The message says why."""
 
-    def __init__(self, message: str, http_status: int = 0) -> None:
+    def __init__(self, message: str, http_status: int = 0, *, timed_out: bool = False) -> None:
         super().__init__(message)
+        self.timed_out = timed_out
         self.http_status = http_status
 
 
@@ -60,6 +61,7 @@ class _Attempt(NamedTuple):
     """The HTTP status that made the attempt fail, or 0 if it did not fail because of one."""
     was_refused: bool = False
     """Whether the port of the check refused the connection."""
+    timed_out: bool = False
 
 
 class CheckState:
@@ -79,7 +81,7 @@ class CheckState:
 
     def tolerates(self, *, was_refused: bool, now: float) -> bool:
         """Return whether to ignore a refused connection, because the server may be restarting."""
-        if not was_refused or self.standing is not HealthStatus.PASSING:
+        if not was_refused or self.standing not in (HealthStatus.PASSING, HealthStatus.RECOVERING):
             self._refused_since = None
             return False
         if self._refused_since is None:
@@ -97,11 +99,21 @@ class CheckState:
             return self._initial_status
         if self.thresholds.is_recovering:
             return HealthStatus.RECOVERING
-        return HealthStatus.PASSING if self.thresholds.passing else HealthStatus.FAILING
+        if self.thresholds.passing:
+            return HealthStatus.PASSING
+        return HealthStatus.TIMING_OUT if self.thresholds.timed_out else HealthStatus.FAILING
 
-    def observe(self, passed: bool, message: str, now: float, http_status: int = 0) -> bool:
+    def observe(
+        self,
+        passed: bool,
+        message: str,
+        now: float,
+        http_status: int = 0,
+        *,
+        timed_out: bool = False,
+    ) -> bool:
         """Record one attempt. Return whether the check changed between passing and failing."""
-        changed = self.thresholds.observe(passed, now)
+        changed = self.thresholds.observe(passed, now, timed_out=timed_out)
         if self.thresholds.is_recovering:
             return changed  # Keep the message that says why the check failed.
         self.message = message
@@ -203,10 +215,14 @@ class HealthChecker:
         due = loop.time()
         while True:
             state.wake.clear()
-            passed, message, http_status, was_refused = await _attempt(check, self._links)
+            passed, message, http_status, was_refused, timed_out = await _attempt(
+                check, self._links
+            )
             before = state.standing
             is_relevant = not state.tolerates(was_refused=was_refused, now=loop.time())
-            if is_relevant and state.observe(passed, message, loop.time(), http_status):
+            if is_relevant and state.observe(
+                passed, message, loop.time(), http_status, timed_out=timed_out
+            ):
                 self._on_change(check.name, passed, message)
             if state.standing is not before:
                 self._on_status_change()
@@ -242,9 +258,9 @@ async def _attempt(check: HealthCheck, links: Links) -> _Attempt:
             case LinkUp(interface=interface):
                 return _Attempt(*_link_up(links, interface))
     except TimeoutError:
-        return _Attempt(False, f"no answer within {check.timeout_s:g} s")
+        return _Attempt(False, f"no answer within {check.timeout_s:g} s", timed_out=True)
     except CheckFailed as error:
-        return _Attempt(False, str(error), error.http_status)
+        return _Attempt(False, str(error), error.http_status, timed_out=error.timed_out)
     except BadPacket as error:
         return _Attempt(False, error.detail)
     except ConnectionRefusedError as error:
@@ -281,7 +297,8 @@ async def _exec(command: Sequence[str], timeout_s: float) -> str:
     outcome = await run_program(command, timeout_s=timeout_s)
     if outcome.problem:
         raise CheckFailed(
-            f"{outcome.problem}: {outcome.last_line}" if outcome.last_line else outcome.problem
+            f"{outcome.problem}: {outcome.last_line}" if outcome.last_line else outcome.problem,
+            timed_out=outcome.timed_out,
         )
     return outcome.last_line or "exit code 0"
 

@@ -94,7 +94,9 @@ class GroupRunner:
     ) -> None:
         self._services = services
         self._now = services.loop.time
-        self.engine = Engine(config, identity.for_group(config.name), secrets.randbits)
+        self._synced_identity = identity.for_synced_group(config.name)
+        own = self._synced_identity if config.sync_group else identity.for_group(config.name)
+        self.engine = Engine(config, own, secrets.randbits)
         self.engine.since = self._now()
         for name, amount in demotions.items():
             self.engine.set_demotion(name, amount, self.engine.since)
@@ -131,6 +133,7 @@ class GroupRunner:
         self._ticks = secrets.randbelow(_POLL_TICKS)
         self._conflict_probe_ticks = secrets.choice(_CONFLICT_PROBE_TICKS)
         self._ticks_as_master = 0
+        self._client_count: int | None = None
         self._closed = asyncio.Event()
         self._is_parked = False
 
@@ -212,6 +215,8 @@ class GroupRunner:
         A new or changed health check demotes the group only after it has failed, or if the previous
         check of that name was failing.
         """
+        if config.sync_group and not self.config.sync_group:
+            self.engine.use_sender_id(self._synced_identity.sender_id)
         self.placement.configure(config)
         self.mismatches.forget()
         # If the new key is wrong too, the next advert will show that.
@@ -484,10 +489,22 @@ class GroupRunner:
         else:
             self.addresses.keep_device_down()
         self._probe_for_conflicts(desired.link)
+        # A sync group polls all its groups together.
+        if not self.config.sync_group and self.poll_clients():
+            self.engine.client_seen(self._now())
         if self.placement.mac_choice.is_provisional:
             members = {*self.succession.peer_sources(), self._reporter.followed} - {""}
             self.placement.test_mac_again(members)
         self.placement.review_mac()
+
+    def poll_clients(self) -> bool:
+        """Return whether clients have reached the interface of this master since the last call."""
+        before = self._client_count
+        if not (self.engine.sends_claim and self.sender.interface):
+            self._client_count = None
+            return False
+        self._client_count = self.sender.interface.client_sensor.count()
+        return before is not None and self._client_count > before
 
     def _probe_for_conflicts(self, link: Link) -> None:
         if self.engine.state is not State.MASTER or link.is_tunnel:
@@ -579,6 +596,9 @@ class GroupRunner:
                 self.sender.announce_new()
                 if effect.took_s is not None:  # Only a takeover has a duration.
                     self._reporter.serving(effect.took_s, self._now() - began)
+                    # Only the clients that arrive from now on count. Other groups announce first.
+                    self._client_count = None
+                    self._services.loop.call_soon(self.breaker.call, self.poll_clients)
             case effects.LeaveToSuccessor():
                 self.addresses.leave_to_successor()
             case effects.RemoveAddresses():

@@ -10,6 +10,7 @@ __all__ = ["Succession"]
 import asyncio
 from collections.abc import Callable, Iterable
 
+from carp_protocol.counter import is_same_host
 from carp_protocol.effects import State, SuccessorReady
 from carp_protocol.fitness import handover_error
 from carp_protocol.preparation import PREPARE_LIMIT_S
@@ -130,6 +131,11 @@ class Succession:
     def peer_with(self, advskew: int | None) -> int:
         """Return the sender ID of the member with this advskew, or 0 if none is known."""
         return _latest_sender_id(peer for peer in self._peers() if peer.advskew == advskew) or 0
+
+    def peer_on_host_of(self, sender_id: int) -> int:
+        """Return the sender ID of the host that has this ID elsewhere in the sync group, or 0."""
+        peers = (peer for peer in self._peers() if is_same_host(peer.sender_id, sender_id))
+        return _latest_sender_id(peers) or 0
 
     def advskew_of(self, sender_id: int) -> int | None:
         """Return the advskew of a member, or None if it is unknown."""

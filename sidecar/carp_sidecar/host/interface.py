@@ -17,6 +17,7 @@ import logging
 import socket
 from collections.abc import Callable, Collection
 from functools import partial
+from itertools import chain, zip_longest
 from typing import Protocol
 
 from carp_common.frames import (
@@ -33,6 +34,7 @@ from carp_protocol.messages import Origin
 from carp_protocol.rate_limit import KeyedTokenBucket
 from carp_sidecar.host.vhid_users import VhidUsers
 from carp_sidecar.kernel.links import Link
+from carp_sidecar.packets.client_sensor import ClientSensor
 from carp_sidecar.packets.mac_test import NO_OTHER_MEMBER, check_virtual_macs
 from carp_sidecar.packets.probe import Prober, Responder
 from carp_sidecar.packets.sockets import PacketSockets, join_solicited_nodes
@@ -83,6 +85,7 @@ class Interface:
         self.index = link.index
         self.sockets = PacketSockets(link.name, link.index, link.mac)
         self.prober = Prober(loop, self.sockets, responder.port, self._on_probe_answer)
+        self.client_sensor = ClientSensor(self.sockets, self._client_targets)
         self.vhid_users = VhidUsers()
         self.is_kept = False
         """Whether the sockets stay open when no group uses them."""
@@ -145,6 +148,7 @@ class Interface:
             self._mac_test.cancel()
         self._mac_test = None
         self.prober.close()
+        self.client_sensor.close()
         if self.is_kept:
             return False
         self.sockets.close()
@@ -187,6 +191,12 @@ class Interface:
             self._watched[member] = addresses
         self._watchers |= dict.fromkeys(addresses, member)
         self.sockets.watch(self._watchers)
+        self.client_sensor.targets_changed()
+
+    def _client_targets(self) -> tuple[list[int], list[str]]:
+        """Return the VHIDs and the addresses, beginning with the first address of each group."""
+        addresses = chain.from_iterable(zip_longest(*self._watched.values()))
+        return list(self._address_members), [address for address in addresses if address]
 
     def use_mac(self, mac: str) -> None:
         """Update the sockets if the MAC of the interface has changed."""

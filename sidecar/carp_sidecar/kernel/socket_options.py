@@ -7,6 +7,7 @@ has to be counted by hand.
 
 __all__ = [
     "attach",
+    "client_filter",
     "doctor_filter",
     "drop_all",
     "frame_filter",
@@ -50,6 +51,8 @@ _RETURN = 0x06
 # SKF_AD_OFF + SKF_AD_NLATTR. Loading it sets A to the offset of the first netlink attribute of type
 # X at or after A.
 _NETLINK_ATTRIBUTE = 0xFFFFF000 + 12
+_NETWORK_PROTOCOL = 0xFFFFF000  # SKF_AD_OFF + SKF_AD_PROTOCOL
+_NETWORK_HEADER = 0xFFF00000  # SKF_NET_OFF
 _VLAN_TAG = 0xFFFFF000 + 44  # SKF_AD_OFF + SKF_AD_VLAN_TAG
 _VLAN_TAG_PRESENT = 0xFFFFF000 + 48  # SKF_AD_OFF + SKF_AD_VLAN_TAG_PRESENT
 
@@ -82,6 +85,7 @@ _ETH_P_ARP = 0x0806
 _ETH_P_IPV6 = 0x86DD
 _LLC_SPANNING_TREE = 0x4242
 _PROTOCOL_CARP = 112
+_VIRTUAL_MAC_PREFIX = bytes.fromhex("00005e0001")
 _ARP_REPLY = 2
 _NEIGHBOR_SOLICITATION = 135
 _NEIGHBOR_ADVERTISEMENT = 136
@@ -204,6 +208,38 @@ def _keep_any_of(offset: int, version: int, addresses: Collection[str]) -> _Prog
     for address in packed:
         program += [_instruction(_IF_EQUAL, int.from_bytes(address[-4:], "big"), 0, 1), _KEEP]
     return program
+
+
+def _keep_if_among(load: bytes, values: Collection[int]) -> _Program:
+    """Keep the packet if ``load`` yields one of at most 255 values. Each takes one instruction."""
+    tests = [_instruction(_IF_EQUAL, value, len(values) - at) for at, value in enumerate(values)]
+    return [load, *tests, _instruction(_JUMP, 1), _KEEP]
+
+
+def client_filter(vhids: Collection[int], addresses: Sequence[str]) -> _Program:
+    """Return a filter for packets to the virtual MACs of ``vhids``, or to the first 255 addresses.
+
+    The MACs show the clients of a gateway, whose packets have other destinations. Without
+    ``vhids``, the filter also works on a device without Ethernet headers.
+    """
+    listed = [ip_address(address) for address in addresses[:_MAX_JUMP]]
+    ipv4 = [int(address) for address in listed if address.version == 4]
+    # The last four bytes are enough to tell the IPv6 addresses of one network apart.
+    ipv6 = [int(address) & 0xFFFFFFFF for address in listed if address.version == 6]
+    to_ipv4 = _keep_if_among(_instruction(_LOAD_WORD, _NETWORK_HEADER + 16), ipv4)
+    to_ipv6 = _keep_if_among(_instruction(_LOAD_WORD, _NETWORK_HEADER + 36), ipv6)
+    unless_multicast = _when(_load_byte(_NETWORK_HEADER + 24), 0xFF, [_DROP])
+    mac_ends = [_VIRTUAL_MAC_PREFIX[4] << 8 | vhid for vhid in vhids]
+    to_mac = _keep_if_among(_load_half(_DESTINATION_MAC_AT + 4), mac_ends)
+    protocol = _load_half(_NETWORK_PROTOCOL)
+    return [
+        *_drop_other_vlans(),
+        *_when(protocol, _ETH_P_ARP, [_DROP]),
+        *_when_bytes(_DESTINATION_MAC_AT, _VIRTUAL_MAC_PREFIX[:4], to_mac),
+        *_when(protocol, _ETH_P_IP, to_ipv4),
+        *_when(protocol, _ETH_P_IPV6, [*unless_multicast, *to_ipv6]),
+        _DROP,
+    ]
 
 
 def doctor_filter(port: int) -> _Program:

@@ -13,7 +13,9 @@ __all__ = [
     "CannotListen",
     "PacketSockets",
     "check_file_limit",
+    "close_in_background",
     "join_solicited_nodes",
+    "open_sampler",
 ]
 
 import asyncio
@@ -266,12 +268,31 @@ class PacketSockets:
             self._loop = None
         for raw in self._raw.values():
             raw.close()
-        # The kernel needs 10 ms to close a packet socket, and can close many in parallel in the
-        # same time. So we close it in a thread.
-        try:
-            threading.Thread(target=self._packets.close, name="close", daemon=True).start()
-        except RuntimeError:  # The host allows no further thread.
-            self._packets.close()
+        close_in_background(self._packets)
+
+
+def close_in_background(packets: socket.socket) -> None:
+    """Close a packet socket in a thread. The kernel needs 10 ms for one, or for many at once."""
+    try:
+        threading.Thread(target=packets.close, name="close", daemon=True).start()
+    except RuntimeError:  # The host allows no further thread.
+        packets.close()
+
+
+def open_sampler(index: int, program: Sequence[bytes]) -> socket.socket:
+    """Open a packet socket that holds a few of the incoming frames that ``program`` accepts."""
+    sampler = socket.socket(
+        socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, 0
+    )
+    try:
+        attach(sampler, program)
+        sampler.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 0)  # The kernel uses its minimum.
+        sampler.setsockopt(_SOL_PACKET, _PACKET_IGNORE_OUTGOING, 1)
+        sampler.bind((socket.if_indextoname(index), _ETH_P_ALL))
+    except OSError:
+        sampler.close()
+        raise
+    return sampler
 
 
 def check_file_limit(name: str, others: int) -> None:

@@ -54,6 +54,7 @@ class Outcome:
     """The last line of output, truncated and without control characters."""
     problem: str
     """A message that says why the program failed. It is empty after exit code 0."""
+    timed_out: bool = False
 
 
 class _OutputTail:
@@ -158,7 +159,7 @@ async def run_program(
                 _stuck_processes[command] = process
         last_line = tail.close()
     if timed_out:
-        return Outcome(None, last_line, f"killed after {timeout_s:g} s")
+        return Outcome(None, last_line, f"killed after {timeout_s:g} s", timed_out=True)
     code = process.returncode
     return Outcome(code, last_line, _describe_exit(code) if code else "")
 

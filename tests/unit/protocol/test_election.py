@@ -103,6 +103,7 @@ STRICT = st.builds(
     demotion=st.integers(0, 254),
     sender_id=st.integers(1, 2**64 - 1),
     provisional_s=st.none(),
+    claim=st.none(),
 )
 SAID = st.sampled_from([None, 0, 1, 300])
 """None is what a member of an earlier version says."""

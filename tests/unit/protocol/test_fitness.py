@@ -16,7 +16,7 @@ from carp_protocol.timing import HANDOVER_LIMIT_S, timing_of
 from simulation.members import Member, cluster, make_config, run_together
 from simulation.previous import PreviousEngine
 
-ABLE, RECOVERING, FAILING, UNREACHABLE, LIMITED = Fitness
+ABLE, RECOVERING, FAILING, UNREACHABLE, LIMITED, TIMING_OUT = Fitness
 
 
 def demote(member, amount, fitness=ABLE, name="cause"):

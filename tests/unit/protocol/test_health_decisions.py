@@ -73,6 +73,15 @@ def test_a_flapping_check_has_to_pass_for_longer_each_time_and_is_forgiven_after
     assert [next(calm)[0] for _ in range(3)] == [0, 0, 0]
 
 
+def test_a_recovering_check_keeps_its_failure_threshold_and_its_probation_keeps_doubling():
+    thresholds = Thresholds(1, 3)
+    for now, result in enumerate("sfffsfffsff"):
+        thresholds.observe(result == "s", now, timed_out=True)
+    assert (thresholds.is_recovering, thresholds.probation_s) == (True, 30)
+    thresholds.observe(False, 11, timed_out=True)
+    assert (thresholds.is_recovering, thresholds.probation_s) == (False, 60)
+
+
 def moves(seed: int, duration_s: int) -> int:
     """How often three members pass the address on if their checks fail every second time, at random, once a second."""
     chance = random.Random(seed)

@@ -13,6 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from carp_protocol.auth import StrictDigest
+from carp_protocol.claim import Claim
 from carp_protocol.config import Authentication
 from carp_protocol.counter import Identity
 from carp_protocol.election import Rank
@@ -60,10 +61,24 @@ U32, U64 = st.integers(0, 2**32 - 1), st.integers(0, 2**64 - 1)
 
 
 PROVISIONAL = st.none() | st.integers(0, 300)
+CLAIMS = st.none() | st.builds(Claim, st.integers(-(2**31), 2**31 - 1), st.booleans())
 
 
 @given(
-    st.builds(Extension, st.sampled_from(Kind), st.integers(10, 60_000), U64, U32, U32, U64, U64, U64, U64, PROVISIONAL)
+    st.builds(
+        Extension,
+        st.sampled_from(Kind),
+        st.integers(10, 60_000),
+        U64,
+        U32,
+        U32,
+        U64,
+        U64,
+        U64,
+        U64,
+        PROVISIONAL,
+        claim=CLAIMS,
+    )
 )
 def test_extensions_come_back_as_they_were(extension: Extension) -> None:
     assert Extension.decode_untrusted(extension.encode()) == extension

@@ -1,0 +1,79 @@
+"""Notices whether packets of clients arrive on an interface, which shows that it is not cut off.
+
+A packet socket with the smallest possible buffer receives the packets for the virtual IPs and
+virtual MACs. It is not registered with the event loop, and is only emptied now and then. So the
+kernel drops all but a few packets, and heavy traffic costs the daemon no more than a single client.
+
+The NIC's own counters would not do, because a blocked switch port still sends spanning tree frames,
+and hosts that are cut off together still talk to each other.
+"""
+
+__all__ = ["ClientSensor"]
+
+import contextlib
+import logging
+import socket
+from collections.abc import Callable, Collection, Sequence
+
+from carp_sidecar.kernel.socket_options import attach, client_filter
+from carp_sidecar.packets.sockets import PacketSockets, close_in_background, open_sampler
+
+_log = logging.getLogger(__name__)
+
+_DRAIN_LIMIT = 16
+"""More packets than the buffer holds."""
+
+
+class ClientSensor:
+    """Samples the client packets of one interface, from the first call of ``count`` on.
+
+    ``targets`` returns the VHIDs and the addresses of the groups on the interface.
+    """
+
+    def __init__(
+        self, sockets: PacketSockets, targets: Callable[[], tuple[Collection[int], Sequence[str]]]
+    ) -> None:
+        self._sockets = sockets
+        self._targets = targets
+        self._socket: socket.socket | None = None
+        self._is_outdated = True
+        self._count = 0
+
+    def targets_changed(self) -> None:
+        """Let the next ``count`` replace the filter, once for all groups of a reload."""
+        self._is_outdated = True
+
+    def count(self) -> int:
+        """Return a number that has grown if a client packet has arrived since an earlier call."""
+        if self._is_outdated:
+            self._is_outdated = False
+            self._listen()
+        if self._socket:
+            with contextlib.suppress(OSError):  # The socket is empty, or the interface is down.
+                for _ in range(_DRAIN_LIMIT):
+                    self._socket.recv(1)
+                    self._count += 1
+        return self._count
+
+    def _listen(self) -> None:
+        vhids, addresses = self._targets()
+        program = client_filter(vhids if self._sockets.mac else (), addresses)
+        try:
+            if self._socket:
+                attach(self._socket, program)
+            else:
+                self._socket = open_sampler(self._sockets.index, program)
+        except OSError as error:
+            _log.warning(
+                "%s: the packets of clients cannot be observed (%s), "
+                "so this host may give way to another master after a split",
+                self._sockets.name,
+                error.strerror or error,
+            )
+
+    def close(self) -> None:
+        """Close the socket. A later ``count`` opens it again."""
+        if self._socket:
+            close_in_background(self._socket)
+        self._socket = None
+        self._is_outdated = True

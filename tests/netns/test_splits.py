@@ -1,0 +1,61 @@
+"""A split ends with the master that the clients use. tests/virtual/test_splits.py has all cases."""
+
+import contextlib
+import socket
+import time
+from types import SimpleNamespace
+
+import pytest
+
+from carp_sidecar.packets.client_sensor import ClientSensor
+from lab.namespace import wait_until
+from lab.sidecar import VIP4, VIP6, hand_over, start_cluster, wait_single_master
+from lab.silent_clients import LIMIT_S, Clients, ask, serve
+
+pytestmark = pytest.mark.needs("netns", "nft")
+
+
+def test_the_sensor_counts_only_packets_for_virtual_addresses_and_macs(lab):
+    host = lab["a"].namespace
+    mac = lab["a"].port().mac
+    counted = {VIP4: mac, VIP6: mac, "10.77.0.150": "00:00:5e:00:01:01"}
+    ignored = {lab["a"].address(): mac, "fd77::151": mac, "10.77.0.151": "00:00:5e:00:01:ff"}
+    addresses = [VIP4, VIP6, *(f"192.168.{number // 256}.{number % 256}" for number in range(1000))]
+    interface = SimpleNamespace(name="eth0", index=host.call(socket.if_nametoindex, "eth0"), mac=mac)
+
+    def send(address, to_mac):
+        lab.client.namespace.ip(f"neigh replace {address} lladdr {to_mac} dev eth0")
+        family = socket.AF_INET6 if ":" in address else socket.AF_INET
+        with lab.client.namespace.socket(family, socket.SOCK_DGRAM) as client:
+            client.sendto(b"?", (address, 9))
+
+    with contextlib.closing(ClientSensor(interface, lambda: (range(1, 255), addresses))) as sensor:
+        assert host.call(sensor.count) == 0
+        for target in ignored.items():
+            send(*target)
+        assert sensor.count() == 0
+        for number, target in enumerate(counted.items(), 1):
+            send(*target)
+            wait_until(lambda number=number: sensor.count() == number, LIMIT_S, f"the packet for {target} counts")
+
+
+@pytest.mark.acceptance
+@pytest.mark.timing
+def test_connections_survive_the_return_of_a_better_host_that_was_cut_off_as_master_or_as_backup(lab):
+    with serve(lab["a"].namespace, "a"), serve(lab["b"].namespace, "b"), Clients(lab.client.namespace) as clients:
+        a, b = start_cluster(lab, advertisement_interval="500ms")
+        # After a handover, and 30 s after the start, no master is provisional.
+        hand_over(a, b)
+        hand_over(b, a)
+        time.sleep(30)
+        idle = []
+        for cut_s in (5, 1, 6):
+            lab.cut(a.host)
+            for member in (a, b):
+                member.wait_state("MASTER", LIMIT_S)
+            idle += [clients.connect(VIP4, "b") for _ in range(5)]
+            time.sleep(cut_s)
+            lab.heal(a.host)
+            assert wait_single_master([a, b]) is b
+            time.sleep(2)
+            assert {ask(connection) for connection in idle} == {"b"}

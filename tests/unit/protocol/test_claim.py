@@ -1,0 +1,79 @@
+"""The claims of masters: whatever they believe, exactly one stays."""
+
+from itertools import combinations, product
+
+from carp_protocol.claim import Claim
+from carp_protocol.config import Dialect, Mode
+from carp_protocol.effects import State
+from carp_protocol.election import Rank, should_step_down
+from simulation.members import Member
+
+CLAIMS = (Claim(-2), Claim(-1), Claim(1), Claim(2), Claim(1, is_busy=True), Claim(2, is_busy=True))
+
+
+def ranks(claims):
+    fields = enumerate(product(claims, (0, 50), (0, 128), (0, 300)), 1)
+    return [
+        Rank(1, advskew, demotion, number, provisional_s, claim=claim)
+        for number, (claim, advskew, demotion, provisional_s) in fields
+    ]
+
+
+def survivors(masters):
+    return sum(
+        not any(should_step_down(mine, theirs, Mode.STRICT, Dialect.COMMON) for theirs in masters) for mine in masters
+    )
+
+
+def test_one_of_two_masters_stays_also_if_one_sends_no_claim():
+    assert {survivors(pair) for pair in combinations(ranks([None, *CLAIMS]), 2)} == {1}
+
+
+def test_one_of_three_masters_with_claims_stays():
+    assert {survivors(three) for three in combinations(ranks(CLAIMS), 3)} == {1}
+
+
+def exchange(one, other):
+    for _ in range(4):
+        for sender, receiver in ((one, other), (other, one)):
+            for packet in sender.packets():
+                receiver.hear(packet, sender.number)
+
+
+def master_and_backup():
+    master = Member.make(1, advskew=0, advertisement_interval_s=0.2).become_master()
+    master.advance(0.5)
+    backup = Member.make(2, advskew=50, advertisement_interval_s=0.2)
+    backup.now = master.now
+    exchange(backup.start(), master)
+    return master, backup
+
+
+def test_a_master_stays_if_it_becomes_idle_while_the_other_one_steps_down_for_its_last_advert():
+    first, second = master_and_backup()
+    for _, member in product(range(6), (first, second)):
+        member.advance(1)
+        member.engine.client_seen(member.now)
+    _, still_busy = first.advance(1.99)[-1]
+    second.advance(1)
+    second.engine.client_seen(second.now)
+    _, rival = second.advance(0.99)[-1]
+    first.advance(0.02)
+    first.hear(rival, 2)
+    second.hear(still_busy, 1)
+    assert (first.state(), second.state()) == (State.MASTER, State.BACKUP)
+
+
+def test_a_client_that_arrives_just_before_the_masters_advert_does_not_count():
+    master, backup = master_and_backup()
+    backup.advance(10)
+    backup.engine.client_seen(backup.now)
+    backup.advance(0.4)
+    backup.hear(master.advance(10.4)[-1][1], 1)
+    assert backup.state() is State.BACKUP
+
+
+def test_a_backup_is_not_established_before_its_provisional_master():
+    master, backup = master_and_backup()
+    times = [master.now + 290 + tenths / 10 for tenths in range(100)]
+    assert all(backup.engine.provisional_s(now) >= master.engine.provisional_s(now) for now in times)

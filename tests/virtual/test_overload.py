@@ -1,0 +1,87 @@
+"""A health check times out on whichever host has the address, and passes as soon as the address has left."""
+
+from itertools import pairwise
+
+import pytest
+
+from lab.sidecar import VIP4
+from virtual.host import CHECK
+
+SLOW_CHECK = CHECK | {"period": "1s", "timeout": "1s", "failure_threshold": 3}
+
+
+class Overloaded:
+    """The check of a server that is too slow while its host has the address."""
+
+    def __init__(self, host):
+        self.exit_code = 0
+        self._host = host
+
+    @property
+    def takes_s(self):
+        return 5 if self._host.has(VIP4) and not self.exit_code else 0.005
+
+
+def start_overloaded(world, count=2, step=50, check=SLOW_CHECK, **fields):
+    hosts = world.start_group(count, step, health_checks=[check], advertisement_interval="1s", **fields)
+    for host in hosts:
+        host.programs["/service"] = Overloaded(host)
+    return hosts
+
+
+def moves_within(world, seconds):
+    """Let time pass, and return when the client got another server."""
+    began = world.now
+    world.run(seconds)
+    served = [(at, server) for at, server in world.client().history if len(server) == 1]
+    return [at - began for (_, before), (at, server) in pairwise(served) if server != before and at >= began]
+
+
+def fails_everywhere(host):
+    return any("the service fails everywhere" in warning for warning in host.group()["warnings"])
+
+
+def test_the_pauses_between_moves_grow_and_the_status_says_why(world):
+    hosts = start_overloaded(world)
+    began = world.now
+    moves = moves_within(world, 600)
+    assert moves[0] < 5
+    assert [later - earlier for earlier, later in pairwise(moves)] == pytest.approx([20, 40, 80, 160], abs=1.5)
+    assert world.client().outage_s(began) < 0.01
+    assert all(map(fails_everywhere, hosts))
+    for host in hosts:
+        host.programs.clear()
+    world.run(310)
+    assert not any(map(fails_everywhere, hosts))
+
+
+FAULTS = {
+    "death": lambda host: host.cut_power(),
+    "refused connection": lambda host: setattr(host.service(), "exit_code", 1),
+    "demote": lambda host: host.request("demote"),
+    "handover": lambda host: host.request("handover"),
+}
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_a_pause_delays_no_move_that_has_another_reason(world, fault):
+    a, b = start_overloaded(world)
+    world.run(80)
+    assert (world.masters(), fails_everywhere(b)) == ("b", True)
+    FAULTS[fault](b)
+    world.until(lambda: a.has(VIP4), 1.5)
+
+
+def test_a_member_that_can_carry_the_load_gets_the_address_and_keeps_it(world):
+    *_, c = start_overloaded(world, 3)
+    c.programs.clear()
+    world.until(lambda: world.masters() == "c", 17)
+    assert moves_within(world, 20) == []
+
+
+def test_a_server_that_hangs_again_and_again_on_one_host_is_replaced_at_once_each_time(world):
+    a, b = start_overloaded(world, preemption={"enabled": True})
+    b.programs.clear()
+    for _ in range(3):
+        world.until(lambda: b.has(VIP4) and not a.has(VIP4), 5)
+        world.until(lambda: a.has(VIP4) and not b.has(VIP4), 100)
