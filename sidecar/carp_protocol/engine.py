@@ -815,7 +815,7 @@ class Engine:
             self._claim.follow(message.rank.claim, now)
         # A successor of this master would stay provisional for the same time. Adverts round that
         # time down, and a backup that is cut off must not be established before its master.
-        provisional_s = message.rank.provisional_s
+        provisional_s = min(message.rank.provisional_s or 0, PROVISIONAL_S)
         self._provisional_until = now + provisional_s + 1 if provisional_s else now
         healthy_s = 0.0 if self.demotions.total else now - self.since
         # Only a higher priority displaces a provisional master. The sender IDs that break ties are

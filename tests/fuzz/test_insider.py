@@ -8,6 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from carp_protocol.auth import CompatibleDigest, StrictDigest
+from carp_protocol.claim import Claim
 from carp_protocol.config import Mode
 from carp_protocol.effects import State
 from carp_protocol.messages import Kind
@@ -23,7 +24,10 @@ BYTE, U32, U64 = (
 IDS = st.sampled_from([0, 1, 2, 3, 2**64 - 1])
 HEADERS = st.builds(Header, st.just(1), BYTE, BYTE, BYTE, U64)
 PROVISIONAL = st.none() | st.integers(0, 4095)
-EXTENSIONS = st.builds(Extension, st.sampled_from(Kind), U32, IDS, U32, U32, U64, U64, IDS, U64, PROVISIONAL)
+CLAIMS = st.none() | st.builds(Claim, st.integers(-(2**31), 2**31 - 1), st.booleans())
+EXTENSIONS = st.builds(
+    Extension, st.sampled_from(Kind), U32, IDS, U32, U32, U64, U64, IDS, U64, PROVISIONAL, claim=CLAIMS
+)
 
 
 def strict_packet(header: Header, extension: Extension) -> bytes:

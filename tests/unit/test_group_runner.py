@@ -128,6 +128,7 @@ class Host:
             watch=lambda *_: None,
             questions_changed=lambda: None,
             test_virtual_mac=lambda _, done: done(""),
+            client_sensor=SimpleNamespace(count=lambda: 0),
             vhid_users=SimpleNamespace(
                 carrier_changed=lambda *_: None,
                 has_listened=lambda *_: True,
