@@ -97,7 +97,7 @@ pictures: $(VENV)/.all programs ## take the screenshots in the documentation aga
 fuzz: $(VENV)/.all ## search for inputs that break a parser (ARGS="--target NAME --minutes M", --list, --replay FILE, --hypothesis)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m fuzz $(ARGS)
 
-chaos: $(VENV)/.all programs ## cause random faults for ten minutes and check the wire (ARGS="--seed N --minutes M --replay SEED:ROUND")
+chaos: $(VENV)/.all programs ## cause random faults for ten minutes and check addresses and connections (ARGS="--seed N --minutes M --parts PART --replay SEED:ROUND")
 	@PYTHONPATH=sidecar:tests $(PY) -m chaos.run $(ARGS)
 
 soak: $(VENV)/.all programs ## run failovers for an hour and check that nothing grows (ARGS="--hours H --hosts N --output DIR")
@@ -116,7 +116,7 @@ bench-overload: $(VENV)/.all programs ## count the moves under a check that time
 bench-goals: $(VENV)/.all programs ## judge the times that tests record, on a quiet machine (root; ARGS="tests/api tests/cluster" for those layers)
 	@PYTHONPATH=tests $(PY) -m bench.goals $(ARGS)
 
-bench-cluster: $(VENV)/.all programs cluster-programs ## measure what faults of a cluster cost (an hour; ARGS=--stacked: on three kubeadm nodes; ARGS=--beside: MetalLB and kube-vip as well, two hours; ARGS=--survival: lost connections; ARGS=--spread: all nodes serve; ARGS=--ingress: behind Traefik)
+bench-cluster: $(VENV)/.all programs cluster-programs ## measure what faults of a cluster cost (an hour; ARGS=--stacked: on three kubeadm nodes; ARGS=--beside: MetalLB and kube-vip as well, two hours; ARGS=--survival: lost connections; ARGS=--resets: clients of a dead node; ARGS=--spread: all nodes serve; ARGS=--ingress: behind Traefik)
 	@$(PROVIDE)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.cluster $(CNI_OPTIONS) $(ARGS)
 
