@@ -197,7 +197,7 @@ def test_other_ends_of_a_master_wake_its_clients_and_close_its_sockets(lab, clie
 
 @pytest.mark.acceptance
 def test_a_master_that_wins_again_after_a_long_blackout_closes_the_sockets_of_the_reset_clients(lab, clients):
-    a, b = start(lab, **SOON)
+    a, b = start(lab, **SOON, preemption={"enabled": True})
     silent = clients.open(VIP4, QUIET)
     wait_copied(b, len(silent))
     lab.cut(a.host)

@@ -93,8 +93,8 @@ _SOLICITED_NODE = IPv6Address("ff02::1:ff00:0").packed[:13]
 _FILES_PER_INTERFACE = 5
 """How many file descriptors one interface needs.
 
-These are the three sockets of ``PacketSockets``, one socket for probing the master, and one for
-IPv6 multicast groups.
+These are the three sockets of ``PacketSockets``, one with which a backup probes the master or a
+master notices its clients, and one for IPv6 multicast groups.
 """
 _OTHER_FILES = 192
 """How many file descriptors are reserved for clients, health checks and hooks."""
