@@ -20,7 +20,6 @@ The BSDs truncate a longer password, and ucarp refuses it (CARP.md 2.1).
 STRICT_KEY_LENGTH = 32
 
 _DIGEST_LENGTH = 20
-_SHA256_BLOCK = 64
 _VERSION_AND_TYPE = b"\x02\x01"
 _NEVER_HASHED = (IPv4Address(0), IPv4Address(0xFFFFFFFF), IPv6Address(0), IPv6Address(2**128 - 1))
 
@@ -81,24 +80,16 @@ class CompatibleDigest:
 
 
 class StrictDigest:
-    """Computes HMAC-SHA-256 (RFC 2104), truncated to the 160 bits that fit into the header.
-
-    The class builds the HMAC itself, so that the key is hashed only once. ``hmac.digest`` takes 2.3
-    times as long, and took up a seventh of the processor time of a backup.
-    """
+    """Computes HMAC-SHA-256 (RFC 2104), truncated to the 160 bits that fit into the header."""
 
     def __init__(self, key: bytes) -> None:
-        block = key.ljust(_SHA256_BLOCK, b"\0")
-        self._inner = hashlib.sha256(bytes(byte ^ 0x36 for byte in block))
-        self._outer = hashlib.sha256(bytes(byte ^ 0x5C for byte in block))
+        self._context = hmac.new(key, digestmod=hashlib.sha256)
 
     def sign(self, message: bytes) -> bytes:
         """Return the 20-byte digest of the message."""
-        inner = self._inner.copy()
-        outer = self._outer.copy()
-        inner.update(message)
-        outer.update(inner.digest())
-        return outer.digest()[:_DIGEST_LENGTH]
+        context = self._context.copy()
+        context.update(message)
+        return context.digest()[:_DIGEST_LENGTH]
 
     def verify(self, message: bytes, digest: bytes) -> bool:
         """Return whether the digest is correct, comparing in constant time."""

@@ -6,11 +6,14 @@ import struct
 
 from carp_common.kernel import netlink
 from carp_sidecar.clients import stream
+from carp_sidecar.clients.noise import Session
 from carp_sidecar.clients.reports import parse_reports_untrusted
 from carp_sidecar.clients.stream import BadStream, Cipher, Kind, Message
 from carp_sidecar.clients.table import AWAY, CLOSED, MASTER
 from carp_sidecar.clients.tickles import encode_tickle
 
+PSK = bytes(range(32))
+PROLOGUE = b"prologue"
 RECORDS = [
     (bytes(range(12)), bytes(range(8))),
     (bytes(range(36)), bytes(range(8))),
@@ -45,6 +48,38 @@ def client_stream(data):
             assert stream.parse_message_untrusted(stream.encode(message)) == message
             assert message.text.isprintable()
             _use(message.records)
+
+
+def sessions_after(messages):
+    """Return the next sender and receiver of a Noise session, after so many messages in alternating directions."""
+    sender = Session(PSK, PROLOGUE, is_initiator=True)
+    receiver = Session(PSK, PROLOGUE, is_initiator=False)
+    for _ in range(messages):
+        receiver.open_untrusted(sender.seal(b""))
+        sender, receiver = receiver, sender
+    return sender, receiver
+
+
+def noise_seeds():
+    return [bytes([choice]) + body for choice in range(9) for body in (bytes(48), stream.encode(MESSAGES[choice]))]
+
+
+def client_noise(data):
+    """The first byte chooses a message of a session, and whether the rest replaces it, damages it or is its payload."""
+    use, position = divmod(int.from_bytes(data[:1]) % 9, 3)
+    body = data[1:]
+    sender, receiver = sessions_after(position)
+    genuine = sender.seal(body)
+    damaged = (int.from_bytes(genuine, "little") ^ int.from_bytes(body, "little")).to_bytes(len(genuine), "little")
+    received = (body, damaged, genuine)[use]
+    if received == genuine:
+        assert receiver.open_untrusted(received) == body
+        with contextlib.suppress(BadStream):
+            stream.parse_message_untrusted(body)
+    else:
+        with contextlib.suppress(BadStream):
+            receiver.open_untrusted(received)
+            raise AssertionError("a forged message was opened")
 
 
 def report(packet, hook=0):

@@ -37,6 +37,7 @@ TARGETS: dict[str, Target] = {
         clients.stream_seeds,
         "only BadStream; nothing opens without the key; records can be used",
     ),
+    "client-noise": Target(clients.client_noise, clients.noise_seeds, "only BadStream; only the genuine message opens"),
     "client-reports": Target(clients.client_reports, clients.report_seeds, "no exception; records can be used"),
     "health": Target(wire.health, wire.status_lines, "only BadPacket; the status of an HTTP check is a number"),
     "json": Target(documents.json_configuration, documents.json_seeds, _CONFIGURATION),
