@@ -132,7 +132,7 @@ sidecar:
   #seccompProfile: {type: RuntimeDefault}
   # -- Requests only. A CPU limit would stop a master in the middle of its interval: never set one
   #resources:
-    #requests: {cpu: 25m, memory: 48Mi}
+    #requests: {cpu: 25m, memory: 64Mi}
   # -- Run the `exec` health checks of CarpGroups. Users who may edit CarpGroups can then run programs as root on every node
   #allowExecChecks: false
   # -- Further arguments of the sidecar

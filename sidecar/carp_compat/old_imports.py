@@ -532,6 +532,9 @@ MOVED_NAMES = {
     "carp_sidecar.check.service": {
         "start_obstacles": "carp_sidecar.check.service:start_problems",
     },
+    "carp_sidecar.clients.stream": {
+        "Cipher": "carp_sidecar.clients.old_cipher:Cipher",
+    },
     "carp_sidecar.concerns": {
         "Concerns": "carp_sidecar.daemon.group_index:GroupIndex",
     },

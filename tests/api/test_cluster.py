@@ -22,7 +22,8 @@ from lab.sidecar import PLANNED, VIP4, VIP6
 
 pytestmark = pytest.mark.needs("netns", "kubernetes", "helm4")
 
-SIDECAR_LIMIT_KB, POD_LIMIT_KB = 48 * 1024, 87 * 1024
+SIDECAR_LIMIT_KB = 58 * 1024
+POD_LIMIT_KB = 97 * 1024
 
 
 @pytest.fixture

@@ -26,7 +26,7 @@ READY_S = 120.0
 RANK_STEP = 16
 """Of advskew, as the operator gives them."""
 MANY = 255
-WANTED_PERCENT, WANTED_KB = 2.0, 48 * 1024
+WANTED_PERCENT, WANTED_KB = 2.0, 58 * 1024
 """Of a core with 255 groups at 1 s, and of memory."""
 
 

@@ -61,7 +61,7 @@ def test_the_new_name_counts_even_with_its_default_value(helm):
 def test_a_map_is_merged_with_its_default_and_null_removes_a_key(helm):
     objects = helm.render({"node": {"nodeSelector": None}, "sidecar": {"resources": {"requests": {"cpu": None}}}})
     assert "nodeSelector" not in one_of(objects, "DaemonSet")["spec"]["template"]["spec"]
-    assert containers(objects)["sidecar"]["resources"] == {"requests": {"memory": "48Mi"}}
+    assert containers(objects)["sidecar"]["resources"] == {"requests": {"memory": "64Mi"}}
 
 
 def test_an_empty_layout_keeps_the_other_defaults(helm):

@@ -7,8 +7,9 @@ import struct
 from carp_common.kernel import netlink
 from carp_sidecar.clients import stream
 from carp_sidecar.clients.noise import Session
+from carp_sidecar.clients.old_cipher import Cipher
 from carp_sidecar.clients.reports import parse_reports_untrusted
-from carp_sidecar.clients.stream import BadStream, Cipher, Kind, Message
+from carp_sidecar.clients.stream import BadStream, Kind, Message
 from carp_sidecar.clients.table import AWAY, CLOSED, MASTER
 from carp_sidecar.clients.tickles import encode_tickle
 

@@ -12,7 +12,7 @@ from lab.sweep import Sweep
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.slow]
 
-MEMORY_LIMIT_KB = 48 * 1024
+MEMORY_LIMIT_KB = 58 * 1024
 MANY = 255
 
 

@@ -39,7 +39,7 @@ sidecar:
   resources:
     requests:
       cpu: 25m
-      memory: 48Mi
+      memory: 64Mi
   allowExecChecks: false
 loadBalancer:
   enabled: true

@@ -3,23 +3,22 @@
 The master uses it to send its list of TCP clients. All CARP groups with that master share the
 connection, and each group has a *channel* on it: its own encrypted stream of messages. ``stream``
 defines the wire format.
-
-Terms: A *record* is a connection's key (its addresses and ports) with its *numbers* (the TCP
-sequence and acknowledgement numbers). Functions that end in ``_untrusted`` accept arbitrary bytes
-from the network.
 """
 
-__all__ = ["BROKEN", "Channel", "Connection"]
+__all__ = ["BROKEN", "Channel", "Connection", "load_cryptography"]
 
 import asyncio
 import os
 import socket
 from collections.abc import Callable, Sequence
+from functools import cached_property
+from typing import Protocol
 
 from carp_sidecar.clients import stream
-from carp_sidecar.clients.stream import BadStream, Cipher, Header, Kind, Message
+from carp_sidecar.clients.old_cipher import OldSession
+from carp_sidecar.clients.stream import BadStream, Header, Kind, Message
 from carp_sidecar.clients.table import Record
-from carp_sidecar.clients.tasks import in_batches
+from carp_sidecar.clients.tasks import Tasks, in_batches, take_handshake_turn
 
 BROKEN = (OSError, EOFError, BadStream)
 """The exceptions that mean that a connection has failed. A timeout is an OSError too."""
@@ -32,6 +31,35 @@ _MAX_UNSENT_BYTES = 4 << 20
 A backup that falls further behind loses its connection, and gets the whole list again.
 """
 _READ_AHEAD = 1 << 14
+_KNOWS_NOISE = b"Noiz"
+"""Ends the nonce of every member after 0.4.0, like the downgrade marker of TLS 1.3.
+
+Both ciphers authenticate both nonces. So if the marker is removed on the way, no channel opens.
+"""
+
+
+def load_cryptography() -> str:
+    """Load and try the library that channels need. Return why it is unusable, or an empty string.
+
+    This blocks for tens of milliseconds, so call it before any group runs.
+    """
+    try:
+        from carp_sidecar.clients import noise
+
+        noise.self_test()
+    except (KeyboardInterrupt, SystemExit):
+        raise
+    except ImportError as error:
+        return (
+            f"the Python library cryptography cannot be loaded ({error}); "
+            "install it, and restart the sidecar"
+        )
+    except BaseException as error:  # noqa: BLE001 - a panic of its Rust code is no Exception
+        return (
+            f"the Python library cryptography has failed ({error}); "
+            "it has to offer X25519 and ChaCha20-Poly1305, which FIPS mode can forbid"
+        )
+    return ""
 
 
 class Connection:
@@ -42,6 +70,8 @@ class Connection:
     ) -> None:
         self.is_master = is_master
         self.nonces = b""
+        self.uses_old_cipher = False
+        self.handshakes = Tasks("a handshake with a master")
         self._reader = reader
         self._writer = writer
 
@@ -57,12 +87,12 @@ class Connection:
         return cls(reader, writer, is_master=is_master)
 
     async def greet(self) -> None:
-        """Exchange the random nonces from which the channels derive their keys.
+        """Exchange the random nonces, which also choose the cipher.
 
         The backup sends first, so a port scanner receives nothing. The caller has to apply a
         timeout.
         """
-        own_nonce = os.urandom(16)
+        own_nonce = os.urandom(12) + _KNOWS_NOISE
         if not self.is_master:
             self.write(stream.greeting(own_nonce))
         peer_nonce = stream.parse_greeting_untrusted(
@@ -70,6 +100,7 @@ class Connection:
         )
         if self.is_master:
             self.write(stream.greeting(own_nonce))
+        self.uses_old_cipher = not peer_nonce.endswith(_KNOWS_NOISE)
         self.nonces = peer_nonce + own_nonce if self.is_master else own_nonce + peer_nonce
 
     async def read(self) -> tuple[Header, bytes]:
@@ -106,23 +137,53 @@ class Connection:
 
     def abort(self) -> None:
         """Close the connection at once, and discard unsent data."""
+        self.handshakes.cancel()
         self._writer.transport.abort()
 
 
+class _Session(Protocol):
+    def seal(self, plain: bytes) -> bytes: ...
+
+    def open_untrusted(self, sealed: bytes) -> bytes: ...
+
+
 class Channel:
-    """The messages of one group on a connection."""
+    """The messages of one group on a connection.
+
+    A backup's first message begins the handshake, and the others wait until the master has proved
+    that it has the key. A master of 0.4.0 may stay silent until it is asked, so there the waiting
+    begins with the first message that names clients.
+    """
 
     def __init__(self, connection: Connection, number: int, vhid: int, key: bytes) -> None:
         self.connection = connection
         self.number = number
         self.key = key
+        self.is_authenticated = False
+        """Whether the other side has proved that it has the key."""
         self.on_refusal: Callable[[], object] = lambda: None
         """Called after ``refuse`` has closed the channel."""
         self._vhid = vhid
-        self._sent = Cipher(key, connection.nonces, number, vhid, from_master=connection.is_master)
-        self._received = Cipher(
-            key, connection.nonces, number, vhid, from_master=not connection.is_master
-        )
+        self._has_begun = False
+        self._waiting: list[bytes] = []
+        self._waiting_bytes = 0
+
+    @property
+    def has_waiting_messages(self) -> bool:
+        """Whether messages will be sent only after the master's first frame."""
+        return bool(self._waiting)
+
+    @cached_property
+    def _session(self) -> _Session:
+        nonces = self.connection.nonces
+        is_master = self.connection.is_master
+        if self.connection.uses_old_cipher:
+            return OldSession(self.key, nonces, self.number, self._vhid, is_master=is_master)
+        # The daemon has to start without the library too. See ``load_cryptography``.
+        from carp_sidecar.clients import noise
+
+        prologue = stream.prologue(nonces, self.number, self._vhid)
+        return noise.Session(noise.derive_psk(self.key), prologue, is_initiator=not is_master)
 
     def send(self, message: Message) -> None:
         """Encode, encrypt and send a message."""
@@ -130,7 +191,30 @@ class Channel:
 
     def send_encoded(self, plain: bytes) -> None:
         """Encrypt and send a message that ``stream.encode`` has already encoded."""
-        self.connection.write(self._sent.seal(plain))
+        if self._may_send(plain):
+            self._write(plain)
+        elif self._has_begun or self.connection.uses_old_cipher:
+            self._waiting.append(plain)
+            self._waiting_bytes += len(plain)
+            if self._waiting_bytes > _MAX_UNSENT_BYTES:
+                self.connection.abort()
+        else:
+            self._has_begun = True
+            self.connection.handshakes.start(self._begin_handshake(plain))
+
+    def _may_send(self, plain: bytes) -> bool:
+        if self.is_authenticated:
+            return True
+        return self.connection.uses_old_cipher and not (self._waiting or stream.has_records(plain))
+
+    async def _begin_handshake(self, plain: bytes) -> None:
+        # After a failover, all groups subscribe in one iteration of the event loop.
+        await take_handshake_turn()
+        self._write(plain)
+
+    def _write(self, plain: bytes) -> None:
+        sealed = self._session.seal(plain)
+        self.connection.write(stream.encode_frame(self.number, self._vhid, sealed))
 
     async def send_records(self, kind: Kind, records: Sequence[Record]) -> None:
         """Send any number of records, as fast as the other side reads them."""
@@ -138,11 +222,21 @@ class Channel:
             self.send(Message(kind, records=batch))
             await self.connection.drain()
 
+    def accept(self) -> None:
+        """Complete the handshake from the master's side. Raises BadStream."""
+        if not self.connection.uses_old_cipher:
+            self._write(b"")
+
     def refuse(self) -> None:
         """Close the channel from the master's side. The connection's other channels stay open."""
         self.connection.write(stream.encode_refusal(self.number, self._vhid))
         self.on_refusal()
 
     def open_untrusted(self, sealed: bytes) -> Message | None:
-        """Verify, decrypt and parse the body of a frame. Raises BadStream."""
-        return self._received.open_untrusted(sealed)
+        """Verify, decrypt and parse the body of a frame, which may be empty. Raises BadStream."""
+        plain = self._session.open_untrusted(sealed)
+        self.is_authenticated = True
+        for waiting in self._waiting:
+            self._write(waiting)
+        self._waiting.clear()
+        return stream.parse_message_untrusted(plain) if plain else None

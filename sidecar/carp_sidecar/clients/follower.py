@@ -17,7 +17,7 @@ from typing import NamedTuple
 from carp_common.backoff import Backoff
 from carp_sidecar.clients.connection import BROKEN, Channel, Connection
 from carp_sidecar.clients.stream import BadStream, Kind, Message
-from carp_sidecar.clients.tasks import Tasks, take_turn
+from carp_sidecar.clients.tasks import Tasks, take_handshake_turn, take_turn
 
 _CONNECT_S = 3.0
 _PROBE_S = 0.5
@@ -133,6 +133,8 @@ class _MasterConnection:
         self._endpoint = endpoint
         self._connection: Connection | None = None
         self._by_channel: dict[int, Subscription] = {}
+        self._leaving: dict[int, Channel] = {}
+        """The channels whose ``UNSUBSCRIBE`` waits for the end of the handshake."""
         self._last_channel = 0
         self._backoff = Backoff(_FIRST_PAUSE_S, _LONGEST_PAUSE_S)
 
@@ -149,6 +151,8 @@ class _MasterConnection:
     def remove(self, subscription: Subscription) -> None:
         del self.subscriptions[subscription]
         subscription.send(Message(Kind.UNSUBSCRIBE))
+        if subscription.channel and subscription.channel.has_waiting_messages:
+            self._leaving[subscription.channel.number] = subscription.channel
         self._close_channel(subscription)
 
     def _close_channel(self, subscription: Subscription) -> None:
@@ -181,13 +185,23 @@ class _MasterConnection:
                     self.add(subscription)
             while True:
                 header, sealed = await connection.read()
+                if self._is_in_handshake(header.channel):
+                    await take_handshake_turn()
                 if receiver := self._by_channel.get(header.channel):
                     self._receive(receiver, sealed)
+                elif (leaving := self._leaving.pop(header.channel, None)) and sealed:
+                    leaving.open_untrusted(sealed)
         finally:
             connection.abort()
             self._connection = None
+            self._leaving.clear()
             for subscription in self.subscriptions:
                 self._close_channel(subscription)
+
+    def _is_in_handshake(self, number: int) -> bool:
+        subscription = self._by_channel.get(number)
+        channel = subscription.channel if subscription else self._leaving.get(number)
+        return channel is not None and not channel.is_authenticated
 
     def _receive(self, subscription: Subscription, sealed: bytes) -> None:
         assert subscription.channel
@@ -237,7 +251,7 @@ def _describe(error: Exception, endpoint: Endpoint) -> str:
     if error.errno == errno.ECONNREFUSED:
         causes = (
             "it runs another CARP program or a version before 0.4.0, "
-            "its reset_after is Never, or its firewall refuses the port"
+            "its client list is off, or its firewall refuses the port"
         )
         return f"{target} is closed: {causes}"
     cause = os.strerror(error.errno) if error.errno else "no answer"

@@ -140,7 +140,15 @@ class GroupClients:
             "woken": member.woken,
             "unanswered": member.unanswered,
             "evicted": member.table.evicted,
+            "old_cipher": self._peers_with_old_cipher(),
         }
+
+    def _peers_with_old_cipher(self) -> list[str]:
+        peers = {channel: one.peer for channel, one in self._member.audience.subscribers.items()}
+        if (subscription := self._upstream.subscription) and subscription.channel:
+            peers[subscription.channel] = subscription.endpoint.address
+        old = [channel for channel in peers if channel.connection.uses_old_cipher]
+        return sorted({peers[channel] for channel in old if channel.is_authenticated})
 
     # ---- from other members ----------------------------------------------------------------------
 

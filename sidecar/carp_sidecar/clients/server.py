@@ -25,7 +25,7 @@ from typing import Protocol
 from carp_common.logs import log_event
 from carp_sidecar.clients.connection import BROKEN, Channel, Connection
 from carp_sidecar.clients.stream import BadStream, Header, Kind, Message, encode_refusal
-from carp_sidecar.clients.tasks import Tasks
+from carp_sidecar.clients.tasks import Tasks, take_handshake_turn
 
 _log = logging.getLogger("carp_sidecar.clients")
 
@@ -150,7 +150,7 @@ class _Session:
         self._highest_channel = 0
         """The highest channel number so far. Each number may be used only once.
 
-        Otherwise a replayed frame could open its channel again, with the same key stream.
+        Otherwise a replayed frame could open its channel again.
         """
 
     async def receive(self) -> None:
@@ -167,6 +167,7 @@ class _Session:
             await asyncio.sleep(_REFUSAL_PAUSE_S)
         else:
             self._highest_channel = header.channel
+            await take_handshake_turn()
             if not self._open_channel(header, sealed):
                 self._connection.write(encode_refusal(header.channel, header.vhid))
                 await asyncio.sleep(_REFUSAL_PAUSE_S)
@@ -189,6 +190,7 @@ class _Session:
                     and message.kind is Kind.SUBSCRIBE
                     and message.addresses & group.addresses
                 ):
+                    channel.accept()
                     self.channels[header.channel] = channel, group
                     channel.on_refusal = partial(self.channels.pop, header.channel, None)
                     group.subscribed(channel, self._peer, message.rank)

@@ -26,6 +26,7 @@ from typing import Any
 from carp_common.logs import log_event
 from carp_protocol.config import GroupConfig
 from carp_sidecar.clients import sockets
+from carp_sidecar.clients.connection import load_cryptography
 from carp_sidecar.clients.follower import Endpoint, Follower, Subscription
 from carp_sidecar.clients.group import NO_PASSWORD, GroupClients, Role
 from carp_sidecar.clients.inspector import KernelInspector
@@ -88,6 +89,7 @@ class SilentClients:
         self._tasks = Tasks("the list of clients")
         self._closing_groups = Tasks("the list of clients")
         self._reviewing: asyncio.Task[None] | None = None
+        self._cipher_problem = load_cryptography()
         self._close_problem = ""
         self._refused: Counter[bytes] = Counter()
         """How many tickles the firewall has refused, by virtual IP."""
@@ -149,6 +151,7 @@ class SilentClients:
             "refused": 0,
             "evicted": 0,
             "unprotected": [],
+            "old_cipher": [],
         }
         if group := self._groups.get(config.name):
             status |= group.status()
@@ -162,6 +165,9 @@ class SilentClients:
             status["reason"] = "reset_after is Never" + (
                 ", the default of a gateway" if config.reset_after_s is None else ""
             )
+        elif self.port and self._cipher_problem:
+            status["reason"] = self._cipher_problem
+            status["unprotected"] = [self._cipher_problem]
         else:
             status["reason"] = self._tasks.problem or (
                 "it has not started yet" if self.port else "probe_port is 0"
@@ -204,6 +210,9 @@ class SilentClients:
         """
         self.port = port
         enabled = {config.name: config for config in configs if port and _wants_list(config)}
+        if enabled and self._cipher_problem:
+            log_event(_log, logging.WARNING, f"the client list is off: {self._cipher_problem}")
+            enabled = {}
         for name, group in list(self._groups.items()):
             if name not in enabled or enabled[name].vhid != group.config.vhid:
                 self._remove(name)

@@ -1,8 +1,7 @@
 """The wire format in which a master sends its list of TCP clients to a backup.
 
 Both sides begin with a greeting that has a random nonce. Frames follow, each with one message. A
-frame belongs to a *channel*, which a backup opens for one CARP group. It is encrypted and signed
-with keys that are derived from the group's key, both nonces, the channel and the direction.
+frame belongs to a *channel*, which a backup opens for one CARP group. ``noise`` encrypts it.
 docs/reference/protocol.md specifies the format. This module does no IO.
 
 Terms: A *record* is a connection's key (its addresses and ports) with its *numbers* (the TCP
@@ -15,20 +14,20 @@ __all__ = [
     "HEADER_SIZE",
     "MAX_RECORDS",
     "BadStream",
-    "Cipher",
     "Header",
     "Kind",
     "Message",
     "encode",
+    "encode_frame",
     "encode_refusal",
     "greeting",
+    "has_records",
     "parse_greeting_untrusted",
     "parse_header_untrusted",
     "parse_message_untrusted",
+    "prologue",
 ]
 
-import hashlib
-import hmac
 import struct
 from collections.abc import Sequence
 from enum import IntEnum
@@ -42,7 +41,6 @@ _NONCE_SIZE = 16
 GREETING_SIZE = len(_MAGIC) + _NONCE_SIZE
 _HEADER = struct.Struct("!IBH")
 HEADER_SIZE = _HEADER.size
-_TAG_SIZE = 16
 MAX_RECORDS = 256
 """The most records in one message, so that handling it takes a fraction of a millisecond."""
 _LONGEST_FRAME = 12_000
@@ -151,9 +149,19 @@ def parse_header_untrusted(data: bytes) -> Header:
     return header
 
 
+def prologue(nonces: bytes, channel: int, vhid: int) -> bytes:
+    """Return all that is sent unencrypted for a channel. Its cipher authenticates these bytes."""
+    return _MAGIC + nonces + struct.pack("!IB", channel, vhid)
+
+
+def encode_frame(channel: int, vhid: int, sealed: bytes) -> bytes:
+    """Return an encrypted message with its header."""
+    return _HEADER.pack(channel, vhid, len(sealed)) + sealed
+
+
 def encode_refusal(channel: int, vhid: int) -> bytes:
     """Return the empty frame with which a master refuses or ends a channel."""
-    return _HEADER.pack(channel, vhid, 0)
+    return encode_frame(channel, vhid, b"")
 
 
 def encode(message: Message) -> bytes:
@@ -167,6 +175,11 @@ def encode(message: Message) -> bytes:
         for key, numbers in message.records
     ]
     return b"".join(parts)
+
+
+def has_records(plain: bytes) -> bool:
+    """Return whether an encoded message is of a kind that names clients."""
+    return plain[0] in (*_WITH_RECORDS, Kind.HOME)
 
 
 def parse_message_untrusted(plain: bytes) -> Message | None:
@@ -235,51 +248,3 @@ def _parse_addresses_untrusted(body: bytes) -> frozenset[bytes]:
             raise BadStream("an address has a wrong length")
         addresses.add(body[start:end])
     return frozenset(addresses)
-
-
-class Cipher:
-    """Encrypts and signs the frames of one channel in one direction.
-
-    Python's standard library has no cipher, and the daemon loads no library for one. So the key
-    stream is SHAKE-256 of a secret and the number of the frame, and HMAC-SHA-256 signs the
-    encrypted frame with another secret. Both sides count the frames, so no frame can be replayed,
-    dropped or reordered unnoticed.
-    """
-
-    def __init__(
-        self, key: bytes, nonces: bytes, channel: int, vhid: int, *, from_master: bool
-    ) -> None:
-        """``nonces`` is the backup's nonce followed by the master's."""
-        context = _MAGIC + nonces + struct.pack("!IB?", channel, vhid, from_master)
-        self._stream_key = hmac.digest(key, context + b"encrypt", "sha256")
-        self._tag_key = hmac.digest(key, context + b"sign", "sha256")
-        self._channel = channel
-        self._vhid = vhid
-        self._count = 0
-
-    def seal(self, plain: bytes) -> bytes:
-        """Encrypt and sign an encoded message, and return it as the next frame, with its header."""
-        encrypted = self._apply_key_stream(plain)
-        frame = (
-            _HEADER.pack(self._channel, self._vhid, len(plain) + _TAG_SIZE)
-            + encrypted
-            + self._tag(encrypted)
-        )
-        self._count += 1
-        return frame
-
-    def open_untrusted(self, sealed: bytes) -> Message | None:
-        """Verify, decrypt and parse the body of the next frame. Raises BadStream."""
-        encrypted = sealed[:-_TAG_SIZE]
-        if not hmac.compare_digest(self._tag(encrypted), sealed[-_TAG_SIZE:]):
-            raise BadStream("a frame has a wrong signature")
-        plain = self._apply_key_stream(encrypted)
-        self._count += 1
-        return parse_message_untrusted(plain)
-
-    def _tag(self, encrypted: bytes) -> bytes:
-        return hmac.digest(self._tag_key, self._count.to_bytes(8) + encrypted, "sha256")[:_TAG_SIZE]
-
-    def _apply_key_stream(self, data: bytes) -> bytes:
-        key_stream = hashlib.shake_256(self._stream_key + self._count.to_bytes(8)).digest(len(data))
-        return (int.from_bytes(data) ^ int.from_bytes(key_stream)).to_bytes(len(data))

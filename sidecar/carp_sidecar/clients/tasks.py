@@ -4,7 +4,7 @@ That work is less important than the CARP election in the same event loop. So it
 not make the daemon exit, and it must not delay adverts.
 """
 
-__all__ = ["Tasks", "in_batches", "select", "take_turn"]
+__all__ = ["Tasks", "in_batches", "select", "take_handshake_turn", "take_turn"]
 
 import asyncio
 import logging
@@ -75,8 +75,8 @@ class Tasks:
             )
 
 
-@lru_cache(maxsize=1)
-def _turns(_loop: asyncio.AbstractEventLoop) -> asyncio.Lock:
+@lru_cache(maxsize=2)
+def _turns(_loop: asyncio.AbstractEventLoop, _queue: str) -> asyncio.Lock:
     return asyncio.Lock()
 
 
@@ -86,7 +86,16 @@ async def take_turn() -> None:
     With a plain ``sleep(0)``, the tasks of 255 groups would all take their next step in the same
     iteration, and an advert would wait for all of them.
     """
-    async with _turns(asyncio.get_running_loop()):
+    async with _turns(asyncio.get_running_loop(), "groups"):
+        await asyncio.sleep(0)
+
+
+async def take_handshake_turn() -> None:
+    """Wait for a turn for one step of a handshake. Callers resume in the order of their calls.
+
+    Handshakes have their own queue, because the groups in the other one may be waiting for them.
+    """
+    async with _turns(asyncio.get_running_loop(), "handshakes"):
         await asyncio.sleep(0)
 
 

@@ -246,6 +246,8 @@ def group_detail(status: Mapping[str, Any], group: _Group) -> list[str]:
     if "client_list" in group:  # Earlier releases do not report it.
         facts.append(("Clients", _clients_detail(group["client_list"])))
         facts += [("Unprotected", text) for text in group["client_list"].get("unprotected", ())]
+        if peers := group["client_list"].get("old_cipher"):
+            facts.append(("Old cipher", f"in use until you upgrade {', '.join(peers)}"))
     lines = [f"{name + ':':<14}{printable(value)}" for name, value in facts]
     lines += _section(
         f"Addresses ({held} of {len(group['addresses'])} held)",

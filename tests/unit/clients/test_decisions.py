@@ -59,6 +59,7 @@ class Pipe:
     """Stands for a channel and its connection. A member that is cut off sends and receives nothing."""
 
     key = CONFIG.authentication.key
+    uses_old_cipher = False
 
     def __init__(self, ends, deliver):
         self.connection = self

@@ -12,9 +12,10 @@ from carp_protocol.config_writer import group_to_document
 from carp_protocol.errors import ConfigError
 from carp_protocol.packet import checksum
 from carp_sidecar.clients import reports, stream
+from carp_sidecar.clients.old_cipher import Cipher
 from carp_sidecar.clients.reports import parse_reports_untrusted
 from carp_sidecar.clients.rules import TICKLE_PRIORITY
-from carp_sidecar.clients.stream import BadStream, Cipher, Kind, Message
+from carp_sidecar.clients.stream import BadStream, Kind, Message
 from carp_sidecar.clients.table import CLOSED, OUTGOING, Quota, Table
 from carp_sidecar.clients.tickles import encode_tickle
 from fuzz.clients import MESSAGES, RECORDS, report

@@ -77,7 +77,7 @@ def static_pod(settings: PodSettings) -> Json:
         "imagePullPolicy": "IfNotPresent",
         "command": ["carp-sidecar", "run"],
         "args": [f"--config={settings.config_path}"],
-        "resources": {"requests": {"cpu": "25m", "memory": "40Mi"}},
+        "resources": {"requests": {"cpu": "25m", "memory": "64Mi"}},
         "securityContext": {
             "runAsUser": 0,
             "runAsGroup": 0,

@@ -1,0 +1,36 @@
+"""Which cipher real sidecars use for the client list, and what they do without the library."""
+
+import pytest
+
+from lab.released import unpack
+from lab.sidecar import ENVIRONMENT, STEADY, VIP4, Sidecar, group, wait_master
+from lab.silent_clients import Clients, serve, wait_copied, wait_outcome, wait_rules
+
+pytestmark = pytest.mark.needs("netns", "nft")
+
+
+@pytest.mark.acceptance
+@pytest.mark.parametrize("old", ["a", "b", "neither"])
+def test_clients_are_woken_with_either_cipher_and_the_status_names_a_member_of_0_4_0(lab, tmp_path, old):
+    under = {old: ["env", f"PYTHONPATH={unpack('5f5ab707', tmp_path)}/sidecar"]}
+    a = Sidecar(lab, lab["a"], [group(**STEADY)]).start(under=under.get("a", []))
+    wait_master(a)
+    wait_rules(a)
+    b = Sidecar(lab, lab["b"], [group(advskew=50, **STEADY)]).start(under=under.get("b", []))
+    with serve(a.host.namespace, "a"), Clients(lab.client.namespace) as clients:
+        silent = clients.open(VIP4, ("listens", "waits"))
+        wait_copied(b, len(silent))
+        expected = {"a": [None, [a.host.address()]], "b": [[b.host.address()], None], "neither": [[], []]}
+        assert [one.group()["client_list"].get("old_cipher") for one in (a, b)] == expected[old]
+        lab.kill(a.host)
+        wait_outcome(silent, "reset")
+
+
+def test_without_cryptography_the_list_is_off_and_the_election_runs(lab, tmp_path):
+    (tmp_path / "cryptography.py").write_text("raise ImportError('it is damaged')")
+    under = ["env", f"PYTHONPATH={tmp_path}:{ENVIRONMENT['PYTHONPATH']}"]
+    member = Sidecar(lab, lab["a"], [group()]).start(under=under)
+    member.wait_state("MASTER")
+    shown = member.wait_for(lambda one: "it is damaged" in one["client_list"]["reason"], "names the library")
+    assert shown["client_list"]["state"] == "Off"
+    assert "Traceback" not in member.log()
