@@ -7,6 +7,7 @@ Debian package and the RPM install them.
 __all__ = ["man_pages"]
 
 import argparse
+import re
 import textwrap
 
 from carp_sidecar import __version__
@@ -49,8 +50,9 @@ def _command_summaries(parser: argparse.ArgumentParser) -> dict[str, str]:
 def _common_sections(
     name: str, summary: str, parser: argparse.ArgumentParser, date: str
 ) -> list[str]:
-    # argparse wraps the usage for the terminal of the build, so join its lines again.
-    usage = " ".join(parser.format_usage().split()[1:])
+    # argparse wraps the usage for the terminal of the build, and colors it from Python 3.14 on.
+    uncolored = re.sub(r"\x1b\[[0-9;]*m", "", parser.format_usage())
+    usage = " ".join(uncolored.split()[1:])
     lines = [
         f'.TH {_escape(name.upper())} {SECTION} {date} "kubecarp {__version__}"',
         ".nh",

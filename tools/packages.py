@@ -2,7 +2,7 @@
 
 These are a Debian package and an RPM of the daemon ``carp-sidecar``, and the plugin
 ``kubectl-carp`` as a single file. Both packages include the Python libraries that the daemon needs,
-so they depend only on the distribution's Python.
+except ``cryptography``. That one has compiled code, and gets the distribution's security updates.
 """
 
 __all__ = ["debian_package", "host_files", "kubectl_plugin", "rpm_package"]
@@ -24,6 +24,7 @@ from pathlib import Path
 from carp_sidecar import __version__
 from carp_sidecar.cli import build_parser
 from carp_sidecar.console import completion
+from tools.closure import closure, roots
 from tools.image import DATE, ROOT
 from tools.man_pages import man_pages
 from tools.programs import ProgramError
@@ -179,11 +180,12 @@ def _md5_line(path: Path, root: Path) -> str:
 
 
 def _install_python_packages(folder: Path, wheel: Path) -> None:
-    """Install the wheel, and the libraries that it needs in the versions of requirements.lock."""
+    """Install the wheel, and the included libraries in the versions of requirements.lock."""
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
     pip += ["--no-deps", "--no-compile", "--target", str(folder)]
     lock = folder / "libraries.lock"
-    _write(lock, _run(sys.executable, "tools/closure.py"))
+    included = roots((ROOT / "pyproject.toml").read_text()) - {"cryptography"}
+    _write(lock, closure((ROOT / "requirements.lock").read_text(), included))
     _run(*pip, "--only-binary=:all:", "--require-hashes", "-r", str(lock))
     _run(*pip, "--no-index", "--upgrade", str(wheel))
     lock.unlink()

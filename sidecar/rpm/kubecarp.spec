@@ -18,7 +18,7 @@ License: Apache-2.0 AND BSD-2-Clause AND (GPL-2.0-or-later OR Apache-2.0)
 BuildArch: noarch
 AutoReqProv: no
 # The names with a dot are Red Hat's, and those without one are SUSE's.
-Requires: (python3 >= 3.11 or python3.12 or python3.11 or python311 or python312 or python313)
+Requires: ((python3 >= 3.11 and python3-cryptography) or (python3.12 and python3.12-cryptography) or (python3.11 and python3.11-cryptography) or (python311 and python311-cryptography) or (python312 and python312-cryptography) or (python313 and python313-cryptography))
 
 %description
 Two or more hosts share an IP address. They elect the one that has it with CARP,
@@ -65,7 +65,6 @@ fi
 for python in /usr/bin/python3.1[1-9] /usr/bin/python3.[2-9][0-9]; do
     if [ -x "$python" ]; then
         "$python" -I -m compileall -f -q /usr/lib/kubecarp
-        break
     fi
 done
 if [ -d /run/systemd/system ]; then

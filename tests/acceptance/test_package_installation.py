@@ -1,5 +1,6 @@
 """The Debian package and the RPM, checked with lintian and rpm, and installed on a system with systemd."""
 
+import json
 import os
 import shutil
 import subprocess
@@ -52,6 +53,11 @@ def shell(system, script, *arguments):
     return system.run("sh", "-ec", script, "sh", *arguments, timeout_s=COMMAND_S)
 
 
+def client_list_state(system):
+    output = shell(system, f"{NAME} status -o json || true")
+    return output.startswith("{") and json.loads(output)["groups"][0]["client_list"]["state"]
+
+
 @pytest.fixture(scope="module")
 def release(tmp_path_factory):
     return write_host_packages(tmp_path_factory.mktemp("dist"), ["deb", "rpm"])
@@ -80,6 +86,7 @@ def test_the_debian_package_restarts_the_service_unless_the_policy_forbids_it(re
     shutil.copy(release.debian_package, tmp_path / "written/kubecarp.deb")
     with Lab.simple(1) as lab, Systemd.clean(lab["a"], debian("bookworm"), tmp_path) as system:
         shell(system, f"dpkg --install /kubecarp.deb\n{START}")
+        wait_until(lambda: client_list_state(system) == "Unshared", 60, "the list runs on Debian's cryptography")
         first_pid = system.show("MainPID")
         shell(system, "dpkg --install /kubecarp.deb")
         second_pid = system.show("MainPID")
@@ -100,7 +107,7 @@ def test_the_rpm_installs_into_an_empty_root_and_its_service_runs(release, tmp_p
     def script(tag):
         return run(*rpm, "--query", "--queryformat", f"%{{{tag}}}", "kubecarp")
 
-    with pytest.raises(AssertionError, match=r"python3 >= 3\.11 or"):
+    with pytest.raises(AssertionError, match=r"python3 >= 3\.11 and python3-cryptography"):
         run(*rpm, "--install", release.rpm_package)
     run(*rpm, "--install", "--nodeps", "--noscripts", release.rpm_package)
     run(*rpm, "--verify", "--nodeps", "--nouser", "--nogroup", "kubecarp")

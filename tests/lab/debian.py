@@ -18,6 +18,7 @@ def debian(release: str, *extra_packages: str) -> Path:
 
     The lab's hosts reach no package mirror, so a test names in ``extra_packages`` what its commands install.
     """
+    extra_packages = ("python3-cryptography", *extra_packages)  # The package of kubecarp depends on it.
     name = "+".join((release, *extra_packages))
     kept = cache_folder(f"debian-{name}-{time.strftime('%G-%V')}")
     with locked(cache_folder("debian.lock")):

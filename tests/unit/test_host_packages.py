@@ -63,10 +63,11 @@ def test_the_man_pages_have_every_command_and_option():
         assert all(f"\\fB{option}\\fR" in options for action in parser._actions for option in action.option_strings)
 
 
-def test_the_man_pages_do_not_depend_on_the_width_of_the_terminal(monkeypatch):
+def test_the_man_pages_do_not_depend_on_the_width_or_colors_of_the_terminal(monkeypatch):
     monkeypatch.setenv("COLUMNS", "200")
     wide = man_pages("2020-02-02")
     monkeypatch.setenv("COLUMNS", "40")
+    monkeypatch.setenv("PYTHON_COLORS", "1")
     assert man_pages("2020-02-02") == wide
 
 
@@ -111,6 +112,22 @@ def run_rpm_launcher(folder, *pythons):
 def test_the_launcher_of_the_rpm_skips_older_pythons(tmp_path, python):
     result = run_rpm_launcher(tmp_path, "python3", "python3.6", "python3.9", "python3.10", python)
     assert result.stdout.splitlines() == [python, "-I", "/usr/lib/kubecarp/carp-sidecar", "demote", "*"]
+
+
+@pytest.mark.parametrize("others, chosen", [(["python3.12"], "python3.12"), ([], "python3.11")])
+def test_the_launcher_of_the_rpm_prefers_a_python_with_cryptography(tmp_path, others, chosen):
+    write_script(tmp_path / "bin/python3.11", '[ "$3" != "import cryptography" ] && echo python3.11')
+    assert run_rpm_launcher(tmp_path, *others).stdout.splitlines()[0] == chosen
+
+
+def test_a_failed_restart_does_not_fail_an_upgrade_of_the_debian_package(tmp_path):
+    for program, code in (("py3compile", 0), ("systemctl", 0), ("deb-systemd-invoke", 1)):
+        write_script(tmp_path / program, f"exit {code}")
+    script = tmp_path / "postinst"
+    script.write_text((packages.DEBIAN / "postinst").read_text().replace("/run/systemd/system", "/"))
+    result = run_script(script, "configure", programs=tmp_path)
+    assert result.returncode == 0
+    assert "did not restart" in result.stderr
 
 
 def test_the_launcher_of_the_rpm_says_how_to_get_python(tmp_path):
