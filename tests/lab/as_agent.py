@@ -9,6 +9,7 @@ Only root can prepare it; PROGRAM runs without. What Python needs stays readable
 import os
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 AGENT = 65532
@@ -31,9 +32,8 @@ def expose(paths: list[Path]) -> None:
             continue
         inside = [one for one in paths if one.is_relative_to(closed)]
         held = []
-        for number, one in enumerate(inside):
-            holder = Path(f"/run/held-{number}")
-            holder.mkdir()
+        for one in inside:
+            holder = Path(tempfile.mkdtemp(prefix="held-", dir="/run"))
             mount("--bind", str(one), str(holder))
             held.append(holder)
         mount("-t", "tmpfs", "-o", "mode=755", "none", str(closed))
@@ -50,7 +50,8 @@ def main(state: str, run: str, credentials: str, *program: str) -> None:
     for source, target in ((state, "/var/lib/kubecarp"), (run, "/run/kubecarp"), (credentials, SECRETS)):
         Path(target).mkdir(parents=True)
         mount("--bind", f"/proc/{os.getpid()}/fd/{held[source]}", target)
-    expose([Path(sys.base_prefix), Path(sys.prefix), SOURCES])
+    # The checkout itself may be closed, so name the folders in it.
+    expose([Path(sys.base_prefix), Path(sys.prefix), *(SOURCES / name for name in ("operator", "sidecar", "tests"))])
     os.setgroups([])
     os.setresgid(AGENT, AGENT, AGENT)
     os.setresuid(AGENT, AGENT, AGENT)

@@ -146,6 +146,13 @@ class Cluster:
         for name in hosts:
             plane.add_node(lab[name], labels={"zone": name})
         self.members = {name: KubeMember(plane, lab, lab[name]) for name in hosts}
+        try:
+            self._start(operator=operator)
+        except BaseException:
+            self.close()  # The operator would outlive the lab, and keep its port and the Lease.
+            raise
+
+    def _start(self, *, operator: bool) -> None:
         if operator:
             self.operator.start(wait=False)
         for member in self.members.values():
@@ -181,3 +188,5 @@ class Cluster:
         if self.operator.running:
             with contextlib.suppress(subprocess.TimeoutExpired):
                 self.operator.stop()
+        if self.operator.running:
+            self.operator.kill_and_free_lease()

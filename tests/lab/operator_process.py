@@ -53,7 +53,11 @@ class Operator:
         argv += ["--metrics-address", f"127.0.0.1:{self._port}", *arguments]
         self.forget()
         self._process = self._plane.namespace.start(argv, self.log_path, ENVIRONMENT | dict(environment or {}))
-        return self.wait_acting() if wait else self
+        try:
+            return self.wait_acting() if wait else self
+        except BaseException:
+            self.kill()  # The caller gets nothing to stop, and later tests need the port.
+            raise
 
     def forget(self) -> None:
         """What the log says of its acting so far does not count: ``wait_acting`` then waits for it to act again."""

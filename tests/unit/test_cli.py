@@ -551,7 +551,7 @@ def test_who_mistakes_a_command_is_told_the_words_of_that_command(capsys: pytest
         main(["run", "--file=sidecar.toml"])
     assert ended.value.code == 2
     said = capsys.readouterr().err
-    assert "[-c FILE]" in said
+    assert ("[-c FILE | FILE]" if sys.version_info >= (3, 14) else "[-c FILE]") in said
     assert said.endswith("carp-sidecar run: error: unrecognized arguments: --file=sidecar.toml\n")
 
 
