@@ -18,7 +18,6 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X
 from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
-from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from carp_sidecar.clients.stream import BadStream
 
@@ -46,6 +45,9 @@ class Session:
     The initiator seals one message, and has to open the reply before it seals another one. Discard
     a session that has raised BadStream.
     """
+
+    _sending: "_CipherState"
+    _receiving: "_CipherState"
 
     def __init__(self, psk: bytes, prologue: bytes, *, is_initiator: bool) -> None:
         self._is_initiator = is_initiator
@@ -118,7 +120,7 @@ class _HandshakeState:
     def write_message(self, plain: bytes) -> bytes:
         assert not self.has_written, "the initiator has to wait for the reply"
         self._own_key = X25519PrivateKey.generate()
-        public = self._own_key.public_key().public_bytes(Encoding.Raw, PublicFormat.Raw)
+        public = _raw_bytes(self._own_key.public_key())
         cipher = self._mix_ephemeral(public)
         sealed = cipher.encrypt(plain, self._hash)
         self._mix_hash(sealed)
@@ -156,3 +158,12 @@ class _HandshakeState:
     def _hkdf(self, material: bytes) -> tuple[bytes, bytes]:
         output = HKDF(SHA256(), 2 * _KEY_SIZE, salt=self._chaining_key, info=b"").derive(material)
         return output[:_KEY_SIZE], output[_KEY_SIZE:]
+
+
+def _raw_bytes(key: X25519PublicKey) -> bytes:
+    if hasattr(key, "public_bytes_raw"):
+        return key.public_bytes_raw()
+    # Only versions before 40 need this module, which costs 3 MB.
+    from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+
+    return key.public_bytes(Encoding.Raw, PublicFormat.Raw)
