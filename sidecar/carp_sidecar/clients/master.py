@@ -7,7 +7,7 @@ import math
 from collections.abc import Collection, Sequence
 
 from carp_sidecar.clients.audience import Subscriber
-from carp_sidecar.clients.member import Member
+from carp_sidecar.clients.member import Member, pause
 from carp_sidecar.clients.new_master import NewMaster
 from carp_sidecar.clients.stream import MAX_RECORDS, Kind, Message
 from carp_sidecar.clients.table import (
@@ -28,6 +28,8 @@ from carp_sidecar.clients.waker import Waker
 
 _GATHER_S = 0.2
 """How long we collect ``RESET`` messages, so that they share one search for sockets."""
+_RIVAL_S = 1.0
+"""For how long a ``RIVAL`` message is valid."""
 _STRANDED_S = 3600.0
 """After this time, the clients of a former master are woken although that host lives.
 
@@ -45,6 +47,7 @@ class Master:
         """The homes that a task watches."""
         self._ended: dict[bytes, bytes] = {}
         """The connections that ended at another master, for which this host may have sockets."""
+        self._has_rival_until = -math.inf
         self._postponed: set[bytes] = set()
         """The addresses for which ``wake`` has left out the clients of the predecessor."""
         self._takeover: NewMaster | None = NewMaster(member, upstream, self._waker)
@@ -86,8 +89,11 @@ class Master:
     async def wake(self, addresses: Collection[bytes]) -> None:
         """Wake all clients of these addresses.
 
-        Those of a predecessor that may still serve them wait until that is settled.
+        Those of a predecessor that may still serve them wait until that is settled. While a
+        backup hears a second master, all wait, because that master would reset their replies.
         """
+        while self._member.now() < self._has_rival_until:
+            await pause()
         keys = await select(self._member.table.all_keys(), lambda key: server_of(key) in addresses)
         if takeover := self._takeover:
             self._postponed.update(addresses)
@@ -111,8 +117,10 @@ class Master:
                 subscriber.channel.send(Message(Kind.SERVING))
             case Kind.DEAD:
                 self._give_up(message.records)
-            case Kind.RIVAL if self._takeover and self._takeover.predecessor == message.home:
-                self._takeover.still_serves()
+            case Kind.RIVAL:
+                self._has_rival_until = member.now() + _RIVAL_S
+                if self._takeover and self._takeover.predecessor == message.home:
+                    self._takeover.still_serves()
             case Kind.HELD if len(subscriber.held) < MAX_CONNECTIONS:
                 subscriber.held.update(key for key, _ in message.records)
             case Kind.ALL_HELD:

@@ -595,3 +595,18 @@ async def test_a_request_to_wake_spares_the_clients_of_another_master_until_that
     a.follow(b, has_handed_over=True)
     await asyncio.sleep(0.5)
     assert b.woken == {own, V4, LOCAL6, POD}
+
+
+@on_virtual_clock
+async def test_a_request_to_wake_waits_while_a_backup_hears_two_masters():
+    a, b, c = await members(3)
+    b.take_over()
+    c.role = c.role._replace(rivals=frozenset({a.address, b.address}))
+    c.follow(a)
+    await asyncio.sleep(1)
+    a.group.wake({VIP4.packed})
+    await asyncio.sleep(10)
+    assert a.tickles == []
+    c.role = c.role._replace(rivals=frozenset())
+    await asyncio.sleep(1.1)
+    assert a.woken == {V4, POD}
