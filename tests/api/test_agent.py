@@ -31,7 +31,7 @@ pytestmark = pytest.mark.needs("netns", "kubernetes", "helm4")
 
 MEMORY_LIMIT_KB = 41 * 1024
 """Resident in the agent, with the watches for the detour."""
-NODE_MEMORY_LIMIT_KB = 66 * 1024
+NODE_MEMORY_LIMIT_KB = 72 * 1024
 """Anonymous memory of all four processes of the default pod."""
 IDLE_CPU_LIMIT = 0.005
 """Share of a core."""

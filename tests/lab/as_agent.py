@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """Runs a program as in the agent's container: with the node's folders, the pod's token and the pod's privileges.
 
-    unshare --mount as_agent.py STATE RUN CREDENTIALS PROGRAM...
+    unshare --mount PYTHON as_agent.py STATE RUN CREDENTIALS PROGRAM...
 
 Only root can prepare it; PROGRAM runs without. What Python needs stays readable, wherever it is installed.
 """

@@ -87,7 +87,7 @@ class KubeMember:
             "KUBERNETES_SERVICE_PORT": str(PORT),
         }
         self._agent = self.host.namespace.start(
-            ["unshare", "--mount", str(AS_AGENT), *folders, *argv], self.log_path, environment
+            ["unshare", "--mount", sys.executable, str(AS_AGENT), *folders, *argv], self.log_path, environment
         )
         return self
 
