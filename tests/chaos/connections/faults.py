@@ -107,7 +107,7 @@ class Faults:
         former = sidecar.pid
         yield
         wait_until(lambda: sidecar.pid != former, MOVE_S, f"{name} has a new sidecar", 0.05)
-        sidecar.wait_ready()
+        self._members.wait_ready(name)
 
     def _keep_apart(self, one, other, step):
         """Wait for the length of a cut, and make sure that frames do not pass."""

@@ -38,8 +38,8 @@ class Members:
         self.sidecars = {name: self._sidecar(name) for name in MEMBERS}
         self.detours = {}
         self.drained = ""
-        self.pids = ()
-        """The processes that ran when the members last settled."""
+        self.pids = frozenset()
+        """The processes of all programs so far. Another thread reads this set, so it is only ever replaced."""
         self._ends = []
 
     def _sidecar(self, name):
@@ -75,7 +75,14 @@ class Members:
                 self._start_detour(name)
         self.show_views()
         for name in names:
-            self.sidecars[name].wait_ready()
+            self.wait_ready(name)
+
+    def wait_ready(self, name):
+        """Wait until a new sidecar answers. A busy machine delays its start most, so its stalls count from now on."""
+        sidecar = self.sidecars[name]
+        self.pids |= {sidecar.guardian, *(detour.process.pid for detour in self.detours.values())}
+        self.pids |= {sidecar.pid}
+        sidecar.wait_ready()
 
     def _start_detour(self, name):
         if former := self.detours.get(name):
@@ -164,8 +171,6 @@ class Members:
         wait_until(self._have_settled, SETTLE_S, "each group has its master, and each backup the client list", 0.2)
         for name in self.detours.keys() & self.running:
             wait_until(lambda name=name: self._detour_is_ready(name), SETTLE_S, f"the detour of {name} is ready", 0.1)
-        sidecars = [self.sidecars[name].pid for name in self.running]
-        self.pids = (*sidecars, *(detour.process.pid for detour in self.detours.values()))
 
     def _have_settled(self):
         for one in GROUPS:
