@@ -78,6 +78,7 @@ class GroupForwarding:
         """The pods at the time when kube-proxy last ran."""
         self._once_routed: set[bytes] = set()
         """The pods to which this node has had a specific route."""
+        self._network_was_ready = False
 
     def update(
         self, pods: frozenset[Backend], facts: Facts, now: float, *, nic: str, is_master: bool
@@ -85,6 +86,8 @@ class GroupForwarding:
         """Evaluate the facts, and change ``fault`` if the result has lasted long enough."""
         if facts.kube_proxy_runs:
             self._pods_in_rules = pods
+        if not facts.network_problem:
+            self._network_was_ready = True
         found = self._find(pods, facts, nic)
         if found != self._found:
             self._found = found
@@ -104,11 +107,20 @@ class GroupForwarding:
                 return _Fault(f"IP forwarding is off; set the sysctl {sysctl} to 1")
             if self._lacks_routes(_route_sample(pods, facts), facts):
                 return _Fault("the routes to the pods are missing; restart the network plugin")
-        if facts.network_problem and any(
-            pod.in_pod_network and pod.host != facts.node for pod in pods
-        ):
-            return _Fault(f"{facts.network_problem}; check the network plugin", _PLUGIN_RESTART_S)
-        return _Fault("")
+        return self._network_fault(pods, facts) if facts.network_problem else _Fault("")
+
+    def _network_fault(self, pods: frozenset[Backend], facts: Facts) -> _Fault:
+        """Return the fault of a node whose pod network is reported as not ready.
+
+        Only a plugin that has worked gets time to restart. After a boot, it has left no routes.
+        """
+        remote = frozenset(pod for pod in pods if pod.in_pod_network and pod.host != facts.node)
+        if not remote:
+            return _Fault("")
+        routes = map(facts.route_to, _route_sample(remote, facts))
+        has_worked = self._network_was_ready or Route.SPECIFIC in routes
+        grace_s = _PLUGIN_RESTART_S if has_worked else 0.0
+        return _Fault(f"{facts.network_problem}; check the network plugin", grace_s)
 
     def _lacks_routes(self, addresses: list[bytes], facts: Facts) -> bool:
         """Return whether no route leads to any of these pods.

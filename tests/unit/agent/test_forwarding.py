@@ -96,6 +96,15 @@ def test_a_restart_of_the_network_plugin_is_no_fault():
     assert not Member(is_master=False).fault_after(30, UNAVAILABLE, ON_B)
 
 
+@pytest.mark.parametrize("has_worked", [True, False], ids=["restart", "boot"])
+def test_a_network_plugin_gets_time_to_restart_only_if_it_has_worked(has_worked):
+    member = Member(is_master=False)
+    if has_worked:
+        member.fault_after(1, ONLY_LOCAL_ROUTE, LOCAL, ON_B)
+    facts = replace(ONLY_LOCAL_ROUTE, network_problem="NetworkUnavailable")
+    assert bool(member.fault_after(1, facts, LOCAL, ON_B)) != has_worked
+
+
 def test_kube_proxy_may_be_down_until_a_pod_of_its_rules_goes():
     member = Member()
     member.fault_after(1, HEALTHY, LOCAL)
