@@ -234,3 +234,11 @@ def test_an_error_names_the_limit_that_was_exceeded(limit):
 def test_a_file_with_as_many_lines_as_allowed_is_translated():
     toml, report = convert("a", "".join(map(numbered, range(10_000))), host="a", read_files=lambda _: [])
     assert (toml.count("[[group]]"), report.left) == (10_000, set())
+
+
+@pytest.mark.parametrize("delay", ["preempt_delay 60", ""])
+def test_a_delay_without_preemption_is_named_but_does_not_fail_the_import(tmp_path, capsys, delay):
+    path = tmp_path / "keepalived.conf"
+    path.write_text(web(f"priority 150;nopreempt;{delay}").replace(";", "\n"))
+    assert main(["import", str(path)]) == 0
+    assert ("does not need: preempt_delay" in capsys.readouterr().err) == bool(delay)

@@ -55,9 +55,9 @@ def _complete_preemption(instance: Instance) -> None:
             "keepalived ignores it with state MASTER or priority 255, so the group preempts. "
             "You may disable that",
         )
-    # Without preemption a delay has no effect, so dropping it needs no warning.
-    if not instance.preempts:
+    if instance.preemption_delay_s and not instance.preempts:
         instance.preemption_delay_s = 0
+        instance.report.ignore("preempt_delay")
     if instance.preemption_delay_s and (instance.starts_as_master or instance.is_strict):
         instance.preemption_delay_s = 0
         instance.leave(
