@@ -18,11 +18,15 @@ The main part of a claim is its *term*:
 
 A master with a positive term is *busy* while client packets keep arriving. That beats any term. Two
 busy masters are equal, because either would lose clients, and so the priority decides.
+
+A later term assumes that the former master has lost its clients. If clients have kept reaching that
+master, it *matches* the later claim as soon as it hears it, and again the priority decides.
 """
 
 __all__ = ["Claim", "ClaimTracker"]
 
 import math
+from collections import deque
 from typing import NamedTuple
 
 from .config import GroupConfig
@@ -41,6 +45,8 @@ _UNDISPUTED_INTERVALS = 3
 
 When a split ends, clients may reach a master shortly before the adverts of the other master do.
 """
+_REPORT_DELAY_S = 1.0
+"""How long after its arrival a client packet may be reported."""
 _IN_FLIGHT_INTERVALS = 1.5
 """No master steps down for an advert that was on its way for longer than this."""
 
@@ -70,6 +76,12 @@ class ClaimTracker:
         self._busy_from = 0.0
         self._busy_until = -math.inf
         self._was_busy_at = -math.inf
+        self._clients_seen_at = deque([-math.inf], maxlen=2)
+        """The times of two recent client packets, so far apart that the earlier one counts."""
+
+    @property
+    def _undisputed_s(self) -> float:
+        return _UNDISPUTED_INTERVALS * self.config.advertisement_interval_s
 
     def follow(self, claim: Claim, now: float) -> None:
         """Record the claim of the master that this backup follows."""
@@ -89,7 +101,9 @@ class ClaimTracker:
 
     def client_seen(self, now: float) -> None:
         """Record that a client's packet has reached this master."""
-        counts_at = now + _UNDISPUTED_INTERVALS * self.config.advertisement_interval_s
+        counts_at = now + self._undisputed_s
+        if now - self._clients_seen_at[-1] >= self._undisputed_s:
+            self._clients_seen_at.append(now)
         if now >= self._busy_until:
             self._busy_from = counts_at
         self._busy_until = now + _BUSY_S
@@ -97,6 +111,16 @@ class ClaimTracker:
             limit_s = self.config.silence_limit_s
             reconnect_s = _RECONNECT_S if math.isinf(limit_s) else limit_s
             self._promotion_at = max(counts_at, self._master_since + reconnect_s)
+
+    def match(self, rival: Claim, rival_since: float, now: float) -> None:
+        """Adopt a later and stronger claim if clients have come here since the rival took over."""
+        own = self.current(now)
+        has_kept_clients = any(
+            rival_since + _REPORT_DELAY_S < seen_at <= now - self._undisputed_s
+            for seen_at in self._clients_seen_at
+        )
+        if has_kept_clients and 0 < own.term < rival.term and own.strength < rival.strength:
+            self.follow(rival, now)
 
     def current(self, now: float) -> Claim:
         """Return the claim that this master advertises."""

@@ -4,7 +4,7 @@ An overloaded server answers its check too late, and recovers as soon as its cli
 the next host, which is then overloaded in turn. Each backup looks healthy, but a move to it only
 resets the clients. So every member counts the masters that have timed out in a row. The first is
 replaced at once. Each further one keeps the addresses for a pause that doubles, and no member
-preempts.
+preempts until such a pause has passed without a timeout.
 
 Only timeouts count, because a slow server still serves some clients. A master that is dead, or
 whose check fails in any other way, is always replaced at once.
@@ -32,6 +32,7 @@ class Damping:
         self._demotion = 0
         self._timed_out_at = -math.inf
         self._has_timed_out_here = False
+        self.no_preemption_until = -math.inf
 
     def observe(self, master: Rank, now: float, *, is_own: bool) -> None:
         """Record an advert that this member has received as a backup, or has sent."""
@@ -46,18 +47,14 @@ class Damping:
         self._demotion = master.demotion
         self._timed_out_at = now
         self._has_timed_out_here |= is_own
-
-    @property
-    def active_until(self) -> float:
-        """Until when moves are damped, which begins with the second master that times out."""
-        return self._timed_out_at + _FORGET_S if self._pause_s else -math.inf
+        self.no_preemption_until = now + self._pause_s
 
     def pause_s(self, master: Rank, now: float) -> float:
         """Return for how long after its takeover this master keeps the addresses, or 0."""
         # An overloaded server passes a check now and then. A larger demotion has another cause.
         is_recovering = master.fitness is Fitness.RECOVERING and master.demotion <= self._demotion
         is_slow = master.fitness is Fitness.TIMING_OUT or is_recovering
-        return self._pause_s if is_slow and now < self.active_until else 0.0
+        return self._pause_s if is_slow and now < self._timed_out_at + _FORGET_S else 0.0
 
     def delays_takeover(self, master: Rank, master_for_s: float, now: float) -> bool:
         """Return whether this backup leaves the addresses with the master for now.

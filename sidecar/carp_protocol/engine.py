@@ -726,6 +726,8 @@ class Engine:
             # our advert with a current one.
             self._reassert(now)
             return
+        if message.rank.claim and self.sends_claim:
+            self._claim.match(message.rank.claim, now - (message.master_for_s or 0.0), now)
         rank = self._current_rank(now)
         if rank.claim:
             rank = rank._replace(claim=self._claim.defended(rank.claim, now))

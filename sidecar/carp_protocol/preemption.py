@@ -167,6 +167,7 @@ class PreemptionHoldOff:
         """Let the member preempt as configured again, at the user's request."""
         self.became_master()
         self.refused_until = 0.0
+        self.damping.no_preemption_until = 0.0
 
     def suspension(self, delay_s: float, now: float) -> Suspension | None:
         """Return why preemption is suspended, or None if it is not."""
@@ -174,7 +175,7 @@ class PreemptionHoldOff:
             return Suspension.HANDOVER
         if now < self.refused_until:
             return Suspension.ADDRESS_FAILED
-        if now < self.damping.active_until:
+        if now < self.damping.no_preemption_until:
             return Suspension.OVERLOAD
         return Suspension.DELAY if now < self.steady_since + delay_s else None
 

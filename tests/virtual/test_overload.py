@@ -1,10 +1,12 @@
 """A health check times out on whichever host has the address, and passes as soon as the address has left."""
 
+import asyncio
 from itertools import pairwise
 
 import pytest
 
-from lab.sidecar import VIP4
+from carp_sidecar.group import health
+from lab.sidecar import VIP4, group
 from virtual.host import CHECK
 
 SLOW_CHECK = CHECK | {"period": "1s", "timeout": "1s", "failure_threshold": 3}
@@ -85,3 +87,48 @@ def test_a_server_that_hangs_again_and_again_on_one_host_is_replaced_at_once_eac
     for _ in range(3):
         world.until(lambda: b.has(VIP4) and not a.has(VIP4), 5)
         world.until(lambda: a.has(VIP4) and not b.has(VIP4), 100)
+
+
+def stall_shared_database(world):
+    """Let the checks of two preempting hosts time out together once, which leaves the address on the second."""
+    hosts = world.start_group(2, health_checks=[SLOW_CHECK], advertisement_interval="1s", preemption={"enabled": True})
+    for host in hosts:
+        host.service().takes_s = 5
+        world.run(1)
+    world.run(8)
+    for host in reversed(hosts):
+        host.programs.clear()
+        world.run(2)
+    assert world.masters() == "b"
+    return hosts
+
+
+def test_preemption_resumes_one_pause_after_the_last_timeout(world):
+    stall_shared_database(world)
+    world.until(lambda: world.masters() == "a", 20)
+
+
+def test_undemote_resumes_preemption_after_timeouts(world):
+    a, _ = stall_shared_database(world)
+    a.request("undemote")
+    world.until(lambda: world.masters() == "a", 2)
+
+
+def test_a_master_whose_uplink_loses_all_pings_is_replaced_at_once_each_time(world, monkeypatch):
+    dead_gateways = set()
+
+    async def ping(gateway, _interface):
+        await asyncio.sleep(5 if gateway in dead_gateways else 0.001)
+
+    monkeypatch.setattr(health, "ping", ping)
+    gateways = {host: f"192.0.2.{host.number}" for host in world.add_hosts(2)}
+    for host, gateway in gateways.items():
+        check = {"name": "uplink", "ping": {"host": gateway}, "period": "1s", "timeout": "1s", "failure_threshold": 3}
+        host.configure(group(health_checks=[check], advertisement_interval="1s"))
+    a, b = world.start_in_order(*gateways)
+    for master, successor in [(a, b), (b, a)] * 2:
+        dead_gateways.add(gateways[master])
+        world.run(5)
+        assert world.masters() == successor.name
+        dead_gateways.clear()
+        world.run(5)

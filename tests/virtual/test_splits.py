@@ -70,3 +70,11 @@ def test_the_priority_decides_if_both_masters_have_clients(world, priorities):
 def test_the_priority_decides_with_preemption(world, priorities):
     a, _ = start(world, priorities, preemption={"enabled": True, "delay": "10m"})
     assert master_after_split(world, a, 10) == best(priorities)
+
+
+@pytest.mark.parametrize("backup_is_busy", [False, True], ids=["idle backup", "busy backup"])
+def test_the_priority_decides_also_if_the_clients_of_the_master_pause(world, priorities, backup_is_busy):
+    _, b = start(world, priorities)
+    world.clock.after(5, setattr, world.add_client_beside(b), "is_sending", backup_is_busy)
+    world.clock.after(5, setattr, world.client(), "is_sending", False)
+    assert master_after_split(world, b, 10) == best(priorities)

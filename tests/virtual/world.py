@@ -117,6 +117,7 @@ class World(logging.Handler):
     def add_client_beside(self, host):
         """A second client, which is on the side of this host in a partition."""
         self._clients[host] = Client(self.clock, self.lan, VIP4, host.number)
+        return self._clients[host]
 
     def partition(self, *hosts):
         """These hosts reach only each other, and the client stays with the rest.

@@ -218,7 +218,7 @@ def _preemption_suspended(runner: GroupRunner, now: float) -> str:
         case Suspension.OVERLOAD:
             return (
                 "a health check has timed out on one master after another; "
-                f"it resumes in {hold_off.damping.active_until - now:.0f} s"
+                f"it resumes in {hold_off.damping.no_preemption_until - now:.0f} s"
             )
         case Suspension.DELAY:
             # The reader sees "... because of `preemption.delay`".

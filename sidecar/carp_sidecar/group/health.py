@@ -258,7 +258,9 @@ async def _attempt(check: HealthCheck, links: Links) -> _Attempt:
             case LinkUp(interface=interface):
                 return _Attempt(*_link_up(links, interface))
     except TimeoutError:
-        return _Attempt(False, f"no answer within {check.timeout_s:g} s", timed_out=True)
+        # A lost ping shows a dead path, on which no client is served, and not a slow server.
+        may_be_slow = not isinstance(check.action, Ping)
+        return _Attempt(False, f"no answer within {check.timeout_s:g} s", timed_out=may_be_slow)
     except CheckFailed as error:
         return _Attempt(False, str(error), error.http_status, timed_out=error.timed_out)
     except BadPacket as error:

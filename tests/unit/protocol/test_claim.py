@@ -77,3 +77,20 @@ def test_a_backup_is_not_established_before_its_provisional_master():
     master, backup = master_and_backup()
     times = [master.now + 290 + tenths / 10 for tenths in range(100)]
     assert all(backup.engine.provisional_s(now) >= master.engine.provisional_s(now) for now in times)
+
+
+def test_a_master_that_was_cut_off_counts_no_client_from_either_end_of_the_split():
+    master, successor = master_and_backup()
+    master.engine.client_seen(master.now)
+    successor.now += 5
+    successor.hear(master.advance(5)[-1][1], 1)
+    for _ in range(10):
+        _, advert = successor.advance(1)[-1]
+        successor.engine.client_seen(successor.now)
+    master.advance(1)
+    master.engine.client_seen(master.now)  # This packet has waited in the socket.
+    master.advance(8.6)
+    master.engine.client_seen(master.now)
+    master.advance(0.4)
+    master.hear(advert, 2)
+    assert master.state() is State.BACKUP
