@@ -76,8 +76,8 @@ class GroupForwarding:
         self._found_at = 0.0
         self._pods_in_rules = frozenset[Backend]()
         """The pods at the time when kube-proxy last ran."""
-        self._once_routed: set[bytes] = set()
-        """The pods to which this node has had a specific route."""
+        self._once_routed: set[tuple[str, int]] = set()
+        """The nodes to whose pods a specific route has led, each with the length of the address."""
         self._network_was_ready = False
 
     def update(
@@ -117,20 +117,20 @@ class GroupForwarding:
         remote = frozenset(pod for pod in pods if pod.in_pod_network and pod.host != facts.node)
         if not remote:
             return _Fault("")
-        routes = map(facts.route_to, _route_sample(remote, facts))
+        routes = (facts.route_to(pod.address) for pod in _route_sample(remote, facts))
         has_worked = self._network_was_ready or Route.SPECIFIC in routes
         grace_s = _PLUGIN_RESTART_S if has_worked else 0.0
         return _Fault(f"{facts.network_problem}; check the network plugin", grace_s)
 
-    def _lacks_routes(self, addresses: list[bytes], facts: Facts) -> bool:
+    def _lacks_routes(self, pods: list[Backend], facts: Facts) -> bool:
         """Return whether no route leads to any of these pods.
 
         Some networks reach all pods through the default gateway. So the default route counts as a
         route, unless it has taken the place of a specific one.
         """
-        routes = {address: facts.route_to(address) for address in addresses}
-        routed = {address for address, route in routes.items() if route is Route.SPECIFIC}
-        self._once_routed = routed | self._once_routed.intersection(addresses)
+        routes = {(pod.host, len(pod.address)): facts.route_to(pod.address) for pod in pods}
+        routed = {target for target, route in routes.items() if route is Route.SPECIFIC}
+        self._once_routed = routed | self._once_routed.intersection(routes)
         has_lost_routes = bool(self._once_routed) and not routed
         return has_lost_routes or set(routes.values()) == {Route.NONE}
 
@@ -143,14 +143,14 @@ def _disabled_forwarding(pods: frozenset[Backend], facts: Facts, nic: str) -> st
     return max(sysctls, default="")
 
 
-def _route_sample(pods: frozenset[Backend], facts: Facts) -> list[bytes]:
-    """Return addresses of pods such that this node is at fault if it reaches none of them."""
+def _route_sample(pods: frozenset[Backend], facts: Facts) -> list[Backend]:
+    """Return pods such that this node is at fault if it reaches none of them."""
     by_host = {
-        pod.host: pod.address
+        pod.host: pod
         for pod in sorted(pods)
         if pod.in_pod_network and not pod.is_terminating and pod.host not in facts.dead_hosts
     }
-    remote = [address for host, address in by_host.items() if host != facts.node]
+    remote = [pod for host, pod in by_host.items() if host != facts.node]
     # A single other node may have withdrawn its route from all nodes. If we reach a pod of our own,
     # no member would then serve better.
     return remote[:_SAMPLED_HOSTS] if len(remote) > 1 else list(by_host.values())

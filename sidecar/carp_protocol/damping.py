@@ -4,7 +4,7 @@ An overloaded server answers its check too late, and recovers as soon as its cli
 the next host, which is then overloaded in turn. Each backup looks healthy, but a move to it only
 resets the clients. So every member counts the masters that have timed out in a row. The first is
 replaced at once. Each further one keeps the addresses for a pause that doubles, and no member
-preempts until such a pause has passed without a timeout.
+preempts meanwhile.
 
 Only timeouts count, because a slow server still serves some clients. A master that is dead, or
 whose check fails in any other way, is always replaced at once.
@@ -29,6 +29,9 @@ class Damping:
     def __init__(self) -> None:
         self._pause_s = 0.0
         self._master_id: int | None = None
+        self._former_ids: set[int | None] = set()
+        """The masters that have timed out, and have been replaced since."""
+        self._has_recurred = False
         self._demotion = 0
         self._timed_out_at = -math.inf
         self._has_timed_out_here = False
@@ -36,18 +39,26 @@ class Damping:
 
     def observe(self, master: Rank, now: float, *, is_own: bool) -> None:
         """Record an advert that this member has received as a backup, or has sent."""
+        if master.sender_id != self._master_id:
+            self._former_ids.add(self._master_id)
         if master.fitness is not Fitness.TIMING_OUT:
             return
         if now - self._timed_out_at > _FORGET_S:
             self._pause_s = 0.0
             self._has_timed_out_here = False
+            self._former_ids.clear()
+            self._has_recurred = False
         elif master.sender_id != self._master_id:
             self._pause_s = min(_MAX_PAUSE_S, max(_FIRST_PAUSE_S, 2 * self._pause_s))
         self._master_id = master.sender_id
         self._demotion = master.demotion
         self._timed_out_at = now
         self._has_timed_out_here |= is_own
-        self.no_preemption_until = now + self._pause_s
+        # One stall of something that all members share lets each of them time out once. Only a
+        # master that times out for the second time shows that preemption would fail again.
+        self._has_recurred |= master.sender_id in self._former_ids
+        if self._pause_s:
+            self.no_preemption_until = now + (_FORGET_S if self._has_recurred else self._pause_s)
 
     def pause_s(self, master: Rank, now: float) -> float:
         """Return for how long after its takeover this master keeps the addresses, or 0."""

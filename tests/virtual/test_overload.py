@@ -81,6 +81,13 @@ def test_a_member_that_can_carry_the_load_gets_the_address_and_keeps_it(world):
     assert moves_within(world, 20) == []
 
 
+def test_members_that_time_out_again_stop_preempting_one_that_can_carry_the_load(world):
+    *_, c = start_overloaded(world, 3, preemption={"enabled": True})
+    c.programs.clear()
+    world.until(lambda: world.masters() == "c", 60)
+    assert moves_within(world, 120) == []
+
+
 def test_a_server_that_hangs_again_and_again_on_one_host_is_replaced_at_once_each_time(world):
     a, b = start_overloaded(world, preemption={"enabled": True})
     b.programs.clear()

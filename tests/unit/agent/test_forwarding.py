@@ -87,6 +87,13 @@ def test_a_fact_that_a_move_would_not_help_against_is_no_fault(facts, pods):
     assert member.fault_after(60, facts, *pods) == ""
 
 
+def test_missing_routes_stay_a_fault_when_a_pod_is_replaced():
+    member = Member()
+    member.fault_after(60, HEALTHY, ON_B)
+    assert member.fault_after(60, ONLY_LOCAL_ROUTE, ON_B)
+    assert member.fault_after(60, ONLY_LOCAL_ROUTE, ON_B._replace(address=bytes([10, 244, 1, 6])))
+
+
 def test_a_network_may_reach_its_pods_by_the_default_route_but_not_without_any():
     assert not Member().fault_after(60, ONLY_LOCAL_ROUTE, ON_B, ON_C)
     assert Member().fault_after(60, replace(HEALTHY, route_to=lambda _: Route.NONE), ON_B, ON_C)
