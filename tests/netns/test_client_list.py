@@ -172,6 +172,46 @@ def test_a_client_that_uses_its_port_again_meets_no_old_socket_after_a_failback(
 
 
 @pytest.mark.acceptance
+def test_a_client_that_reconnects_at_once_from_its_port_depends_on_the_new_master(lab, servers):
+    def bound():
+        connection = lab.client.namespace.socket(socket.AF_INET6, socket.SOCK_STREAM)
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        connection.bind(("", 700))
+        connection.settimeout(LIMIT_S)
+        return connection
+
+    a, b, c = start(lab, 3, addresses=[VIP6])
+    with bound() as first, bound() as second:
+        first.connect((VIP6, 80))
+        assert ask(first) == "a"
+        wait_copied(b, 1)
+        a.request("demote")
+        wait_master(b, a, c)
+        wait_copied(a, 1)
+        assert ask(first) == "ConnectionResetError"
+        second.connect((VIP6, 80))
+        assert ask(second) == "b"
+        wait_no_sockets(a.host, VIP6)
+        wait_copied(c, 1)
+        lab.kill(b.host)
+        with pytest.raises(ConnectionResetError):
+            second.recv(1)
+
+
+@pytest.mark.acceptance
+def test_silent_clients_are_reset_when_the_master_keeps_only_the_link_for_its_adverts(lab, clients):
+    cable = lab.segment("cable")
+    for number, name in enumerate("ab", 1):
+        lab.plug_in(lab[name], cable, "eth1", f"10.99.0.{number}/24")
+    a, b = start(lab, addresses=BOTH, interface="eth0", advert_interface="eth1")
+    silent = clients.open(VIP4, QUIET) + clients.open(VIP6, QUIET)
+    wait_copied(b, len(silent))
+    lab.unplug(a.host, "eth0")
+    wait_outcome(silent, "reset")
+    wait_no_sockets(a.host, VIP6)
+
+
+@pytest.mark.acceptance
 @pytest.mark.parametrize("fault", ["stop", "kill -9", "hang", "failed check", "lost carrier"])
 def test_other_ends_of_a_master_wake_its_clients_and_close_its_sockets(lab, clients, fault):
     is_planned = fault in ("stop", "failed check")

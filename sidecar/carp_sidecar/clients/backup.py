@@ -27,6 +27,7 @@ class Backup:
         self._last_contact_at = member.now()
         self._has_met_master = False
         self._is_witness = False
+        self._unplugged: asyncio.Task[None] | None = None
         self._unshared: dict[bytes, bytes] = {}
         """The connections that the master may not know, because it never fetched our list."""
         if not leftovers.are_reported:
@@ -42,6 +43,7 @@ class Backup:
         if self._upstream.master in role.rivals and not self._is_witness:
             self._is_witness = True
             self._member.tasks.start(self._witness(role.rivals))
+        self._follow_carrier(role)
         subscription = self._upstream.subscription
         now = self._member.now()
         limit_s = max(_STALE_S, 4 * self._member.config.advertisement_interval_s)
@@ -85,6 +87,25 @@ class Backup:
         first.master = role.master or first.master
         self.review(role)
 
+    def _follow_carrier(self, role: Role) -> None:
+        if role.has_only_advert_link and not self._unplugged:
+            self._unplugged = self._member.tasks.create(self._report_unplugged())
+        elif self._unplugged and not role.has_only_advert_link:
+            self._unplugged.cancel()
+            self._unplugged = None
+
+    async def _report_unplugged(self) -> None:
+        """Tell the master after ``reset_after`` that this host can answer no client.
+
+        The master cannot find that out, because its probes take the link of the adverts. The next
+        review repeats the message, in case the master has changed.
+        """
+        await asyncio.sleep(self._member.config.silence_limit_s)
+        await take_turn()
+        if self._member.role().has_only_advert_link:
+            self._upstream.send(Message(Kind.ALL_HELD))
+        self._unplugged = None
+
     def _drop_copy(self) -> None:
         self._member.lasting_tasks.start(_free(self._member.table.clear()))
 
@@ -121,7 +142,7 @@ class Backup:
         After a short fault, this spares them. After a reboot, it shows that the others are lost.
         """
         member = self._member
-        found = await member.inspector.survey(member.addresses)
+        found = await member.survey(self._unshared)
         if found is None:
             return
         async for batch in in_batches(found, MAX_RECORDS):

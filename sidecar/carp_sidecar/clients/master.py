@@ -229,7 +229,7 @@ class Master:
     async def _list_existing(self) -> None:
         """Add the connections that have been silent since before the kernel began to report."""
         member = self._member
-        found = await member.inspector.survey(member.addresses)
+        found = await member.survey()
         async for batch in in_batches(found or (), MAX_RECORDS):
             # The kernel would not report the end of a connection from this host itself.
             own = member.inspector.own_addresses({client_of(key) for key, _ in batch})

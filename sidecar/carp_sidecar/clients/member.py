@@ -10,8 +10,9 @@ from typing import NamedTuple, Protocol
 from carp_protocol.config import Detection, GroupConfig
 from carp_sidecar.clients.audience import Audience
 from carp_sidecar.clients.follower import Endpoint, Subscription
-from carp_sidecar.clients.table import AWAY, NOWHERE, Quota, Record, Table
-from carp_sidecar.clients.tasks import Tasks, take_turn
+from carp_sidecar.clients.stream import MAX_RECORDS
+from carp_sidecar.clients.table import AWAY, NOWHERE, UNKNOWN, Quota, Record, Table
+from carp_sidecar.clients.tasks import Tasks, in_batches, take_turn
 
 _POLL_S = 0.02
 _MISSED_ADVERTS = 3
@@ -42,6 +43,8 @@ class Role(NamedTuple):
     """The address of the master from which this master has taken over, if it is known."""
     rivals: frozenset[str] = frozenset()
     """The addresses of two masters, while this backup hears both."""
+    has_only_advert_link: bool = False
+    """Whether the clients' interface has no carrier, while that of the adverts has one."""
 
 
 class Host(Protocol):
@@ -137,6 +140,25 @@ class Member:
         address = ip_address(packed)
         needs_scope = address.version == 6 and address.is_link_local
         return Endpoint(str(address), self.host.port, self.role().advert_link if needs_scope else 0)
+
+    async def survey(self, former_list: Collection[bytes] = ()) -> list[Record] | None:
+        """Return ``Inspector.survey`` for the group, but keep listed clients as clients.
+
+        The inspector takes a socket without a listener for an outgoing one. That is wrong if the
+        server has stopped listening, as in passive FTP or a graceful shutdown. Only what was listed
+        before the survey counts, because new rules also report outgoing connections that are older.
+        """
+        own = self.table.own.copy()
+        inherited = self.table.inherited.copy()
+        found = await self.inspector.survey(self.addresses)
+        if found is None:
+            return None
+        records: list[Record] = []
+        async for batch in in_batches(found, MAX_RECORDS):
+            for key, numbers in batch:
+                is_client = key in own or key in inherited or key in former_list
+                records.append((key, UNKNOWN if is_client else numbers))
+        return records
 
     async def close_sockets(self, chosen: Sequence[tuple[bytes, bytes]]) -> None:
         """Abort these sockets, except those of logins, because sshd would hang up on their jobs."""

@@ -8,7 +8,7 @@ sequence and acknowledgement numbers). Functions that end in ``_untrusted`` acce
 from the network.
 """
 
-__all__ = ["Reports", "parse_batch_untrusted", "parse_reports_untrusted"]
+__all__ = ["Batch", "Reports", "parse_batch_untrusted", "parse_reports_untrusted"]
 
 import asyncio
 import contextlib
@@ -19,6 +19,7 @@ import socket
 import struct
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from typing import NamedTuple
 
 from carp_common.kernel import netlink
 from carp_common.kernel import nft_encoding as nft
@@ -79,20 +80,32 @@ _RST = 0x4
 _CONTROL_FLAGS = _FIN | _SYN | _RST
 
 
+class Batch(NamedTuple):
+    """The reports that the kernel has sent together."""
+
+    records: dict[bytes, bytes]
+    """The last record of each connection."""
+    half_closed: set[bytes]
+    """The keys of the connections whose client has sent a FIN."""
+    reopened: set[bytes]
+    """The keys with which one connection has ended and another has begun, as NFS clients do it."""
+
+
 def parse_reports_untrusted(datagram: bytes) -> dict[bytes, bytes]:
     """The same as ``parse_batch_untrusted``, but a half-closed connection counts as ``CLOSED``."""
-    records, half_closed = parse_batch_untrusted(datagram)
-    return records | dict.fromkeys(half_closed, CLOSED)
+    batch = parse_batch_untrusted(datagram)
+    return batch.records | dict.fromkeys(batch.half_closed, CLOSED)
 
 
-def parse_batch_untrusted(datagram: bytes) -> tuple[dict[bytes, bytes], set[bytes]]:
-    """Return the last record of each connection, and the keys of those that are half-closed.
+def parse_batch_untrusted(datagram: bytes) -> Batch:
+    """Return the reports of one datagram from NFLOG.
 
     This never raises, and skips packets with IP options. The packet is the last attribute of a
     message and has a fixed length, so no other attribute is read.
     """
     records: dict[bytes, bytes] = {}
     half_closed: set[bytes] = set()
+    ended: set[bytes] = set()
     size = len(datagram)
     last_start = size - _START.size
     end = 0
@@ -121,9 +134,10 @@ def parse_batch_untrusted(datagram: bytes) -> tuple[dict[bytes, bytes], set[byte
             records[key] = OUTGOING
         elif flags & _RST or hook != _PRE_ROUTING:
             records[key] = CLOSED
+            ended.add(key)
         elif records.get(key) != CLOSED:
             half_closed.add(key)
-    return records, half_closed
+    return Batch(records, half_closed, {key for key in ended if records[key] != CLOSED})
 
 
 class Reports:
@@ -257,9 +271,12 @@ class Reports:
         except OSError:
             return
         if self._half_closed:
-            records, half_closed = parse_batch_untrusted(datagram)
-            self._receive(records)
-            self._half_closed(half_closed)
+            batch = parse_batch_untrusted(datagram)
+            # The new connection must not inherit the home of the one that has ended.
+            if batch.reopened:
+                self._receive(dict.fromkeys(batch.reopened, CLOSED))
+            self._receive(batch.records)
+            self._half_closed(batch.half_closed)
         else:
             self._receive(parse_reports_untrusted(datagram))
 

@@ -49,7 +49,14 @@ def role_of(runner: GroupRunner | None, snapshot: Links) -> Role:
         reclaims_above=_reclaims_above(runner),
         predecessor=engine.predecessor.source if is_master and engine.predecessor else "",
         rivals=_rivals(runner),
+        has_only_advert_link=_has_only_advert_link(runner),
     )
+
+
+def _has_only_advert_link(runner: GroupRunner) -> bool:
+    if not (runner.link and runner.advert_link) or runner.config.ignore_carrier:
+        return False
+    return runner.advert_link.running and not runner.link.running
 
 
 def _still_has_addresses(runner: GroupRunner, snapshot: Links) -> bool:

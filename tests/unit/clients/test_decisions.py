@@ -610,3 +610,38 @@ async def test_a_request_to_wake_waits_while_a_backup_hears_two_masters():
     c.role = c.role._replace(rivals=frozenset())
     await asyncio.sleep(1.1)
     assert a.woken == {V4, POD}
+
+
+@pytest.mark.parametrize("surveyor", ["master", "former master"])
+@on_virtual_clock
+async def test_a_listed_client_stays_a_client_when_its_server_has_stopped_listening(surveyor):
+    """Passive FTP does that. To the survey, such a socket looks like an outgoing one."""
+    a, b = await members()
+    outgoing = connection("192.0.2.202")
+
+    async def survey(_addresses):
+        await asyncio.sleep(0.2)
+        a.group.observe([(outgoing, NUMBERS)])
+        return [(V4, OUTGOING), (outgoing, OUTGOING)]
+
+    a.survey = survey
+    a.sockets = {V4, outgoing}
+    if surveyor == "master":
+        a.group.catch_up()
+        await asyncio.sleep(1)
+    b.take_over()
+    a.follow(b)
+    await asyncio.sleep(10)
+    assert (b.woken, a.sockets) == ({V4, V6, POD}, {outgoing})
+
+
+@pytest.mark.parametrize("outage_s, woken, sockets", [(2, set(), {V6}), (4, {V6, POD}, set())])
+@on_virtual_clock
+async def test_a_former_master_without_carrier_is_gone_although_its_advert_link_works(outage_s, woken, sockets):
+    a, b = await members()
+    a.role = a.role._replace(has_only_advert_link=True)
+    await move(a, b)
+    await asyncio.sleep(outage_s)
+    a.role = a.role._replace(has_only_advert_link=False)
+    await asyncio.sleep(10)
+    assert (b.woken - {V4, LOCAL6}, a.sockets) == (woken, sockets)

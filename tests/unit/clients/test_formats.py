@@ -71,6 +71,17 @@ def test_a_tickle_goes_to_the_client_with_a_number_that_it_has_acknowledged(key)
     assert checksum(key[:-4] + struct.pack("!HH", 6, 20) + packet[-20:]) == 0
 
 
+@pytest.mark.parametrize(
+    "flags, is_reopened", [(b"\x10\x04\x10", True), (b"\x10\x10", False), (b"\x10\x04\x04", False)]
+)
+def test_a_batch_of_reports_shows_a_client_that_was_reset_and_has_used_its_port_again(flags, is_reopened):
+    packet = encode_tickle(bytes(range(12)), NUMBERS, with_syn=False)
+    datagram = b"".join(report(packet[:33] + bytes([one]) + packet[34:], hook=0) for one in flags)
+    batch = reports.parse_batch_untrusted(datagram)
+    (key,) = batch.records
+    assert (key in batch.reopened) is is_reopened
+
+
 def test_the_detour_recognises_our_tickles():
     assert TICKLE_PRIORITY in segments.is_ours()
 
