@@ -592,7 +592,7 @@ def _unready_members(inputs: StatusInput) -> Iterator[_Problem]:
         return
     first, *others = unready
     _, error = inputs.unready[first]
-    verb = "has the addresses, but" if first == inputs.masters.node else "could not take over:"
+    verb = "has the addresses, but" if first == inputs.masters.node else "cannot take over:"
     rest = f", and {_more_nodes(len(others))}" if others else ""
     yield _Problem(Reason.MEMBER_NOT_READY, f"{first} {verb} {error}{rest}")
 

@@ -255,4 +255,4 @@ def _describe(error: Exception, endpoint: Endpoint) -> str:
         )
         return f"{target} is closed: {causes}"
     cause = os.strerror(error.errno) if error.errno else "no answer"
-    return f"{target} cannot be reached ({cause}); allow it in the firewall of that host"
+    return f"{target} cannot be reached ({cause}); allow it in the firewalls of both hosts"

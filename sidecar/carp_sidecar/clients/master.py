@@ -69,7 +69,7 @@ class Master:
         if self._member.host.kernel_problem:
             return "Unshared", self._member.host.kernel_problem
         if not self._member.audience.backups_with_list:
-            return "Unshared", "no backup has fetched the list; the status of a backup says why"
+            return "Unshared", "no backup has the list; if a backup is running, its status says why"
         return "Shared", ""
 
     @property

@@ -163,7 +163,7 @@ class SilentClients:
             status["reason"] = "the group has no password, so anyone could read the list"
         elif math.isinf(limit_s):
             status["reason"] = "reset_after is Never" + (
-                ", the default of a gateway" if config.reset_after_s is None else ""
+                ", the default with routes or a sync group" if config.reset_after_s is None else ""
             )
         elif self.port and self._cipher_problem:
             status["reason"] = self._cipher_problem

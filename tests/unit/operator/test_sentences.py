@@ -372,13 +372,13 @@ CASES = {
         D, "True", Reason.NO_BACKUP, "no other node could take over; status.members says why, or add a node", alone
     ),
     "a dead node": ConditionCase(
-        D, "True", Reason.MEMBER_NOT_READY, "c could not take over: the node is not ready", node_dies("c")
+        D, "True", Reason.MEMBER_NOT_READY, "c cannot take over: the node is not ready", node_dies("c")
     ),
     "two without a link": ConditionCase(
         D,
         "True",
         Reason.MEMBER_NOT_READY,
-        "b could not take over: interface eth0 is down, and 1 more node; "
+        "b cannot take over: interface eth0 is down, and 1 more node; "
         "no other node could take over; status.members says why, or add a node",
         without_carrier,
     ),
