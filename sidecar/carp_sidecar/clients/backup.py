@@ -26,7 +26,8 @@ class Backup:
         self._leftovers = leftovers
         self._last_contact_at = member.now()
         self._has_met_master = False
-        self._is_witness = False
+        self.is_witness = False
+        """Whether this backup is telling two masters of each other."""
         self._unplugged: asyncio.Task[None] | None = None
         self._unshared: dict[bytes, bytes] = {}
         """The connections that the master may not know, because it never fetched our list."""
@@ -40,8 +41,8 @@ class Backup:
         its clients and reset their working connections.
         """
         self._upstream.subscribe(role)
-        if self._upstream.master in role.rivals and not self._is_witness:
-            self._is_witness = True
+        if self._upstream.master in role.rivals and not self.is_witness:
+            self.is_witness = True
             self._member.tasks.start(self._witness(role.rivals))
         self._follow_carrier(role)
         subscription = self._upstream.subscription
@@ -83,7 +84,7 @@ class Backup:
                 await take_turn()
         finally:
             second.unsubscribe()
-            self._is_witness = False
+            self.is_witness = False
         first.master = role.master or first.master
         self.review(role)
 

@@ -192,7 +192,9 @@ class GroupClients:
             self._step_down(self._phase, role)
         if not isinstance(self._phase, Master):
             # Between two masters, a backup stays with one instead of fetching each list in turn.
-            if self._upstream.master not in role.rivals:
+            # It chooses the latest, because an address that moved and came back looks the same.
+            has_chosen = isinstance(self._phase, Backup) and self._phase.is_witness
+            if not (has_chosen and self._upstream.master in role.rivals):
                 self._upstream.master = (
                     role.master or heard or self._upstream.master or role.predecessor
                 )

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from carp_sidecar.clients.member import Member, pause
 from carp_sidecar.clients.stream import MAX_RECORDS
-from carp_sidecar.clients.table import CLOSED, MASTER, Record, client_of, home_at
+from carp_sidecar.clients.table import CLOSED, MASTER, Record, client_of, home_at, is_ipv4
 from carp_sidecar.clients.tasks import in_batches
 
 _ROUNDS = (
@@ -79,6 +79,7 @@ class Waker:
         while not member.role().has_addresses:
             await pause()
         scope = member.role().link
+        await self._reroute_own_clients(keys, scope)
         call = object()
         silent = keys[::-1]  # Clients that were active lately come first.
         for round_number, (with_syn, reply_s) in enumerate(_ROUNDS):
@@ -99,6 +100,18 @@ class Waker:
             ended = [(key, CLOSED) for key in unanswered if key in self.lost]
             member.audience.publish(member.table.inherit(ended))
             self._stop_awaiting(unanswered)
+
+    async def _reroute_own_clients(self, keys: Sequence[bytes], link: int) -> None:
+        """Let the replies of IPv6 clients on this host arrive here, if ``keys`` has such a client.
+
+        Rerouting affects all of them, so it would otherwise reset those that we still spare.
+        """
+        inspector = self._member.inspector
+        async for batch in in_batches(keys, MAX_RECORDS):
+            clients = {client_of(key) for key in batch if not is_ipv4(key)}
+            if clients and inspector.own_addresses(clients):
+                await inspector.reroute(self._member.addresses, link)
+                return
 
     def _still_silent(self, keys: Sequence[bytes], call: object) -> list[Record]:
         table = self._member.table
@@ -139,7 +152,6 @@ class Waker:
             was_cut_off = True
         if was_cut_off:  # The next advert of another master may make this one step down.
             await asyncio.sleep(1.5 * member.config.advertisement_interval_s)
-        await member.inspector.reroute(member.addresses, member.role().link)
         await self.wake(keys)
 
     async def _reaches_another_host(self, home: bytes) -> bool:

@@ -70,6 +70,9 @@ class EventReporter:
         In a split brain a backup hears several masters in turn, so this event has a rate limit.
         """
         master = self._group.engine.master
+        if master is None:
+            # A master that has left is no rival of the next one.
+            self._group.statistics.master_changes.clear()
         if master and master.source != self.followed:
             self.followed = master.source
             self._group.statistics.master_changes.append((master.source, master.seen_at))

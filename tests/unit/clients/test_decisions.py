@@ -645,3 +645,34 @@ async def test_a_former_master_without_carrier_is_gone_although_its_advert_link_
     a.role = a.role._replace(has_only_advert_link=False)
     await asyncio.sleep(10)
     assert (b.woken - {V4, LOCAL6}, a.sockets) == (woken, sockets)
+
+
+@on_virtual_clock
+async def test_a_backup_follows_an_address_that_has_come_back_so_soon_that_it_seems_to_have_two_masters():
+    a, b, c = await members(3)
+    await move(a, b, c)
+    c.role = c.role._replace(rivals=frozenset({a.address, b.address}))
+    await move(b, a, c)
+    a.group.observe([(late := connection("192.0.2.202"), NUMBERS)])
+    await asyncio.sleep(0.1)
+    assert late in c.group.connections()
+
+
+@pytest.mark.parametrize("event", ["handover", "cut"])
+@on_virtual_clock
+async def test_the_ipv6_clients_on_a_new_master_are_rerouted_only_when_they_are_woken(event):
+    _, b = await members()
+    rerouted = []
+
+    async def reroute(_addresses, _link):
+        rerouted.append(V6 in b.woken)
+
+    b.reroute = reroute
+    b.own_addresses = {V6[:16]}.intersection
+    b.deaf = {V4, POD}
+    b.is_cut_off = event == "cut"
+    b.take_over()
+    if event == "handover":
+        b.group.from_master(Message(Kind.DEAD, [(V6, NUMBERS)]))
+    await asyncio.sleep(10)
+    assert rerouted == ([False] if event == "handover" else [])
