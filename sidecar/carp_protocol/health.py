@@ -69,6 +69,11 @@ class Thresholds:
         """For how long a failing check has to pass until it counts as passing."""
 
     @property
+    def last_passed(self) -> bool | None:
+        """The result that ``consecutive`` counts, or None before the first."""
+        return self._last_result
+
+    @property
     def is_recovering(self) -> bool:
         """Whether the check has reached its success threshold, but is still on probation."""
         return self.passing is False and self._is_up is True

@@ -636,7 +636,14 @@ async def test_checker_reports_changes_and_shows_its_state(tmp_path: Path) -> No
     action = Exec(command=("/usr/bin/test", "-e", str(flag)))
     checker = await checker_with(changes, check(action, period_s=0.02, success_threshold=2, failure_threshold=2))
     assert checker.snapshot() == [
-        {"name": "web", "passing": None, "message": "not checked yet", "http_status": 0, "consecutive": 0}
+        {
+            "name": "web",
+            "passing": None,
+            "message": "not checked yet",
+            "http_status": 0,
+            "consecutive": 0,
+            "last_passed": None,
+        }
     ]
     assert checker.standings()[0][1] is HealthStatus.UNKNOWN
     try:

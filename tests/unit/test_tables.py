@@ -126,6 +126,7 @@ def test_wide_shows_more_and_every_address() -> None:
 
 def test_detail_names_every_fact() -> None:
     checks = [{"name": "web", "passing": True, "message": "HTTP status 200", "consecutive": 3}]
+    checks.append({"name": "db", "passing": True, "message": "refused", "consecutive": 1, "last_passed": False})
     group = group_status(health_checks=checks, takeover_s=0.0012, warnings=["look here"])
     text = "\n".join(group_detail(status_document(group), group))
     for fact in (
@@ -136,6 +137,7 @@ def test_detail_names_every_fact() -> None:
         "0 sent, 7 received, 2 rejected (bad-digest 2)",
         "last one took 1.2ms",
         "yes (3 in a row)",
+        "yes (1 in a row failed)",
         "HTTP status 200",
         "Addresses (0 of 1 held)",
         "Warning: look here",

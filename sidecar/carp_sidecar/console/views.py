@@ -279,7 +279,11 @@ def _address_rows(group: _Group) -> list[tuple[str, str]]:
 
 def _check_row(check: Mapping[str, Any]) -> tuple[str, str, str]:
     passing = {True: "yes", False: "no", None: "pending"}[check["passing"]]
-    return check["name"], f"{passing} ({check['consecutive']} in a row)", check["message"]
+    last_passed = check.get("last_passed", check["passing"])
+    streak = f"{check['consecutive']} in a row"
+    if last_passed != check["passing"]:
+        streak += " passed" if last_passed else " failed"
+    return check["name"], f"{passing} ({streak})", check["message"]
 
 
 def _peer_row(peer: Mapping[str, Any]) -> tuple[object, ...]:

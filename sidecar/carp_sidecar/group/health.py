@@ -133,6 +133,7 @@ class CheckState:
             "message": self.message,
             "http_status": self.http_status,
             "consecutive": self.thresholds.consecutive,
+            "last_passed": self.thresholds.last_passed,
         }
 
 
