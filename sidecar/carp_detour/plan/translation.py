@@ -133,10 +133,13 @@ class Planner:
         }
         dependent = self._dependent_targets(view, avoided)
         limits = view.reset_limits()
+        # A UDP flow is not reset but gets another pod, so it does not wait for its group's time.
         reset = frozenset(
             target
             for target, host in dependent.items()
-            if verdicts.status_of(host).is_gone(limits[target.frontend[0]])
+            if verdicts.status_of(host).is_gone(
+                limits[target.frontend[0]] if target.is_tcp else None
+            )
         )
         api_frontends = {
             frontend.key for frontend in view.frontends if frontend.service == API_SERVICE

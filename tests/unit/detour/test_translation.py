@@ -194,8 +194,8 @@ def test_clients_with_affinity_wait_through_a_pause_and_then_keep_their_new_pods
     assert pods(4 * PROXY_LAG_S, HostSnapshot(), C, d) is None
 
 
-def test_a_datagram_can_be_answered_until_the_host_is_dead():
-    dns = view(A, B)
+def test_a_datagram_can_be_answered_until_the_host_is_dead_whatever_its_group_says():
+    dns = view(A, B)._replace(reset_after=((VIP, math.inf),))
     dns = dns._replace(frontends=tuple(frontend._replace(protocol=17) for frontend in dns.frontends))
     assert Planner().plan(dns, OVERDUE, 0)[2:4] == (set(), set())
     assert len(Planner().plan(dns, DEAD, 0).reset) == 2
