@@ -104,7 +104,8 @@ def test_configure_again_replaces() -> None:
 
 def test_a_reader_that_does_not_read_stops_nobody() -> None:
     read_end, write_end = os.pipe()
-    with open(write_end, "w") as stream:
+    # After a failure, the reader has to close first, or closing the full pipe would hang.
+    with open(write_end, "w") as stream, open(read_end) as reader:
         handler = configure("json", "info", stream=stream)
         done = threading.Event()
 
@@ -115,16 +116,16 @@ def test_a_reader_that_does_not_read_stops_nobody() -> None:
 
         threading.Thread(target=flood, daemon=True).start()
         assert done.wait(30), "logging blocked"
-        with open(read_end) as reader:
-            # Reading lets the writer go on; the last words say how much was lost.
-            def close() -> None:
-                handler.close()
-                stream.close()
 
-            closer = threading.Thread(target=close)
-            closer.start()
-            text = reader.read()
-            closer.join(30)
+        # Reading lets the writer go on; the last words say how much was lost.
+        def close() -> None:
+            handler.close()
+            stream.close()
+
+        closer = threading.Thread(target=close)
+        closer.start()
+        text = reader.read()
+        closer.join(30)
     lost = [line for line in text.splitlines() if "were dropped" in line]
     assert lost
     assert sum(int(line.split()[0]) for line in lost) + text.count('"number"') == 5000
