@@ -83,6 +83,11 @@ class ClaimTracker:
     def _undisputed_s(self) -> float:
         return _UNDISPUTED_INTERVALS * self.config.advertisement_interval_s
 
+    @property
+    def is_tentative(self) -> bool:
+        """Whether the clients may still be with a master that has fallen silent."""
+        return self._term < 0
+
     def follow(self, claim: Claim, now: float) -> None:
         """Record the claim of the master that this backup follows."""
         self._term = claim.term

@@ -355,6 +355,11 @@ class Engine:
         is_strict_master = self.state is State.MASTER and self.strict is not None
         return is_strict_master and self._is_fitness_ranked and not self.config.preemption.enabled
 
+    @property
+    def may_be_cut_off(self) -> bool:
+        """Whether this master has replaced a silent one, to which it would still give way."""
+        return self.sends_claim and self.predecessor is not None and self._claim.is_tentative
+
     def client_seen(self, now: float) -> None:
         """Note that clients have reached this master. Call this at least once a second if so."""
         if self.sends_claim:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from lab.sidecar import group
+from lab.sidecar import VIP4, group
 
 pytestmark = pytest.mark.parametrize("priorities", [(200, 100), (100, 200)], ids=["better master", "better backup"])
 
@@ -18,7 +18,7 @@ def start(world, priorities, **fields):
     """Return an established master that has had a client for a while, and its backup."""
     a, b = world.add_hosts(2)
     for host, priority in zip((a, b), priorities, strict=True):
-        host.configure(group(priority=priority, advertisement_interval="200ms", **fields))
+        host.configure(group(priority=priority, **{"advertisement_interval": "200ms"} | fields))
     world.start_in_order(b, a)
     b.request("handover")
     backdate_start(world.hosts)
@@ -78,3 +78,16 @@ def test_the_priority_decides_also_if_the_clients_of_the_master_pause(world, pri
     world.clock.after(5, setattr, world.add_client_beside(b), "is_sending", backup_is_busy)
     world.clock.after(5, setattr, world.client(), "is_sending", False)
     assert master_after_split(world, b, 10) == best(priorities)
+
+
+@pytest.mark.parametrize("mac", ["Virtual", "Interface"])
+def test_a_backup_that_returns_draws_no_client_with_a_repeated_announcement(world, priorities, mac):
+    a, b = start(world, priorities, mac_address=mac, advertisement_interval="1500ms")
+    for repetition_s in (1, 2, 4):
+        a.wait_for_advert()
+        world.partition(b)
+        world.until(lambda: b.has(VIP4))
+        world.run(repetition_s - 0.1)
+        world.partition()
+        # After a partition, the switch floods frames for the virtual MAC until a host sends from it.
+        assert world.watch(5) in (["a"], ["ab", "a"])

@@ -49,6 +49,7 @@ class Sender:
             group.services.loop,
             group.services.timers,
             group.breaker.around(self._send_announcement),
+            group.breaker.around(self._look_for_predecessor),
         )
         self._announced: set[str] = set()
         """The addresses that have been announced since the kernel added them."""
@@ -158,8 +159,11 @@ class Sender:
         """The source address of this member's adverts, or "" before ``encode``."""
         return self._templates.sources[0] if self._templates else ""
 
-    def send(self, packets: list[bytes]) -> str:
-        """Send CARP packets. Return an error message if none was sent, and "" otherwise."""
+    def send(self, packets: list[bytes], *, as_backup: bool = False) -> str:
+        """Send CARP packets. Return an error message if none was sent, and "" otherwise.
+
+        With ``as_backup``, a master does not send from the virtual MAC, which switches would learn.
+        """
         if not (self._advert_interface and self._templates):
             return "the interface is gone"
         sockets = self._advert_interface.sockets
@@ -170,7 +174,7 @@ class Sender:
                 for peer in peers.addresses:
                     accepted |= sockets.send_unicast(packet, peer)
         else:
-            is_master = self._group.engine.state is State.MASTER
+            is_master = self._group.engine.state is State.MASTER and not as_backup
             for frame in self._frames(self._templates, packets, master=is_master):
                 accepted |= sockets.send(frame)
         if not accepted:
@@ -297,6 +301,16 @@ class Sender:
         """Cancel the periodic announcements."""
         self._announcer.stop()
         self._announced.clear()
+
+    def _look_for_predecessor(self) -> None:
+        """Ask for another master, so that a backup whose cut has ended steps down in time.
+
+        An announcement would draw the clients of that master, and the kernel would reset them.
+        """
+        group = self._group
+        if group.engine.may_be_cut_off:
+            group.engine.solicit_other_masters(group.now())
+            self.send(group.engine.packets_to_send(), as_backup=True)
 
     def _send_announcement(self, frame: bytes) -> bool:
         return self.interface is not None and self.interface.sockets.send(frame)

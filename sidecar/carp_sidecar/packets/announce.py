@@ -29,19 +29,30 @@ _REFRESH_S = 60.0
 It is shorter than the 300 s after which switches forget a MAC, and than the 20 min for which a
 router caches an ARP entry.
 """
+_LEAD_S = 0.05
+"""How long ``before_repetition`` precedes a repetition. Another host can answer in this time."""
 
 
 class Announcer:
-    """Sends the announcements of one group while this host is its master."""
+    """Sends the announcements of one group while this host is its master.
+
+    It calls ``before_repetition`` shortly before each announcement that follows a pause.
+    """
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, timers: Timers, send: Callable[[bytes], bool]
+        self,
+        loop: asyncio.AbstractEventLoop,
+        timers: Timers,
+        send: Callable[[bytes], bool],
+        before_repetition: Callable[[], object] | None = None,
     ) -> None:
         self.armed_for: float | None = None
         """The deadline of this object's timer, which ``Timers`` maintains."""
         self._loop = loop
         self._timers = timers
         self._send = send
+        self._before_repetition = before_repetition
+        self._is_timer_early = False
         self._frames: Mapping[str, Sequence[bytes]] = {}
         self._burst_addresses: Collection[str] = ()
         """The addresses that the current burst announces."""
@@ -70,8 +81,14 @@ class Announcer:
         self._timers.set(self, None)
 
     def on_timer(self, _due: float) -> None:
-        """Send the next repetition."""
-        self._announce(self._loop.time())
+        """Send the next repetition, or give notice of it."""
+        now = self._loop.time()
+        if self._before_repetition and self._is_timer_early:
+            self._is_timer_early = False
+            self._timers.set(self, now + _LEAD_S, Urgency.REPETITION)
+            self._before_repetition()
+        else:
+            self._announce(now)
 
     def _announce(self, now: float) -> None:
         refresh = now >= self._refresh_at
@@ -84,4 +101,7 @@ class Announcer:
         self._step = max(self._step + 1, bisect(_BURST_S, now - self._burst_start - _OVERDUE_S))
         in_burst = self._step < len(_BURST_S)
         due = self._burst_start + _BURST_S[self._step] if in_burst else self._refresh_at
+        self._is_timer_early = self._before_repetition is not None and due - now > _LEAD_S
+        if self._is_timer_early:
+            due -= _LEAD_S
         self._timers.set(self, due, Urgency.REPETITION)
