@@ -4,6 +4,8 @@ VENV   := .venv
 PY     := $(VENV)/bin/python
 RUN    := $(PY) tests/run.py
 PROVIDE := $(PY) -m tools.programs
+# Kubernetes' tests have the version of conda-forge's Kubernetes, so they prefer that one.
+UPSTREAM := KUBECARP_FROM_SOURCE= PYTHONPATH=operator:sidecar:tests $(PY) -m upstream.run
 # The layers that need nothing but Python, those that need a kernel, and those that need Kubernetes.
 PURE_LAYERS := unit simulation virtual
 HOST_LAYERS := fuzz netns interop
@@ -17,7 +19,7 @@ endif
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help demo test test-slow test-kubernetes acceptance check lint format fuzz bench bench-clients bench-overload bench-goals bench-scale bench-simulation bench-apply bench-hosts bench-detour bench-costs bench-micro bench-cluster bench-cni soak chaos cluster cluster-down cluster-shell cluster-kill cluster-boot pages pictures coverage release deb rpm site lock clean programs cluster-programs
+.PHONY: help demo test test-slow test-kubernetes test-upstream acceptance check lint format fuzz bench bench-clients bench-overload bench-goals bench-scale bench-simulation bench-apply bench-hosts bench-detour bench-costs bench-micro bench-cluster bench-cni soak chaos cluster cluster-down cluster-shell cluster-kill cluster-boot pages pictures coverage release deb rpm site lock clean programs cluster-programs
 
 help: ## list these commands
 	@echo "kubecarp: virtual IP addresses that survive the death of their host"
@@ -68,15 +70,19 @@ test-kubernetes: $(VENV)/.all programs cluster-programs ## run the tests that ne
 	-@$(PROVIDE)
 	@$(RUN) --part quick $(KUBE_LAYERS)
 
+test-upstream: $(VENV)/.all programs cluster-programs ## run Kubernetes' own tests of load balancers and Services, also with MetalLB (root; over an hour; ARGS=--help shows how to run a part)
+	@$(UPSTREAM) $(ARGS)
+
 # The Kubernetes layers run whole here, because they get the newest Kubernetes, which is built from source.
 acceptance: export KUBECARP_FROM_SOURCE := 1
-acceptance: $(VENV)/.all programs cluster-programs ## run the tests that take over an hour: kubeadm, upgrades, Kubernetes 1.31 and Traefik (both need micromamba), moves from MetalLB and kube-vip, random faults
+acceptance: $(VENV)/.all programs cluster-programs ## run the tests that take over an hour: kubeadm, upgrades, Kubernetes 1.31 and Traefik (both need micromamba), moves from MetalLB and kube-vip, random faults, Kubernetes' own tests
 	@tests/setup.sh programs chromium qemu-system-x86_64 lintian ansible-playbook zsh
 	-@$(PROVIDE) --all
 	@export KUBECARP_TEST_RESULTS=$$(mktemp); failed=; \
 		$(RUN) --part acceptance $(PURE_LAYERS) $(HOST_LAYERS); \
 		$(RUN) $(KUBE_LAYERS) acceptance; \
 		PYTHONPATH=sidecar:tests $(PY) -m chaos.run || failed="make chaos"; \
+		$(UPSTREAM) || failed="$${failed:+$$failed, }make test-upstream"; \
 		$(RUN) --summary --failed "$$failed"; status=$$?; rm "$$KUBECARP_TEST_RESULTS"; exit $$status
 
 lint: $(VENV)/.all ## run the static checks alone: ruff, mypy, import-linter
