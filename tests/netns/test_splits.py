@@ -34,9 +34,30 @@ def test_the_sensor_counts_only_packets_for_virtual_addresses_and_macs(lab):
         for target in ignored.items():
             send(*target)
         assert sensor.count() == 0
-        for number, target in enumerate(counted.items(), 1):
+        for number, target in enumerate([*counted.items()] * 10, 1):
             send(*target)
             wait_until(lambda number=number: sensor.count() == number, LIMIT_S, f"the packet for {target} counts")
+
+
+def test_the_sensor_leaves_no_old_packets_for_a_later_count(lab):
+    """Acknowledgments from a veth use almost no buffer, so even the smallest one holds hundreds of them."""
+    host = lab["a"].namespace
+    address = lab["a"].address()
+    interface = SimpleNamespace(name="eth0", index=host.call(socket.if_nametoindex, "eth0"), mac=lab["a"].port().mac)
+    with (
+        host.call(socket.create_server, (address, 80)) as listener,
+        lab.client.namespace.call(socket.create_connection, (address, 80), LIMIT_S) as client,
+        listener.accept()[0] as server,
+        contextlib.closing(ClientSensor(interface, lambda: ((), [address]))) as sensor,
+    ):
+        host.call(sensor.count)
+        for _ in range(100):
+            server.send(b"?")
+            client.recv(1)
+            client.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
+        lab.cut(lab["a"])
+        before = sensor.count()
+        assert 0 < before == sensor.count()
 
 
 @pytest.mark.acceptance

@@ -1,8 +1,8 @@
 """Notices whether packets of clients arrive on an interface, which shows that it is not cut off.
 
 A packet socket with the smallest possible buffer receives the packets for the virtual IPs and
-virtual MACs. It is not registered with the event loop, and is only emptied now and then. So the
-kernel drops all but a few packets, and heavy traffic costs the daemon no more than a single client.
+virtual MACs. It is never read. The kernel drops all but the first packets, and counts them. So
+heavy traffic costs the daemon no more than a single client.
 
 The NIC's own counters would not do, because a blocked switch port still sends spanning tree frames,
 and hosts that are cut off together still talk to each other.
@@ -10,9 +10,9 @@ and hosts that are cut off together still talk to each other.
 
 __all__ = ["ClientSensor"]
 
-import contextlib
 import logging
 import socket
+import struct
 from collections.abc import Callable, Collection, Sequence
 
 from carp_sidecar.kernel.socket_options import attach, client_filter
@@ -20,8 +20,10 @@ from carp_sidecar.packets.sockets import PacketSockets, close_in_background, ope
 
 _log = logging.getLogger(__name__)
 
-_DRAIN_LIMIT = 16
-"""More packets than the buffer holds."""
+_SOL_PACKET = 263
+_PACKET_STATISTICS = 6
+_STATISTICS = struct.Struct("=I4x")
+"""The number of packets since the last query, including dropped ones, in struct tpacket_stats."""
 
 
 class ClientSensor:
@@ -49,10 +51,9 @@ class ClientSensor:
             self._is_outdated = False
             self._listen()
         if self._socket:
-            with contextlib.suppress(OSError):  # The socket is empty, or the interface is down.
-                for _ in range(_DRAIN_LIMIT):
-                    self._socket.recv(1)
-                    self._count += 1
+            statistics = self._socket.getsockopt(_SOL_PACKET, _PACKET_STATISTICS, _STATISTICS.size)
+            (packets,) = _STATISTICS.unpack(statistics)
+            self._count += packets
         return self._count
 
     def _listen(self) -> None:
