@@ -77,6 +77,12 @@ def test_only_a_packet_during_a_move_is_left_to_chance(kind, reset_s, expected):
     assert broken(lost, replace(KEPT, kind=kind), moves=HANDOVER, twin_moves=HANDOVER) == expected
 
 
+@pytest.mark.parametrize("is_incoming, expected", [(False, []), (True, ["No harm"])])
+def test_an_outgoing_request_during_a_move_shows_its_loss_at_the_first_retry(is_incoming, expected):
+    lost, kept = (replace(one, kind="active", is_incoming=is_incoming) for one in (IDLE, KEPT))
+    assert broken(replace(lost, reset_s=10.21), kept, moves=HANDOVER, twin_moves=HANDOVER) == expected
+
+
 @pytest.mark.parametrize("stall, expected", [((12, 2), []), ((5, 2), ["No hang"]), ((15.5, 2), ["No hang"])])
 def test_a_stall_extends_only_the_time_limit_that_it_falls_into(stall, expected):
     assert broken(replace(IDLE, reset_s=16), absences=[Absence("a", 10)], stalls=[stall]) == expected

@@ -23,6 +23,8 @@ RETURN_S = 0.5
 """How long the others may need to notice that a host is back."""
 RACE_S = 0.15
 """The time around a change of state in which a packet may reach either host."""
+RETRY_S = 0.2
+"""When TCP first repeats a request."""
 
 
 @dataclass(slots=True)
@@ -167,7 +169,9 @@ def twins_of(record, connection):
 
     if history(record.moves) != history(record.twin_moves):
         return []
-    if connection.is_busy and _is_race(record, connection.reset_s):
+    # If the answer to an outgoing request misses its gateway, the server is reset. Only a retry tells the client.
+    delays_s = (0,) if connection.is_incoming else (0, RETRY_S)
+    if connection.is_busy and any(_is_race(record, connection.reset_s - delay_s) for delay_s in delays_s):
         return []
     return [one for one in record.connections if one.is_twin and traits(one) == traits(connection)]
 
