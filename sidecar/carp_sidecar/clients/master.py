@@ -193,12 +193,15 @@ class Master:
         stranded_at = member.now()
         returns_by = member.now() + member.grace_s
         while home in member.table.homes() and (endpoint := member.endpoint(home)):
-            if await member.host.probe(endpoint):
+            has_answered = await member.host.probe(endpoint)
+            if has_answered:
                 answered_at = member.now()
                 if answered_at >= returns_by:
                     returns_by = math.inf
                     await self._release_own_clients(home)
-            elif member.now() - answered_at >= member.config.silence_limit_s:
+            is_overdue = member.now() - answered_at >= member.config.silence_limit_s
+            # A second master would reset the replies of living connections too.
+            if is_overdue and not has_answered and member.now() >= self._has_rival_until:
                 return
             if member.now() - stranded_at >= max(_STRANDED_S, member.config.silence_limit_s):
                 stranded_at = member.now()

@@ -676,3 +676,22 @@ async def test_the_ipv6_clients_on_a_new_master_are_rerouted_only_when_they_are_
         b.group.from_master(Message(Kind.DEAD, [(V6, NUMBERS)]))
     await asyncio.sleep(10)
     assert rerouted == ([False] if event == "handover" else [])
+
+
+@on_virtual_clock
+async def test_a_former_master_that_ignores_probes_is_not_gone_while_a_backup_hears_two_masters():
+    a, b, c = await members(3)
+    await move(a, b, c)
+
+    async def unanswered(_endpoint):
+        await asyncio.sleep(0.5)
+
+    b.probe = unanswered
+    a.take_over()
+    c.role = c.role._replace(rivals=frozenset({a.address, b.address}))
+    c.follow(b)
+    await asyncio.sleep(10)
+    assert POD not in b.woken
+    c.role = c.role._replace(rivals=frozenset())
+    await asyncio.sleep(2)
+    assert POD in b.woken
