@@ -5,6 +5,7 @@ import contextlib
 import pytest
 import yaml
 
+from carp_sidecar import __version__
 from lab.alarms import no_alarms
 from lab.connections import OpenConnections
 from lab.image import kubecarp_image
@@ -44,7 +45,7 @@ GROUPS = {
     ],
 }
 """Beside the example of a release, these groups use the fields that were renamed."""
-GROUPS["0f87029"] = GROUPS["e3a27670"] = GROUPS["09c477a"]
+GROUPS["0f87029"] = GROUPS["e3a27670"] = GROUPS["5f5ab707"] = GROUPS["09c477a"]
 SERVICES = [
     web_service("spread", annotations={"kubecarp.io/spread": "Nodes"}, externalTrafficPolicy="Local"),
     web_service("plain"),
@@ -62,8 +63,12 @@ def helm(cluster, command, *words):
 
 
 def image_of(tree):
-    version = yaml.safe_load((tree / "charts/kubecarp/Chart.yaml").read_text())["appVersion"]
-    return kubecarp_image(tree, f"docker.io/library/kubecarp:{version}")
+    path = tree / "charts/kubecarp/Chart.yaml"
+    chart = yaml.safe_load(path.read_text())
+    if chart["appVersion"] == __version__:  # Between two releases, both images would have the same tag.
+        chart["appVersion"] += "-released"
+        path.write_text(yaml.safe_dump(chart))
+    return kubecarp_image(tree, f"docker.io/library/kubecarp:{chart['appVersion']}")
 
 
 def apply_manifests(cluster, release, tree):
