@@ -3,12 +3,13 @@
 __all__ = ["SUCCESSOR_TIMEOUT_S", "FormerMaster"]
 
 import asyncio
+from collections.abc import Collection
 
 from carp_sidecar.clients.audience import Subscriber
 from carp_sidecar.clients.leftovers import Leftovers
 from carp_sidecar.clients.member import Member, pause
 from carp_sidecar.clients.stream import MAX_RECORDS, Kind, Message
-from carp_sidecar.clients.table import AWAY, NOWHERE, UNKNOWN, home_at
+from carp_sidecar.clients.table import AWAY, NOWHERE, UNKNOWN, home_at, server_of
 from carp_sidecar.clients.tasks import in_batches, select
 
 SUCCESSOR_TIMEOUT_S = 2.0
@@ -21,7 +22,8 @@ class FormerMaster:
     """Reports to the successor. If none asks, the phase ``Backup`` closes the sockets later.
 
     ``unsettled`` are the connections of earlier masters that this member had no time to wake.
-    ``awaited_host`` is this member's own predecessor, if that may still return.
+    ``awaited_host`` is this member's own predecessor, if that may still return. At the addresses
+    ``postponed``, this member was asked to wake all clients, whichever host they depend on.
     """
 
     def __init__(
@@ -30,11 +32,13 @@ class FormerMaster:
         leftovers: Leftovers,
         unsettled: list[bytes],
         awaited_host: bytes | None,
+        postponed: Collection[bytes],
     ) -> None:
         self.leftovers = leftovers
         self._member = member
         self._unsettled = unsettled
         self._awaited_host = awaited_host
+        self._postponed = postponed
         self._reclaims_above = member.role().reclaims_above
         self.task = member.tasks.create(self._leave())
 
@@ -57,7 +61,7 @@ class FormerMaster:
         member = self._member
         member.audience.supply(successor)
         dead = await self.leftovers.find_dead()
-        unsettled = await select(self._unsettled, member.table.depends_on_master)
+        unsettled = await select(self._unsettled, self._needs_waking)
         if successor.sending:
             await asyncio.wait([successor.sending])
         will_return = self._reclaims_above is not None and successor.rank > self._reclaims_above
@@ -77,6 +81,10 @@ class FormerMaster:
             self.leftovers.close_at = member.now() + member.grace_s
         else:
             await member.close_sockets(list(dead.items()))
+
+    def _needs_waking(self, key: bytes) -> bool:
+        table = self._member.table
+        return table.depends_on_master(key) or (key in table and server_of(key) in self._postponed)
 
     async def _send(self, successor: Subscriber, message: Message, keys: list[bytes]) -> None:
         async for batch in in_batches(keys, MAX_RECORDS):

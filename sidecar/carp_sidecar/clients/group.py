@@ -214,7 +214,9 @@ class GroupClients:
         self._upstream.unsubscribe()
         leftovers = Leftovers(member, self.config.silence_limit_s)
         if role.has_handed_over and (member.audience.subscribers or role.master):
-            leaving = FormerMaster(member, leftovers, master.unsettled(), master.awaited_host)
+            leaving = FormerMaster(
+                member, leftovers, master.unsettled(), master.awaited_host, master.postponed
+            )
             leaving.task.add_done_callback(lambda _: self._has_left(leaving))
             self._phase = leaving
         else:

@@ -48,7 +48,7 @@ class Master:
         self._ended: dict[bytes, bytes] = {}
         """The connections that ended at another master, for which this host may have sockets."""
         self._has_rival_until = -math.inf
-        self._postponed: set[bytes] = set()
+        self.postponed: set[bytes] = set()
         """The addresses for which ``wake`` has left out the clients of the predecessor."""
         self._takeover: NewMaster | None = NewMaster(member, upstream, self._waker)
         member.audience.successor = None
@@ -96,7 +96,7 @@ class Master:
             await pause()
         keys = await select(self._member.table.all_keys(), lambda key: server_of(key) in addresses)
         if takeover := self._takeover:
-            self._postponed.update(addresses)
+            self.postponed.update(addresses)
             keys = await select(keys, lambda key: key not in takeover)
         await self._waker.wake(keys)
 
@@ -148,7 +148,7 @@ class Master:
     async def _settle(self, takeover: NewMaster) -> None:
         await takeover.run()
         self._takeover = None
-        if self._postponed:
+        if self.postponed:
             self._member.tasks.start(self._wake_postponed(takeover))
         # These connections have come home. A tickle shows whether this host still has them.
         for home in self._homes_here():
@@ -158,7 +158,7 @@ class Master:
     async def _wake_postponed(self, takeover: NewMaster) -> None:
         keys = await select(
             takeover.connections(),
-            lambda key: server_of(key) in self._postponed and key not in self._waker.lost,
+            lambda key: server_of(key) in self.postponed and key not in self._waker.lost,
         )
         await self._waker.wake(keys)
 

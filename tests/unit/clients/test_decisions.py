@@ -695,3 +695,20 @@ async def test_a_former_master_that_ignores_probes_is_not_gone_while_a_backup_he
     c.role = c.role._replace(rivals=frozenset())
     await asyncio.sleep(2)
     assert POD in b.woken
+
+
+@on_virtual_clock
+async def test_a_postponed_request_to_wake_passes_to_the_next_master():
+    """At a spread address, a connection can depend on another node than the one that was its master."""
+    a, b, c = await members(3)
+    await move(a, b, c)
+    b.is_cut_off = True
+    c.take_over()
+    c.group.wake({VIP4.packed})
+    await asyncio.sleep(1)
+    again = Member(2, b._others)
+    again.follow(c)
+    await asyncio.sleep(0.2)
+    await move(c, again)
+    assert POD in again.woken - c.woken
+    assert V6 not in again.woken
