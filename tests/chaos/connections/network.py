@@ -177,6 +177,8 @@ class Network:
         """Begin to open connections of every kind from these hosts, the same for both groups."""
         now = time.monotonic()
         for origin in origins:
+            # A lookup whose last request fell into a cut would still fail, and take the new SYNs with it.
+            self._lab[origin].namespace.run("ip", "neigh", "flush", "nud", "incomplete")
             self._lab[origin].namespace.call(self._open_from, origin, now, draw)
 
     def _open_from(self, origin, now, draw):
