@@ -57,8 +57,7 @@ nav:
       - docs/reference/compatibility.md
   - Explanation:
       - docs/explanation/how-it-works.md
-      - docs/explanation/virtual-mac.md
-      - docs/explanation/silent-clients.md
+      - docs/explanation/connections.md
       - docs/explanation/detour.md
       - docs/explanation/security.md
       - docs/explanation/comparison.md
