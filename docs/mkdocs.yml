@@ -26,6 +26,7 @@ nav:
       - docs/how-to/kubernetes-networking.md
       - docs/how-to/ingress.md
       - docs/how-to/spread.md
+      - docs/how-to/control-plane.md
       - docs/how-to/test-cluster.md
       - docs/how-to/networks.md
       - docs/how-to/firewalls.md
@@ -55,6 +56,7 @@ nav:
       - docs/reference/control-socket.md
       - docs/reference/protocol.md
       - docs/reference/compatibility.md
+      - docs/reference/older-releases.md
   - Explanation:
       - docs/explanation/how-it-works.md
       - docs/explanation/connections.md

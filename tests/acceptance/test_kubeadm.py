@@ -54,7 +54,7 @@ def test_the_tutorial_gives_an_address_that_leaves_a_stopped_api_server(shared_c
     cluster = shared_cluster
     statuses = cluster.plane.paste(adapt_to_lab(code_blocks(TUTORIAL, "4. See which node has the address")))
     assert re.findall(r"(MASTER|BACKUP) .* 2/2", statuses) == ["MASTER", "BACKUP", "BACKUP"]
-    (checks,) = code_blocks(TUTORIAL, "The health checks")
+    (checks,) = code_blocks("docs/how-to/control-plane.md", "The health checks")
     assert re.search(r'ok.*"health":"true"', cluster["cp-1"].run("sh", "-c", checks), re.DOTALL)
 
     nodes = cluster.plane.paste(adapt_to_lab(code_blocks(TUTORIAL, "5. Stop an API server")))
