@@ -21,27 +21,14 @@ endif
 .NOTPARALLEL:
 .PHONY: help demo test test-slow test-kubernetes test-upstream acceptance check lint format fuzz bench bench-clients bench-overload bench-goals bench-scale bench-simulation bench-apply bench-hosts bench-detour bench-costs bench-micro bench-cluster bench-cni soak chaos cluster cluster-down cluster-shell cluster-kill cluster-boot pages pictures coverage release deb rpm site lock clean programs cluster-programs
 
-help: ## list these commands
+help:
 	@echo "kubecarp: virtual IP addresses that survive the death of their host"
-	@echo
-	@awk -F ':.*## ' '/^[a-z -]+:.*## / { printf "  make %-25s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^## / { print "\n" substr($$0, 4) } /^[a-z -]+:.*## / { printf "  make %-25s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
+## Try
 
 demo: ## watch an address survive the failure of its host (half a minute, needs Python 3.11)
 	@tests/setup.sh demo $(VENV)
-
-release: $(VENV)/.all ## write image, chart, manifest and packages to dist/ (root)
-	@tests/setup.sh programs buildah mmdebstrap rpmbuild
-	@PYTHONPATH=operator:sidecar $(PY) -m tools.release
-	@tests/setup.sh owner
-
-deb: ## write only the Debian package and the wheel for plain hosts to dist/ (needs dpkg-deb, but no root)
-	@tests/setup.sh build $(VENV)
-	@PYTHONPATH=sidecar $(PY) -m tools.release --only deb
-
-rpm: ## write only the RPM and the wheel for plain hosts to dist/ (needs rpmbuild, but no root)
-	@tests/setup.sh programs rpmbuild
-	@tests/setup.sh build $(VENV)
-	@PYTHONPATH=sidecar $(PY) -m tools.release --only rpm
 
 cluster: $(VENV)/.all programs cluster-programs ## start a Kubernetes cluster of three nodes with kubecarp (root; without micromamba, the first run builds Kubernetes)
 	@$(PROVIDE)
@@ -56,11 +43,13 @@ cluster-shell: ## open a shell on a client of that cluster, with kubectl
 cluster-kill cluster-boot: ## cut or restore the power of a node: NODE=node-1
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m lab.cluster_command $(@:cluster-%=%) $(NODE)
 
+## Test
+
+test: $(VENV)/.all programs ## run the tests of `make check`, and real sidecars beside ucarp and keepalived
+	@$(RUN) --part quick static $(PURE_LAYERS) $(HOST_LAYERS)
+
 check: $(VENV)/.all ## run static checks, unit tests, simulated clusters and daemons on a virtual clock
 	@$(RUN) --part quick static $(PURE_LAYERS)
-
-test: $(VENV)/.all programs ## run these and real sidecars beside ucarp and keepalived
-	@$(RUN) --part quick static $(PURE_LAYERS) $(HOST_LAYERS)
 
 test-slow: $(VENV)/.all programs ## run the slow tests of the same layers
 	@tests/setup.sh programs cc
@@ -96,18 +85,54 @@ coverage: $(VENV)/.all ## show which lines and branches the unit tests do not re
 	@$(VENV)/bin/coverage run -m pytest -q tests/unit
 	@$(VENV)/bin/coverage report
 
-pictures: $(VENV)/.all programs ## take the screenshots in the documentation again (root)
-	@tests/setup.sh programs chromium
-	@PYTHONPATH=operator:sidecar:tests $(PY) -m lab.failover_page
-
 fuzz: $(VENV)/.all ## search for inputs that break a parser (ARGS="--target NAME --minutes M", --list, --replay FILE, --hypothesis)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m fuzz $(ARGS)
 
 chaos: $(VENV)/.all programs ## cause random faults for ten minutes and check addresses and connections (ARGS="--seed N --minutes M --parts PART --replay SEED:ROUND")
 	@PYTHONPATH=sidecar:tests $(PY) -m chaos.run $(ARGS)
 
-soak: $(VENV)/.all programs ## run failovers for an hour and check that nothing grows (ARGS="--hours H --hosts N --output DIR")
-	@PYTHONPATH=sidecar:tests $(PY) -m bench.soak $(ARGS)
+kubernetes: $(VENV)/.all programs cluster-programs ## install or build Kubernetes, etcd and Helm for the tests, once for each version, outside this folder
+	@$(PROVIDE)
+
+## Package
+
+release: $(VENV)/.all ## write image, chart, manifest and packages to dist/ (root)
+	@tests/setup.sh programs buildah mmdebstrap rpmbuild
+	@PYTHONPATH=operator:sidecar $(PY) -m tools.release
+	@tests/setup.sh owner
+
+deb: ## write only the Debian package and the wheel for plain hosts to dist/ (needs dpkg-deb, but no root)
+	@tests/setup.sh build $(VENV)
+	@PYTHONPATH=sidecar $(PY) -m tools.release --only deb
+
+rpm: ## write only the RPM and the wheel for plain hosts to dist/ (needs rpmbuild, but no root)
+	@tests/setup.sh programs rpmbuild
+	@tests/setup.sh build $(VENV)
+	@PYTHONPATH=sidecar $(PY) -m tools.release --only rpm
+
+pages: $(VENV)/.all ## write the pages of docs/ that are made from code
+	@PYTHONPATH=operator:sidecar $(PY) -m tools.pages
+	@PYTHONPATH=operator:sidecar $(PY) -m tools.chart_files
+
+pictures: $(VENV)/.all programs ## take the screenshots in the documentation again (root)
+	@tests/setup.sh programs chromium
+	@PYTHONPATH=operator:sidecar:tests $(PY) -m lab.failover_page
+
+site: $(VENV)/.all ## build the documentation as a website in build/site, and check the links of pages, messages, alerts and chart
+	@rm -rf build/pages && mkdir -p build/pages
+	@cp -r --parents README.md CHANGELOG.md CONTRIBUTING.md LICENSE docs examples charts/kubecarp/README.md charts/kubecarp/files build/pages
+	@$(VENV)/bin/mkdocs build --quiet --strict --config-file docs/mkdocs.yml
+	@$(PY) -m pytest -q tests/unit/test_links.py
+
+lock: ## write requirements.lock again after a change of dependencies (needs uv)
+	@uv pip compile --quiet --universal --generate-hashes --all-extras --python-version 3.11 \
+		--no-header --no-emit-index-url --output-file requirements.lock pyproject.toml
+
+clean: ## remove everything that the other commands made here
+	@rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .import_linter_cache .hypothesis .coverage build dist
+	@find operator sidecar tests tools -name __pycache__ -type d -prune -exec rm -rf {} + 2>/dev/null || true
+
+## Measure
 
 bench: $(VENV)/.all programs ## measure outages beside keepalived and ucarp (six hours on a quiet machine; ARGS=--quick: 15 minutes)
 	@PYTHONPATH=sidecar:tests $(PY) -m bench.outages $(ARGS)
@@ -157,26 +182,10 @@ bench-costs: $(VENV)/.all programs ## measure processor time, memory and packets
 bench-micro: $(VENV)/.all ## measure the packet path and the engine alone (seconds)
 	@PYTHONPATH=sidecar:tests $(PY) -m bench.micro
 
-kubernetes: $(VENV)/.all programs cluster-programs ## install or build Kubernetes, etcd and Helm for the tests, once for each version, outside this folder
-	@$(PROVIDE)
+soak: $(VENV)/.all programs ## run failovers for an hour and check that nothing grows (ARGS="--hours H --hosts N --output DIR")
+	@PYTHONPATH=sidecar:tests $(PY) -m bench.soak $(ARGS)
 
-pages: $(VENV)/.all ## write the pages of docs/ that are made from code
-	@PYTHONPATH=operator:sidecar $(PY) -m tools.pages
-	@PYTHONPATH=operator:sidecar $(PY) -m tools.chart_files
-
-site: $(VENV)/.all ## build the documentation as a website in build/site, and check the links of pages, messages, alerts and chart
-	@rm -rf build/pages && mkdir -p build/pages
-	@cp -r --parents README.md CHANGELOG.md CONTRIBUTING.md LICENSE docs examples charts/kubecarp/README.md charts/kubecarp/files build/pages
-	@$(VENV)/bin/mkdocs build --quiet --strict --config-file docs/mkdocs.yml
-	@$(PY) -m pytest -q tests/unit/test_links.py
-
-lock: ## write requirements.lock again after a change of dependencies (needs uv)
-	@uv pip compile --quiet --universal --generate-hashes --all-extras --python-version 3.11 \
-		--no-header --no-emit-index-url --output-file requirements.lock pyproject.toml
-
-clean: ## remove everything that the other commands made here
-	@rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .import_linter_cache .hypothesis .coverage build dist
-	@find operator sidecar tests tools -name __pycache__ -type d -prune -exec rm -rf {} + 2>/dev/null || true
+# What the commands above need
 
 programs:
 	@tests/setup.sh programs openssl ip unshare tc ping tcpdump nft ps mkfs.ext4 systemd ucarp keepalived conntrackd conntrack iptables /usr/lib/cni/portmap

@@ -16,6 +16,7 @@ nav:
       - docs/tutorials/control-plane.md
   - How-to guides:
       - docs/how-to/packages.md
+      - examples/docker/README.md
       - docs/how-to/hosts.md
       - examples/gateway/README.md
       - docs/how-to/interop.md

@@ -15,6 +15,13 @@ _SECTIONS = {
     "### authentication\n": AUTHENTICATION,
     "### health_checks\n": HEALTH_CHECK,
 }
+_EXPLAINED_ELSEWHERE = {
+    "mac_address": "mac.md",
+    "peers": "../how-to/networks.md#use-unicast-if-multicast-is-filtered",
+    "detection": "../explanation/how-it-works.md#when-the-master-dies",
+    "node_ports": "../how-to/firewalls.md#close-the-nodeports",
+    "reset_after": "../explanation/connections.md#choosing-the-time-or-switching-resets-off",
+}
 
 
 def with_settings(page):
@@ -36,6 +43,8 @@ def _rows(table, prefix, page):
         section = prefix.rstrip(".") or setting.key
         if f"### {section}\n" in page:
             key = f"[{key}](#{section})"
+        elif section in _EXPLAINED_ELSEWHERE:
+            key = f"[{key}]({_EXPLAINED_ELSEWHERE[section]})"
         meaning = re.split(r"(?<=\.) ", setting.meaning)[0]
         if isinstance(setting.kind, Number):
             meaning += f" {setting.kind.lowest} to {setting.kind.highest}."
