@@ -28,7 +28,6 @@ from yarl import URL
 
 from carp_operator.api.names import FIELD_MANAGER
 from carp_operator.controller.cache import Kind
-from carp_operator.controller.quorum import QuorumCache
 from carp_operator.kube import paths
 from carp_operator.kube.api import (
     PAGE_SIZE,
@@ -40,7 +39,8 @@ from carp_operator.kube.api import (
 )
 from carp_operator.kube.async_api import with_retries
 from carp_operator.kube.session import open_session
-from carp_operator.plan.silent_hosts import Quorum
+from carp_operator.marks.quorum import QuorumCache
+from carp_operator.marks.silent_hosts import Quorum
 from carp_operator.tasks import until_one_ends
 
 _CONNECT_S = 2.0

@@ -11,7 +11,7 @@ from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, gene
 
 from carp_operator.api.outages import outage_of, read_outages
 from carp_operator.api.reasons import Reason
-from carp_operator.plan.world import World
+from carp_operator.groups.world import World
 
 _DURATION_BUCKETS_S = (0.001, 0.005, 0.01, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 

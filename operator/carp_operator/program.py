@@ -5,7 +5,7 @@ works in terms. A term starts with an empty cache and lasts until its watches fa
 was cached before an outage is trusted afterwards. A replica that loses the Lease waits for it
 again.
 
-The HTTP endpoints run in every replica. So does the marking of pods (``controller/marker.py``),
+The HTTP endpoints run in every replica. So does the marking of pods (``marks/marker.py``),
 which sets the pods of a host to not ready when the host stops answering pings.
 """
 
@@ -26,7 +26,6 @@ from functools import partial
 from carp_common.backoff import Backoff
 from carp_operator import __version__
 from carp_operator.controller.cache import Cache
-from carp_operator.controller.marker import marking
 from carp_operator.controller.node_labels import NodeLabels
 from carp_operator.controller.reconciler import Reconciler
 from carp_operator.controller.watch import (
@@ -38,12 +37,13 @@ from carp_operator.controller.watch import (
     relist,
 )
 from carp_operator.endpoints import serve
+from carp_operator.groups.planner import Planner
+from carp_operator.groups.world import World
 from carp_operator.kube.api import Api, ApiError
 from carp_operator.kube.lease import Lease
+from carp_operator.marks.marker import marking
 from carp_operator.metrics import Metrics
-from carp_operator.plan.planner import Planner
-from carp_operator.plan.services import ServicePlanner
-from carp_operator.plan.world import World
+from carp_operator.services.planner import ServicePlanner
 from carp_operator.tasks import unless_stopped, until_one_ends
 from carp_protocol.auth import PASSWORD_LENGTH, STRICT_KEY_LENGTH
 from carp_protocol.config import Mode

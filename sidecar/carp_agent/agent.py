@@ -53,16 +53,16 @@ from carp_agent.detour_status import DetourStatus
 from carp_agent.document import Settings
 from carp_agent.endpoints import Endpoints, Stats
 from carp_agent.errors import AgentError, ApiError, BadResponse, SidecarGone, SidecarRefused
-from carp_agent.forwarding import with_demotions
-from carp_agent.forwarding_monitor import ForwardingMonitor
 from carp_agent.handovers import HandoverRequest, Handovers
-from carp_agent.kube_proxy import KubeProxyDetector
-from carp_agent.kubeapi import ApiHealth, Connection, Server
+from carp_agent.kube.kubeapi import ApiHealth, Connection, Server
+from carp_agent.kube.watcher import Watcher
+from carp_agent.node_checks.forwarding import with_demotions
+from carp_agent.node_checks.forwarding_monitor import ForwardingMonitor
+from carp_agent.node_checks.kube_proxy import KubeProxyDetector
 from carp_agent.reporter import Report, Reporter
 from carp_agent.rollout import Rollout
 from carp_agent.sidecar import StatusFollower
 from carp_agent.view_file import ViewFile
-from carp_agent.watcher import Watcher
 from carp_common.inbox import Inbox, Worker, start_thread
 from carp_common.logs import Log
 from carp_common.times import write_time

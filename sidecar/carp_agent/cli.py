@@ -25,7 +25,7 @@ from carp_agent.agent import Agent, Options
 from carp_agent.document import Settings
 from carp_agent.endpoints import Endpoints
 from carp_agent.errors import UsageError
-from carp_agent.kubeapi import Server
+from carp_agent.kube.kubeapi import Server
 from carp_common.logs import LEVELS, Log
 from carp_common.output import printable
 from carp_protocol.config import DEFAULT_CONTROL_SOCKET, DEFAULT_STATE_DIR

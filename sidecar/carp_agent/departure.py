@@ -19,7 +19,7 @@ from collections.abc import Callable
 
 from carp_agent import files
 from carp_agent.errors import ApiError
-from carp_agent.kubeapi import Connection
+from carp_agent.kube.kubeapi import Connection
 from carp_common.departure import DEPARTURE_FILE, REMOVED, REPLACED, RUNNING
 from carp_common.logs import Log
 

@@ -26,7 +26,7 @@ from carp_agent import __version__
 from carp_agent.carpnode import PATH, CarpNode
 from carp_agent.errors import ApiError
 from carp_agent.gateways import Gateways
-from carp_agent.kubeapi import Connection
+from carp_agent.kube.kubeapi import Connection
 from carp_agent.report import StatusInput, build_untrusted, reported_faults, unreadable_status
 from carp_agent.rollout import RetryTimer, Rollout
 from carp_agent.view_file import ViewStatus

@@ -22,10 +22,10 @@ from ipaddress import ip_address
 from typing import Any, NamedTuple
 
 from carp_agent import files
-from carp_agent.backends import Backend, Backends, backends_of
-from carp_agent.forwarding import network_problem_untrusted
-from carp_agent.kubeapi import Connection
-from carp_agent.resource_cache import ResourceCache
+from carp_agent.kube.kubeapi import Connection
+from carp_agent.kube.resource_cache import ResourceCache
+from carp_agent.node_checks.backends import Backend, Backends, backends_of
+from carp_agent.node_checks.forwarding import network_problem_untrusted
 from carp_agent.services import (
     Address,
     Service,

@@ -1,12 +1,13 @@
 """An import hook that redirects old module paths and names to their current places.
 
-The table in ``old_imports`` leads to three cases:
+The table in ``old_imports`` leads to four cases:
 
 * A module has moved as a whole. Its old path becomes an alias in ``sys.modules``.
 * A module still exists, but has lost some names. It is loaded as usual, and gets a module-level
   ``__getattr__`` (PEP 562) that looks the missing names up in the table.
 * A module is gone, and its names were renamed or went to several places. An empty module with the
   same ``__getattr__`` stands in for it.
+* A folder is gone. An empty package stands in for it, so that its modules are looked up in turn.
 
 Every process of kubecarp loads this module, including the guardian, the small supervisor process
 that cleans up after a crash. To keep that process small, this module imports only what Python
@@ -21,7 +22,7 @@ from importlib import import_module
 from importlib.machinery import ModuleSpec, PathFinder
 from types import ModuleType
 
-from carp_compat.old_imports import MOVED_MODULES, MOVED_NAMES
+from carp_compat.old_imports import MOVED_MODULES, MOVED_NAMES, REMOVED_PACKAGES
 
 
 class OldImportFinder:
@@ -31,9 +32,16 @@ class OldImportFinder:
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None, /
     ) -> ModuleSpec | None:
         """Return a spec if the module or one of its names has moved, and None otherwise."""
-        if fullname not in MOVED_MODULES and fullname not in MOVED_NAMES:
+        if fullname in REMOVED_PACKAGES:
+            return ModuleSpec(fullname, None, is_package=True)
+        if fullname in MOVED_MODULES:
+            # Search for no file. If the parent has moved too, ``path`` is its new folder, and the
+            # file there would be loaded a second time, with different classes.
+            spec = None
+        elif fullname in MOVED_NAMES:
+            spec = PathFinder.find_spec(fullname, path, target)
+        else:
             return None
-        spec = PathFinder.find_spec(fullname, path, target)
         if spec is None or spec.loader is None:
             # The loader does not inherit from importlib.abc.Loader, whose import costs memory.
             return ModuleSpec(fullname, _RemovedModuleLoader())  # type: ignore[arg-type]

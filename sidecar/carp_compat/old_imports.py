@@ -5,34 +5,151 @@ takes other arguments, write an adapter in the ``compat`` module of its own prog
 row there. The targets are strings, so this package imports none of them until they are used.
 """
 
-__all__ = ["MOVED_MODULES", "MOVED_NAMES"]
+__all__ = ["MOVED_MODULES", "MOVED_NAMES", "REMOVED_PACKAGES"]
+
+REMOVED_PACKAGES = {
+    "carp_detour.plan",
+    "carp_operator.plan",
+    "carp_sidecar.bsd",
+    "carp_sidecar.keepalived",
+}
+"""The folders whose modules have all moved."""
 
 MOVED_MODULES = {
     "carp_agent.backoff": "carp_common.backoff",
-    "carp_agent.collection": "carp_agent.resource_cache",
+    "carp_agent.collection": "carp_agent.kube.resource_cache",
     "carp_agent.inbox": "carp_common.inbox",
     "carp_agent.key_program": "carp_agent.key_pair",
+    "carp_agent.kube_proxy": "carp_agent.node_checks.kube_proxy",
+    "carp_agent.kubeapi": "carp_agent.kube.kubeapi",
+    "carp_agent.list_watch": "carp_agent.kube.list_watch",
     "carp_agent.logs": "carp_common.logs",
+    "carp_agent.resource_cache": "carp_agent.kube.resource_cache",
     "carp_agent.times": "carp_common.times",
-    "carp_detour.kernel.call_rules": "carp_detour.kernel.probe_rules",
-    "carp_detour.kernel.older_count": "carp_detour.kernel.draining_counter",
-    "carp_detour.older": "carp_detour.drainer",
-    "carp_detour.plan.calls": "carp_detour.plan.probe_tracker",
-    "carp_detour.plan.verdicts": "carp_detour.plan.snapshot",
+    "carp_agent.watcher": "carp_agent.kube.watcher",
+    "carp_detour.drainer": "carp_detour.forward.drainer",
+    "carp_detour.kernel.call_rules": "carp_detour.liveness.probe_rules",
+    "carp_detour.kernel.draining_counter": "carp_detour.forward.draining_counter",
+    "carp_detour.kernel.ip_rules": "carp_common.kernel.ip_rules",
+    "carp_detour.kernel.older_count": "carp_detour.forward.draining_counter",
+    "carp_detour.kernel.probe_rules": "carp_detour.liveness.probe_rules",
+    "carp_detour.kernel.probes": "carp_detour.liveness.probes",
+    "carp_detour.kernel.proxy_pods": "carp_detour.avoid.proxy_pods",
+    "carp_detour.kernel.ring_rules": "carp_detour.forward.ring_rules",
+    "carp_detour.kernel.segments": "carp_common.kernel.segments",
+    "carp_detour.kernel.slot_rules": "carp_detour.forward.slot_rules",
+    "carp_detour.kernel.tickles": "carp_detour.reset.tickles",
+    "carp_detour.kernel.translation_rules": "carp_detour.avoid.translation_rules",
+    "carp_detour.kernel.waiting_rules": "carp_detour.reset.waiting_rules",
+    "carp_detour.older": "carp_detour.forward.drainer",
+    "carp_detour.plan.calls": "carp_detour.liveness.probe_tracker",
+    "carp_detour.plan.claims": "carp_detour.liveness.claims",
+    "carp_detour.plan.hosts": "carp_detour.liveness.hosts",
+    "carp_detour.plan.probe_tracker": "carp_detour.liveness.probe_tracker",
+    "carp_detour.plan.report": "carp_detour.liveness.report",
+    "carp_detour.plan.ring": "carp_detour.forward.ring",
+    "carp_detour.plan.slots": "carp_detour.forward.slots",
+    "carp_detour.plan.snapshot": "carp_detour.liveness.snapshot",
+    "carp_detour.plan.translation": "carp_detour.avoid.translation",
+    "carp_detour.plan.verdicts": "carp_detour.liveness.snapshot",
     "carp_detour.plan.view": "carp_common.detour_view",
+    "carp_detour.prober": "carp_detour.liveness.prober",
+    "carp_detour.resetter": "carp_detour.reset.resetter",
+    "carp_detour.spreader": "carp_detour.forward.spreader",
+    "carp_detour.translator": "carp_detour.avoid.translator",
+    "carp_operator.cli.balance": "carp_operator.cli.moves.balance",
     "carp_operator.cli.combinations": "carp_operator.cli.cni_checks",
-    "carp_operator.plan.memory": "carp_operator.plan.planner_cache",
-    "carp_operator.plan.service_register": "carp_operator.plan.service_allocator",
-    "carp_operator.plan.service_remarks": "carp_operator.plan.service_warnings",
-    "carp_operator.plan.service_trial": "carp_operator.plan.service_feasibility",
-    "carp_operator.plan.silences": "carp_operator.plan.silent_hosts",
-    "carp_operator.plan.spread_wishes": "carp_operator.plan.spread_requests",
+    "carp_operator.cli.control_plane": "carp_operator.cli.moves.control_plane",
+    "carp_operator.cli.describe": "carp_operator.cli.show.describe",
+    "carp_operator.cli.detail": "carp_operator.cli.show.detail",
+    "carp_operator.cli.documents": "carp_operator.cli.show.documents",
+    "carp_operator.cli.drain": "carp_operator.cli.moves.drain",
+    "carp_operator.cli.drain_plan": "carp_operator.cli.moves.drain_plan",
+    "carp_operator.cli.handover": "carp_operator.cli.moves.handover",
+    "carp_operator.cli.maintenance": "carp_operator.cli.moves.maintenance",
+    "carp_operator.cli.protections": "carp_operator.cli.show.protections",
+    "carp_operator.cli.render": "carp_operator.cli.static.render",
+    "carp_operator.cli.static_pod": "carp_operator.cli.static.static_pod",
+    "carp_operator.cli.status": "carp_operator.cli.show.status",
+    "carp_operator.cli.timeline": "carp_operator.cli.show.timeline",
+    "carp_operator.cli.views": "carp_operator.cli.show.views",
+    "carp_operator.controller.marker": "carp_operator.marks.marker",
+    "carp_operator.controller.quorum": "carp_operator.marks.quorum",
+    "carp_operator.plan.allocation": "carp_operator.groups.allocation",
+    "carp_operator.plan.avoided_hosts": "carp_operator.groups.avoided_hosts",
+    "carp_operator.plan.continuity": "carp_operator.groups.continuity",
+    "carp_operator.plan.decision": "carp_operator.groups.decision",
+    "carp_operator.plan.entries": "carp_operator.groups.entries",
+    "carp_operator.plan.events": "carp_operator.groups.events",
+    "carp_operator.plan.keys": "carp_operator.groups.keys",
+    "carp_operator.plan.marks": "carp_operator.marks.pods",
+    "carp_operator.plan.masters": "carp_operator.groups.masters",
+    "carp_operator.plan.membership": "carp_operator.groups.membership",
+    "carp_operator.plan.memory": "carp_operator.groups.planner_cache",
+    "carp_operator.plan.networks": "carp_operator.groups.networks",
+    "carp_operator.plan.node_labels": "carp_operator.groups.node_labels",
+    "carp_operator.plan.node_ports": "carp_operator.groups.node_ports",
+    "carp_operator.plan.planner": "carp_operator.groups.planner",
+    "carp_operator.plan.planner_cache": "carp_operator.groups.planner_cache",
+    "carp_operator.plan.pool_status": "carp_operator.services.pool_status",
+    "carp_operator.plan.ranks": "carp_operator.groups.ranks",
+    "carp_operator.plan.rollout": "carp_operator.groups.rollout",
+    "carp_operator.plan.service_addresses": "carp_operator.services.addresses",
+    "carp_operator.plan.service_allocator": "carp_operator.services.allocator",
+    "carp_operator.plan.service_backoff": "carp_operator.services.backoff",
+    "carp_operator.plan.service_checks": "carp_operator.services.checks",
+    "carp_operator.plan.service_control_plane": "carp_operator.services.control_plane",
+    "carp_operator.plan.service_exchanges": "carp_operator.services.exchanges",
+    "carp_operator.plan.service_feasibility": "carp_operator.services.feasibility",
+    "carp_operator.plan.service_groups": "carp_operator.services.groups",
+    "carp_operator.plan.service_ownership": "carp_operator.services.ownership",
+    "carp_operator.plan.service_pools": "carp_operator.services.pools",
+    "carp_operator.plan.service_records": "carp_operator.services.records",
+    "carp_operator.plan.service_register": "carp_operator.services.allocator",
+    "carp_operator.plan.service_remarks": "carp_operator.services.warnings",
+    "carp_operator.plan.service_requests": "carp_operator.services.requests",
+    "carp_operator.plan.service_search": "carp_operator.services.search",
+    "carp_operator.plan.service_sharing": "carp_operator.services.sharing",
+    "carp_operator.plan.service_statuses": "carp_operator.services.statuses",
+    "carp_operator.plan.service_trial": "carp_operator.services.feasibility",
+    "carp_operator.plan.service_warnings": "carp_operator.services.warnings",
+    "carp_operator.plan.services": "carp_operator.services.planner",
+    "carp_operator.plan.shares": "carp_operator.groups.shares",
+    "carp_operator.plan.silences": "carp_operator.marks.silent_hosts",
+    "carp_operator.plan.silent_hosts": "carp_operator.marks.silent_hosts",
+    "carp_operator.plan.spread_conditions": "carp_operator.services.spread_conditions",
+    "carp_operator.plan.spread_nodes": "carp_operator.groups.spread_nodes",
+    "carp_operator.plan.spread_requests": "carp_operator.services.spread_requests",
+    "carp_operator.plan.spread_wishes": "carp_operator.services.spread_requests",
+    "carp_operator.plan.status": "carp_operator.groups.status",
+    "carp_operator.plan.stored": "carp_operator.groups.stored",
+    "carp_operator.plan.subnets": "carp_operator.services.subnets",
+    "carp_operator.plan.successor": "carp_operator.groups.successor",
+    "carp_operator.plan.undone_writes": "carp_operator.groups.undone_writes",
+    "carp_operator.plan.unserved": "carp_operator.groups.unserved",
+    "carp_operator.plan.unserved_conditions": "carp_operator.services.unserved_conditions",
+    "carp_operator.plan.world": "carp_operator.groups.world",
     "carp_protocol.output": "carp_common.output",
     "carp_protocol.sealed_keys": "carp_common.sealed_keys",
     "carp_protocol.timeline": "carp_common.timeline",
     "carp_protocol.timeline_page": "carp_common.timeline_page",
     "carp_protocol.user_files": "carp_common.user_files",
     "carp_sidecar.breaker": "carp_sidecar.group.breaker",
+    "carp_sidecar.bsd.command": "carp_sidecar.importer.bsd.command",
+    "carp_sidecar.bsd.documents": "carp_sidecar.importer.bsd.documents",
+    "carp_sidecar.bsd.firewall": "carp_sidecar.importer.bsd.firewall",
+    "carp_sidecar.bsd.formats": "carp_sidecar.importer.bsd.formats",
+    "carp_sidecar.bsd.host": "carp_sidecar.importer.bsd.host",
+    "carp_sidecar.bsd.ifconfig": "carp_sidecar.importer.bsd.ifconfig",
+    "carp_sidecar.bsd.ifupdown": "carp_sidecar.importer.bsd.ifupdown",
+    "carp_sidecar.bsd.interface_file": "carp_sidecar.importer.bsd.interface_file",
+    "carp_sidecar.bsd.rc_conf": "carp_sidecar.importer.bsd.rc_conf",
+    "carp_sidecar.bsd.shell": "carp_sidecar.importer.bsd.shell",
+    "carp_sidecar.bsd.systemd": "carp_sidecar.importer.bsd.systemd",
+    "carp_sidecar.bsd.translation": "carp_sidecar.importer.bsd.translation",
+    "carp_sidecar.bsd.ucarp": "carp_sidecar.importer.bsd.ucarp",
+    "carp_sidecar.bsd.units": "carp_sidecar.importer.bsd.units",
+    "carp_sidecar.bsd.xml_tree": "carp_sidecar.importer.bsd.xml_tree",
     "carp_sidecar.calico": "carp_sidecar.host.calico",
     "carp_sidecar.carriers": "carp_sidecar.group.carriers",
     "carp_sidecar.concerns": "carp_sidecar.daemon.group_index",
@@ -43,28 +160,54 @@ MOVED_MODULES = {
     "carp_sidecar.demo.picture": "carp_sidecar.demo.frame",
     "carp_sidecar.device": "carp_sidecar.group.device",
     "carp_sidecar.event_text": "carp_sidecar.runtime.event_text",
-    "carp_sidecar.fence": "carp_sidecar.host.fence",
+    "carp_sidecar.fence": "carp_sidecar.fencing.fence",
+    "carp_sidecar.group.health": "carp_sidecar.health_checks.monitor",
+    "carp_sidecar.group.health_http": "carp_sidecar.health_checks.http",
     "carp_sidecar.group.objections": "carp_sidecar.group.own_address_guard",
     "carp_sidecar.group.wanted": "carp_sidecar.group.desired",
     "carp_sidecar.group.wire": "carp_sidecar.group.sender",
     "carp_sidecar.guardian_link": "carp_sidecar.guardian.link",
-    "carp_sidecar.health": "carp_sidecar.group.health",
+    "carp_sidecar.health": "carp_sidecar.health_checks.monitor",
     "carp_sidecar.hooks": "carp_sidecar.group.hooks",
+    "carp_sidecar.host.fence": "carp_sidecar.fencing.fence",
+    "carp_sidecar.host.servers": "carp_sidecar.virtual_mac.servers",
+    "carp_sidecar.host.udp_servers": "carp_sidecar.virtual_mac.udp_servers",
     "carp_sidecar.host_changes": "carp_sidecar.daemon.host_changes",
     "carp_sidecar.host_services": "carp_sidecar.host.host_services",
     "carp_sidecar.interface": "carp_sidecar.host.interface",
+    "carp_sidecar.keepalived.checks": "carp_sidecar.importer.keepalived.checks",
+    "carp_sidecar.keepalived.command": "carp_sidecar.importer.keepalived.command",
+    "carp_sidecar.keepalived.compat": "carp_sidecar.importer.keepalived.compat",
+    "carp_sidecar.keepalived.completion": "carp_sidecar.importer.keepalived.completion",
+    "carp_sidecar.keepalived.differences": "carp_sidecar.importer.keepalived.differences",
+    "carp_sidecar.keepalived.expansion": "carp_sidecar.importer.keepalived.expansion",
+    "carp_sidecar.keepalived.groups": "carp_sidecar.importer.keepalived.groups",
+    "carp_sidecar.keepalived.instance": "carp_sidecar.importer.keepalived.instance",
+    "carp_sidecar.keepalived.report": "carp_sidecar.importer.keepalived.report",
+    "carp_sidecar.keepalived.scripts": "carp_sidecar.importer.keepalived.scripts",
+    "carp_sidecar.keepalived.statements": "carp_sidecar.importer.keepalived.statements",
     "carp_sidecar.keepalived.toml": "carp_sidecar.importer.toml",
+    "carp_sidecar.keepalived.tracking": "carp_sidecar.importer.keepalived.tracking",
+    "carp_sidecar.keepalived.translation": "carp_sidecar.importer.keepalived.translation",
+    "carp_sidecar.keepalived.values": "carp_sidecar.importer.keepalived.values",
+    "carp_sidecar.kernel.bound_sockets": "carp_sidecar.virtual_mac.bound_sockets",
     "carp_sidecar.kernel.conntrack": "carp_common.kernel.conntrack",
+    "carp_sidecar.kernel.interface_scanner": "carp_sidecar.virtual_mac.interface_scanner",
     "carp_sidecar.kernel.netfilter": "carp_common.kernel.netfilter",
+    "carp_sidecar.kernel.nft": "carp_sidecar.fencing.rules",
     "carp_sidecar.kernel.nft_encoding": "carp_common.kernel.nft_encoding",
-    "carp_sidecar.kernel.survey": "carp_sidecar.kernel.interface_scanner",
+    "carp_sidecar.kernel.rule_sets": "carp_sidecar.virtual_mac.rule_sets",
+    "carp_sidecar.kernel.survey": "carp_sidecar.virtual_mac.interface_scanner",
     "carp_sidecar.listeners": "carp_sidecar.daemon.listeners",
     "carp_sidecar.logs": "carp_sidecar.runtime.logs",
     "carp_sidecar.mac_choice": "carp_sidecar.group.mac_choice",
     "carp_sidecar.measurements": "carp_sidecar.runtime.measurements",
     "carp_sidecar.old_names": "carp_sidecar.runtime.old_names",
     "carp_sidecar.packets.frames": "carp_common.frames",
-    "carp_sidecar.packets.names": "carp_sidecar.packets.resolver",
+    "carp_sidecar.packets.mac_test": "carp_sidecar.virtual_mac.mac_test",
+    "carp_sidecar.packets.names": "carp_sidecar.health_checks.resolver",
+    "carp_sidecar.packets.ping": "carp_sidecar.health_checks.ping",
+    "carp_sidecar.packets.resolver": "carp_sidecar.health_checks.resolver",
     "carp_sidecar.permissions": "carp_sidecar.runtime.permissions",
     "carp_sidecar.process": "carp_sidecar.daemon.process",
     "carp_sidecar.route_keeper": "carp_sidecar.group.route_keeper",
@@ -84,7 +227,7 @@ MOVED_NAMES = {
         "Event": "carp_agent.carpnode:WatchEvent",
     },
     "carp_agent.collection": {
-        "Collection": "carp_agent.resource_cache:ResourceCache",
+        "Collection": "carp_agent.kube.resource_cache:ResourceCache",
     },
     "carp_agent.endpoints": {
         "page": "carp_agent.endpoints:handle_request",
@@ -96,9 +239,9 @@ MOVED_NAMES = {
     "carp_agent.handovers": {
         "Request": "carp_agent.handovers:HandoverRequest",
     },
-    "carp_agent.kubeapi": {
-        "APPLY_TIMEOUT_S": "carp_agent.kubeapi:REQUEST_TIMEOUT_S",
-        "Contact": "carp_agent.kubeapi:ApiHealth",
+    "carp_agent.kube.kubeapi": {
+        "APPLY_TIMEOUT_S": "carp_agent.kube.kubeapi:REQUEST_TIMEOUT_S",
+        "Contact": "carp_agent.kube.kubeapi:ApiHealth",
     },
     "carp_agent.logs": {
         "Log": "carp_agent.compat:Log",
@@ -124,6 +267,10 @@ MOVED_NAMES = {
     "carp_common.kernel.conntrack": {
         "forget": "carp_common.kernel.conntrack:delete_connections",
     },
+    "carp_common.kernel.ip_rules": {
+        "forget": "carp_common.kernel.ip_rules:delete_from_set",
+        "remember": "carp_common.kernel.ip_rules:add_to_set",
+    },
     "carp_common.kernel.socket_buffers": {
         "widen": "carp_common.kernel.socket_buffers:enlarge_buffers",
     },
@@ -141,81 +288,77 @@ MOVED_NAMES = {
     },
     "carp_compat.adapters": {
         "complete_kubectl": "carp_operator.cli.compat:complete_kubectl",
-        "demotion_of_weight": "carp_sidecar.keepalived.compat:demotion_of_weight",
+        "demotion_of_weight": "carp_sidecar.importer.keepalived.compat:demotion_of_weight",
     },
     "carp_compat.agent_log": {
         "Log": "carp_agent.compat:Log",
     },
-    "carp_detour.kernel.call_rules": {
-        "answer_calls": "carp_detour.kernel.probe_rules:answer_probes",
-        "is_heard": "carp_detour.kernel.probe_rules:has_answered_recently",
-        "make_calls": "carp_detour.kernel.probe_rules:send_probes",
-        "rehearsal": "carp_detour.kernel.probe_rules:firewall_test_segment",
+    "carp_detour.forward.ring": {
+        "MOST_HOPS": "carp_detour.forward.slots:MAX_HOPS",
+        "cut_off": "carp_detour.forward.ring:addresses_with_lost_connections",
     },
-    "carp_detour.kernel.ip_rules": {
-        "forget": "carp_detour.kernel.ip_rules:delete_from_set",
-        "remember": "carp_detour.kernel.ip_rules:add_to_set",
+    "carp_detour.forward.slot_rules": {
+        "begin": "carp_detour.forward.slot_rules:create_table",
+        "lead": "carp_detour.forward.slot_rules:set_frontends",
+    },
+    "carp_detour.forward.slots": {
+        "LeftOut": "carp_detour.forward.slots:ExclusionReason",
+        "MOST_HOPS": "carp_detour.forward.slots:MAX_HOPS",
+        "Offer": "carp_detour.forward.slots:SpreadCandidates",
+        "SLOTS": "carp_common.detour_view:SLOTS",
+        "Share": "carp_detour.forward.slots:SlotAssignment",
+        "offers_of": "carp_detour.forward.slots:spread_candidates",
+        "share_out": "carp_detour.forward.slots:assign_slots",
+    },
+    "carp_detour.kernel.call_rules": {
+        "answer_calls": "carp_detour.liveness.probe_rules:answer_probes",
+        "is_heard": "carp_detour.liveness.probe_rules:has_answered_recently",
+        "make_calls": "carp_detour.liveness.probe_rules:send_probes",
+        "rehearsal": "carp_detour.liveness.probe_rules:firewall_test_segment",
     },
     "carp_detour.kernel.older_count": {
-        "OlderCount": "carp_detour.kernel.draining_counter:DrainingCounter",
-    },
-    "carp_detour.kernel.probes": {
-        "Neighbors": "carp_detour.kernel.probes:NeighborProbes",
+        "OlderCount": "carp_detour.forward.draining_counter:DrainingCounter",
     },
     "carp_detour.kernel.proxy": {
         "find_obstacle": "carp_detour.kernel.proxy:unsupported_reason",
     },
-    "carp_detour.kernel.slot_rules": {
-        "begin": "carp_detour.kernel.slot_rules:create_table",
-        "lead": "carp_detour.kernel.slot_rules:set_frontends",
+    "carp_detour.liveness.hosts": {
+        "Findings": "carp_detour.adapters:Findings",
+        "HostState": "carp_detour.liveness.snapshot:HostState",
+        "Hosts": "carp_detour.adapters:Hosts",
+        "Questions": "carp_detour.liveness.hosts:DueProbes",
     },
-    "carp_detour.kernel.waiting_rules": {
-        "doom": "carp_detour.kernel.waiting_rules:mark_for_reset",
+    "carp_detour.liveness.prober": {
+        "Prober": "carp_detour.adapters:Prober",
+    },
+    "carp_detour.liveness.probes": {
+        "Neighbors": "carp_detour.liveness.probes:NeighborProbes",
     },
     "carp_detour.loop": {
         "Loop": "carp_detour.adapters:Loop",
     },
     "carp_detour.older": {
-        "PassingBack": "carp_detour.drainer:Drainer",
+        "PassingBack": "carp_detour.forward.drainer:Drainer",
     },
     "carp_detour.plan.calls": {
-        "ANSWER": "carp_detour.plan.probe_tracker:PROBE_ACK",
-        "Call": "carp_detour.plan.probe_tracker:Probe",
-        "Calls": "carp_detour.plan.probe_tracker:ProbeTracker",
-        "RING": "carp_detour.plan.probe_tracker:RING_PROBE",
-        "TRIAL": "carp_detour.plan.probe_tracker:PATH_PROBE",
-    },
-    "carp_detour.plan.hosts": {
-        "Findings": "carp_detour.adapters:Findings",
-        "HostState": "carp_detour.plan.snapshot:HostState",
-        "Hosts": "carp_detour.adapters:Hosts",
-        "Questions": "carp_detour.plan.hosts:DueProbes",
-    },
-    "carp_detour.plan.ring": {
-        "MOST_HOPS": "carp_detour.plan.slots:MAX_HOPS",
-        "cut_off": "carp_detour.plan.ring:addresses_with_lost_connections",
-    },
-    "carp_detour.plan.slots": {
-        "LeftOut": "carp_detour.plan.slots:ExclusionReason",
-        "MOST_HOPS": "carp_detour.plan.slots:MAX_HOPS",
-        "Offer": "carp_detour.plan.slots:SpreadCandidates",
-        "SLOTS": "carp_common.detour_view:SLOTS",
-        "Share": "carp_detour.plan.slots:SlotAssignment",
-        "offers_of": "carp_detour.plan.slots:spread_candidates",
-        "share_out": "carp_detour.plan.slots:assign_slots",
+        "ANSWER": "carp_detour.liveness.probe_tracker:PROBE_ACK",
+        "Call": "carp_detour.liveness.probe_tracker:Probe",
+        "Calls": "carp_detour.liveness.probe_tracker:ProbeTracker",
+        "RING": "carp_detour.liveness.probe_tracker:RING_PROBE",
+        "TRIAL": "carp_detour.liveness.probe_tracker:PATH_PROBE",
     },
     "carp_detour.plan.verdicts": {
-        "Answers": "carp_detour.plan.snapshot:ProbeResults",
+        "Answers": "carp_detour.liveness.snapshot:ProbeResults",
         "Silences": "carp_detour.adapters:Silences",
-        "Trials": "carp_detour.plan.snapshot:PathResults",
+        "Trials": "carp_detour.liveness.snapshot:PathResults",
         "Verdicts": "carp_detour.adapters:Verdicts",
     },
     "carp_detour.plan.view": {
         "Obstacle": "carp_common.detour_view:SkipReason",
         "size_of": "carp_common.detour_view:address_length",
     },
-    "carp_detour.prober": {
-        "Prober": "carp_detour.adapters:Prober",
+    "carp_detour.reset.waiting_rules": {
+        "doom": "carp_detour.reset.waiting_rules:mark_for_reset",
     },
     "carp_operator.api.conditions": {
         "writable": "carp_operator.api.conditions:storable_text",
@@ -242,9 +385,6 @@ MOVED_NAMES = {
     "carp_operator.cli.completion": {
         "main": "carp_operator.cli.compat:complete_kubectl",
     },
-    "carp_operator.cli.detail": {
-        "detail_picture": "carp_operator.cli.detail:render_detail",
-    },
     "carp_operator.cli.findings": {
         "Verdict": "carp_operator.cli.findings:ClusterStatus",
         "judge": "carp_operator.cli.findings:evaluate",
@@ -255,6 +395,12 @@ MOVED_NAMES = {
     },
     "carp_operator.cli.session": {
         "for_cluster": "carp_operator.cli.session:cluster_options",
+    },
+    "carp_operator.cli.show.detail": {
+        "detail_picture": "carp_operator.cli.show.detail:render_detail",
+    },
+    "carp_operator.cli.show.views": {
+        "status_picture": "carp_operator.cli.show.views:render_status",
     },
     "carp_operator.cli.snapshot": {
         "ConditionSeen": "carp_operator.cli.snapshot:ConditionSnapshot",
@@ -279,9 +425,6 @@ MOVED_NAMES = {
     "carp_operator.cli.text": {
         "span": "carp_operator.cli.text:format_duration",
     },
-    "carp_operator.cli.views": {
-        "status_picture": "carp_operator.cli.views:render_status",
-    },
     "carp_operator.cli.waiting": {
         "Patience": "carp_operator.cli.waiting:Deadline",
     },
@@ -295,6 +438,67 @@ MOVED_NAMES = {
         "learn": "carp_operator.controller.watch:fill_cache",
         "learn_api_servers": "carp_operator.controller.watch:refresh_api_servers",
     },
+    "carp_operator.groups.allocation": {
+        "Running": "carp_operator.groups.allocation:CurrentAllocation",
+        "Supply": "carp_operator.groups.allocation:VhidCandidates",
+        "supply_of": "carp_operator.groups.allocation:vhid_candidates",
+    },
+    "carp_operator.groups.avoided_hosts": {
+        "tell_avoided": "carp_operator.groups.avoided_hosts:avoidance_events",
+    },
+    "carp_operator.groups.continuity": {
+        "objection_to": "carp_operator.groups.continuity:refuse_placement",
+        "stand_ins": "carp_operator.groups.continuity:substitute_members",
+        "wanted_members": "carp_operator.groups.continuity:desired_member_count",
+        "why_nobody_serves": "carp_operator.groups.continuity:refuse_unservable",
+    },
+    "carp_operator.groups.decision": {
+        "carry_on": "carp_operator.groups.decision:keep_running_version",
+    },
+    "carp_operator.groups.entries": {
+        "is_stamped": "carp_operator.groups.entries:has_valid_version",
+        "spelled_for": "carp_operator.groups.entries:entries_for_agent",
+    },
+    "carp_operator.groups.events": {
+        "tell_complaints": "carp_operator.groups.events:warning_events",
+        "tell_handover": "carp_operator.groups.events:handover_events",
+        "tell_keys": "carp_operator.groups.events:key_events",
+        "tell_transitions": "carp_operator.groups.events:transition_events",
+    },
+    "carp_operator.groups.masters": {
+        "ANSWER_S": "carp_operator.groups.masters:ROLL_CALL_TIMEOUT_S",
+        "Claims": "carp_operator.groups.masters:MasterClaims",
+        "Masters": "carp_operator.groups.masters:MasterStatus",
+        "recall_claims": "carp_operator.groups.masters:claims_from_status",
+    },
+    "carp_operator.groups.networks": {
+        "Place": "carp_operator.groups.networks:Placement",
+        "carrier": "carp_operator.groups.networks:find_interface",
+        "need_of_node_address": "carp_operator.groups.networks:why_node_address_is_needed",
+        "place_of": "carp_operator.groups.networks:placement_of",
+        "place_of_entry": "carp_operator.groups.networks:placement_of_entry",
+    },
+    "carp_operator.groups.ranks": {
+        "Balance": "carp_operator.groups.ranks:RankBalancer",
+    },
+    "carp_operator.groups.rollout": {
+        "pool_obstacle": "carp_operator.groups.rollout:pool_rollout_condition",
+        "with_obstacle": "carp_operator.groups.rollout:with_rollout_condition",
+    },
+    "carp_operator.groups.shares": {
+        "Sharing": "carp_operator.groups.shares:SpreadStatus",
+        "sharing_of": "carp_operator.groups.shares:evaluate_spread",
+    },
+    "carp_operator.groups.status": {
+        "Complaint": "carp_operator.groups.status:WarningKey",
+        "complaints_of": "carp_operator.groups.status:member_warnings",
+    },
+    "carp_operator.groups.stored": {
+        "Altered": "carp_operator.groups.stored:AlteredWrite",
+    },
+    "carp_operator.groups.unserved": {
+        "Patience": "carp_operator.groups.unserved:OutageDebouncer",
+    },
     "carp_operator.kube.api": {
         "PAGE": "carp_operator.kube.api:PAGE_SIZE",
         "trusting": "carp_operator.kube.api:make_tls_context",
@@ -303,112 +507,51 @@ MOVED_NAMES = {
         "QuickApi": "carp_operator.compat:QuickApi",
         "open_quick_api": "carp_operator.compat:open_quick_api",
     },
-    "carp_operator.plan.allocation": {
-        "Running": "carp_operator.plan.allocation:CurrentAllocation",
-        "Supply": "carp_operator.plan.allocation:VhidCandidates",
-        "supply_of": "carp_operator.plan.allocation:vhid_candidates",
-    },
-    "carp_operator.plan.avoided_hosts": {
-        "tell_avoided": "carp_operator.plan.avoided_hosts:avoidance_events",
-    },
-    "carp_operator.plan.continuity": {
-        "objection_to": "carp_operator.plan.continuity:refuse_placement",
-        "stand_ins": "carp_operator.plan.continuity:substitute_members",
-        "wanted_members": "carp_operator.plan.continuity:desired_member_count",
-        "why_nobody_serves": "carp_operator.plan.continuity:refuse_unservable",
-    },
-    "carp_operator.plan.decision": {
-        "carry_on": "carp_operator.plan.decision:keep_running_version",
-    },
-    "carp_operator.plan.entries": {
-        "is_stamped": "carp_operator.plan.entries:has_valid_version",
-        "spelled_for": "carp_operator.plan.entries:entries_for_agent",
-    },
-    "carp_operator.plan.events": {
-        "tell_complaints": "carp_operator.plan.events:warning_events",
-        "tell_handover": "carp_operator.plan.events:handover_events",
-        "tell_keys": "carp_operator.plan.events:key_events",
-        "tell_transitions": "carp_operator.plan.events:transition_events",
-    },
-    "carp_operator.plan.marks": {
-        "Choice": "carp_operator.plan.marks:PodSelection",
-        "tell_marks": "carp_operator.plan.marks:pods_marked_event",
-    },
-    "carp_operator.plan.masters": {
-        "ANSWER_S": "carp_operator.plan.masters:ROLL_CALL_TIMEOUT_S",
-        "Claims": "carp_operator.plan.masters:MasterClaims",
-        "Masters": "carp_operator.plan.masters:MasterStatus",
-        "recall_claims": "carp_operator.plan.masters:claims_from_status",
+    "carp_operator.marks.pods": {
+        "Choice": "carp_operator.marks.pods:PodSelection",
+        "tell_marks": "carp_operator.marks.pods:pods_marked_event",
     },
     "carp_operator.plan.memory": {
-        "GroupMemory": "carp_operator.plan.planner_cache:CachedGroup",
-        "Memory": "carp_operator.plan.planner_cache:PlannerCache",
-    },
-    "carp_operator.plan.networks": {
-        "Place": "carp_operator.plan.networks:Placement",
-        "carrier": "carp_operator.plan.networks:find_interface",
-        "need_of_node_address": "carp_operator.plan.networks:why_node_address_is_needed",
-        "place_of": "carp_operator.plan.networks:placement_of",
-        "place_of_entry": "carp_operator.plan.networks:placement_of_entry",
-    },
-    "carp_operator.plan.ranks": {
-        "Balance": "carp_operator.plan.ranks:RankBalancer",
-    },
-    "carp_operator.plan.rollout": {
-        "pool_obstacle": "carp_operator.plan.rollout:pool_rollout_condition",
-        "with_obstacle": "carp_operator.plan.rollout:with_rollout_condition",
-    },
-    "carp_operator.plan.service_addresses": {
-        "Waiting": "carp_operator.plan.service_requests:AddressProblem",
-    },
-    "carp_operator.plan.service_groups": {
-        "Place": "carp_operator.plan.service_groups:PoolPlacement",
-        "place": "carp_operator.plan.service_groups:place_addresses",
-    },
-    "carp_operator.plan.service_records": {
-        "Record": "carp_operator.plan.service_records:AddressRecord",
-        "Records": "carp_operator.plan.service_records:AddressRecords",
+        "GroupMemory": "carp_operator.groups.planner_cache:CachedGroup",
+        "Memory": "carp_operator.groups.planner_cache:PlannerCache",
     },
     "carp_operator.plan.service_register": {
-        "Register": "carp_operator.plan.service_allocator:AddressAllocator",
+        "Register": "carp_operator.services.allocator:AddressAllocator",
     },
     "carp_operator.plan.service_remarks": {
-        "find_remark": "carp_operator.plan.service_warnings:find_warning",
-    },
-    "carp_operator.plan.service_requests": {
-        "Waiting": "carp_operator.plan.service_requests:AddressProblem",
-        "run_reassign": "carp_operator.plan.service_requests:reassign_hint",
-    },
-    "carp_operator.plan.service_search": {
-        "Search": "carp_operator.plan.service_search:AddressSearch",
-    },
-    "carp_operator.plan.service_statuses": {
-        "release": "carp_operator.plan.service_statuses:release_write",
+        "find_remark": "carp_operator.services.warnings:find_warning",
     },
     "carp_operator.plan.service_trial": {
-        "Trial": "carp_operator.plan.service_feasibility:FeasibilityCheck",
-    },
-    "carp_operator.plan.shares": {
-        "Sharing": "carp_operator.plan.shares:SpreadStatus",
-        "sharing_of": "carp_operator.plan.shares:evaluate_spread",
+        "Trial": "carp_operator.services.feasibility:FeasibilityCheck",
     },
     "carp_operator.plan.silences": {
-        "Jury": "carp_operator.plan.silent_hosts:Quorum",
-        "Silences": "carp_operator.plan.silent_hosts:SilenceTracker",
-        "Verdict": "carp_operator.plan.silent_hosts:MarkDecision",
+        "Jury": "carp_operator.marks.silent_hosts:Quorum",
+        "Silences": "carp_operator.marks.silent_hosts:SilenceTracker",
+        "Verdict": "carp_operator.marks.silent_hosts:MarkDecision",
     },
     "carp_operator.plan.spread_wishes": {
-        "Wishes": "carp_operator.plan.spread_requests:SpreadRequests",
+        "Wishes": "carp_operator.services.spread_requests:SpreadRequests",
     },
-    "carp_operator.plan.status": {
-        "Complaint": "carp_operator.plan.status:WarningKey",
-        "complaints_of": "carp_operator.plan.status:member_warnings",
+    "carp_operator.services.addresses": {
+        "Waiting": "carp_operator.services.requests:AddressProblem",
     },
-    "carp_operator.plan.stored": {
-        "Altered": "carp_operator.plan.stored:AlteredWrite",
+    "carp_operator.services.groups": {
+        "Place": "carp_operator.services.groups:PoolPlacement",
+        "place": "carp_operator.services.groups:place_addresses",
     },
-    "carp_operator.plan.unserved": {
-        "Patience": "carp_operator.plan.unserved:OutageDebouncer",
+    "carp_operator.services.records": {
+        "Record": "carp_operator.services.records:AddressRecord",
+        "Records": "carp_operator.services.records:AddressRecords",
+    },
+    "carp_operator.services.requests": {
+        "Waiting": "carp_operator.services.requests:AddressProblem",
+        "run_reassign": "carp_operator.services.requests:reassign_hint",
+    },
+    "carp_operator.services.search": {
+        "Search": "carp_operator.services.search:AddressSearch",
+    },
+    "carp_operator.services.statuses": {
+        "release": "carp_operator.services.statuses:release_write",
     },
     "carp_protocol.config": {
         "SHORTEST_GATED_S": "carp_protocol.config:SHORTEST_FENCED_S",
@@ -505,9 +648,6 @@ MOVED_NAMES = {
     "carp_protocol.user_text": {
         "secret_oddity": "carp_protocol.user_text:secret_warning",
     },
-    "carp_sidecar.bsd.host": {
-        "Unreadable": "carp_sidecar.bsd.host:UnreadableFile",
-    },
     "carp_sidecar.calico": {
         "Signpost": "carp_sidecar.host.calico:DecoyInterface",
         "found_before_the_node": "carp_sidecar.host.calico:vips_before_node_address",
@@ -592,9 +732,6 @@ MOVED_NAMES = {
         "Carriers": "carp_sidecar.group.carriers:CarrierMonitor",
         "Verdict": "carp_sidecar.group.carriers:LinkStatus",
     },
-    "carp_sidecar.group.health_http": {
-        "Answer": "carp_sidecar.group.health_http:StatusParser",
-    },
     "carp_sidecar.group.mismatches": {
         "Mismatches": "carp_sidecar.group.mismatches:MismatchAnalyzer",
     },
@@ -623,25 +760,28 @@ MOVED_NAMES = {
     "carp_sidecar.guardian.supervisor": {
         "Orders": "carp_sidecar.guardian.supervisor:CleanupStore",
     },
+    "carp_sidecar.health_checks.http": {
+        "Answer": "carp_sidecar.health_checks.http:StatusParser",
+    },
     "carp_sidecar.host.calico": {
         "Signpost": "carp_sidecar.host.calico:DecoyInterface",
         "found_before_the_node": "carp_sidecar.host.calico:vips_before_node_address",
         "mac_obstacle": "carp_sidecar.host.calico:virtual_mac_error",
     },
-    "carp_sidecar.host.servers": {
-        "Servers": "carp_sidecar.host.servers:ServerInspector",
+    "carp_sidecar.importer.bsd.host": {
+        "Unreadable": "carp_sidecar.importer.bsd.host:UnreadableFile",
+    },
+    "carp_sidecar.importer.keepalived.groups": {
+        "Maker": "carp_sidecar.importer.keepalived.groups:GroupBuilder",
+    },
+    "carp_sidecar.importer.keepalived.instance": {
+        "OWNER": "carp_sidecar.importer.keepalived.instance:OWNER_PRIORITY",
+    },
+    "carp_sidecar.importer.keepalived.values": {
+        "demotion": "carp_sidecar.importer.keepalived.compat:demotion_of_weight",
     },
     "carp_sidecar.importer.output": {
         "write_list": "carp_sidecar.importer.output:write_report",
-    },
-    "carp_sidecar.keepalived.groups": {
-        "Maker": "carp_sidecar.keepalived.groups:GroupBuilder",
-    },
-    "carp_sidecar.keepalived.instance": {
-        "OWNER": "carp_sidecar.keepalived.instance:OWNER_PRIORITY",
-    },
-    "carp_sidecar.keepalived.values": {
-        "demotion": "carp_sidecar.keepalived.compat:demotion_of_weight",
     },
     "carp_sidecar.kernel.address_plan": {
         "Missing": "carp_sidecar.kernel.address_plan:NoInterface",
@@ -676,7 +816,7 @@ MOVED_NAMES = {
         "widen": "carp_common.kernel.socket_buffers:enlarge_buffers",
     },
     "carp_sidecar.kernel.survey": {
-        "Survey": "carp_sidecar.kernel.interface_scanner:InterfaceScanner",
+        "Survey": "carp_sidecar.virtual_mac.interface_scanner:InterfaceScanner",
     },
     "carp_sidecar.logs": {
         "Logs": "carp_common.logs:BackgroundLogHandler",
@@ -685,10 +825,6 @@ MOVED_NAMES = {
     "carp_sidecar.packets.frames": {
         "ArpObjection": "carp_common.frames:ArpDefense",
         "frame_of_tunnel": "carp_common.frames:wrap_tunnel_packet",
-    },
-    "carp_sidecar.packets.mac_test": {
-        "ALONE": "carp_sidecar.packets.mac_test:NO_OTHER_MEMBER",
-        "find_obstacle": "carp_sidecar.packets.mac_test:check_virtual_macs",
     },
     "carp_sidecar.packets.sockets": {
         "check_room": "carp_sidecar.packets.sockets:check_file_limit",
@@ -705,8 +841,16 @@ MOVED_NAMES = {
     "carp_sidecar.timers": {
         "Owner": "carp_sidecar.runtime.timers:TimerOwner",
     },
+    "carp_sidecar.virtual_mac.mac_test": {
+        "ALONE": "carp_sidecar.virtual_mac.mac_test:NO_OTHER_MEMBER",
+        "find_obstacle": "carp_sidecar.virtual_mac.mac_test:check_virtual_macs",
+    },
+    "carp_sidecar.virtual_mac.servers": {
+        "Servers": "carp_sidecar.virtual_mac.servers:ServerInspector",
+    },
 }
 """For each old module, maps its moved or renamed names to ``module:name``.
 
-The old module itself may still exist, may have moved, or may be gone.
+The old module itself may still exist, may have moved, or may be gone. When you move a module that
+has rows here, list them under its new path, so that both paths give the same module.
 """

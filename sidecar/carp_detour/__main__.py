@@ -19,14 +19,14 @@ from pathlib import Path
 from carp_common.logs import LEVELS, Log
 from carp_common.output import printable
 from carp_detour import __version__
-from carp_detour.drainer import Drainer
+from carp_detour.avoid.translator import Translator
+from carp_detour.forward.drainer import Drainer
+from carp_detour.forward.spreader import Spreader
+from carp_detour.liveness.hosts import RESET_AFTER_S
 from carp_detour.loop import DetourLoop
 from carp_detour.part import Part
-from carp_detour.plan.hosts import RESET_AFTER_S
-from carp_detour.resetter import Resetter
-from carp_detour.spreader import Spreader
-from carp_detour.translator import Translator
-from carp_detour.waker import Waker
+from carp_detour.reset.resetter import Resetter
+from carp_detour.reset.waker import Waker
 from carp_protocol.durations import parse_limit_s
 
 _DESCRIPTION = (

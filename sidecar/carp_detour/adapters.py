@@ -15,11 +15,11 @@ __all__ = ["Findings", "Hosts", "Loop", "Prober", "Silences", "Verdicts"]
 from typing import Any, NamedTuple, cast
 
 from carp_common.detour_view import View
+from carp_detour.liveness.hosts import HostMonitor
+from carp_detour.liveness.prober import HostProber
+from carp_detour.liveness.snapshot import HostSnapshot, HostState, HostStatus, ProbeResults, Silence
 from carp_detour.loop import DetourLoop
 from carp_detour.part import Part
-from carp_detour.plan.hosts import HostMonitor
-from carp_detour.plan.snapshot import HostSnapshot, HostState, HostStatus, ProbeResults, Silence
-from carp_detour.prober import HostProber
 
 
 class Silences(NamedTuple):

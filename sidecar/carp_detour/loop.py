@@ -47,11 +47,11 @@ from carp_common.times import write_time
 from carp_detour import STATUS_FILE
 from carp_detour.kernel.proxy import unsupported_reason
 from carp_detour.kernel.uplink import own_subnets
+from carp_detour.liveness.hosts import RESET_AFTER_S
+from carp_detour.liveness.prober import HostProber
+from carp_detour.liveness.report import HostReport
+from carp_detour.liveness.snapshot import HostSnapshot
 from carp_detour.part import RENEW_S, Part
-from carp_detour.plan.hosts import RESET_AFTER_S
-from carp_detour.plan.report import HostReport
-from carp_detour.plan.snapshot import HostSnapshot
-from carp_detour.prober import HostProber
 
 _POLL_S = 0.1
 """How often the loop checks whether the agent has written a new view."""

@@ -10,7 +10,7 @@ __all__ = ["RENEW_S", "Part"]
 from typing import Any, Protocol
 
 from carp_common.detour_view import View
-from carp_detour.plan.snapshot import HostSnapshot
+from carp_detour.liveness.snapshot import HostSnapshot
 
 RENEW_S = 1.0
 """How often the loop calls ``Part.renew``."""

@@ -4,9 +4,9 @@ import contextlib
 
 import pytest
 
-from carp_agent import resource_cache
-from carp_agent.kubeapi import ApiHealth, Connection, Server
-from carp_agent.resource_cache import ResourceCache
+from carp_agent.kube import resource_cache
+from carp_agent.kube.kubeapi import ApiHealth, Connection, Server
+from carp_agent.kube.resource_cache import ResourceCache
 from lab.control_plane import LOCAL_SERVER, ControlPlane
 from lab.namespace import become_root
 

@@ -7,7 +7,7 @@ import pytest
 
 from carp_operator.api.crds import CRDS
 from carp_operator.api.pod import read_pod
-from carp_operator.controller.marker import _mark_body
+from carp_operator.marks.marker import _mark_body
 from lab.control_plane import ControlPlane
 from lab.kube_client import PATCHES, ApiError
 from lab.marks import add_nodes, add_ready_pod, add_service, marked_pods, report, set_ready, wait_marking

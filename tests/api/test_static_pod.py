@@ -7,8 +7,8 @@ import sys
 
 import pytest
 
-from carp_operator.cli.control_plane import StaticSidecar
 from carp_operator.cli.main import main
+from carp_operator.cli.moves.control_plane import StaticSidecar
 from carp_operator.cli.session import Session
 from lab.control_plane import ControlPlane
 from lab.fixtures import real_root

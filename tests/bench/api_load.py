@@ -18,7 +18,7 @@ from pathlib import Path
 from urllib.parse import parse_qsl, urlsplit
 
 from bench import results
-from carp_agent.kubeapi import ApiHealth, Connection, Server
+from carp_agent.kube.kubeapi import ApiHealth, Connection, Server
 from carp_agent.services import frontends, read_service_untrusted, read_slice_untrusted
 from carp_agent.view_file import ViewFile
 from carp_common.detour_view import VIEW_FILE, encode_frontend
@@ -27,7 +27,7 @@ from carp_operator.api.pod import Pod, read_endpoints
 from carp_operator.controller.cache import Cache, Kind
 from carp_operator.controller.watch import relist
 from carp_operator.kube.api import Api
-from carp_operator.plan.marks import choose_pods
+from carp_operator.marks.pods import choose_pods
 from lab.endpoint_slices import endpoint, endpoint_slice, service
 from lab.namespace import wait_until
 from lab.objects import node

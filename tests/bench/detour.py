@@ -19,10 +19,10 @@ from bench.contenders import WIDE
 from bench.hosts import missed, recorded, show
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netfilter import Netfilter
-from carp_detour.kernel import ring_rules
-from carp_detour.kernel.translation_rules import TABLE
+from carp_detour.avoid.translation_rules import TABLE
+from carp_detour.forward import ring_rules
+from carp_detour.forward.ring import Ring
 from carp_detour.kernel.uplink import Uplink
-from carp_detour.plan.ring import Ring
 from carp_operator.api.crds import CRDS
 from lab.cluster import Cluster
 from lab.control_plane import ControlPlane

@@ -11,8 +11,8 @@ from ipaddress import ip_address
 
 from bench.hosts import show
 from carp_common.detour_view import Endpoint, Frontend, Host, Spread, View, packed
-from carp_detour.plan.snapshot import HostSnapshot, HostState, HostStatus, ProbeResults
-from carp_detour.spreader import Spreader
+from carp_detour.forward.spreader import Spreader
+from carp_detour.liveness.snapshot import HostSnapshot, HostState, HostStatus, ProbeResults
 from lab.namespace import become_root
 from lab.network import Lab
 

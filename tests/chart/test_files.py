@@ -9,8 +9,8 @@ import pytest
 import yaml
 
 from carp_operator.api.names import LEASE_NAME
+from carp_operator.groups.world import World
 from carp_operator.metrics import Metrics
-from carp_operator.plan.world import World
 from carp_sidecar import __version__
 from chart.extremes import ALERTS
 from chart.helm import CHART

@@ -2,7 +2,7 @@
 
 from carp_protocol.errors import ConfigError
 from carp_protocol.user_text import to_text
-from carp_sidecar.bsd.command import convert
+from carp_sidecar.importer.bsd.command import convert
 from lab import bsd_files as files
 
 

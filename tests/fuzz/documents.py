@@ -19,18 +19,18 @@ from carp_agent.key_pair import open_untrusted
 from carp_operator.api.errors import BadObject, OperatorError
 from carp_operator.api.group import read_group
 from carp_operator.api.node import read_carp_node, read_node
-from carp_operator.cli.documents import as_text, status_document
 from carp_operator.cli.findings import evaluate
+from carp_operator.cli.show.documents import as_text, status_document
+from carp_operator.cli.show.views import render_status
 from carp_operator.cli.snapshot import Snapshot, read_event, read_group_snapshot, read_operator
 from carp_operator.cli.terminal import Screen
-from carp_operator.cli.views import render_status
 from carp_protocol.config import SidecarConfig
 from carp_protocol.config_agent import read_agent_document
 from carp_protocol.config_reader import read_document
 from carp_protocol.config_writer import key_texts, to_document
 from carp_protocol.errors import ConfigError
-from carp_sidecar.keepalived.command import convert
-from carp_sidecar.keepalived.expansion import NotKeepalived
+from carp_sidecar.importer.keepalived.command import convert
+from carp_sidecar.importer.keepalived.expansion import NotKeepalived
 from lab.keepalived_configurations import CONFIGURATIONS, read_toml
 from lab.sealing import PRIVATE_KEY, seal_keys
 from lab.sidecar import KEY, group, to_toml

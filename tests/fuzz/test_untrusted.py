@@ -23,7 +23,7 @@ from carp_protocol.errors import BadPacket
 from carp_protocol.packet import HEADER_LENGTH, checksum, decode_untrusted, looks_like_vrrp_untrusted
 from carp_protocol.strict import Extension
 from carp_sidecar.console.control import BadRequest, Request, parse_request_untrusted
-from carp_sidecar.group.health_http import _parse_status_line_untrusted
+from carp_sidecar.health_checks.http import _parse_status_line_untrusted
 from fuzz.mutations import mutated
 from fuzz.wire import genuine
 from simulation.members import GROUP_ADDRESS, Member

@@ -21,7 +21,7 @@ from carp_protocol.config import Mode
 from carp_protocol.errors import BadPacket
 from carp_protocol.messages import Origin
 from carp_protocol.packet import decode_untrusted, looks_like_vrrp_untrusted
-from carp_sidecar.group.health_http import StatusParser
+from carp_sidecar.health_checks.http import StatusParser
 from carp_sidecar.packets.probe import _DATAGRAM, Responder
 from simulation.members import GROUP_ADDRESS, PASSWORD, Member
 from vectors.pcap import VECTORS, ip_payloads

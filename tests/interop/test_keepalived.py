@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from carp_sidecar.keepalived.command import convert
+from carp_sidecar.importer.keepalived.command import convert
 from lab.documentation import code_blocks
 from lab.namespace import wait_until
 from lab.network import Lab

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import pytest
 
-from carp_sidecar.keepalived.command import convert
+from carp_sidecar.importer.keepalived.command import convert
 from lab.namespace import wait_until
 from lab.network import Lab
 from lab.peers import Keepalived

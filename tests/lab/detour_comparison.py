@@ -12,7 +12,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
-from carp_detour.plan.hosts import RESET_AFTER_S
+from carp_detour.liveness.hosts import RESET_AFTER_S
 from lab.connections import NewFlows, new_socket
 from lab.detour_nodes import NO_PINGS, is_acknowledged
 from lab.detour_setups import KEEPING, NETWORKS, POLICIES, TWO_NICS, Setup, running

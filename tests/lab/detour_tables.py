@@ -4,11 +4,13 @@ import contextlib
 from ipaddress import ip_network
 
 from carp_common.detour_view import SLOTS, Endpoint, Frontend, packed
+from carp_common.kernel.ip_rules import Copier
 from carp_common.kernel.netfilter import Netfilter
-from carp_detour.kernel import ring_rules, slot_rules, translation_rules, waiting_rules
-from carp_detour.kernel.ip_rules import Copier
+from carp_detour.avoid import translation_rules
+from carp_detour.forward import ring_rules, slot_rules
+from carp_detour.forward.ring import Ring
 from carp_detour.kernel.uplink import Uplink
-from carp_detour.plan.ring import Ring
+from carp_detour.reset import waiting_rules
 
 PREFIXES = {4: "10.77.0.", 16: "fd77::"}
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from carp_protocol.config import SidecarConfig
 from carp_protocol.config_reader import read_document
-from carp_sidecar.keepalived.command import convert
-from carp_sidecar.keepalived.report import Report
+from carp_sidecar.importer.keepalived.command import convert
+from carp_sidecar.importer.keepalived.report import Report
 
 CONFIGURATIONS = sorted((Path(__file__).parents[1] / "unit" / "keepalived").glob("*.conf"))
 

@@ -6,7 +6,7 @@ It prints one line of JSON for each check, with the problem that it has found.
 import json
 import traceback
 
-from carp_detour.kernel.ip_rules import Copier
+from carp_common.kernel.ip_rules import Copier
 from lab.detour_nodes import ADDRESSES, WAIT_S, Nodes, ask, is_acknowledged
 from lab.detour_setups import Setup, running
 from lab.detour_tables import load_all_tables

@@ -7,7 +7,7 @@ from typing import Any
 
 from carp_operator.api.group import CarpGroup, read_group
 from carp_operator.api.node import CarpNode, GroupReport, Interface, Node, read_carp_node
-from carp_operator.plan.world import World
+from carp_operator.groups.world import World
 
 SINCE = "2026-09-21T12:00:00Z"
 

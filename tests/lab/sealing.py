@@ -11,8 +11,8 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
 from carp_agent.document import KeyName
 from carp_operator.api.node import NO_KEYS
+from carp_operator.groups.keys import NodeKeys
 from carp_operator.kube.sealing import seal
-from carp_operator.plan.keys import NodeKeys
 
 PRIVATE_KEY = X25519PrivateKey.from_private_bytes(bytes(range(32)))
 PUBLIC_KEY = base64.b64encode(PRIVATE_KEY.public_key().public_bytes_raw()).decode()

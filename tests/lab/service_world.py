@@ -13,8 +13,8 @@ from typing import Any
 from carp_operator.api.names import ASSIGNED_CONDITION, LAST_ADDRESSES_ANNOTATION
 from carp_operator.controller.cache import Kind
 from carp_operator.kube.bodies import group_body, service_status_patch, spread_status_patch, unserved_status_patch
-from carp_operator.plan.service_backoff import StatusWrite
-from carp_operator.plan.services import GroupWrite, ServicePlan, ServicePlanner
+from carp_operator.services.backoff import StatusWrite
+from carp_operator.services.planner import GroupWrite, ServicePlan, ServicePlanner
 from lab.world import Cluster
 
 Json = dict[str, Any]

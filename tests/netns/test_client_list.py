@@ -1,6 +1,6 @@
 """Clients that send nothing learn of a failover, and connections that can go on do so.
 
-tests/unit/clients tests the times.
+tests/unit/sidecar/clients tests the times.
 """
 
 import contextlib

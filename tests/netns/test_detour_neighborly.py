@@ -7,7 +7,7 @@ import pytest
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.netlink import attributes
-from carp_detour.kernel import translation_rules
+from carp_detour.avoid import translation_rules
 from lab.debian_packages import nft_command
 from lab.detour_nodes import ask
 from lab.detour_setups import Setup, running

@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from carp_detour.kernel.tickles import REFUSED
+from carp_detour.reset.tickles import REFUSED
 from lab.detour_nodes import ADDRESSES, WAIT_S, Nodes, ask, is_acknowledged
 from lab.detour_setups import Setup, running
 from lab.namespace import wait_until

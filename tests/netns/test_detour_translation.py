@@ -12,15 +12,13 @@ from ipaddress import ip_address, ip_network
 import pytest
 
 from carp_common.detour_view import API_SERVICE, PROTOCOLS, Endpoint, Frontend, View
-from carp_common.kernel import conntrack, nft_encoding
+from carp_common.kernel import conntrack, ip_rules, nft_encoding
 from carp_common.kernel.netfilter import Netfilter
-from carp_detour import translator
-from carp_detour.kernel import ip_rules, translation_rules
-from carp_detour.kernel.proxy_pods import pods_in_rules
-from carp_detour.plan import translation
-from carp_detour.plan.snapshot import HostSnapshot, HostState, HostStatus, Silence
-from carp_detour.resetter import Resetter
-from carp_detour.translator import Translator
+from carp_detour.avoid import translation, translation_rules, translator
+from carp_detour.avoid.proxy_pods import pods_in_rules
+from carp_detour.avoid.translator import Translator
+from carp_detour.liveness.snapshot import HostSnapshot, HostState, HostStatus, Silence
+from carp_detour.reset.resetter import Resetter
 from lab.namespace import wait_until
 
 pytestmark = pytest.mark.needs("netns", "nft")

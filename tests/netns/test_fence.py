@@ -310,7 +310,7 @@ def test_rules_that_somebody_flushes_are_made_anew_and_nothing_is_lost(lab: Lab)
 
 FLUSHED_AT_ONCE = """
 import runpy, subprocess, sys
-from carp_sidecar.host.fence import Fence
+from carp_sidecar.fencing.fence import Fence
 sound = Fence._is_installed
 def in_place(self):
     Fence._is_installed = sound
@@ -335,7 +335,7 @@ def test_a_flush_right_after_a_write_is_counted_too(lab: Lab) -> None:
 
 SLOW_WRITE = """
 import runpy, sys, time
-from carp_sidecar.kernel.nft import Tables
+from carp_sidecar.fencing.rules import Tables
 sound = Tables.build
 def build(self, groups, masters):
     time.sleep(1 if groups else 0)

@@ -4,8 +4,8 @@ from ipaddress import ip_address
 
 import pytest
 
-from carp_agent.forwarding import Route
-from carp_agent.forwarding_kernel import disabled_forwarding, route_to
+from carp_agent.node_checks.forwarding import Route
+from carp_agent.node_checks.forwarding_kernel import disabled_forwarding, route_to
 
 pytestmark = pytest.mark.needs("netns")
 

@@ -4,8 +4,8 @@ import socket
 
 import pytest
 
-from carp_sidecar.kernel.bound_sockets import bound_sockets
-from carp_sidecar.kernel.rule_sets import Nftables, legacy_iptables, patterns_of, policy_rules
+from carp_sidecar.virtual_mac.bound_sockets import bound_sockets
+from carp_sidecar.virtual_mac.rule_sets import Nftables, legacy_iptables, patterns_of, policy_rules
 
 pytestmark = pytest.mark.needs("netns", "ip", "nft", "iptables")
 

@@ -344,7 +344,7 @@ def _exported(package):
     old = {place for place in (*MOVED_MODULES, *MOVED_NAMES) if place.startswith(f"{package}.")}
     for place in sorted(present | old):
         module = importlib.import_module(place)
-        for name in sorted({*getattr(module, "__all__", ()), *MOVED_NAMES.get(place, ())}):
+        for name in sorted({*getattr(module, "__all__", ()), *MOVED_NAMES.get(module.__name__, ())}):
             yield place, name, getattr(module, name)
 
 

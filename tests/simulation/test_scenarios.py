@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from carp_operator.plan.ranks import rank_members
+from carp_operator.groups.ranks import rank_members
 from carp_protocol.config import Authentication, Detection, Mode, Preemption
 from carp_protocol.effects import Reason, SplitBrain, State, StateChanged
 from carp_protocol.failure_detector import ProbeAnswer

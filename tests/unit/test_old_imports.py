@@ -57,8 +57,23 @@ def test_an_installation_without_sources_has_the_old_names_too(tmp_path):
     assert run(script) == f"<class 'carp_protocol.election.Rank'> {tmp_path}/carp_protocol/election.pyc"
 
 
-def test_a_patch_of_the_old_module_reaches_the_new_one():
-    assert importlib.import_module("carp_sidecar.health") is importlib.import_module("carp_sidecar.group.health")
+def test_the_old_and_the_new_path_give_the_same_module():
+    for old in MOVED_MODULES.keys() - MOVED_NAMES.keys():
+        assert importlib.import_module(old) is importlib.import_module(MOVED_MODULES[old])
+
+
+def test_a_module_in_a_moved_folder_is_loaded_once():
+    script = (
+        "from carp_compat.old_imports import MOVED_MODULES as rows; "
+        "rows['carp_sidecar.old'] = 'carp_sidecar.runtime'; "
+        "rows['carp_sidecar.old.timers'] = 'carp_sidecar.runtime.timers'; "
+        "from carp_sidecar.old.timers import TimerOwner; print(TimerOwner.__module__)"
+    )
+    assert run(script) == "carp_sidecar.runtime.timers"
+
+
+def test_a_module_imports_from_a_removed_folder():
+    assert run("from carp_operator.plan import ranks; print(ranks.__name__)") == "carp_operator.groups.ranks"
 
 
 def test_an_old_name_is_logged_with_its_place(caplog):

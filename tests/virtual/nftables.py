@@ -1,6 +1,6 @@
 """What the tables of the fence mean, in memory.
 
-``kernel/nft.py`` encodes the real rules, and ``netns/test_contract.py`` checks that they behave like these.
+``fencing/rules.py`` encodes the real rules, and ``netns/test_contract.py`` checks that they behave like these.
 """
 
 __all__ = ["Nftables", "Transactions"]
@@ -10,7 +10,7 @@ import math
 from functools import partial
 
 from carp_protocol.timing import HANDOVER_LIMIT_S, PARKED_S
-from carp_sidecar.kernel.nft import HANDOVER, OPEN, Tables
+from carp_sidecar.fencing.rules import HANDOVER, OPEN, Tables
 
 HANDOVER_S = 1.25 * HANDOVER_LIMIT_S
 

@@ -28,19 +28,20 @@ from carp_sidecar.console.control import ControlSocket
 from carp_sidecar.daemon import daemon  # noqa: F401 - it loads all modules of a running sidecar
 from carp_sidecar.demo.simulated.host import KernelBehaviour as Mood
 from carp_sidecar.demo.simulated.world import KERNEL_S
+from carp_sidecar.fencing import fence
+from carp_sidecar.fencing.rules import Tables
 from carp_sidecar.guardian.supervisor import close_early
-from carp_sidecar.host import fence
-from carp_sidecar.kernel import interface_scanner, macvlan
+from carp_sidecar.kernel import macvlan
 from carp_sidecar.kernel.host_ports import read_host_ports
 from carp_sidecar.kernel.main_routes import destinations_over
 from carp_sidecar.kernel.netlink import Netlink
-from carp_sidecar.kernel.nft import Tables
 from carp_sidecar.kernel.nft_portmap import Exemptions
 from carp_sidecar.kernel.sysctls import read_sysctl
 from carp_sidecar.packets import sockets
 from carp_sidecar.packets.client_sensor import ClientSensor
 from carp_sidecar.runtime.subprocesses import run_program
 from carp_sidecar.runtime.timers import in_slices
+from carp_sidecar.virtual_mac import interface_scanner
 from virtual.nftables import Transactions
 from virtual.sockets import Socket, open_socket
 

@@ -5,7 +5,7 @@ from itertools import pairwise
 
 import pytest
 
-from carp_sidecar.group import health
+from carp_sidecar.health_checks import monitor as health
 from lab.sidecar import VIP4, group
 from virtual.host import CHECK
 

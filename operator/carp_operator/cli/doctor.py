@@ -21,8 +21,8 @@ from typing import Any
 import click
 
 from carp_operator.api.errors import OperatorError
+from carp_operator.groups.node_ports import exposure_warning
 from carp_operator.kube import paths
-from carp_operator.plan.node_ports import exposure_warning
 
 from . import cni_checks
 from .cluster import Cluster

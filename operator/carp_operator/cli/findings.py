@@ -26,8 +26,8 @@ from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import ConditionType, PoolReason, Reason, ServiceReason, SpreadReason
 from carp_operator.api.service import Service
-from carp_operator.plan.avoided_hosts import find_avoided
-from carp_operator.plan.masters import find_masters
+from carp_operator.groups.avoided_hosts import find_avoided
+from carp_operator.groups.masters import find_masters
 
 from .pending_services import NO_POOL, is_unclaimed
 from .snapshot import GroupSnapshot, MemberSnapshot, Snapshot

@@ -27,18 +27,18 @@ _PIPE_CLOSED = 141
 _TRACEBACK_VARIABLE = "KUBECTL_CARP_TRACEBACK"
 
 _COMMANDS = {
-    "status": "status",
-    "describe": "describe",
-    "timeline": "timeline",
-    "handover": "handover",
-    "balance": "balance",
-    "maintenance": "maintenance",
-    "drain": "drain",
+    "status": "show.status",
+    "describe": "show.describe",
+    "timeline": "show.timeline",
+    "handover": "moves.handover",
+    "balance": "moves.balance",
+    "maintenance": "moves.maintenance",
+    "drain": "moves.drain",
     "doctor": "doctor",
     "reassign": "reassign",
     "rotate-key": "rotate_key",
-    "render": "render",
-    "static-pod": "static_pod",
+    "render": "static.render",
+    "static-pod": "static.static_pod",
     "completion": "completion",
 }
 """The module of each command. Only the one that runs is imported, for a quick start."""

@@ -17,7 +17,7 @@ from enum import IntEnum
 from typing import Any
 
 from carp_operator.api.node import CarpNode
-from carp_operator.plan.world import key_number
+from carp_operator.groups.world import key_number
 
 
 class Phase(IntEnum):

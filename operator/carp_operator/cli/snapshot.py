@@ -42,8 +42,8 @@ from carp_operator.api.old_spellings import upgrade_spec, without_prefix
 from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import ConditionType
 from carp_operator.api.service import Service
-from carp_operator.plan.shares import SpreadStatus, evaluate_spread
-from carp_operator.plan.successor import successor
+from carp_operator.groups.shares import SpreadStatus, evaluate_spread
+from carp_operator.groups.successor import successor
 from carp_protocol.config import DEFAULT_INTERVAL_S, Dialect, MacAddress, Mode, PeerMode
 from carp_protocol.document import format_duration_s
 from carp_protocol.fitness import Fitness

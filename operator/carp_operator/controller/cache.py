@@ -30,11 +30,11 @@ from carp_operator.api.node import CarpNode, Node, read_carp_node, read_node
 from carp_operator.api.outages import read_unserved
 from carp_operator.api.pool import read_pool
 from carp_operator.api.service import read_service
+from carp_operator.groups.keys import KEY_FIELDS
+from carp_operator.groups.node_ports import NodePortUsage, has_closed_node_ports
+from carp_operator.groups.stored import AlteredWrite, compare
+from carp_operator.groups.world import Changes, KeyRing, World
 from carp_operator.kube.bodies import read_ring, read_secret
-from carp_operator.plan.keys import KEY_FIELDS
-from carp_operator.plan.node_ports import NodePortUsage, has_closed_node_ports
-from carp_operator.plan.stored import AlteredWrite, compare
-from carp_operator.plan.world import Changes, KeyRing, World
 
 _log = logging.getLogger(__name__)
 

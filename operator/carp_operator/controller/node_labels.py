@@ -14,12 +14,12 @@ import time
 
 from carp_common.backoff import Backoff
 from carp_operator.api.reasons import EventReason
+from carp_operator.groups.events import Event
+from carp_operator.groups.node_labels import label_changes
+from carp_operator.groups.undone_writes import UndoneWrites, undone_note
 from carp_operator.kube import paths
 from carp_operator.kube.api import Api, ApiError
 from carp_operator.kube.bodies import event_body
-from carp_operator.plan.events import Event
-from carp_operator.plan.node_labels import label_changes
-from carp_operator.plan.undone_writes import UndoneWrites, undone_note
 
 from .cache import Cache, Kind
 

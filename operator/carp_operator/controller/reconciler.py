@@ -40,6 +40,10 @@ from typing import Any, TypeVar
 from carp_common.backoff import Backoff
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import NO_KEYS
+from carp_operator.groups.events import Event
+from carp_operator.groups.keys import keys_for
+from carp_operator.groups.planner import CarpNodeWrite, Plan, Planner
+from carp_operator.groups.world import Changes, KeyRing
 from carp_operator.kube import paths
 from carp_operator.kube.api import Api, ApiError, Json
 from carp_operator.kube.bodies import (
@@ -55,12 +59,8 @@ from carp_operator.kube.bodies import (
 )
 from carp_operator.kube.sealing import seal
 from carp_operator.metrics import Metrics
-from carp_operator.plan.events import Event
-from carp_operator.plan.keys import keys_for
-from carp_operator.plan.planner import CarpNodeWrite, Plan, Planner
-from carp_operator.plan.service_backoff import StatusWrite
-from carp_operator.plan.services import GroupWrite, ServicePlan, ServicePlanner
-from carp_operator.plan.world import Changes, KeyRing
+from carp_operator.services.backoff import StatusWrite
+from carp_operator.services.planner import GroupWrite, ServicePlan, ServicePlanner
 
 from .cache import Cache, Kind
 

@@ -35,11 +35,11 @@ from yarl import URL
 
 from carp_operator.api.errors import OperatorError
 from carp_operator.api.names import CONTROLLER, GROUP, VERSION
+from carp_operator.groups.world import Changes
 from carp_operator.kube import paths
 from carp_operator.kube.api import Api, ApiError, Json, Listing
 from carp_operator.kube.async_api import with_retries
 from carp_operator.kube.session import open_session
-from carp_operator.plan.world import Changes
 
 from . import handlers
 from .cache import Cache, Kind, VersionedCache

@@ -50,12 +50,12 @@ from carp_operator.api.names import (
     key_ring_name,
 )
 from carp_operator.api.node import NO_KEYS, SealedKeys
-from carp_operator.plan.events import Event
-from carp_operator.plan.planner import CarpNodeWrite
-from carp_operator.plan.services import GroupWrite, ServiceWrite
-from carp_operator.plan.spread_conditions import SpreadWrite
-from carp_operator.plan.unserved_conditions import UnservedWrite
-from carp_operator.plan.world import KeyRing
+from carp_operator.groups.events import Event
+from carp_operator.groups.planner import CarpNodeWrite
+from carp_operator.groups.world import KeyRing
+from carp_operator.services.planner import GroupWrite, ServiceWrite
+from carp_operator.services.spread_conditions import SpreadWrite
+from carp_operator.services.unserved_conditions import UnservedWrite
 
 _API_VERSION = f"{GROUP}/{VERSION}"
 

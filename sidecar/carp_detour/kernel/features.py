@@ -11,9 +11,9 @@ __all__ = ["Feature", "Features"]
 import time
 from enum import Enum, auto
 
+from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netfilter import Netfilter
-from carp_detour.kernel import ip_rules as ip
 
 _RETEST_S = 30.0
 """How long the result "missing" is cached, because the user may install a module.

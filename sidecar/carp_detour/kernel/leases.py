@@ -17,9 +17,9 @@ import struct
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netfilter import Netfilter
-from carp_detour.kernel import ip_rules as ip
 
 RENEWAL_PORT = 9
 """The UDP port of the renewal datagram, which is that of the discard service."""

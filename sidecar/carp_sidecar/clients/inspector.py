@@ -26,8 +26,8 @@ from carp_sidecar.clients.table import (
 )
 from carp_sidecar.clients.tasks import Tasks
 from carp_sidecar.kernel.requests import PROTOCOL_CARP
-from carp_sidecar.packets.mac_test import gateway_replies
 from carp_sidecar.runtime.timers import in_slices
+from carp_sidecar.virtual_mac.mac_test import gateway_replies
 
 _GATHER_S = 0.2
 """How long a survey waits, so that all groups that ask share it."""

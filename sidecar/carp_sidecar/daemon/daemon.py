@@ -76,16 +76,15 @@ from carp_sidecar.daemon.hook_calls import HookCalls
 from carp_sidecar.daemon.host_changes import HostChanges
 from carp_sidecar.daemon.status import group_status, vhids_in_use
 from carp_sidecar.daemon.sync_groups import SyncGroups
+from carp_sidecar.fencing.fence import Fence
 from carp_sidecar.group.device import apply_settings
 from carp_sidecar.group.runner import GroupRunner
 from carp_sidecar.guardian.link import GuardianLink
 from carp_sidecar.guardian.supervisor import STOP_LIMIT_S
 from carp_sidecar.host.calico import DecoyInterface
-from carp_sidecar.host.fence import Fence
 from carp_sidecar.host.host_ports import HostPorts
 from carp_sidecar.host.host_services import HostServices
 from carp_sidecar.host.interface import Interface
-from carp_sidecar.host.servers import ServerInspector
 from carp_sidecar.host.state_file import StateDir, StateStore
 from carp_sidecar.host.vhid_users import LISTEN_S
 from carp_sidecar.kernel.address_plan import choose_interface, find_leftovers, parked_removals
@@ -100,6 +99,7 @@ from carp_sidecar.runtime.logs import RejectedPackets, iso_time, log_change
 from carp_sidecar.runtime.measurements import Measurements
 from carp_sidecar.runtime.old_names import FIRST_METRICS_ADDRESS, with_old_fields
 from carp_sidecar.runtime.timers import IdleQueue, Timers, in_slices
+from carp_sidecar.virtual_mac.servers import ServerInspector
 
 _log = logging.getLogger("carp_sidecar.daemon")
 

@@ -6,7 +6,7 @@ virtual MAC. Otherwise the group falls back to the MAC of its interface.
 
 The *network test* finds out whether the network carries virtual MACs. It looks for another member
 (a host of the group) with a broadcast, and sends that member an ARP probe from a random MAC (see
-``packets/mac_test.py``).
+``virtual_mac/mac_test.py``).
 
 A group *listens* for the adverts of foreign routers before it sends anything. It cannot do that
 later, because keepalived stops advertising while it receives packets with its own ID (see
@@ -31,7 +31,7 @@ from carp_sidecar.host.interface import Interface
 from carp_sidecar.host.vhid_users import LISTEN_S, VhidUser, VhidUsers
 from carp_sidecar.kernel.address_plan import advert_source
 from carp_sidecar.kernel.links import Link, Links
-from carp_sidecar.packets.mac_test import NO_OTHER_MEMBER
+from carp_sidecar.virtual_mac.mac_test import NO_OTHER_MEMBER
 
 UNVERIFIED = (
     "the group was running before this host could listen for routers with its VHID; "

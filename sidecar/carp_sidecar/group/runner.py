@@ -41,7 +41,6 @@ from carp_protocol.ownership import AddressState, Ownership
 from carp_sidecar.group.addresses import Addresses
 from carp_sidecar.group.breaker import Breaker, contained
 from carp_sidecar.group.desired import DesiredState
-from carp_sidecar.group.health import HealthChecker
 from carp_sidecar.group.lease import Lease
 from carp_sidecar.group.mismatches import MismatchAnalyzer
 from carp_sidecar.group.own_address_guard import OwnAddressGuard
@@ -50,6 +49,7 @@ from carp_sidecar.group.reports import EventReporter
 from carp_sidecar.group.sender import Sender
 from carp_sidecar.group.state import GroupState
 from carp_sidecar.group.succession import Succession
+from carp_sidecar.health_checks.monitor import HealthChecker
 from carp_sidecar.host.host_services import HostServices
 from carp_sidecar.kernel.address_plan import (
     VIRTUAL_MAC_PREFIX,

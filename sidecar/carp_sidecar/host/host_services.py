@@ -8,10 +8,9 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from carp_protocol.config import GroupConfig
+from carp_sidecar.fencing.fence import Fence
 from carp_sidecar.guardian.link import GuardianLink
-from carp_sidecar.host.fence import Fence
 from carp_sidecar.host.interface import Interface
-from carp_sidecar.host.servers import ServerInspector
 from carp_sidecar.host.state_file import StateStore
 from carp_sidecar.kernel.arp_sysctls import ArpSysctls
 from carp_sidecar.kernel.links import Link
@@ -19,6 +18,7 @@ from carp_sidecar.kernel.netlink import Netlink
 from carp_sidecar.runtime.logs import RejectedPackets
 from carp_sidecar.runtime.measurements import Measurements
 from carp_sidecar.runtime.timers import IdleQueue, Timers
+from carp_sidecar.virtual_mac.servers import ServerInspector
 
 
 @dataclass(frozen=True, slots=True)

@@ -35,9 +35,9 @@ from carp_protocol.rate_limit import KeyedTokenBucket
 from carp_sidecar.host.vhid_users import VhidUsers
 from carp_sidecar.kernel.links import Link
 from carp_sidecar.packets.client_sensor import ClientSensor
-from carp_sidecar.packets.mac_test import NO_OTHER_MEMBER, check_virtual_macs
 from carp_sidecar.packets.probe import Prober, Responder
 from carp_sidecar.packets.sockets import PacketSockets, join_solicited_nodes
+from carp_sidecar.virtual_mac.mac_test import NO_OTHER_MEMBER, check_virtual_macs
 
 _log = logging.getLogger("carp_sidecar.interface")
 

@@ -11,10 +11,10 @@ from argparse import Namespace
 
 from carp_common.user_files import MB, BadFile, read_text
 from carp_protocol.errors import ConfigError, Problem
-from carp_sidecar.bsd.command import import_bsd
-from carp_sidecar.bsd.formats import recognize
-from carp_sidecar.keepalived.command import NO_INSTANCE, NoInstance, import_text
-from carp_sidecar.keepalived.expansion import MAX_CHARACTERS
+from carp_sidecar.importer.bsd.command import import_bsd
+from carp_sidecar.importer.bsd.formats import recognize
+from carp_sidecar.importer.keepalived.command import NO_INSTANCE, NoInstance, import_text
+from carp_sidecar.importer.keepalived.expansion import MAX_CHARACTERS
 
 _MAX_BYTES = 32 * MB
 """The size limit for an input file.

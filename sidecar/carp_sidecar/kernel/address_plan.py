@@ -56,6 +56,7 @@ from carp_protocol.config import GroupConfig, HostPorts, MacAddress, NodePorts, 
 from carp_protocol.routes import Route
 from carp_protocol.timing import timing_of
 from carp_sidecar.kernel import source_routes
+from carp_sidecar.kernel.fenced_group import FencedGroup
 from carp_sidecar.kernel.links import Address, Link, Links
 from carp_sidecar.kernel.macvlan import (
     ArpSettings,
@@ -65,7 +66,6 @@ from carp_sidecar.kernel.macvlan import (
     is_ours,
     owner,
 )
-from carp_sidecar.kernel.nft import FencedGroup
 from carp_sidecar.kernel.requests import (
     FENCED_LIFETIME_S,
     encode_address_add,

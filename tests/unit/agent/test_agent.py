@@ -14,7 +14,7 @@ import pytest
 
 from carp_agent.agent import Agent, Options
 from carp_agent.document import Settings
-from carp_agent.kubeapi import Server
+from carp_agent.kube.kubeapi import Server
 from carp_agent.sidecar import reload
 from carp_common.logs import Log
 from carp_common.times import write_time

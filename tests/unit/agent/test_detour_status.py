@@ -5,7 +5,7 @@ import time
 
 from carp_agent.detour_status import DetourStatus
 from carp_agent.endpoints import Stats, handle_request
-from carp_agent.kubeapi import ApiHealth
+from carp_agent.kube.kubeapi import ApiHealth
 
 STATUS = {"active": True, "avoidedHosts": [{"name": "b", "state": "Silent", "since": "1970-01-01T00:01:00.500Z"}]}
 

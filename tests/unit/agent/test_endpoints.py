@@ -13,7 +13,7 @@ import pytest
 from carp_agent import endpoints
 from carp_agent.endpoints import Endpoints, Stats, handle_request
 from carp_agent.errors import UsageError
-from carp_agent.kubeapi import ApiHealth
+from carp_agent.kube.kubeapi import ApiHealth
 from carp_common.logs import Log
 from unit.agent.tls_server import DEADLINE_S, wait_for
 

@@ -8,8 +8,9 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from carp_agent import list_watch, resource_cache, view_file
+from carp_agent import view_file
 from carp_agent.errors import ApiError, ResponseTooLarge
+from carp_agent.kube import list_watch, resource_cache
 from carp_common.detour_view import API_SERVICE, VIEW_FILE, Frontend, Host, View, decode_untrusted, encode
 from carp_common.logs import Log
 from carp_detour import loop

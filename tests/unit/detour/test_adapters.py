@@ -2,16 +2,16 @@
 
 from types import SimpleNamespace
 
-from carp_detour.plan.verdicts import Silences, Verdicts
-
-from carp_common.detour_view import VIEW_FILE, Endpoint, Frontend, Host, View, encode
-from carp_common.logs import Log
-from carp_detour import loop
 from carp_detour.plan.hosts import Findings, Hosts, HostState
 from carp_detour.plan.report import HostReport
 from carp_detour.plan.snapshot import HostSnapshot, HostStatus, Silence
 from carp_detour.plan.translation import Planner
+from carp_detour.plan.verdicts import Silences, Verdicts
 from carp_detour.prober import Prober
+
+from carp_common.detour_view import VIEW_FILE, Endpoint, Frontend, Host, View, encode
+from carp_common.logs import Log
+from carp_detour import loop
 
 B = frozenset("b")
 SILENT = HostSnapshot({"b": HostStatus(HostState.SILENT, Silence.OVERDUE)})

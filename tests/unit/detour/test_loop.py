@@ -9,7 +9,7 @@ import pytest
 from carp_common.detour_view import REWRITE_S, VIEW_FILE, Frontend, View, encode, packed
 from carp_common.logs import Log
 from carp_detour import STATUS_FILE, loop
-from carp_detour.plan.snapshot import HostSnapshot
+from carp_detour.liveness.snapshot import HostSnapshot
 
 
 class Part:

@@ -21,9 +21,9 @@ from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import CarpNode, Node, read_carp_node, read_node
 from carp_operator.api.reasons import ConditionType, Reason
 from carp_operator.cli.text import listed
-from carp_operator.plan.membership import select_members
-from carp_operator.plan.planner import Planner
-from carp_operator.plan.world import Changes, World
+from carp_operator.groups.membership import select_members
+from carp_operator.groups.planner import Planner
+from carp_operator.groups.world import Changes, World
 from carp_protocol.config import Mode, SidecarConfig
 from carp_protocol.config_notes import group_notes
 from carp_protocol.config_reader import read_document

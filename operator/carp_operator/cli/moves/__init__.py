@@ -1,0 +1,1 @@
+"""The commands of ``kubectl carp`` that move virtual IPs."""

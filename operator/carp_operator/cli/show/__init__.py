@@ -1,0 +1,1 @@
+"""The commands of ``kubectl carp`` that show the state of groups."""

@@ -1,0 +1,73 @@
+"""``kubectl carp describe``: shows everything about one group.
+
+This module reads the objects, and ``detail.py`` lays them out.
+
+A spread address is served by several nodes at once, and a node's share is the fraction of the
+clients that it serves.
+"""
+
+__all__ = ["command"]
+
+import click
+
+from carp_common.output import write_document
+from carp_operator.cli.arguments import complete_groups
+from carp_operator.cli.findings import evaluate
+from carp_operator.cli.lookup import GROUP_HELP, find_group
+from carp_operator.cli.rotation_progress import read_rotation
+from carp_operator.cli.session import DONE, Session, cluster_options, output_option
+from carp_operator.cli.terminal import Screen
+
+from .detail import Detail, render_detail
+from .documents import as_text, event_documents, group_document, spread_documents
+
+_HELP = f"""Shows everything about a group: its members in the order in which they take over, each
+node's share of a spread address, the conditions with their messages, the progress of a key
+rotation, the last Events, and a command that shows its adverts on the network.
+
+{GROUP_HELP}
+
+\b
+examples:
+  kubectl carp describe intranet
+  kubectl carp describe intranet -o yaml
+  kubectl carp describe 192.0.2.10
+  kubectl carp describe default/web
+"""
+
+
+@click.command("describe", help=_HELP, short_help="show everything about one group")
+@click.argument("group", metavar="GROUP", shell_complete=complete_groups)
+@output_option("table", "json", "yaml")
+@cluster_options()
+@click.pass_obj
+def command(session: Session, group: str, output: str) -> int:
+    """Run ``kubectl carp describe``, and return the exit code."""
+    cluster = session.cluster
+    name = find_group(cluster, group)
+    snapshot = cluster.snapshot()
+    events = cluster.events(name)
+    now = session.cluster_time()
+    status = evaluate(snapshot, now, [name])
+    (described,) = status.groups
+    findings = (*status.group_findings[name], *status.operator_findings)
+    services = snapshot.services_of(described)
+    spread = snapshot.sharing_of(described)
+    if output != "table":
+        document = group_document(described, findings, services)
+        if spread:
+            document["spread"] = spread_documents(spread)
+        document["events"] = event_documents(events)
+        write_document(as_text(document, output))
+        return DONE
+    detail = Detail(
+        group=described,
+        findings=findings,
+        events=tuple(events),
+        rotation=read_rotation(name, snapshot.carp_nodes),
+        nodes=snapshot.nodes or {},
+        services=services,
+        spread=spread,
+    )
+    Screen().show(*render_detail(detail, now))
+    return DONE

@@ -1,0 +1,249 @@
+"""Lays out the output of ``kubectl carp describe`` for one group. No IO.
+
+A group is a set of virtual IPs that move together between its member nodes, and the master is the
+member that holds them. A finding is one problem or note, with a level of urgency, a reason code
+(``word``) and a message (``sentence``). A spread address is served by several nodes at once, and a
+node's share is the fraction of the clients that it serves. An advert is the packet that a group's
+master sends at regular intervals.
+
+A demotion is a penalty that ranks a member lower in the election. A group is unserved while clients
+get no answer at its addresses, or from one of its Services.
+"""
+
+__all__ = ["Detail", "capture_command", "render_detail"]
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from ipaddress import ip_address
+
+from rich.console import RenderableType
+from rich.text import Text
+
+from carp_common.output import shell_quote
+from carp_operator.api.node import Node
+from carp_operator.api.reasons import ConditionType, SpreadReason
+from carp_operator.cli.findings import Finding, Level
+from carp_operator.cli.rotation_progress import Phase, Rotation
+from carp_operator.cli.snapshot import (
+    ConditionSnapshot,
+    EventSnapshot,
+    GroupSnapshot,
+    MemberSnapshot,
+)
+from carp_operator.cli.terminal import fact_table, message_table, styled, wrapping_table
+from carp_operator.cli.text import age, clean, count, listed
+from carp_operator.groups.shares import SpreadStatus
+from carp_protocol.config import MacAddress, PeerMode
+
+from .views import LEVEL_STYLES
+
+_BAD_WHEN_TRUE = {
+    ConditionType.RECONCILING,
+    ConditionType.STALLED,
+    ConditionType.DEGRADED,
+    ConditionType.SPLIT_BRAIN,
+    ConditionType.UNSERVED,
+}
+_CONDITION_TEXTS = {"True": "yes", "False": "no"}
+_SHOWN_EVENTS = 8
+_STATE_STYLES = {"Master": "green", "Unknown": "yellow", "Init": "yellow"}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Detail:
+    """Everything that ``describe`` shows about one group."""
+
+    group: GroupSnapshot
+    findings: tuple[Finding, ...]
+    events: tuple[EventSnapshot, ...]
+    rotation: Rotation | None
+    """How far the replacement of the group's key has got, or None if no node runs the group."""
+    nodes: Mapping[str, Node]
+    services: Mapping[str, list[str]] = field(default_factory=dict)
+    """The Services that use each address, as namespace/name."""
+    spread: Mapping[str, SpreadStatus] = field(default_factory=dict)
+    """Maps each spread address to the shares of the nodes that serve it."""
+
+
+def render_detail(detail: Detail, now: float) -> list[RenderableType]:
+    """Return the sections: summary, findings, members, shares, conditions, Events and tcpdump."""
+    group = detail.group
+    output: list[RenderableType] = [fact_table(_summary(detail, now))]
+    if detail.findings:
+        messages = [
+            (f"  {finding.word}", finding.sentence, LEVEL_STYLES[finding.level])
+            for finding in detail.findings
+        ]
+        output += _section("What to look at:", message_table(messages))
+    if group.members:
+        # A ready member is one that is eligible to become master.
+        ready = f"{group.ready_count} of {group.member_count} could have the addresses"
+        headers = ("  NODE", "STATE", "FOR", "PRIORITY", "DEMOTION", "INTERFACE", "WHY")
+        rows = [_member_row(member, detail, now) for member in group.members]
+        output += _section(f"Members, the best first ({ready}):", wrapping_table(headers, rows))
+        if len(group.members) < group.member_count:  # A status lists only 64 members.
+            output.append(Text(f"  and {group.member_count - len(group.members)} more"))
+    output += _share_sections(detail.spread)
+    if group.conditions:
+        rows = [_condition_row(condition, now) for condition in group.conditions.values()]
+        output += _section("Conditions:", wrapping_table(("  TYPE", "IS", "FOR", "REASON"), rows))
+    output += _event_section(detail.events, now)
+    if command := capture_command(group):
+        output += _section("See its adverts, on a member:", Text(f"  {command}"))
+    return output
+
+
+def _section(title: str, content: RenderableType) -> list[RenderableType]:
+    return [Text(), Text(title), content]
+
+
+def _event_section(events: tuple[EventSnapshot, ...], now: float) -> list[RenderableType]:
+    shown = events[-_SHOWN_EVENTS:]
+    if not shown:
+        return []
+    title = (
+        "Events:"
+        if len(shown) == len(events)
+        else f"Events (the last {len(shown)} of {len(events)}):"
+    )
+    lines = []
+    for event in shown:
+        when = age(event.time, now) or "-"
+        style = "yellow" if event.warning else ""
+        lines.append((f"  {when} ago", f"{event.reason}: {event.note}", style))
+    return _section(title, message_table(lines))
+
+
+_MAC_TEXTS = {
+    MacAddress.AUTO: "{}, or the interface's MAC if the network drops the virtual MAC",
+    MacAddress.VIRTUAL: "{}",
+    MacAddress.INTERFACE: "that of the interface",
+}
+
+
+def _summary(detail: Detail, now: float) -> Iterator[tuple[str, str]]:
+    group = detail.group
+    yield "Group", f"{group.name} (VHID {group.vhid})" if group.vhid else group.name
+    for address in group.addresses:
+        services = detail.services.get(address)
+        yield "Addresses", f"{address} (Service {listed(services)})" if services else address
+    yield "Master", _describe_master(group, now)
+    yield "Successor", group.successor or "nobody: no other member could take over"
+    yield "Mode", f"{group.mode.value}, an advert every {group.interval}, {_describe_peers(group)}"
+    virtual = f"00:00:5e:00:01:{group.vhid:02x}" if group.vhid else "virtual"
+    yield "MAC", _MAC_TEXTS[group.mac_address].format(virtual)
+    if group.preempts:
+        preemption = "a better member takes the addresses back"
+    else:
+        # A master that found no other master at its start is established only after five minutes.
+        preemption = "a returning member does not displace an established master"
+    yield "Preemption", preemption
+    yield "On cordon", "stays on the node" if group.keeps_on_cordon else "hands over"
+    if group.health_checks:
+        yield "Checks", listed(group.health_checks)
+    yield "Key", _describe_key(group, detail.rotation)
+    yield "Transitions", count(group.transitions, "change of the master", "changes of the master")
+
+
+def _describe_master(group: GroupSnapshot, now: float) -> str:
+    if not group.master:
+        return "no node has the addresses"
+    where = f" on {group.interface}" if group.interface else ""
+    since = f", for {age(group.since, now)} (since {group.since})" if group.since else ""
+    return f"{group.master}{where}{since}"
+
+
+def _describe_peers(group: GroupSnapshot) -> str:
+    return "to each member (unicast)" if group.peer_mode is PeerMode.UNICAST else "multicast"
+
+
+def _describe_key(group: GroupSnapshot, rotation: Rotation | None) -> str:
+    source = f"from your Secret {group.secret}" if group.secret else "made by the operator"
+    if rotation is None or rotation.settled:
+        return source
+    # A rotation has the steps ``accept``, ``send`` and ``drop`` (see ``groups/keys.py``). The phase
+    # is already ``SETTLED`` while the nodes drop the old key.
+    progress = {
+        Phase.ACCEPT: "is being replaced, step 1 of 3 (accept the new key)",
+        Phase.SEND: "is being replaced, step 2 of 3 (sign with the new key)",
+        Phase.SETTLED: "the newest key settings have not reached every node yet",
+    }[rotation.phase]
+    waiting = f", waiting for {listed(rotation.waiting)}" if rotation.waiting else ""
+    return f"{source}; {progress}{waiting}"
+
+
+def _member_row(member: MemberSnapshot, detail: Detail, now: float) -> list[object]:
+    style = _STATE_STYLES.get(member.state, "")
+    node = detail.nodes.get(member.node)
+    flags = []
+    # A user sets the annotation ``kubecarp.io/maintenance`` to move the addresses off a node.
+    if node and node.maintenance:
+        flags.append("maintenance")
+    if node and node.cordoned:
+        flags.append("cordoned")
+    why = "; ".join(filter(None, (member.reason, member.message, ", ".join(flags))))
+    return [
+        f"  {member.node}",
+        styled(member.state, style if member.ready else "yellow"),
+        age(member.since, now),
+        member.priority,
+        member.demotion,
+        member.interface,
+        styled(why, "" if member.ready else "yellow"),
+    ]
+
+
+def _share_sections(spread: Mapping[str, SpreadStatus]) -> Iterator[RenderableType]:
+    """Yield the shares of the nodes in each spread address.
+
+    A group can have 32 addresses, so addresses with the same shares get one table.
+    """
+    by_shares: dict[SpreadStatus, list[str]] = {}
+    for address, status in spread.items():
+        by_shares.setdefault(status, []).append(address)
+    for status, addresses in by_shares.items():
+        alone = "" if status.reason is SpreadReason.SPREAD else f" (not spread: {status.reason})"
+        yield from (Text(), Text(clean(f"Shares of {', '.join(addresses)}{alone}:")))
+        if status.shares:
+            cells = (
+                [
+                    f"  {share.node}",
+                    f"{share.percent:.1f}%",
+                    ": ".join(filter(None, (share.reason, share.message))),
+                ]
+                for share in status.shares
+            )
+            yield wrapping_table(("  NODE", "SHARE", "WHY NONE"), cells)
+        else:
+            yield Text(clean(f"  {status.message}"))
+
+
+def _condition_row(condition: ConditionSnapshot, now: float) -> list[object]:
+    bad = condition.status == ("True" if condition.type in _BAD_WHEN_TRUE else "False")
+    warning_style = LEVEL_STYLES[Level.LOOK]
+    style = warning_style if bad else ""
+    reason = f"{condition.reason}: {condition.message}" if condition.message else condition.reason
+    return [
+        f"  {condition.type}",
+        styled(_CONDITION_TEXTS.get(condition.status, "unknown"), style),
+        age(condition.since, now),
+        reason,
+    ]
+
+
+def capture_command(group: GroupSnapshot) -> str | None:
+    """Return a tcpdump command that shows only this group's adverts, or None without a VHID.
+
+    The command needs ``-T carp``, because tcpdump decodes IP protocol 112 as VRRP. The VHID, the
+    group's ID on the network, is the second byte after the IP header.
+    """
+    if not group.vhid:
+        return None
+    versions = {ip_address(address).version for address in group.addresses}
+    filters = {
+        4: f"ip proto 112 and ip[21] = {group.vhid}",
+        6: f"ip6 proto 112 and ip6[41] = {group.vhid}",
+    }
+    terms = [filters[version] for version in sorted(versions)]
+    expression = terms[0] if len(terms) == 1 else " or ".join(f"({term})" for term in terms)
+    return f"tcpdump -nvi {shell_quote(group.interface or 'any')} -T carp '{expression}'"

@@ -1,0 +1,192 @@
+"""Builds the documents that ``-o json`` and ``-o yaml`` print. No IO.
+
+Scripts depend on these documents, so a field may be added, but never renamed or removed. The
+manual's reference of commands describes them.
+
+A finding is one problem or note, with a level of urgency, a reason code (``word``) and a message
+(``sentence``). A spread address is served by several nodes at once, and a node's share is the
+fraction of the clients that it serves. The protections say which kinds of connections survive a
+dead node or a moved address (see ``protections.py``).
+"""
+
+__all__ = ["as_text", "event_documents", "group_document", "spread_documents", "status_document"]
+
+from collections.abc import Iterable, Mapping
+from dataclasses import asdict
+from typing import Any
+
+import yaml
+
+from carp_common.output import json_text
+from carp_operator.api.node import Node
+from carp_operator.cli.findings import ClusterStatus, Finding, Level, worst
+from carp_operator.cli.snapshot import EventSnapshot, GroupSnapshot, MemberSnapshot, Snapshot
+from carp_operator.groups.shares import SpreadStatus
+
+from .protections import Protection, Protections, find_protections
+
+Json = dict[str, Any]
+
+_LEVELS = {Level.NOTE: "Note", Level.LOOK: "Attention", Level.DOWN: "Down"}
+
+
+def as_text(document: object, output: str) -> str:
+    """Serialize a document. ``output`` is ``json`` or ``yaml``."""
+    if output == "json":
+        return json_text(document, indent=2) + "\n"
+    return yaml.safe_dump(document, sort_keys=False, allow_unicode=True, width=120)
+
+
+def status_document(verdict: ClusterStatus, snapshot: Snapshot) -> Json:
+    """Build the document of ``kubectl carp status``. ``verdict`` evaluates ``snapshot``."""
+    document: Json = {
+        "healthy": verdict.healthy,
+        "headline": verdict.headline,
+        "groups": [
+            group_document(group, verdict.group_findings[group.name], snapshot.services_of(group))
+            for group in verdict.groups
+        ],
+        "nodes": [
+            _node(node, verdict.node_findings.get(name, ()))
+            for name, node in sorted((snapshot.nodes or {}).items())
+        ],
+        "services": [
+            {"name": name, "findings": _findings(findings)}
+            for name, findings in verdict.service_findings.items()
+        ],
+        "pools": [
+            {"name": name, "findings": _findings(findings)}
+            for name, findings in verdict.pool_findings.items()
+        ],
+        "pods": [
+            {"name": name, "findings": _findings(findings)}
+            for name, findings in verdict.pod_findings.items()
+        ],
+        "operator": {"findings": _findings(verdict.operator_findings)},
+        "protections": _protections(find_protections(snapshot)),
+    }
+    if control_plane := snapshot.control_plane:
+        static_pods = {"staticPods": dict(control_plane.static_pods)}
+        document["controlPlane"] = control_plane.endpoint._asdict() | static_pods
+    return document
+
+
+def _protections(protections: Protections) -> Json:
+    return {
+        "newConnections": _protection(protections.new_connections),
+        "openConnections": _protection(protections.open_connections),
+        "behindIngress": _protection(protections.behind_ingress),
+    }
+
+
+def _protection(protection: Protection) -> Json:
+    document = {"state": protection.state.value}
+    if protection.reason:
+        document["reason"] = protection.reason
+    return document
+
+
+def group_document(
+    group: GroupSnapshot, findings: Iterable[Finding], services: Mapping[str, list[str]]
+) -> Json:
+    """Build the document of one group. A field without a known value is left out.
+
+    ``services`` lists the Services that use each address of the group.
+    """
+    all_findings = tuple(findings)
+    document: Json = {"name": group.name, "healthy": worst(all_findings) is Level.NOTE}
+    if group.vhid is not None:
+        document["vhid"] = group.vhid
+    document |= {
+        "addresses": list(group.addresses),
+        "mode": group.mode.value,
+        "advertisementInterval": group.interval,
+    }
+    if services:
+        document["services"] = dict(services)
+    if group.master:
+        master = {"node": group.master, "since": group.since, "interface": group.interface}
+        document["master"] = {key: value for key, value in master.items() if value}
+    if group.successor:
+        document["successor"] = group.successor
+    document |= {
+        "transitions": group.transitions,
+        "memberCount": group.member_count,
+        "readyCount": group.ready_count,
+        "members": [_member(member) for member in group.members],
+        "findings": _findings(all_findings),
+    }
+    _add_old_fields(document)
+    return document
+
+
+def _add_old_fields(group: Json) -> None:
+    """Add the field names of the first release, which existing scripts still read."""
+    group["interval"] = group["advertisementInterval"]
+    if "successor" in group:
+        group["next"] = group["successor"]
+    for member in group["members"]:
+        member["advskew"] = 255 - member["priority"]
+
+
+def event_documents(events: Iterable[EventSnapshot]) -> list[Json]:
+    """Build a document for each Event."""
+    return [
+        {
+            "time": event.time,
+            "type": "Warning" if event.warning else "Normal",
+            "reason": event.reason,
+            "note": event.note,
+        }
+        for event in events
+    ]
+
+
+def spread_documents(spread: Mapping[str, SpreadStatus]) -> list[Json]:
+    """Build a document for each spread address, with the share of each node that serves it."""
+    return [
+        {
+            "address": address,
+            "reason": str(status.reason),
+            "message": status.message,
+            "nodes": [
+                {key: value for key, value in asdict(share).items() if value != ""}
+                for share in status.shares
+            ],
+        }
+        for address, status in spread.items()
+    ]
+
+
+def _member(member: MemberSnapshot) -> Json:
+    document: Json = {
+        "node": member.node,
+        "state": member.state,
+        "ready": member.ready,
+        "priority": member.priority,
+        "demotion": member.demotion,
+    }
+    optional = {
+        "interface": member.interface,
+        "since": member.since,
+        "reason": member.reason,
+        "message": member.message,
+    }
+    return document | {key: value for key, value in optional.items() if value}
+
+
+def _node(node: Node, findings: Iterable[Finding]) -> Json:
+    return {
+        "name": node.name,
+        "ready": node.ready,
+        "cordoned": node.cordoned,
+        "maintenance": node.maintenance,
+        "findings": _findings(findings),
+    }
+
+
+def _findings(findings: Iterable[Finding]) -> list[Json]:
+    return [
+        {"level": _LEVELS[finding.level], "word": finding.word, "sentence": finding.sentence}
+        for finding in findings
+    ]

@@ -1,0 +1,161 @@
+"""Works out which connections are protected when a node dies or an address moves. No IO.
+
+This is the last line of ``kubectl carp status``. Two optional features protect connections. The
+detour is a program on each node that pings the other hosts, steers new connections away from dead
+ones, and keeps open connections alive during a handover (a planned move of an address). With
+``markPods``, the operator also "marks" the pods of a dead host: it sets them to not ready, which
+every proxy and ingress controller respects.
+"""
+
+__all__ = ["Protection", "Protections", "State", "find_protections"]
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+
+from carp_common.detour_view import SkipReason
+from carp_operator.api.node import DetourReport
+from carp_operator.cli.snapshot import OperatorLease, Snapshot
+from carp_operator.cli.text import listed
+
+
+class State(StrEnum):
+    """Whether a kind of connection is protected. The values appear in the JSON output."""
+
+    PROTECTED = "Protected"
+    NOT_PROTECTED = "NotProtected"
+    UNKNOWN = "Unknown"
+
+
+_HEADINGS = {
+    State.PROTECTED: "protected",
+    State.NOT_PROTECTED: "not protected",
+    State.UNKNOWN: "unknown",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Protection:
+    """The state of one kind of connection, and the reason if it is not protected."""
+
+    state: State
+    reason: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Protections:
+    """The protection of each kind of connection."""
+
+    new_connections: Protection
+    """New connections to a Service avoid the pods of a dead node."""
+    open_connections: Protection
+    """Open connections to a Service survive a planned move of its address."""
+    behind_ingress: Protection
+    """Ingress controllers and NodePorts avoid the pods of a dead node."""
+    is_relevant: bool
+    """False in a cluster without Services and detours, where ``line`` is not shown."""
+
+    @property
+    def line(self) -> str:
+        """A summary in one line, grouped by state."""
+        named = {
+            "new connections": self.new_connections,
+            "open connections": self.open_connections,
+            "pods behind an ingress controller": self.behind_ingress,
+        }
+        by_state: dict[State, list[str]] = {state: [] for state in State}
+        for name, protection in named.items():
+            by_state[protection.state].append(
+                f"{name} ({protection.reason})" if protection.reason else name
+            )
+        return "; ".join(
+            f"{_HEADINGS[state]}: {', '.join(names)}" for state, names in by_state.items() if names
+        )
+
+
+def find_protections(snapshot: Snapshot) -> Protections:
+    """Evaluate the protections from the nodes' reports and the operator's Lease."""
+    detours = _current_detours(snapshot)
+    by_marks = _evaluate_marks(snapshot.operator, detours)
+    has_detour = any(detour.reported for detour in detours.values())
+    has_service = any(service.addresses for service in snapshot.services)
+    return Protections(
+        new_connections=_evaluate_new_connections(detours, by_marks),
+        open_connections=_evaluate_open_connections(detours),
+        behind_ingress=by_marks,
+        is_relevant=has_detour or has_service,
+    )
+
+
+def _current_detours(snapshot: Snapshot) -> dict[str, DetourReport]:
+    """Return the detours' reports by node, without those of nodes that are not ready.
+
+    The report of a node that is not ready may be stale. If the user may not list Nodes, we use all
+    reports.
+    """
+    detours = {
+        name: node.detour for name, node in sorted(snapshot.carp_nodes.items()) if node.reported
+    }
+    if snapshot.nodes is None:
+        return detours
+    ready = {name for name, node in snapshot.nodes.items() if node.ready}
+    return {name: detour for name, detour in detours.items() if name in ready}
+
+
+def _evaluate_marks(
+    operator: OperatorLease | None, detours: Mapping[str, DetourReport]
+) -> Protection:
+    if operator is None:
+        return Protection(State.UNKNOWN, "the operator's Lease is not visible")
+    if not operator.marks_pods:
+        return Protection(State.NOT_PROTECTED, "detour.markPods is off")
+    # Pods are marked only if a majority of the nodes gets no answer from their host.
+    probing = sum(detour.probing for detour in detours.values())
+    if 2 * probing <= len(detours):
+        return Protection(State.NOT_PROTECTED, "too few nodes look for dead hosts")
+    return Protection(State.PROTECTED)
+
+
+def _evaluate_new_connections(
+    detours: Mapping[str, DetourReport], by_marks: Protection
+) -> Protection:
+    # Every proxy avoids a pod that is not ready, so marking works without the detour's firewall
+    # rules.
+    if by_marks.state is State.PROTECTED:
+        return by_marks
+    if off := _describe_off(detours):
+        return Protection(State.NOT_PROTECTED, off)
+    # With the policy Local, clients from outside get only the pods of the node that they reach.
+    skipped = {
+        f"{service}: {reason}"
+        for detour in detours.values()
+        for service, reason in detour.skipped.items()
+        if reason != SkipReason.POLICY_LOCAL
+    }
+    if skipped:
+        return Protection(State.NOT_PROTECTED, f"those to {listed(sorted(skipped))}")
+    # A problem that is also a handover warning affects only open connections.
+    failing = [
+        name
+        for name, detour in detours.items()
+        if set(detour.problems) - set(detour.handover_warnings)
+    ]
+    if failing:
+        return Protection(State.UNKNOWN, f"the detour has a problem on {listed(failing)}")
+    return Protection(State.PROTECTED)
+
+
+def _evaluate_open_connections(detours: Mapping[str, DetourReport]) -> Protection:
+    if off := _describe_off(detours):
+        return Protection(State.NOT_PROTECTED, off)
+    if with_warnings := [name for name, detour in detours.items() if detour.handover_warnings]:
+        return Protection(State.NOT_PROTECTED, f"see the note of {listed(with_warnings)}")
+    return Protection(State.PROTECTED)
+
+
+def _describe_off(detours: Mapping[str, DetourReport]) -> str | None:
+    """Say where the detour is off. Return None if it has its firewall rules on all nodes."""
+    off = [name for name, detour in detours.items() if detour.reason or not detour.reported]
+    if len(off) == len(detours):
+        return "the detour is off"
+    return f"the detour is off on {listed(off)}" if off else None

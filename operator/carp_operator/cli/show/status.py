@@ -1,0 +1,215 @@
+"""``kubectl carp status``: shows all groups and what is wrong, once or continuously.
+
+This module polls the cluster. ``findings.py`` evaluates each snapshot, and ``views.py`` lays out
+the result.
+"""
+
+__all__ = ["command"]
+
+import contextlib
+from collections import deque
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+import click
+from rich.console import RenderableType
+from rich.text import Text
+
+from carp_common.output import json_text, write_document
+from carp_operator.api.errors import OperatorError
+from carp_operator.cli.arguments import complete_groups
+from carp_operator.cli.findings import ClusterStatus, evaluate
+from carp_operator.cli.lookup import GROUP_HELP, groups_for
+from carp_operator.cli.session import DONE, FAILED, Session, cluster_options, output_option
+from carp_operator.cli.snapshot import Snapshot
+from carp_operator.cli.terminal import Screen
+from carp_operator.cli.text import clean, local_time
+
+from .documents import as_text, status_document
+from .views import differences, group_line, render_status
+
+_POLL_INTERVAL_S = 1.0
+"""The interval of ``--watch``. Ages are shown in seconds, so polling faster would not help."""
+_PAUSE_FACTOR = 5
+"""The pause after a poll is at least this multiple of the time that the poll took.
+
+That limits the load that ``--watch`` puts on the API server of a large cluster.
+"""
+_SHOWN_CHANGES = 6
+
+_HELP = f"""Shows all groups, or those that you name: which node has the addresses, since when,
+which node would take over, and what is wrong. Groups that need attention come first, and a message
+says what to do. Nodes are listed only if there is something to report about them.
+
+The information comes from the API server. If the nodes and the operator's status disagree about the
+master, the nodes' reports are shown, and the output says so. In a cluster with Services, the last
+line says which connections are protected when a node dies or an address moves.
+
+\b
+columns:
+  SUCCESSOR  the node that takes over if the master fails now
+  MEMBERS    how many members could have the addresses, and how many there are
+  SERVICES   Services of type LoadBalancer that use the addresses, if there are any
+  SPREAD     how many nodes serve an address at once, if it is spread over several
+  NOTE       a reason code for each problem that is explained below
+
+{GROUP_HELP}
+
+\b
+examples:
+  kubectl carp status                      everything
+  kubectl carp status intranet uplink      two groups
+  kubectl carp status --watch              a live view; in a pipe, one line for each change
+  kubectl carp status --check -o json      for scripts: exit code 1 if something needs attention
+"""
+
+
+@click.command(
+    "status", help=_HELP, short_help="show which node has which addresses, and what is wrong"
+)
+@click.argument("groups", nargs=-1, metavar="[GROUP...]", shell_complete=complete_groups)
+@output_option("table", "wide", "json", "yaml")
+@click.option("-w", "--watch", is_flag=True, help="show changes until you press Ctrl-C")
+@click.option(
+    "--check",
+    is_flag=True,
+    help="exit with code 1 if a group, one of its nodes or the operator needs attention",
+)
+@cluster_options()
+@click.pass_obj
+def command(
+    session: Session, groups: tuple[str, ...], output: str, watch: bool, check: bool
+) -> int:
+    """Run ``kubectl carp status``, and return the exit code."""
+    if watch and check:
+        raise click.UsageError("--check looks once; leave out --watch")
+    if watch and output == "yaml":
+        raise click.UsageError(
+            "--watch has no YAML; use -o json: one document per change on a line"
+        )
+    poller = _Poller(session, groups)
+    screen = Screen()
+    if watch:
+        return _watch(poller, screen, output)
+    poll = poller.poll()
+    if output in {"json", "yaml"}:
+        write_document(as_text(poll.document(), output))
+    else:
+        screen.show(*poll.render(wide=output == "wide"))
+    return FAILED if check and not poll.status.healthy else DONE
+
+
+@dataclass(frozen=True, slots=True)
+class _Poll:
+    """A snapshot of the cluster, its evaluation, and the time at which it was taken."""
+
+    snapshot: Snapshot
+    status: ClusterStatus
+    now: float
+
+    def render(self, *, wide: bool) -> list[RenderableType]:
+        return render_status(self.status, self.snapshot, self.now, wide=wide)
+
+    def document(self) -> dict[str, object]:
+        return status_document(self.status, self.snapshot)
+
+
+class _Poller:
+    """Reads and evaluates the cluster. ``groups`` are the command's arguments."""
+
+    def __init__(self, session: Session, groups: Sequence[str]) -> None:
+        self.time = session.cluster_time
+        self._session = session
+        self._groups = groups
+
+    def poll(self) -> _Poll:
+        """Poll now. Raises OperatorError."""
+        snapshot = self._session.cluster.snapshot()
+        # Each poll resolves the arguments again, because a Service can move to another group.
+        by_name = {group.name: group for group in snapshot.groups}
+        has_pools = bool(snapshot.pools)
+        names = [
+            name
+            for argument in self._groups
+            for name in groups_for(argument, by_name, snapshot.services, has_pools=has_pools)
+        ]
+        now = self.time()
+        return _Poll(snapshot, evaluate(snapshot, now, names), now)
+
+    def poll_again(self) -> _Poll:
+        """Poll after a pause. Raises OperatorError."""
+        clock = self._session.clock
+        clock.sleep(_POLL_INTERVAL_S)
+        started = clock.monotonic()
+        try:
+            return self.poll()
+        finally:
+            duration_s = clock.monotonic() - started
+            clock.sleep(max(0.0, duration_s * _PAUSE_FACTOR - _POLL_INTERVAL_S))
+
+
+def _watch(poller: _Poller, screen: Screen, output: str) -> int:
+    first = poller.poll()
+    if output == "json":
+        _watch_documents(poller, screen, first)
+    elif screen.is_terminal:
+        _watch_live(poller, screen, first, wide=output == "wide")
+    else:
+        _watch_lines(poller, screen, first)
+    return DONE
+
+
+def _watch_lines(poller: _Poller, screen: Screen, first: _Poll) -> None:
+    """Print one line for each group, and then one for each change."""
+    for group in sorted(first.status.groups, key=lambda group: group.name):
+        line = group_line(group, first.status.group_findings[group.name])
+        screen.say(f"{local_time(first.now)} {line}")
+    for lines, _ in _changes(poller, first):
+        for line in lines:
+            screen.say(line)
+
+
+def _watch_documents(poller: _Poller, screen: Screen, poll: _Poll) -> None:
+    """Print the JSON document on one line, and again whenever it changes."""
+    printed = None
+    while True:
+        text = json_text(poll.document())
+        if text != printed:
+            screen.write(text + "\n")
+            printed = text
+        with contextlib.suppress(OperatorError):
+            poll = poller.poll_again()
+
+
+def _watch_live(poller: _Poller, screen: Screen, first: _Poll, *, wide: bool) -> None:
+    """Redraw the screen after each poll, with the most recent changes at the bottom."""
+    recent: deque[str] = deque(maxlen=_SHOWN_CHANGES)
+    with screen.live() as draw:
+        draw(first.render(wide=wide))
+        for lines, poll in _changes(poller, first):
+            recent.extend(lines)
+            output = poll.render(wide=wide)
+            if recent:
+                output += [Text(), *(Text(clean(line), style="dim") for line in recent)]
+            draw(output)
+
+
+def _changes(poller: _Poller, latest: _Poll) -> Iterator[tuple[list[str], _Poll]]:
+    """Poll for ever. Each time, yield the lines about what changed, and the last good poll."""
+    last_error: str | None = None
+    while True:
+        lines = []
+        try:
+            poll = poller.poll_again()
+        except OperatorError as error:
+            if str(error) != last_error:
+                lines.append(f"{error}; showing the state at {local_time(latest.now)}")
+            last_error = str(error)
+        else:
+            if last_error is not None:
+                lines.append("the API server answers again")
+            lines += differences(latest.status, poll.status)
+            latest = poll
+            last_error = None
+        now = local_time(poller.time())
+        yield [f"{now} {line}" for line in lines], latest

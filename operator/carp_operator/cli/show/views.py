@@ -1,0 +1,258 @@
+"""Lays out the output of ``kubectl carp status``, and the change log of ``--watch``. No IO.
+
+The input is a ``Snapshot`` of the cluster, and the ``ClusterStatus`` in which ``findings.evaluate``
+lists what is wrong with it.
+
+Terms: A finding is one problem or note, with a level of urgency, a reason code (``word``) and a
+message (``sentence``). Its level is ``NOTE`` (information), ``LOOK`` (a warning) or ``DOWN``
+(clients are affected). A spread address is served by several nodes at once, and a node's share is
+the fraction of the clients that it serves. The sidecar is the CARP daemon on each node, and the
+agent is the program that reports the sidecar's state to Kubernetes.
+"""
+
+__all__ = ["LEVEL_STYLES", "addresses", "differences", "group_line", "render_status"]
+
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain
+
+from rich.console import RenderableType
+from rich.text import Text
+
+from carp_operator.api.node import CarpNode, Node
+from carp_operator.api.reasons import ConditionType, SpreadReason
+from carp_operator.cli.findings import ClusterStatus, Finding, Level, worst
+from carp_operator.cli.snapshot import GroupSnapshot, Snapshot
+from carp_operator.cli.terminal import CompactTable, compact_table, message_table, styled
+from carp_operator.cli.text import age, clean, listed
+
+from .protections import find_protections
+
+LEVEL_STYLES = {Level.NOTE: "", Level.LOOK: "yellow", Level.DOWN: "bold red"}
+_HEADERS = ("GROUP", "VHID", "ADDRESSES", "MASTER", "SINCE", "SUCCESSOR", "MEMBERS")
+_WIDE_HEADERS = (*_HEADERS, "INTERFACE", "MODE", "INTERVAL", "TRANSITIONS")
+_HOW_TO_BEGIN = (
+    "Services get their groups from a CarpPool. For any other address, "
+    "create a CarpGroup: `kubectl explain carp.spec`"
+)
+_NODE_HEADERS = ("NODE", "STATE", "HAS", "NOTE")
+"""The columns of the table of nodes. ``HAS`` lists the groups that the node is master of."""
+
+
+def render_status(
+    verdict: ClusterStatus, snapshot: Snapshot, now: float, *, wide: bool = False
+) -> list[RenderableType]:
+    """Return the sections: headline, groups, messages, nodes with findings, and footer.
+
+    ``verdict`` is the evaluation of ``snapshot``.
+    """
+    output: list[RenderableType] = [
+        Text(clean(verdict.headline), style=LEVEL_STYLES[verdict.level] or "green")
+    ]
+    if verdict.groups:
+        output += [Text(), _group_table(verdict, snapshot, now, wide=wide)]
+    elif not snapshot.groups and not snapshot.pools:
+        output += [Text(), Text(_HOW_TO_BEGIN)]
+    messages = [*_messages(verdict)]
+    if messages:
+        output += [Text(), message_table(messages)]
+    if verdict.node_findings:
+        output += [Text(), *_node_section(verdict, snapshot)]
+    return output + _footer(verdict, snapshot)
+
+
+def addresses(group: GroupSnapshot, *, wide: bool = False) -> str:
+    """Format the addresses of a group. Unless ``wide``, several appear as ``192.0.2.1 +2``."""
+    return _shorten(group.addresses, wide=wide)
+
+
+def _shorten(items: Sequence[str], *, wide: bool) -> str:
+    return ",".join(items) if wide or len(items) <= 1 else f"{items[0]} +{len(items) - 1}"
+
+
+def _group_table(
+    status: ClusterStatus, snapshot: Snapshot, now: float, *, wide: bool
+) -> CompactTable:
+    """Build the table of groups. SERVICES and SPREAD appear only if some group has a value."""
+    headers = list(_WIDE_HEADERS if wide else _HEADERS)
+    rows = [
+        _group_row(group, status.group_findings[group.name], now, wide=wide)
+        for group in status.groups
+    ]
+    optional_columns = {
+        "SERVICES": [_services_cell(group, snapshot, wide=wide) for group in status.groups],
+        "SPREAD": [_spread_cell(group, snapshot) for group in status.groups],
+    }
+    for header, cells in optional_columns.items():
+        if any(cells):
+            headers.append(header)
+            for row, cell in zip(rows, cells, strict=True):
+                row.insert(-1, cell)  # NOTE stays the last column.
+    return compact_table([*headers, "NOTE"], rows)
+
+
+def _services_cell(group: GroupSnapshot, snapshot: Snapshot, *, wide: bool) -> str:
+    names = dict.fromkeys(chain(*snapshot.services_of(group).values()))
+    return _shorten(list(names), wide=wide)
+
+
+def _spread_cell(group: GroupSnapshot, snapshot: Snapshot) -> str:
+    """Say how many nodes serve the group's spread addresses. Empty if the master serves alone."""
+    spread_statuses = snapshot.sharing_of(group).values()
+    spread = [status for status in spread_statuses if status.reason is SpreadReason.SPREAD]
+    counts = sorted({sum(share.percent > 0 for share in status.shares) for status in spread})
+    if not counts:
+        return ""
+    nodes = f"{counts[0]}-{counts[-1]} nodes" if len(counts) > 1 else f"{counts[0]} nodes"
+    if len(spread) == len(group.addresses):
+        return nodes
+    return f"{nodes} ({len(spread)} of {len(group.addresses)} addresses)"
+
+
+def _group_row(
+    group: GroupSnapshot, findings: tuple[Finding, ...], now: float, *, wide: bool
+) -> list[object]:
+    level = worst(findings)
+    master_style = "green" if group.master and level < Level.DOWN else LEVEL_STYLES[level]
+    row: list[object] = [
+        styled(group.name, LEVEL_STYLES[level]),
+        group.vhid,
+        addresses(group, wide=wide),
+        styled(group.master, master_style),
+        age(group.since if group.master else _down_since(group), now),
+        group.successor,
+        f"{group.ready_count}/{group.member_count}",
+    ]
+    if wide:
+        row += [group.interface, group.mode.value, group.interval, group.transitions]
+    return [*row, styled(",".join(finding.word for finding in findings), LEVEL_STYLES[level])]
+
+
+def _down_since(group: GroupSnapshot) -> str:
+    """Return the timestamp since which the group has not been ready, or an empty string."""
+    ready = group.conditions.get(ConditionType.READY)
+    return ready.since if ready is not None and ready.status == "False" else ""
+
+
+def _messages(status: ClusterStatus) -> Iterator[tuple[str, str, str]]:
+    """Yield (label, message, style) for all findings except those about nodes."""
+    for name, findings in {**status.pod_findings, "operator": status.operator_findings}.items():
+        for finding in findings:
+            yield name, finding.sentence, LEVEL_STYLES[finding.level]
+    for group in status.groups:
+        for finding in status.group_findings[group.name]:
+            yield group.name, finding.sentence, LEVEL_STYLES[finding.level]
+    pools = {f"pool {name}": findings for name, findings in status.pool_findings.items()}
+    for name, findings in (pools | dict(status.service_findings)).items():
+        for finding in findings:
+            yield name, finding.sentence, LEVEL_STYLES[finding.level]
+
+
+def _node_section(status: ClusterStatus, snapshot: Snapshot) -> list[RenderableType]:
+    """Return a table of the nodes with findings, and the messages of those findings."""
+    rows: list[tuple[object, ...]] = []
+    messages: list[tuple[str, str, str]] = []
+    # The nodes that do not answer pings, each as "Silent" or "Dead".
+    silent = snapshot.silent_hosts()
+    for name, findings in status.node_findings.items():
+        state = _node_state((snapshot.nodes or {})[name], snapshot.carp_nodes.get(name))
+        if name in silent:
+            state += f",{silent[name]}"
+        groups = ",".join(group.name for group in status.groups if group.master == name)
+        codes = ",".join(finding.word for finding in findings)
+        rows.append((styled(name, LEVEL_STYLES[worst(findings)]), state, groups, codes))
+        messages += [
+            (name, finding.sentence, LEVEL_STYLES[finding.level])
+            for finding in findings
+            if finding.word not in ("Maintenance", "Cordoned")  # The code in the table says it all.
+        ]
+    table = compact_table(_NODE_HEADERS, rows)
+    return [table, Text(), message_table(messages)] if messages else [table]
+
+
+def _node_state(node: Node, carp_node: CarpNode | None) -> str:
+    """Return the state as ``kubectl get nodes`` shows it, plus NoSidecar if the sidecar is down."""
+    states = ["Ready" if node.ready else "NotReady"]
+    if node.cordoned:
+        states.append("SchedulingDisabled")
+    if carp_node is not None and carp_node.reported and not carp_node.sidecar_running:
+        states.append("NoSidecar")
+    return ",".join(states)
+
+
+def _footer(status: ClusterStatus, snapshot: Snapshot) -> list[RenderableType]:
+    """Return the dimmed lines at the bottom, with hints and background information."""
+    lines = []
+    if needing_attention := status.wrong_groups:
+        lines.append(f"`kubectl carp describe {needing_attention[0]}` says more")
+    if status.unreported:
+        lines.append(
+            f"no agent has ever reported from {listed(status.unreported)}: no group runs there"
+        )
+    if "nodes" in status.hidden:
+        lines.append("you may not list Nodes: their state is not shown")
+    if control_plane := snapshot.control_plane:
+        nodes = listed(sorted(control_plane.static_pods))
+        server = (
+            f"static pods of kubecarp run on {nodes}"
+            if nodes
+            else "no static pod of kubecarp serves it"
+        )
+        lines.append(f"the control plane has the address {control_plane.endpoint}; {server}")
+    # The last line says which connections are protected when a node dies or an address moves.
+    protections = find_protections(snapshot)
+    if protections.is_relevant:
+        lines.append(protections.line)
+    return [Text(), *(Text(clean(line), style="dim") for line in lines)] if lines else []
+
+
+# ---- changes -------------------------------------------------------------------------------------
+
+
+def group_line(group: GroupSnapshot, findings: Iterable[Finding]) -> str:
+    """Describe a group and its problems in one line."""
+    line = f"{group.name}: {group.master or 'no node'} has {addresses(group)}"
+    problems = "; ".join(finding.sentence for finding in findings if finding.level > Level.NOTE)
+    return f"{line} ({problems})" if problems else line
+
+
+def differences(before: ClusterStatus, now: ClusterStatus) -> list[str]:
+    """Return one line for each change between two polls."""
+    old_groups = {group.name: group for group in before.groups}
+    lines = []
+    for group in sorted(now.groups, key=lambda group: group.name):
+        previous = old_groups.pop(group.name, None)
+        findings = now.group_findings[group.name]
+        if previous is None:
+            lines.append(f"{group.name}: new; {group_line(group, findings).partition(': ')[2]}")
+            continue
+        if group.master != previous.master:
+            was = f" (was {previous.master})" if previous.master else ""
+            lines.append(f"{group.name}: {group.master or 'nobody'} has {addresses(group)}{was}")
+        lines += _finding_changes(group.name, before.group_findings[group.name], findings)
+    lines += [f"{name}: gone" for name in sorted(old_groups)]
+    for kind, earlier, later in (
+        ("node", before.node_findings, now.node_findings),
+        ("Service", before.service_findings, now.service_findings),
+        ("pool", before.pool_findings, now.pool_findings),
+        ("pods of", before.pod_findings, now.pod_findings),
+    ):
+        for name in sorted(earlier.keys() | later.keys()):
+            lines += _finding_changes(f"{kind} {name}", earlier.get(name, ()), later.get(name, ()))
+    return lines + _finding_changes("operator", before.operator_findings, now.operator_findings)
+
+
+def _finding_changes(name: str, before: Iterable[Finding], now: Iterable[Finding]) -> list[str]:
+    """Return a line for each new finding, and one line for all that have gone.
+
+    Findings are compared by reason code, because a message may contain an age that keeps changing.
+    """
+    old_codes = {finding.word for finding in before}
+    findings = list(now)
+    lines = [
+        f"{name}: {finding.word}: {finding.sentence}"
+        for finding in findings
+        if finding.word not in old_codes
+    ]
+    if resolved := sorted(old_codes - {finding.word for finding in findings}):
+        lines.append(f"{name}: resolved: {', '.join(resolved)}")
+    return lines

@@ -1,0 +1,1 @@
+"""Plans the CarpGroups: their members, ranks, keys and status."""

@@ -1,0 +1,115 @@
+"""Tells deployment tools whether the newest generation of a CarpGroup or CarpPool is running.
+
+The tools read different things. ``kubectl wait`` ignores a condition whose observedGeneration is
+outdated. Flux and Helm 4 use the library kstatus, which ignores that field, but waits while the
+condition ``Reconciling`` is true and fails if ``Stalled`` is true. We write both forms, so that
+``Ready`` can stay true as long as the addresses work.
+"""
+
+__all__ = [
+    "has_rolled_out",
+    "pool_rollout_condition",
+    "reconciling",
+    "stalled",
+    "with_rollout_condition",
+]
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
+
+from carp_operator.api.conditions import Condition, find_condition, merge_conditions
+from carp_operator.api.group import CarpGroup
+from carp_operator.api.pool import CarpPool
+from carp_operator.api.reasons import ConditionType, PoolReason, Reason
+from carp_operator.services.feasibility import FeasibilityCheck
+
+_ROLLOUT_CONDITIONS = (ConditionType.STALLED, ConditionType.RECONCILING)
+
+
+def stalled(reason: Reason | PoolReason, message: str) -> Condition:
+    """Build the condition for a generation that will not run until a user changes something."""
+    return Condition(ConditionType.STALLED, True, reason, message)
+
+
+def reconciling(reason: Reason | PoolReason, message: str) -> Condition:
+    """Build the condition for a generation that does not run yet, but still may."""
+    return Condition(ConditionType.RECONCILING, True, reason, message)
+
+
+def has_rolled_out(status: Mapping[str, Any], generation: int) -> bool:
+    """Return whether the status shows that this generation has already been rolled out.
+
+    A node that joins later, or a Service that is added later, does not start a new rollout.
+    """
+    return status.get("observedGeneration") == generation and not any(
+        find_condition(status, kind) for kind in _ROLLOUT_CONDITIONS
+    )
+
+
+def with_rollout_condition(
+    before: Mapping[str, Any],
+    conditions: Sequence[Condition],
+    obstacle: Condition | None,
+    *,
+    generation: int,
+    time: str,
+) -> list[dict[str, Any]]:
+    """Return the conditions for the status that replaces ``before``.
+
+    ``obstacle`` is the Stalled or Reconciling condition, or None if this generation runs. While
+    such a condition exists, a true ``Ready`` condition keeps an older ``observedGeneration``, so
+    that ``kubectl wait`` keeps waiting.
+    """
+    previous = before.get("conditions") or ()
+    if obstacle is None:
+        return merge_conditions(previous, conditions, generation=generation, time=time)
+    merged = merge_conditions(previous, [*conditions, obstacle], generation=generation, time=time)
+    last_ready_generation = find_condition(before, ConditionType.READY).get("observedGeneration", 0)
+    for condition in merged:
+        if condition["type"] == ConditionType.READY and condition["status"] == "True":
+            condition["observedGeneration"] = max(0, min(last_ready_generation, generation - 1))
+    return merged
+
+
+def pool_rollout_condition(
+    pool: CarpPool,
+    ready: Condition,
+    groups: Iterable[CarpGroup],
+    unwritten: Iterable[str],
+    trial: FeasibilityCheck,
+) -> Condition | None:
+    """Return the Stalled or Reconciling condition of a pool, or None if it is rolled out.
+
+    A pool is rolled out when all ``groups`` that are generated from it are rolled out.
+    ``unwritten`` lists the groups that still have to be created or updated. ``trial`` predicts
+    whether a group with the pool's settings could run.
+    """
+    # If nodes have not reported yet or are down, the refusal can end without any user action. A
+    # deployment tool should then wait instead of failing.
+    if ready.reason is PoolReason.GROUP_REFUSED and not trial.waits_for_nodes(pool.group):
+        return stalled(ready.reason, ready.message)
+    if not ready.status:
+        # kubecarp's pods may still be starting.
+        return reconciling(ready.reason, ready.message)
+    waiting = set(unwritten)
+    for group in sorted(groups, key=lambda group: group.name):
+        status = group.status.raw
+        is_status_outdated = (
+            group.name in waiting or status.get("observedGeneration") != group.generation
+        )
+        if is_status_outdated:
+            waiting.add(group.name)  # A refusal in its status applies to an earlier version.
+        elif refusal := find_condition(status, ConditionType.STALLED):
+            return stalled(
+                PoolReason.GROUP_REFUSED, f"CarpGroup {group.name}: {refusal.get('message')}"
+            )
+        elif (
+            find_condition(status, ConditionType.RECONCILING)
+            or find_condition(status, ConditionType.READY).get("status") != "True"
+        ):
+            waiting.add(group.name)
+    if not waiting or has_rolled_out(pool.status, pool.generation):
+        return None
+    return reconciling(
+        PoolReason.PENDING, f"waiting for CarpGroup {min(waiting)} to run the newest version"
+    )

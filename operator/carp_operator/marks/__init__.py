@@ -1,0 +1,1 @@
+"""Marks the pods of a silent host as not ready."""

@@ -1,0 +1,1 @@
+"""Gives LoadBalancer Services their addresses from the CarpPools."""

@@ -1,0 +1,380 @@
+"""Assigns addresses from the CarpPools to Services of type LoadBalancer.
+
+A Service keeps the address in its status until a user asks for another one. The assignment is
+computed from scratch in every plan, in three steps:
+
+1. Each Service gets back the addresses that it already has. If it has lost its status, as after a
+   restore from a backup, it gets the addresses that are recorded for it.
+2. Services that request each other's addresses exchange them.
+3. Each Service gets the addresses that it still lacks. Services that request a specific address
+   choose first, and otherwise older Services choose before newer ones.
+
+This module defines the order of the steps. ``service_allocator`` has the rules that all steps obey.
+Services with the same *sharing key* (the annotation ``kubecarp.io/share``) may share an address. A
+user *reassigns* a Service to ask for its address to be chosen again. Addresses are *recorded* in an
+annotation of the Service and in the CarpGroup that serves them. A ``version`` is an IP version, 4
+or 6.
+"""
+
+__all__ = ["Address", "AddressProblem", "Assignment", "Pools", "assign"]
+
+from collections.abc import Container, Iterable, Mapping
+from dataclasses import dataclass
+
+from carp_operator.api.group import read_addresses
+from carp_operator.api.names import LOAD_BALANCER_CLASS
+from carp_operator.api.reasons import ServiceReason
+from carp_operator.api.service import Service
+
+from .allocator import AddressAllocator
+from .exchanges import Move, find_exchanges
+from .pools import Address, Pools
+from .requests import AddressProblem, read_requests, reassign_hint, with_foreign_requests
+from .search import AddressSearch
+from .sharing import may_stay_together
+from .warnings import find_warning
+
+
+@dataclass(frozen=True, slots=True)
+class Assignment:
+    """The result of the assignment for one Service."""
+
+    addresses: tuple[Address, ...] = ()
+    waiting: AddressProblem | None = None
+    """Why the Service lacks an address that it needs or has requested, or None if it lacks none."""
+    remark: AddressProblem | None = None
+    """A warning about a Service that does have its addresses. Only a user can resolve it."""
+
+
+def assign(
+    services: Iterable[Service],
+    pools: Pools,
+    namespaces: Mapping[str, Mapping[str, str]],
+    classes: Container[str] = ("",),
+) -> dict[str, Assignment]:
+    """Assign addresses, and return the result for each Service by its namespace/name.
+
+    ``namespaces`` maps each namespace to its labels. A Service gets its first address only if its
+    loadBalancerClass is in ``classes``.
+
+    A Service that has an address from another load balancer is left out of the result, unless a
+    user has asked to reassign it. Its addresses are not given to any other Service.
+    """
+    in_backup = {record.service for record in pools.records.kept}
+    oldest_first = sorted(services, key=_creation_order)
+    managed: list[Service] = []
+    foreign_addresses: dict[Address, str] = {}
+    for service in oldest_first:
+        is_eligible = service.load_balancer_class in classes or service.key in in_backup
+        if _is_managed(service, pools, is_eligible=is_eligible):
+            managed.append(with_foreign_requests(service, pools))
+        elif service.is_load_balancer:
+            foreign_addresses |= dict.fromkeys(
+                service.addresses, f"an address of Service {service.key}"
+            )
+
+    allocator = AddressAllocator(pools, namespaces, foreign_addresses, oldest_first)
+    steps = _AssignmentSteps(allocator)
+    steps.restore(managed)
+    steps.exchange(managed)
+    problems = steps.complete(managed)
+    return {service.key: _assignment(allocator, service, problem) for service, problem in problems}
+
+
+def _creation_order(service: Service) -> tuple[str, str, str]:
+    """Return a sort key that puts older Services first."""
+    return service.created, service.uid, service.key
+
+
+def _is_managed(service: Service, pools: Pools, *, is_eligible: bool) -> bool:
+    """Return whether kubecarp is responsible for the addresses of this Service."""
+    if not service.is_load_balancer or service.load_balancer_class not in ("", LOAD_BALANCER_CLASS):
+        return False
+    if service.reassigned:
+        return True
+    if service.addresses and all(address in pools.made for address in service.addresses):
+        return True  # We serve it already, so its class no longer matters.
+    return is_eligible and not service.is_foreign and all(map(pools.is_ours, service.addresses))
+
+
+def _assignment(
+    allocator: AddressAllocator, service: Service, problem: AddressProblem | None
+) -> Assignment:
+    assigned = allocator.given(service)
+    addresses = tuple(assigned[version] for version in service.versions if version in assigned)
+    return Assignment(addresses, problem, find_warning(allocator, service, addresses))
+
+
+class _AssignmentSteps:
+    """The three steps of ``assign``. Each public method takes all Services, oldest first."""
+
+    def __init__(self, allocator: AddressAllocator) -> None:
+        self._allocator = allocator
+        self._records = allocator.pools.records
+        self._search = AddressSearch(allocator)
+
+    # ---- step 1: the addresses that Services already have ----------------------------------------
+
+    def restore(self, services: list[Service]) -> None:
+        """Give each Service its previous addresses. Sources that users cannot edit come first."""
+
+        # If two Services can no longer share an address, it stays with the one that requests it, or
+        # else with the one that still has a sharing key.
+        def precedence(service: Service) -> tuple[bool, bool]:
+            requests_own = not set(service.addresses).isdisjoint(read_addresses(service.requests))
+            return not requests_own, not service.share
+
+        for service in sorted(services, key=precedence):
+            self._restore_from_status(service)
+        for service in services:
+            self._restore_from_groups(service)
+        for service in services:
+            self._restore_from_annotation(service)
+
+    def _restore_from_status(self, service: Service) -> None:
+        for address in filter(self._allocator.pools.is_ours, service.addresses):
+            self._restore(service, address)
+
+    def _restore_from_groups(self, service: Service) -> None:
+        """Restore the addresses that CarpGroups have recorded for the Service.
+
+        A record is used if its group was restored from a backup. It is also used if the Service
+        requests the address, because the operator may have died in the middle of an exchange.
+        """
+        records = self._records.of(service)
+        requested = read_addresses(service.requests) if service.addresses else ()
+        for address in sorted(
+            records, key=lambda candidate: candidate not in service.last_addresses
+        ):
+            is_restored = records[address].kept_until and address not in self._allocator.reserved
+            is_exchanged = address in requested and not self._allocator.refuse(address, service)
+            if is_restored or is_exchanged:
+                self._restore(service, address)
+
+    def _restore_from_annotation(self, service: Service) -> None:
+        """Restore the addresses that the operator has recorded in the Service's annotation.
+
+        Users can edit the annotation, and they copy it along with a manifest. So this method
+        restores only addresses that the Service would be allowed to request.
+        """
+        if service.reassigned or service.namespace not in self._allocator.namespaces:
+            return
+        for address in self._missing_last_addresses(service):
+            is_outdated = (
+                self._allocator.is_in_another_pool(address, service) and not service.has_waited
+            )
+            if not is_outdated and not self._allocator.refuse(address, service):
+                self._restore(service, address)
+
+    def _missing_last_addresses(self, service: Service) -> list[Address]:
+        """Return the addresses in the Service's annotation that it should get back.
+
+        If the Service had everything that it requested when the annotation was written, then a
+        request for a different address is newer than the annotation and overrides it.
+        """
+        requested = () if service.has_waited else read_addresses(service.requests)
+        missing_families = set(service.versions) - self._allocator.given(service).keys()
+        missing = []
+        for address in service.last_addresses:
+            asks_for_another = any(
+                other.version == address.version and other != address for other in requested
+            )
+            if address.version in missing_families and not asks_for_another:
+                missing.append(address)
+        return missing
+
+    def _restore(self, service: Service, address: Address) -> None:
+        if address in self._allocator.pools.withdrawn:  # It belongs to the control plane.
+            return
+        is_needed = (
+            address.version in service.versions
+            and address.version not in self._allocator.given(service)
+        )
+        if is_needed and all(
+            may_stay_together(service, other) for other in self._allocator.users.get(address, ())
+        ):
+            self._allocator.give(service, address)
+
+    # ---- steps 2 and 3: new addresses ------------------------------------------------------------
+
+    def exchange(self, services: list[Service]) -> None:
+        """Move the Services that request each other's addresses."""
+        moves = list(filter(None, map(self._requested_move, services)))
+        for move in find_exchanges(moves, self._allocator.users):
+            for address in move.wants:
+                self._allocator.give(move.service, address)
+
+    def _requested_move(self, service: Service) -> Move | None:
+        """Return the move that the Service requests, if only other Services can block it."""
+        requests = read_requests(service)
+        if (
+            isinstance(requests, AddressProblem)
+            or service.namespace not in self._allocator.namespaces
+        ):
+            return None
+        assigned = self._allocator.given(service)
+        wants = frozenset(requests.values()).difference(assigned.values())
+        leaves = frozenset(
+            assigned[address.version] for address in wants if address.version in assigned
+        )
+        is_refused = any(self._allocator.refuse_address(address, service) for address in wants)
+        return Move(service, leaves, wants) if leaves and not is_refused else None
+
+    def complete(self, services: list[Service]) -> list[tuple[Service, AddressProblem | None]]:
+        """Give each Service the addresses that it lacks or newly requests.
+
+        Return each Service with the reason why that failed, or with None. A Service keeps its
+        current address until it can get the new one.
+        """
+        # Services that want a specific address choose first. Otherwise another Service could get
+        # that address by chance.
+        former = self._allocator.pools.former
+        ordered = sorted(
+            services, key=lambda service: (not service.requests, not former.get(service.key))
+        )
+        for service in ordered:
+            # Offer the address for sharing, unless the Service may be about to move to another
+            # shared address.
+            may_move = service.reassigned and service.wants_to_share
+            if not may_move:
+                self._allocator.invite(service)
+        outcomes = []
+        for service in ordered:
+            outcomes.append((service, self._complete(service)))
+            self._allocator.invite(service)
+        return outcomes
+
+    def _complete(self, service: Service) -> AddressProblem | None:
+        if service.namespace not in self._allocator.namespaces:
+            # The namespace is not in our cache yet, and its labels decide which pools apply.
+            return None
+        requests = read_requests(service)
+        if isinstance(requests, AddressProblem):
+            return requests
+        if service.key in self._records.patient and (problem := self._wait_for_backup(service)):
+            return problem
+        for version in self._allocator.given(service).keys() - requests.keys():
+            self._join_shared_address(service, version)
+        return self._assign_missing(service, requests)
+
+    def _wait_for_backup(self, service: Service) -> AddressProblem | None:
+        """Return why a restored Service should wait for the rest of the backup, if it should.
+
+        The Service's pool may not have been restored yet. And if the Service was waiting for an
+        address before the backup, that address may belong to a Service that has not been restored
+        yet.
+        """
+        without_pool = [
+            address
+            for address in self._missing_last_addresses(service)
+            if not self._allocator.pools.is_usable(address)
+        ]
+        if not without_pool and not service.has_waited:
+            return None
+        awaited = (
+            f"a CarpPool with its former address {without_pool[0]}"
+            if without_pool
+            else "the other Services"
+        )
+        message = (
+            f"it comes from a backup, and waits up to two minutes for {awaited}; "
+            f"{reassign_hint(service)} to end the wait"
+        )
+        return AddressProblem(ServiceReason.RESTORING, message)
+
+    def _join_shared_address(self, service: Service, version: int) -> None:
+        """Move the Service to the address of another Service with the same sharing key.
+
+        The Service moves only if a user reassigns it or has edited its sharing key. Otherwise an
+        upgrade, or a change of another Service, could change its address. After an edit it joins
+        only an older Service, because clients have known the older address for longer.
+        """
+        # Only our own annotation asks for sharing. The annotations of other load balancers merely
+        # permit sharing.
+        if not service.wants_to_share:
+            return
+        if not service.reassigned and not self._records.has_new_share(service):
+            return
+        neighbors = self._allocator.holders(self._allocator.given(service)[version])
+        if any(other is not service and other.share == service.share for other in neighbors):
+            return
+        sharers = self._allocator.sharers(service)
+        if not service.reassigned:
+            sharers = [
+                other for other in sharers if _creation_order(other) < _creation_order(service)
+            ]
+        if shared := self._find_shared(service, version, sharers):
+            self._allocator.give(service, shared)
+
+    def _assign_missing(
+        self, service: Service, requests: Mapping[int, Address]
+    ) -> AddressProblem | None:
+        """Assign an address in each family where the Service has none, or has the wrong one."""
+        chosen: list[Address] = []
+        problems: dict[int, AddressProblem] = {}
+        for version in service.versions:
+            requested = requests.get(version)
+            if not self._needs_address(service, version, requested):
+                continue
+            choice = self._choose(service, version, requested)
+            if isinstance(choice, AddressProblem):
+                problems[version] = choice
+            else:
+                chosen.append(choice)
+        # Without PreferDualStack, a Service gets an address in each of its families or none at all.
+        # That is why the loop above assigns nothing yet.
+        if problems and service.needs_all:
+            return next(iter(problems.values()))
+        for address in chosen:
+            self._allocator.give(service, address)
+        # With PreferDualStack, one address is enough. So a problem is reported only if the Service
+        # has no address, or wanted a specific or a different one.
+        assigned = self._allocator.given(service)
+        for version, problem in problems.items():
+            if not assigned or version in requests or version in assigned:
+                return problem
+        return None
+
+    def _needs_address(self, service: Service, version: int, requested: Address | None) -> bool:
+        """Return whether the Service needs a first or a different address in this family."""
+        address = self._allocator.given(service).get(version)
+        if address is None:
+            return True
+        if requested:
+            return address != requested
+        return self._allocator.has_to_leave(address, service)
+
+    def _choose(
+        self, service: Service, version: int, requested: Address | None
+    ) -> Address | AddressProblem:
+        """Choose the requested address, else a shared one, else an externalIP, else a free one."""
+        allocator = self._allocator
+        if requested:
+            return allocator.refuse(requested, service) or requested
+        if shared := self._find_shared(service, version, allocator.sharers(service)):
+            return shared
+        candidates = allocator.candidates(service)
+        if isinstance(candidates, AddressProblem):
+            return candidates
+        # Envoy Gateway writes the address of a Gateway into externalIPs.
+        for address in service.external_ips:
+            if (
+                address.version == version
+                and allocator.suits(address, service)
+                and not allocator.refuse(address, service)
+            ):
+                return address
+        return self._search.find(candidates, version, service)
+
+    def _find_shared(
+        self, service: Service, version: int, sharers: Iterable[Service]
+    ) -> Address | None:
+        """Return the first address of ``sharers`` that the Service can share."""
+        allocator = self._allocator
+        for other in sharers:
+            address = allocator.given(other).get(version)
+            if address is None or other is service:
+                continue
+            if allocator.has_room(address, service) and allocator.may_join(address, service):
+                return address
+        return None

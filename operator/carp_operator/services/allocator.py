@@ -1,0 +1,272 @@
+"""Tracks which Service has which address during one plan, and decides who may have an address.
+
+``service_addresses`` uses these rules to assign addresses to LoadBalancer Services. Services in one
+namespace with the same *sharing key* (the annotation ``kubecarp.io/share``) may share an address. A
+user *reassigns* a Service to ask for its address to be chosen again.
+"""
+
+__all__ = ["AddressAllocator"]
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+
+from carp_operator.api.group import format_time, read_addresses
+from carp_operator.api.pool import CarpPool
+from carp_operator.api.reasons import ServiceReason
+from carp_operator.api.service import Service
+
+from .pools import Address, Pools
+from .requests import AddressProblem, reassign_hint
+from .sharing import can_share, common_port, why_not_shared
+
+
+class AddressAllocator:
+    """The address assignments of one plan, and the rules for adding to them.
+
+    ``namespaces`` maps each namespace to its labels. ``others`` contains the addresses that another
+    load balancer serves, each with a description for messages. ``everyone`` lists all Services.
+    """
+
+    def __init__(
+        self,
+        pools: Pools,
+        namespaces: Mapping[str, Mapping[str, str]],
+        others: Mapping[Address, str],
+        everyone: Iterable[Service],
+    ) -> None:
+        self.pools = pools
+        self.namespaces = namespaces
+        self.reserved = {**pools.reserved, **others}
+        self.kept = {record.address: record for record in pools.records.still_kept()}
+        """The addresses that are reserved for Services that have yet to be restored from a
+        backup."""
+        self.users: dict[Address, list[Service]] = {}
+        """The Services that use each address, including those that are moving away from it."""
+        self._assigned: defaultdict[str, dict[int, Address]] = defaultdict(dict)
+        self._external: defaultdict[Address, list[Service]] = defaultdict(list)
+        """The Services that have each address in their externalIPs."""
+        for service in everyone:
+            for address in service.external_ips:
+                self._external[address].append(service)
+        self._sharers: defaultdict[tuple[str, str], dict[str, Service]] = defaultdict(dict)
+        """The Services that others may join, by namespace and sharing key."""
+
+    # ---- current assignments ---------------------------------------------------------------------
+
+    def give(self, service: Service, address: Address) -> None:
+        """Assign an address to a Service.
+
+        The Service stays in ``users`` of its former address, because its status still lists that
+        address.
+        """
+        self._assigned[service.key][address.version] = address
+        self.users.setdefault(address, []).append(service)
+
+    def given(self, service: Service) -> Mapping[int, Address]:
+        """Return the addresses assigned to a Service, by IP version."""
+        return self._assigned[service.key]
+
+    def holders(self, address: Address) -> list[Service]:
+        """Return the Services that use an address, except those that are moving away from it."""
+        return [
+            user
+            for user in self.users.get(address, ())
+            if self.given(user)[address.version] == address
+        ]
+
+    def invite(self, service: Service) -> None:
+        """Allow other Services with the same sharing key to join this Service from now on."""
+        if service.share and self.given(service):
+            self._sharers[service.namespace, service.share].setdefault(service.key, service)
+
+    def sharers(self, service: Service) -> Sequence[Service]:
+        """Return the Services with the same sharing key, in the order of their ``invite`` calls.
+
+        The result may include ``service`` itself.
+        """
+        return list(self._sharers[service.namespace, service.share].values())
+
+    def is_taken(self, address: Address) -> bool:
+        """Return whether the address is assigned or reserved."""
+        is_reserved = address in self.reserved or address in self.pools.for_api
+        return address in self.users or is_reserved or address in self.kept
+
+    def is_free(self, address: Address) -> bool:
+        """Return whether any Service could get the address, whatever its ports are."""
+        return not self.is_taken(address) and address not in self._external
+
+    # ---- rules -----------------------------------------------------------------------------------
+
+    def has_room(self, address: Address, service: Service) -> bool:
+        """Return whether the Service can share the address with all Services that use it."""
+        return all(
+            can_share(service, user) for user in self.users.get(address, ()) if user is not service
+        )
+
+    def refuse(self, address: Address, service: Service) -> AddressProblem | None:
+        """Return why the Service cannot have an address that it requests, or None if it can."""
+        if problem := self.refuse_address(address, service):
+            return problem
+        if not self.has_room(address, service):
+            other = self.users[address][0].key
+            return AddressProblem(
+                ServiceReason.ADDRESS_TAKEN,
+                f"Service {other} has {address}; ask for another address. Two Services of a "
+                "namespace can share one if both have the same annotation kubecarp.io/share, "
+                "different ports, and the same externalTrafficPolicy; with Local, the same "
+                "selector as well",
+            )
+        return None
+
+    def refuse_address(self, address: Address, service: Service) -> AddressProblem | None:
+        """Return why the Service could not have the address even if all other Services left it."""
+        if description := self.reserved.get(address):
+            return AddressProblem(
+                ServiceReason.ADDRESS_TAKEN, f"{address} is {description}; ask for another address"
+            )
+        api_service = self.pools.for_api.get(address)
+        if api_service not in (None, service.key) and address not in self.users:
+            return AddressProblem(
+                ServiceReason.ADDRESS_TAKEN,
+                f"{address} is the address of the control plane; ask for another address",
+            )
+        pool = self.pools.owner(address)
+        if pool is None:
+            return AddressProblem(
+                ServiceReason.NOT_IN_POOL,
+                f"{address} is in no CarpPool; ask for another address, or add it to a pool",
+            )
+        if problem := self._refuse_pool(pool, service):
+            return problem
+        if not self.pools.is_usable(address):
+            return AddressProblem(
+                ServiceReason.NO_NETWORK,
+                self.pools.why_no_network(str(address), "ask for another address"),
+            )
+        if clash := self.external_clash(address, service):
+            return AddressProblem(ServiceReason.ADDRESS_TAKEN, f"{clash}; ask for another address")
+        if (kept := self.kept.get(address)) and address not in self.users:
+            message = (
+                f"{address} is kept for Service {kept.service} of a backup until "
+                f"{format_time(kept.kept_until)}"
+            )
+            return AddressProblem(
+                ServiceReason.ADDRESS_TAKEN,
+                f"{message}; ask for another address, or delete the CarpGroup that has it",
+            )
+        return None
+
+    def external_clash(self, address: Address, service: Service) -> str:
+        """Describe a port conflict with a Service that lists the address in its externalIPs.
+
+        kube-proxy forwards a Service's ports at its externalIPs too. Return "" if there is no
+        conflict.
+        """
+        for other in self._external.get(address, ()):
+            if other.key != service.key and (port := common_port(service, other)):
+                return (
+                    f"{address} is in the externalIPs of Service {other.key}, which has port "
+                    f"{port} too"
+                )
+        return ""
+
+    def _refuse_pool(self, pool: CarpPool, service: Service) -> AddressProblem | None:
+        """Return why the pool's selectors exclude the Service, or None if they match."""
+        if not pool.namespaces.matches(self.namespaces.get(service.namespace, {})):
+            message = (
+                f"CarpPool {pool.name} is not for the namespace {service.namespace} "
+                "(namespaceSelector)"
+            )
+            return AddressProblem(ServiceReason.NOT_ALLOWED, message)
+        if not pool.services.matches(service.labels):
+            return AddressProblem(
+                ServiceReason.NOT_ALLOWED,
+                f"CarpPool {pool.name} is not for Services with these labels (serviceSelector)",
+            )
+        return None
+
+    def candidates(self, service: Service) -> list[CarpPool] | AddressProblem:
+        """Return the pools to try for the Service, in order, or why there are none."""
+        if service.pool:
+            named = self.pools.named(service.pool)
+            if named is None:
+                return AddressProblem(
+                    ServiceReason.NO_POOL,
+                    f"there is no CarpPool {service.pool}; correct the annotation kubecarp.io/pool",
+                )
+            return self._refuse_pool(named, service) or [named]
+        allowed = [
+            pool
+            for pool in self.pools.pools
+            if pool.auto_assign and not self._refuse_pool(pool, service)
+        ]
+        if not allowed:
+            message = (
+                "no CarpPool is for this Service; make one, or name one in the annotation "
+                "kubecarp.io/pool"
+            )
+            return AddressProblem(ServiceReason.NO_POOL, message)
+        return sorted(allowed, key=lambda pool: (-pool.priority, pool.name))
+
+    def suits(self, address: Address, service: Service) -> bool:
+        """Return whether the address is in one of the pools that would be tried for the Service."""
+        candidates = self.candidates(service)
+        owner = self.pools.owner(address)
+        return not isinstance(candidates, AddressProblem) and any(
+            pool is owner for pool in candidates
+        )
+
+    def is_in_another_pool(self, address: Address, service: Service) -> bool:
+        """Return whether the Service requests a pool, but the address is in a different one."""
+        owner = self.pools.owner(address)
+        return owner is not None and service.pool not in ("", owner.name)
+
+    def has_to_leave(self, address: Address, service: Service) -> bool:
+        """Return whether a Service that requests no specific address must release this address.
+
+        Only a user can force a Service to move, with an annotation or with ``kubectl carp
+        reassign``.
+        """
+        if self.is_in_another_pool(address, service):
+            return True
+        return service.reassigned and (
+            not self.suits(address, service) or self.find_fault(address, service) is not None
+        )
+
+    def may_join(self, address: Address, service: Service) -> bool:
+        """Return whether the Service may move to an address that other Services already use."""
+        owner = self.pools.owner(address)
+        if owner and self._refuse_pool(owner, service):
+            return False
+        return not self.has_to_leave(address, service) and not self.find_fault(address, service)
+
+    def find_fault(self, address: Address, service: Service) -> AddressProblem | None:
+        """Return why clients might not reach the Service at this address, or None."""
+        is_requested = address in read_addresses(service.requests)
+        remedy = (
+            "ask for another address"
+            if is_requested
+            else f"{reassign_hint(service)} for another address"
+        )
+        if description := self.pools.of_hosts.get(address):
+            message = (
+                f"{address} is also {description}; change the address of that host and keep DHCP "
+                f"out of the pool, or {remedy}"
+            )
+            return AddressProblem(ServiceReason.ADDRESS_IN_USE, message)
+        for other in self.holders(address):
+            if other is not service and (conflict := why_not_shared(service, other)):
+                message = (
+                    f"Service {other.key} has {address} too, but {conflict}; edit one of them, or "
+                    f"{remedy}"
+                )
+                return AddressProblem(ServiceReason.SHARING_CONFLICT, message)
+        if clash := self.external_clash(address, service):
+            return AddressProblem(
+                ServiceReason.SHARING_CONFLICT, f"{clash}; remove it there, or {remedy}"
+            )
+        if address in self.pools.control_plane:
+            fault = "the certificate or a DNS name of the API server has this address too"
+            message = f"{fault}; if it is the address of the control plane, {remedy}"
+            return AddressProblem(ServiceReason.CONTROL_PLANE_ADDRESS, message)
+        return None

@@ -1,0 +1,91 @@
+"""Backs off from writing to a Service when another controller keeps undoing our writes.
+
+This module applies the exponential backoff of ``undone_writes`` to the status and the annotation of
+Services.
+"""
+
+__all__ = ["ServiceWriteBackoff", "StatusWrite"]
+
+from collections.abc import Hashable, Iterable
+from typing import TypeVar
+
+from carp_operator.api.names import LAST_ADDRESSES_ANNOTATION, SPREAD_CONDITION, UNSERVED_CONDITION
+from carp_operator.api.reasons import EventReason
+from carp_operator.groups.events import Event
+from carp_operator.groups.undone_writes import UndoneWrites, undone_note
+
+from .spread_conditions import SpreadWrite
+from .statuses import ServiceWrite
+from .unserved_conditions import UnservedWrite
+
+StatusWrite = ServiceWrite | SpreadWrite | UnservedWrite
+_W = TypeVar("_W", bound=StatusWrite)
+
+
+class ServiceWriteBackoff:
+    """Filters the planned writes to Services.
+
+    In each plan, call ``begin`` and then ``allowed``. Call ``note`` after each successful write.
+    """
+
+    def __init__(self) -> None:
+        self._writes = UndoneWrites()
+        self.waits_s: list[float] = []
+        """The remaining delay of each write that the last plan held back."""
+
+    def begin(self) -> None:
+        """Start a new plan."""
+        self.waits_s = []
+
+    def allowed(self, writes: Iterable[_W], now: float) -> list[_W]:
+        """Return the writes that may be sent now."""
+        allowed = []
+        for write in writes:
+            wait_s = self._writes.wait_s(*_describe(write), now)
+            if wait_s and not write.service.reassigned:
+                self.waits_s.append(wait_s)
+            else:
+                allowed.append(write)
+        return allowed
+
+    def note(self, write: StatusWrite, now: float) -> Event | None:
+        """Record a successful write. Return a warning Event if it starts a backoff."""
+        service = write.service
+        # Each `kubectl carp reassign` replaces our condition and may lead to the same write again.
+        # Such a repetition is not a conflict with another controller.
+        if service.reassigned or not self._writes.note(*_describe(write), now):
+            return None
+        return Event(
+            kind="Service",
+            namespace=service.namespace,
+            group=service.name,
+            uid=service.uid,
+            reason=EventReason.WRITE_UNDONE,
+            action="Write",
+            note=undone_note(_undone_part(write)),
+            warning=True,
+        )
+
+
+def _describe(write: StatusWrite) -> tuple[Hashable, object]:
+    """Return the target and the content of a write, so that repeated writes compare equal.
+
+    The timestamp is left out, because it is new whenever the condition was removed.
+    """
+    condition = {
+        name: value
+        for name, value in (write.condition or {}).items()
+        if name != "lastTransitionTime"
+    }
+    address_fields = (write.addresses, write.last_text) if isinstance(write, ServiceWrite) else ()
+    return (write.service.key, write.service.uid, type(write)), (condition, address_fields)
+
+
+def _undone_part(write: StatusWrite) -> str:
+    if isinstance(write, SpreadWrite):
+        return f"the condition {SPREAD_CONDITION}"
+    if isinstance(write, UnservedWrite):
+        return f"the condition {UNSERVED_CONDITION}"
+    if write.last_text != write.service.last_text:
+        return f"the annotation {LAST_ADDRESSES_ANNOTATION}"
+    return "the status of this Service"

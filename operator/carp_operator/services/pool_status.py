@@ -1,0 +1,143 @@
+"""Computes the status of each CarpPool.
+
+The status says how full the pool is, whether its addresses can be served, and which Services still
+have an address that was removed from the pool.
+"""
+
+__all__ = ["pool_statuses"]
+
+from collections import defaultdict
+from collections.abc import Collection, Mapping
+from ipaddress import IPv4Address, IPv6Address
+from typing import Any
+
+from carp_operator.api.conditions import Condition
+from carp_operator.api.group import CarpGroup
+from carp_operator.api.pool import CarpPool
+from carp_operator.api.reasons import ConditionType, PoolReason
+from carp_operator.groups.rollout import pool_rollout_condition, with_rollout_condition
+
+from .addresses import Address, Assignment, Pools
+from .feasibility import FeasibilityCheck
+from .groups import Layout
+
+_MAX_LISTED_SERVICES = 32
+_MAX_JSON_INTEGER = 2**53
+"""The largest integer that every JSON parser represents exactly."""
+
+
+def pool_statuses(
+    pools: Pools,
+    assignments: Mapping[str, Assignment],
+    layout: Layout,
+    stored: Mapping[str, CarpGroup],
+    unwritten: Collection[str],
+    trial: FeasibilityCheck,
+    time: str,
+) -> dict[str, dict[str, Any]]:
+    """Return the complete status of each pool by name.
+
+    The operator generates CarpGroups to serve the addresses of Services. ``layout`` holds the
+    desired groups, and ``stored`` the existing ones. ``unwritten`` lists the groups that still have
+    to be created or updated. ``trial`` predicts whether a group could serve an address. ``time`` is
+    the current time in RFC 3339 format.
+    """
+    assigned: defaultdict[str, set[Address]] = defaultdict(set)
+    outside: defaultdict[str, set[str]] = defaultdict(set)
+    for key, assignment in assignments.items():
+        for address in assignment.addresses:
+            if owner := pools.owner(address):
+                assigned[owner.name].add(address)
+            else:
+                outside[pools.made.get(address, "")].add(key)
+    errors = _group_errors(layout, pools)
+    statuses = {}
+    for pool in pools.pools:
+        names = {name for name, group in layout.groups.items() if group.place.pool == pool.name}
+        error = errors.get(pool.name) if names else _predict_error(pool, pools, trial)
+        ready = _ready_condition(pool, pools, error)
+        groups = [stored[name] for name in names & stored.keys()]
+        rollout = pool_rollout_condition(pool, ready, groups, names.intersection(unwritten), trial)
+        statuses[pool.name] = _status(
+            pool, ready, rollout, len(assigned[pool.name]), sorted(outside[pool.name]), time
+        )
+    return statuses
+
+
+def _group_errors(layout: Layout, pools: Pools) -> dict[str, str]:
+    """Return, by pool, why one of its groups cannot serve with the pool's settings."""
+    errors = {}
+    for group in layout.groups.values():
+        if not group.objection:
+            continue
+        if group.is_behind:
+            errors[group.place.pool] = f"{group.objection}; its groups keep their former settings"
+        # An address that is no longer in any pool says nothing about the pool.
+        elif any(map(pools.owner, group.addresses)):
+            errors[group.place.pool] = group.objection
+    return errors
+
+
+def _predict_error(pool: CarpPool, pools: Pools, check: FeasibilityCheck) -> str | None:
+    """Return why the first Service of an unused pool could not be served, or None if it could.
+
+    Both ends of each range are tried, and one address that works is enough.
+    """
+    error = None
+    for version, address_type in ((4, IPv4Address), (6, IPv6Address)):
+        for span in pools.usable(pool, version):
+            upwards = range(span.first, span.last + 1)
+            for ordered in (upwards, upwards[::-1]):
+                addresses = (address_type(number) for number in ordered)
+                free = next(
+                    (address for address in addresses if address not in pools.reserved), None
+                )
+                if free is None:
+                    continue
+                error = check.objection(pool.group, [free])
+                if not error:
+                    return None
+    return error
+
+
+def _status(
+    pool: CarpPool,
+    ready: Condition,
+    rollout: Condition | None,
+    assigned: int,
+    outside: list[str],
+    time: str,
+) -> dict[str, Any]:
+    total = min(_MAX_JSON_INTEGER, sum(span.size for span in pool.ranges))
+    return {
+        "observedGeneration": pool.generation,
+        "total": total,
+        "assigned": assigned,
+        "summary": f"{assigned}/{total}",
+        "outside": outside[:_MAX_LISTED_SERVICES],
+        "outsideCount": len(outside),
+        "conditions": with_rollout_condition(
+            pool.status, [ready], rollout, generation=pool.generation, time=time
+        ),
+    }
+
+
+def _ready_condition(pool: CarpPool, pools: Pools, error: str | None) -> Condition:
+    if error:
+        return Condition(ConditionType.READY, False, PoolReason.GROUP_REFUSED, error)
+    older = pools.pools[: pools.pools.index(pool)]
+    for other in older:
+        if any(span.overlap(older_span) for span in pool.ranges for older_span in other.ranges):
+            message = (
+                f"CarpPool {other.name}, which is older, has some of its addresses too, and keeps "
+                "them; remove them from one of the two"
+            )
+            return Condition(ConditionType.READY, True, PoolReason.OVERLAPS, message)
+    if not any(pools.usable(pool, version) for version in (4, 6)):
+        message = pools.why_no_network("its addresses", "correct them")
+        return Condition(ConditionType.READY, False, PoolReason.NO_NETWORK, message)
+    if message := pools.why_all_reserved(pool, 4, 6):
+        return Condition(ConditionType.READY, False, PoolReason.RESERVED, message)
+    return Condition(
+        ConditionType.READY, True, PoolReason.SERVING, "Services can have its addresses"
+    )

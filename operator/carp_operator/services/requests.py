@@ -1,0 +1,90 @@
+"""Parses which addresses a Service requests, in our annotations or another load balancer's."""
+
+__all__ = ["AddressProblem", "read_requests", "reassign_hint", "with_foreign_requests"]
+
+from dataclasses import dataclass, replace
+from ipaddress import ip_address
+
+from carp_operator.api.names import (
+    ADDRESSES_ANNOTATION,
+    POOL_ANNOTATION,
+    SHARE_ANNOTATION,
+    SPREAD_ANNOTATION,
+)
+from carp_operator.api.reasons import ServiceReason
+from carp_operator.api.service import Service
+
+from .pools import Address, Pools
+
+
+@dataclass(frozen=True, slots=True)
+class AddressProblem:
+    """Why a Service does not get what it requests, or may not work at its address.
+
+    It has a reason code for programs, and a message that tells the user what to do.
+    """
+
+    reason: ServiceReason
+    message: str
+
+
+def reassign_hint(service: Service) -> str:
+    """Return the part of a message that tells the user how to request another address."""
+    return f"run `kubectl carp reassign {service.key}`"
+
+
+def with_foreign_requests(service: Service, pools: Pools) -> Service:
+    """Apply Cilium's annotation for addresses and MetalLB's annotation for a pool.
+
+    The two annotations apply only when a Service gets its first addresses, or when a user asks to
+    reassign it. Releases up to 0.2.0 ignored both, and an upgrade must not move a Service. The name
+    of a pool that exists only in MetalLB is ignored, so that the Service still gets an address.
+    """
+    has_had_address = bool(service.addresses or service.last_addresses)
+    if has_had_address and not service.reassigned:
+        return service
+    if service.cilium_requests:
+        service = replace(service, requests=service.cilium_requests)
+    if pools.named(service.metallb_pool):
+        service = replace(service, pool=service.metallb_pool)
+    return service
+
+
+def read_requests(service: Service) -> dict[int, Address] | AddressProblem:
+    """Return the addresses that a Service requests by IP version, or why the request is invalid."""
+    if service.unknown_annotation:
+        annotations = (
+            f"{ADDRESSES_ANNOTATION}, {POOL_ANNOTATION}, {SHARE_ANNOTATION} or {SPREAD_ANNOTATION}"
+        )
+        return _invalid(f"there is no annotation {service.unknown_annotation}; write {annotations}")
+    requests: dict[int, Address] = {}
+    for text in service.requests:
+        try:
+            # An address with a zone, such as %eth0, is valid only on one host, so we reject it.
+            address = ip_address(text if "%" not in text else "")
+        except ValueError:
+            return _invalid(
+                f"it asks for {text!r}, which is not an IP address; write 192.0.2.200, or two "
+                "with a comma"
+            )
+        if address.is_unspecified:
+            message = (
+                f"it asks for {address}, which means DHCP to kube-vip, but kubecarp has no DHCP "
+                "client"
+            )
+            return _invalid(f"{message}; remove the request to get an address of a CarpPool")
+        if address.version not in service.versions:
+            return _invalid(
+                f"it asks for {address}, but its ipFamilies do not have IPv{address.version}"
+            )
+        first = requests.setdefault(address.version, address)
+        if first != address:
+            return _invalid(
+                f"it asks for {first} and for {address}, but it can have one IPv{address.version} "
+                "address"
+            )
+    return requests
+
+
+def _invalid(message: str) -> AddressProblem:
+    return AddressProblem(ServiceReason.INVALID_REQUEST, message)

@@ -1,0 +1,167 @@
+"""Computes the condition ``kubecarp.io/Spread`` of Services.
+
+A Service can ask for its address to be *spread*, which means that several nodes serve it instead of
+the master alone. The condition says whether the address is spread, and if not, why. A *handover* is
+a planned change of the master.
+"""
+
+__all__ = ["SpreadConditions", "SpreadWrite"]
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from carp_operator.api.conditions import storable_text
+from carp_operator.api.group import CarpGroup, format_time
+from carp_operator.api.names import (
+    ASSIGNED_CONDITION,
+    SPREAD_ANNOTATION,
+    SPREAD_CONDITION,
+    SPREAD_OFF,
+    SPREAD_ON,
+)
+from carp_operator.api.reasons import SpreadReason
+from carp_operator.api.service import Service
+from carp_operator.groups.shares import SpreadStatus, evaluate_spread
+from carp_operator.groups.world import World
+
+from .addresses import Address
+from .spread_requests import SpreadRequests
+
+_DEBOUNCE_S = 10.0
+"""How long a failure has to last before the condition shows it. In a handover, the reports of the
+two masters arrive seconds apart."""
+_USER_ERRORS = (SpreadReason.INVALID_REQUEST, SpreadReason.SHARED_ADDRESS)
+"""The reasons that are reported without delay, because they follow from a user's edit."""
+
+
+@dataclass(frozen=True, slots=True)
+class SpreadWrite:
+    """The desired condition of one Service. None removes the condition."""
+
+    service: Service
+    condition: dict[str, Any] | None
+
+
+class SpreadConditions:
+    """Plans the conditions, and delays failures that may be only a handover in progress."""
+
+    def __init__(self) -> None:
+        self._held_until: dict[str, float] = {}
+        """For each Service whose new condition is being delayed, when the delay ends."""
+
+    def plan(
+        self,
+        world: World,
+        services: Iterable[Service],
+        wishes: SpreadRequests,
+        running: Mapping[Address, CarpGroup],
+        now: float,
+    ) -> list[SpreadWrite]:
+        """Return the writes for those of ``services`` whose condition has to change.
+
+        ``wishes`` says which addresses should be spread. ``running`` maps each address to the group
+        that runs with it.
+        """
+        held_until = self._held_until
+        self._held_until = {}
+        writes = []
+        for service in services:
+            before = service.spread_condition
+            spread = _evaluate(service, wishes, running, world)
+            if spread is None:
+                if before:
+                    writes.append(SpreadWrite(service, None))
+                continue
+            condition = _condition(spread, before, now)
+            until = held_until.get(service.key, now + _DEBOUNCE_S)
+            if condition.items() <= before.items():
+                continue
+            if now < until and _may_be_transient(spread, before):
+                self._held_until[service.key] = until
+            else:
+                writes.append(SpreadWrite(service, condition))
+        return writes
+
+    def again_in_s(self, now: float) -> float | None:
+        """Return the delay until a postponed write is due, or None if there is none."""
+        return min(self._held_until.values()) - now if self._held_until else None
+
+
+def _evaluate(
+    service: Service, requests: SpreadRequests, running: Mapping[Address, CarpGroup], world: World
+) -> SpreadStatus | None:
+    """Return the spread status of a Service, or None if it should have no condition.
+
+    If the Service has two addresses and only one is spread, the address that is not spread
+    determines the status.
+    """
+    # Either we do not manage the Service, or its AddressAssigned condition has to come first.
+    if not service.condition:
+        return None
+    if service.spread not in ("", SPREAD_ON, SPREAD_OFF):
+        # An annotation may be much longer than the message of a condition.
+        message = (
+            f"the annotation {SPREAD_ANNOTATION} is {service.spread[:64]!r}; write {SPREAD_ON} or "
+            f"{SPREAD_OFF}"
+        )
+        return SpreadStatus(SpreadReason.INVALID_REQUEST, message)
+    if service.spread == SPREAD_ON and not service.addresses:
+        return SpreadStatus(
+            SpreadReason.PENDING, f"it has no address; the condition {ASSIGNED_CONDITION} says why"
+        )
+    requested = [address for address in service.addresses if requests.wants(service, address)]
+    if not requested:
+        return None
+    statuses = {
+        address: _evaluate_address(address, requests, running.get(address), world)
+        for address in requested
+    }
+    not_spread = [
+        address for address in requested if statuses[address].reason is not SpreadReason.SPREAD
+    ]
+    deciding = (not_spread or requested)[0]
+    worst = statuses[deciding]
+    # The message starts with an address only if it does not apply to all addresses of the Service.
+    applies_to_all = len(statuses) == len(service.addresses) and all(
+        status.message == worst.message for status in statuses.values()
+    )
+    return worst if applies_to_all else SpreadStatus(worst.reason, f"{deciding}: {worst.message}")
+
+
+def _evaluate_address(
+    address: Address, requests: SpreadRequests, group: CarpGroup | None, world: World
+) -> SpreadStatus:
+    if other := requests.objectors.get(address):
+        message = (
+            f"Service {other} has the same address and does not want it spread; annotate it with "
+            f"{SPREAD_ANNOTATION}={SPREAD_ON}"
+        )
+        return SpreadStatus(SpreadReason.SHARED_ADDRESS, message)
+    if group is None:
+        return SpreadStatus(SpreadReason.PENDING, "waiting for a CarpGroup to run with the address")
+    return evaluate_spread(str(address), group.name, group.status.raw, world.carp_nodes)
+
+
+def _may_be_transient(spread: SpreadStatus, before: Mapping[str, Any]) -> bool:
+    """Return whether this change could be the intermediate state of a handover."""
+    if (
+        not before
+        or spread.reason is SpreadReason.SPREAD
+        or spread.reason in _USER_ERRORS
+        or before.get("reason") in _USER_ERRORS
+    ):
+        return False
+    return before.get("status") == "True" or spread.reason is SpreadReason.PENDING
+
+
+def _condition(spread: SpreadStatus, before: Mapping[str, Any], now: float) -> dict[str, Any]:
+    status = str(spread.reason is SpreadReason.SPREAD)
+    since = before.get("lastTransitionTime") if before.get("status") == status else None
+    return {
+        "type": SPREAD_CONDITION,
+        "status": status,
+        "reason": str(spread.reason),
+        "message": storable_text(spread.message),
+        "lastTransitionTime": since or format_time(now),
+    }

@@ -1,0 +1,84 @@
+"""Computes the condition ``kubecarp.io/Unserved`` of Services.
+
+A Service has this condition while the status of its CarpGroup lists an outage that affects the
+Service. An *outage* is a reason why clients get no answer.
+"""
+
+__all__ = ["UnservedWrite", "plan_unserved"]
+
+from collections.abc import Container, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from carp_operator.api.group import CarpGroup
+from carp_operator.api.names import UNSERVED_CONDITION
+from carp_operator.api.outages import outage_of, read_outages
+from carp_operator.api.reasons import EventReason
+from carp_operator.api.service import Service
+from carp_operator.groups.events import Event
+from carp_operator.groups.world import World
+
+from .addresses import Address
+
+
+@dataclass(frozen=True, slots=True)
+class UnservedWrite:
+    """The desired condition of one Service. None removes the condition."""
+
+    service: Service
+    condition: dict[str, Any] | None
+
+    @property
+    def events(self) -> list[Event]:
+        """The same information as an Event, because `kubectl describe service` hides conditions."""
+        if self.condition is None:
+            return []
+        event = Event(
+            kind="Service",
+            namespace=self.service.namespace,
+            group=self.service.name,
+            uid=self.service.uid,
+            reason=EventReason.UNSERVED,
+            action="Serve",
+            note=self.condition["message"],
+            warning=True,
+            when=self.condition["lastTransitionTime"],
+        )
+        return [event]
+
+
+def plan_unserved(
+    world: World, written: Container[str], running: Mapping[Address, CarpGroup], time: str
+) -> list[UnservedWrite]:
+    """Return the writes for the Services whose condition has to change.
+
+    ``written`` contains the Services that this plan already writes, which are skipped. ``running``
+    maps each address to the group that runs it.
+    """
+    outages = {group.name: read_outages(group.status.raw) for group in world.groups.values()}
+    writes = []
+    for service in world.services.values():
+        # A second write in the same plan would carry an outdated resourceVersion.
+        if service.key in written:
+            continue
+        before = world.unserved.get(service.key, {})
+        # If the Service lacks our AddressAssigned condition, another program wrote its addresses.
+        addresses = service.addresses if service.condition else ()
+        groups = [running[address].name for address in addresses if address in running]
+        outage = outage_of(
+            service.key, (outage for name in groups for outage in outages.get(name, ()))
+        )
+        if outage is None:
+            if before:
+                writes.append(UnservedWrite(service, None))
+            continue
+        condition = {
+            "type": UNSERVED_CONDITION,
+            "status": "True",
+            "reason": outage.reason,
+            "message": outage.message,
+        }
+        if not condition.items() <= before.items():
+            condition["lastTransitionTime"] = before.get("lastTransitionTime", time)
+            writes.append(UnservedWrite(service, condition))
+    return writes

@@ -1,0 +1,1 @@
+"""The agent's client for the Kubernetes API."""

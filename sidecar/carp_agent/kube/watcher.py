@@ -1,0 +1,118 @@
+"""Watches this node's CarpNode, the Kubernetes object that lists the node's CARP groups.
+
+The watcher reports either the current object, or that the API server says it does not exist. While
+the API server does not respond, the watcher reports nothing and keeps retrying. So an outage is
+never mistaken for a deletion.
+
+The suffix ``_untrusted`` marks a function that parses input from outside the process. The only
+exception that malformed input can cause is ``BadResponse``.
+"""
+
+__all__ = ["Listener", "Watcher"]
+
+import threading
+from typing import Protocol
+
+from carp_agent.carpnode import PATH, CarpNode, parse_event_untrusted, parse_list_untrusted
+from carp_agent.errors import ApiError, BadResponse
+from carp_agent.kube.kubeapi import Connection
+from carp_agent.kube.list_watch import WATCH_S, ListWatch
+from carp_common.logs import Log
+
+_HTTP_GONE = 410
+
+
+class Listener(Protocol):
+    """The callbacks of a ``Watcher``. They run in the watcher's thread."""
+
+    def found(self, node: CarpNode) -> None:
+        """Receive the current object."""
+
+    def missing(self) -> None:
+        """Handle the absence of the object."""
+
+    def reached(self) -> None:
+        """Handle a response of the API server, which shows that the server is reachable."""
+
+
+class Watcher(ListWatch):
+    """Follows the CarpNode named ``node``. Call ``run()`` in a dedicated thread."""
+
+    def __init__(self, connection: Connection, node: str, listener: Listener, log: Log) -> None:
+        super().__init__(connection)
+        self._node = node
+        self._listener = listener
+        self._log = log
+        self._last_warning = ""
+        self._wake_up = threading.Event()
+        self._ended = threading.Event()
+
+    def run(self) -> None:
+        """List and watch until ``end()`` is called."""
+        try:
+            while not self._ended.is_set():
+                wait_s = self.once()
+                # A wake-up that came during the attempt must not cancel the new backoff.
+                self._wake_up.clear()
+                if not self._ended.is_set():
+                    self._wake_up.wait(wait_s)
+        finally:
+            self._connection.close()
+
+    def end(self) -> None:
+        """Make ``run()`` return when the current watch ends."""
+        self._ended.set()
+        self._wake_up.set()
+
+    def hurry(self) -> None:
+        """Cut the backoff short, because the API server has responded to another thread."""
+        self._wake_up.set()
+
+    def _failed(self, error: ApiError | BadResponse) -> None:
+        if isinstance(error, BadResponse):
+            self._warn_once(f"the API server sent something that cannot be read: {error}")
+        elif error.status in {403, 404}:
+            self._warn_once(f"the CarpNode cannot be read: {error}")
+
+    def _warn_once(self, message: str) -> None:
+        """Log a warning unless it repeats the previous one."""
+        if message != self._last_warning:
+            self._last_warning = message
+            self._log.warning(message)
+
+    def _list_untrusted(self) -> None:
+        data = self._connection.request("GET", f"{PATH}?fieldSelector=metadata.name%3D{self._node}")
+        node, self._version = parse_list_untrusted(data, self._node)
+        self._last_warning = ""
+        self._listener.reached()
+        self._notify(node)
+
+    def _watch_untrusted(self) -> None:
+        """Watch until the server ends it. The next attempt lists again, to catch missed changes."""
+        query = (
+            f"watch=1&fieldSelector=metadata.name%3D{self._node}&resourceVersion={self._version}"
+        )
+        path = f"{PATH}?{query}&allowWatchBookmarks=true&timeoutSeconds={WATCH_S}"
+        try:
+            lines = self._open_watch(path)
+            self._listener.reached()
+            for line in lines:
+                event = parse_event_untrusted(line, self._node)
+                if event.expired:
+                    self._connection.close()
+                    break
+                self._version = event.version
+                if not event.bookmark:
+                    self._notify(event.node)
+        except ApiError as error:
+            if error.status != _HTTP_GONE:
+                raise
+        self._version = ""
+        # Even if every watch is short, a new configuration must not wait for a long backoff.
+        self._backoff.reset()
+
+    def _notify(self, node: CarpNode | None) -> None:
+        if node is None:
+            self._listener.missing()
+        else:
+            self._listener.found(node)

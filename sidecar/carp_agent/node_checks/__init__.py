@@ -1,0 +1,1 @@
+"""Checks whether this node can serve the clients of a Service."""

@@ -1,0 +1,182 @@
+"""Decides whether this node can pass the clients of a group on to their pods. It does no IO.
+
+A packet needs four things on its way from the NIC to a pod: a rule of kube-proxy that names a
+living pod, IP forwarding, a route, and the pod network. kube-proxy's health endpoint shows none of
+them. If one is missing, the group has a *forwarding fault* on this node. The agent then demotes the
+group, and reports why. The demotion needs no API server, which the same fault may have cut off.
+
+A needless move resets clients, so three rules limit what a fault can do:
+
+* A fact counts only if the pods of the group depend on it. For example, a pod on this node does not
+  need the network between the nodes.
+* A fault is a demotion, and leaves the fitness alone. So the addresses never go to a member whose
+  health checks fail, such as one without a pod of a Service with the policy ``Local``.
+* A change that could move the addresses waits longer than one that keeps them in place. So a fault
+  that begins or ends on all nodes at once moves nothing.
+"""
+
+__all__ = ["Facts", "GroupForwarding", "Route", "network_problem_untrusted", "with_demotions"]
+
+from collections.abc import Callable, Container
+from dataclasses import dataclass, replace
+from enum import Enum, auto
+from typing import Any, NamedTuple
+
+from carp_agent.carpnode import CarpNode
+from carp_agent.node_checks.backends import Backend
+
+_DEMOTION = 201
+"""More than that of maintenance, and less than that of a failing built-in health check."""
+_STAY_DELAY_S = 1.0
+_MOVE_DELAY_S = 3.0
+_PLUGIN_RESTART_S = 30.0
+"""Calico sets NetworkUnavailable during each restart, although its routes keep working."""
+_SAMPLED_HOSTS = 8
+"""For the pods of how many nodes a group looks up a route."""
+
+
+class Route(Enum):
+    """Which kind of route leads to an address."""
+
+    NONE = auto()
+    DEFAULT = auto()
+    SPECIFIC = auto()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Facts:
+    """What the node and its Node object show at one moment."""
+
+    node: str
+    uses_kube_proxy: bool
+    """False with a replacement in eBPF, which may need neither forwarding nor routes."""
+    kube_proxy_runs: bool
+    lacks_rules: bool
+    """Whether kube-proxy runs, but none of its rules are in the kernel."""
+    network_problem: str
+    """What the Node object says against the pod network. Empty if it says nothing."""
+    dead_hosts: Container[str]
+    disabled_forwarding: Callable[[bytes, str], str]
+    """Given a destination and the NIC, returns the sysctl that prevents forwarding, or ""."""
+    route_to: Callable[[bytes], Route]
+
+
+class _Fault(NamedTuple):
+    message: str
+    grace_s: float = 0.0
+
+
+class GroupForwarding:
+    """Tracks the forwarding fault of one group. ``fault`` is what the previous agent reported."""
+
+    def __init__(self, fault: str = "") -> None:
+        self.fault = fault
+        """Why this node cannot reach the group's pods, and what to do. Empty if it can."""
+        self._found = _Fault(fault)
+        self._found_at = 0.0
+        self._pods_in_rules = frozenset[Backend]()
+        """The pods at the time when kube-proxy last ran."""
+        self._once_routed: set[tuple[str, int]] = set()
+        """The nodes to whose pods a specific route has led, each with the length of the address."""
+        self._network_was_ready = False
+
+    def update(
+        self, pods: frozenset[Backend], facts: Facts, now: float, *, nic: str, is_master: bool
+    ) -> None:
+        """Evaluate the facts, and change ``fault`` if the result has lasted long enough."""
+        if facts.kube_proxy_runs:
+            self._pods_in_rules = pods
+        if not facts.network_problem:
+            self._network_was_ready = True
+        found = self._find(pods, facts, nic)
+        if found != self._found:
+            self._found = found
+            self._found_at = now
+        could_move = bool(found.message) == is_master
+        delay_s = found.grace_s + (_MOVE_DELAY_S if could_move else _STAY_DELAY_S)
+        if now - self._found_at >= delay_s:
+            self.fault = found.message
+
+    def _find(self, pods: frozenset[Backend], facts: Facts, nic: str) -> _Fault:
+        if facts.lacks_rules:
+            return _Fault("kube-proxy runs, but has no rules in the kernel; read its log")
+        if facts.uses_kube_proxy:
+            if self._pods_in_rules - pods:
+                return _Fault("kube-proxy is down, and its rules lead to a former pod; start it")
+            if sysctl := _disabled_forwarding(pods, facts, nic):
+                return _Fault(f"IP forwarding is off; set the sysctl {sysctl} to 1")
+            if self._lacks_routes(_route_sample(pods, facts), facts):
+                return _Fault("the routes to the pods are missing; restart the network plugin")
+        return self._network_fault(pods, facts) if facts.network_problem else _Fault("")
+
+    def _network_fault(self, pods: frozenset[Backend], facts: Facts) -> _Fault:
+        """Return the fault of a node whose pod network is reported as not ready.
+
+        Only a plugin that has worked gets time to restart. After a boot, it has left no routes.
+        """
+        remote = frozenset(pod for pod in pods if pod.in_pod_network and pod.host != facts.node)
+        if not remote:
+            return _Fault("")
+        routes = (facts.route_to(pod.address) for pod in _route_sample(remote, facts))
+        has_worked = self._network_was_ready or Route.SPECIFIC in routes
+        grace_s = _PLUGIN_RESTART_S if has_worked else 0.0
+        return _Fault(f"{facts.network_problem}; check the network plugin", grace_s)
+
+    def _lacks_routes(self, pods: list[Backend], facts: Facts) -> bool:
+        """Return whether no route leads to any of these pods.
+
+        Some networks reach all pods through the default gateway. So the default route counts as a
+        route, unless it has taken the place of a specific one.
+        """
+        routes = {(pod.host, len(pod.address)): facts.route_to(pod.address) for pod in pods}
+        routed = {target for target, route in routes.items() if route is Route.SPECIFIC}
+        self._once_routed = routed | self._once_routed.intersection(routes)
+        has_lost_routes = bool(self._once_routed) and not routed
+        return has_lost_routes or set(routes.values()) == {Route.NONE}
+
+
+def _disabled_forwarding(pods: frozenset[Backend], facts: Facts, nic: str) -> str:
+    """Return the sysctl that keeps packets from these pods, or "" if there is none."""
+    forwarded = (pod.address for pod in pods if pod.in_pod_network or pod.host != facts.node)
+    one_per_family = {len(address): address for address in forwarded}
+    sysctls = (facts.disabled_forwarding(address, nic) for address in one_per_family.values())
+    return max(sysctls, default="")
+
+
+def _route_sample(pods: frozenset[Backend], facts: Facts) -> list[Backend]:
+    """Return pods such that this node is at fault if it reaches none of them."""
+    by_host = {
+        pod.host: pod
+        for pod in sorted(pods)
+        if pod.in_pod_network and not pod.is_terminating and pod.host not in facts.dead_hosts
+    }
+    remote = [pod for host, pod in by_host.items() if host != facts.node]
+    # A single other node may have withdrawn its route from all nodes. If we reach a pod of our own,
+    # no member would then serve better.
+    return remote[:_SAMPLED_HOSTS] if len(remote) > 1 else list(by_host.values())
+
+
+def network_problem_untrusted(node: Any) -> str:
+    """Return what the conditions of a Node object say against its pod network, or ""."""
+    for condition in node.get("status", {}).get("conditions") or ():
+        state = condition.get("type"), condition.get("status")
+        if state == ("NetworkUnavailable", "True"):
+            return "the Node has the condition NetworkUnavailable"
+        if state == ("Ready", "False") and "NetworkReady=false" in condition.get("message", ""):
+            return "the kubelet reports that the pod network is not ready"
+    return ""
+
+
+def with_demotions(node: CarpNode, faulty: Container[str]) -> CarpNode:
+    """Return the CarpNode with a demotion in the entry of each of the ``faulty`` groups."""
+    groups = [
+        _demoted(group) if str(group.get("name")) in faulty else group for group in node.groups
+    ]
+    return node if groups == node.groups else replace(node, spec=node.spec | {"groups": groups})
+
+
+def _demoted(group: dict[str, Any]) -> dict[str, Any]:
+    # A cordon and maintenance must still order the members if all have a fault. The full sum would
+    # exceed the largest demotion, which is 254.
+    standing = group.get("demotion")
+    return group | {"demotion": _DEMOTION + (standing // 5 if isinstance(standing, int) else 0)}

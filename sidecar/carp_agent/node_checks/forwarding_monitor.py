@@ -1,0 +1,121 @@
+"""Collects the facts from which ``forwarding.py`` decides whether this node reaches its pods."""
+
+__all__ = ["ForwardingMonitor"]
+
+import functools
+import math
+import threading
+import time
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from carp_agent.node_checks import kube_proxy
+from carp_agent.node_checks.backends import Backend, Backends
+from carp_agent.node_checks.forwarding import Facts, GroupForwarding
+from carp_agent.node_checks.forwarding_kernel import disabled_forwarding, route_to
+from carp_agent.reporter import Reporter
+from carp_agent.view_file import ViewFile
+from carp_common.logs import Log
+
+_PERIOD_S = 0.5
+_PAUSE_FACTOR = 50
+"""The pause after a round as a multiple of its CPU time, for nodes with very many pods."""
+_REMOVED_AFTER_S = 60.0
+"""After this downtime, either kube-proxy was removed, or the group's health check has failed."""
+_NO_RULES = "this node has no rules of kube-proxy"
+"""How the detour's status begins its reason. The agent may not read the firewall itself."""
+
+
+class ForwardingMonitor:
+    """Calls ``on_change`` with the forwarding faults by group. Run it in a dedicated thread.
+
+    It reads only those attributes of ``view`` and ``reporter`` that are replaced as a whole.
+    """
+
+    def __init__(
+        self,
+        node: str,
+        view: ViewFile,
+        reporter: Reporter,
+        log: Log,
+        on_change: Callable[[dict[str, str]], None],
+    ) -> None:
+        self._node = node
+        self._view = view
+        self._reporter = reporter
+        self._log = log
+        self._on_change = on_change
+        self._ended = threading.Event()
+        self._groups: dict[str, GroupForwarding] = {}
+        self._kube_proxy_ran_at = -math.inf
+        self._last_error = ""
+
+    def run(self) -> None:
+        """Poll until ``end()`` is called."""
+        pause_s = _PERIOD_S
+        while not self._ended.wait(pause_s):
+            started = time.thread_time()
+            self.poll(time.monotonic())
+            pause_s = max(_PERIOD_S, _PAUSE_FACTOR * (time.thread_time() - started))
+
+    def end(self) -> None:
+        self._ended.set()
+
+    def poll(self, now: float) -> None:
+        """Evaluate all groups once. Nothing changes until the pods and the groups are known."""
+        backends = self._view.backends
+        document = self._reporter.document
+        reported = self._reporter.forwarding_faults
+        if backends is None or document is None or reported is None:
+            return
+        try:
+            self._update(document["groups"], backends, reported, now)
+        except (OSError, LookupError, TypeError, AttributeError) as error:
+            self._groups = {}  # Without evidence, no group stays demoted.
+            if repr(error) != self._last_error:
+                self._last_error = repr(error)
+                self._log.warning(f"it is unknown whether this node reaches the pods: {error!r}")
+        faults = {name: group.fault for name, group in self._groups.items() if group.fault}
+        if faults != reported:
+            self._on_change(faults)
+
+    def _update(
+        self, groups: Any, backends: Backends, reported: Mapping[str, str], now: float
+    ) -> None:
+        previous = self._groups
+        self._groups = {}
+        if not backends:
+            return
+        facts = self._facts(now)
+        for group in groups:
+            addresses = {entry["address"].partition("/")[0] for entry in group["addresses"]}
+            of_services = [backends[address] for address in addresses if address in backends]
+            if not of_services:
+                continue
+            name = group["name"]
+            self._groups[name] = previous.get(name) or GroupForwarding(reported.get(name, ""))
+            self._groups[name].update(
+                frozenset[Backend]().union(*of_services),
+                facts,
+                now,
+                nic=group["interface"],
+                is_master=group["state"] == "MASTER",
+            )
+
+    def _facts(self, now: float) -> Facts:
+        port = self._reporter.kube_proxy_port
+        kube_proxy_runs = bool(port) and not kube_proxy.is_down(port)
+        if kube_proxy_runs:
+            self._kube_proxy_ran_at = now
+        detour = self._reporter.detour
+        has_no_rules = detour.get("reason", "").startswith(_NO_RULES)
+        return Facts(
+            node=self._node,
+            uses_kube_proxy=now - self._kube_proxy_ran_at < _REMOVED_AFTER_S,
+            kube_proxy_runs=kube_proxy_runs,
+            lacks_rules=has_no_rules and kube_proxy_runs and kube_proxy.writes_rules(),
+            network_problem=self._view.network_problem,
+            dead_hosts={host["name"] for host in detour.get("avoidedHosts", ())},
+            disabled_forwarding=functools.cache(disabled_forwarding),
+            route_to=functools.cache(route_to),
+        )

@@ -1,0 +1,101 @@
+"""Sends single TCP segments through a raw socket, outside of any connection of this node.
+
+The detour, the program that keeps the connections of Services working, uses them to provoke a
+packet from a waiting client so that it can be reset (``tickles.py``) and to test the node's
+firewall (``probe_rules.py``).
+"""
+
+__all__ = ["BEFORE_CONNTRACK", "Segment", "is_ours", "send", "untrack"]
+
+import errno
+import socket
+import struct
+from collections.abc import Iterable
+from ipaddress import ip_address
+from typing import NamedTuple
+
+from carp_common.kernel import ip_rules as ip
+from carp_common.kernel import nft_encoding as nft
+from carp_common.kernel.socket_buffers import enlarge_buffers
+from carp_protocol.packet import checksum
+
+BEFORE_CONNTRACK = -310
+"""A chain priority that comes before connection tracking."""
+_PRIORITY = struct.pack("=I", 0xCA7B0000)
+"""The socket priority by which our nftables rules recognize the segments.
+
+Unlike a packet mark, it does not affect routing.
+"""
+_BUFFER_BYTES = 16 << 20
+"""The size of the send buffer.
+
+Thousands of segments may be queued for the NIC at once.
+"""
+_TCP = struct.Struct("!HHIIBBHH2x")  # ports, sequence numbers, length, flags, window, checksum
+_IPV4 = struct.Struct("!B7xBB2x4s4s")  # The kernel fills in the length and the checksum.
+_IPV6 = struct.Struct("!B3xHBB16s16s")
+_DATA_OFFSET = 0x50
+_SYN = 0x02
+_ACK = 0x10
+_WINDOW = 0xFFFF
+_TTL = 64
+
+
+class Segment(NamedTuple):
+    """A TCP segment that has the flag ACK and no data. The addresses are packed."""
+
+    source: bytes
+    source_port: int
+    destination: bytes
+    destination_port: int
+    sequence: int = 0
+    acknowledged: int = 0
+
+
+def is_ours() -> bytes:
+    """Return a match for the segments that ``send`` has sent."""
+    return nft.match(nft.meta(ip.META_PRIORITY), _PRIORITY)
+
+
+def untrack() -> bytes:
+    """Return a rule, for the priority ``BEFORE_CONNTRACK``, that leaves our segments untracked.
+
+    Conntrack would take a segment for a new connection, and change its port.
+    """
+    return is_ours() + nft.expression("notrack")
+
+
+def send(
+    size: int, segments: Iterable[Segment], *, via: bytes = b"", with_syn: bool = False
+) -> int:
+    """Send segments whose addresses have ``size`` bytes. Raises OSError.
+
+    They take the route to ``via`` if that is given, and otherwise the route to their destination.
+    Returns how many of them the firewall of this node has refused.
+    """
+    family = socket.AF_INET if size == 4 else socket.AF_INET6
+    with socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_RAW) as sock:
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, _PRIORITY)
+        enlarge_buffers(sock, send=_BUFFER_BYTES)
+        flags = _SYN | _ACK if with_syn else _ACK
+        refused = 0
+        for segment in segments:
+            destination = str(ip_address(via or segment.destination))
+            try:
+                sock.sendto(_encode(segment, flags), (destination, 0))
+            except OSError as error:
+                # Any other error, such as a missing route, is like a packet lost on the way.
+                refused += error.errno == errno.EPERM
+    return refused
+
+
+def _encode(segment: Segment, flags: int) -> bytes:
+    source, source_port, destination, destination_port, sequence, acknowledged = segment
+    fields = source_port, destination_port, sequence, acknowledged, _DATA_OFFSET, flags, _WINDOW
+    pseudo_header = source + destination + struct.pack("!HH", socket.IPPROTO_TCP, _TCP.size)
+    tcp_checksum = checksum(pseudo_header + _TCP.pack(*fields, 0))
+    if len(source) == 4:
+        header = _IPV4.pack(0x45, _TTL, socket.IPPROTO_TCP, source, destination)
+    else:
+        header = _IPV6.pack(0x60, _TCP.size, socket.IPPROTO_TCP, _TTL, source, destination)
+    return header + _TCP.pack(*fields, tcp_checksum)

@@ -1,0 +1,1 @@
+"""Routes new connections around the pods of dead hosts."""

@@ -1,0 +1,1 @@
+"""Forwards packets to the node that serves their connection."""

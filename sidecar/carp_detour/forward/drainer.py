@@ -1,0 +1,317 @@
+"""The part of the detour that keeps open connections alive after their virtual IP has moved.
+
+The detour is the program on each node that keeps the connections of Services working. Its inputs
+are the *view*, which lists the nodes and Services, and a snapshot of which hosts answer pings.
+
+Only the node that accepted a connection has its conntrack entry. After a move, the new master (the
+node that now has the address) therefore forwards the packets of such *draining* connections to the
+nodes that may know them. Those nodes form the *ring*, and each reports its *claims*: the addresses
+to which it still has connections. ``forward/ring.py`` computes the ring, and
+``forward/ring_rules.py`` explains the forwarding.
+"""
+
+__all__ = ["Drainer"]
+
+import contextlib
+import math
+import threading
+import time
+from ipaddress import ip_address
+from pathlib import Path
+from typing import Any
+
+from carp_common.detour_view import View, packed
+from carp_common.kernel import segments
+from carp_common.kernel.netfilter import Netfilter
+from carp_detour.departure import is_replaced
+from carp_detour.forward import ring_rules
+from carp_detour.forward.draining_counter import DrainingCounter
+from carp_detour.forward.ring import Ring, handover_warnings, ring_of
+from carp_detour.forward.slots import spread_candidates
+from carp_detour.kernel.features import Feature, Features
+from carp_detour.kernel.leases import fingerprint
+from carp_detour.kernel.uplink import Uplink, address_changes, find_uplink, local_addresses
+from carp_detour.liveness import claims, probe_rules
+from carp_detour.liveness.snapshot import HostSnapshot
+from carp_detour.part import RENEW_S
+
+_LISTEN_S = 0.9
+"""How long the first rules wait until all nodes have reported their claims and been probed.
+
+Rules that skipped a node would reset the connections that it is draining.
+"""
+_JOIN_TIMEOUT_S = 5.0
+
+
+class Drainer:
+    """The ``Part`` that forwards the packets of draining connections.
+
+    It works in its own thread, because counting connections can take long, and the other parts must
+    not wait for that.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._netfilter = Netfilter()
+        self._tables = {
+            address_length: _RingTable(self._netfilter, address_length)
+            for address_length in ring_rules.TABLES
+        }
+        self._counter = DrainingCounter(self._netfilter)
+        self._inputs = View(""), HostSnapshot()
+        self._planned = self._inputs
+        self._rings: dict[int, Ring] = {}
+        self._services = frozenset[bytes]()
+        self._shared_addresses = set[bytes]()
+        """The addresses that several nodes serve, and of whose clients this node may get a share.
+        """
+        self._status: dict[str, Any] = {}
+        self._warnings: list[str] = []
+        self._warning_inputs: tuple[object, ...] = ()
+        self._is_closed = self._has_counted = False
+        self._wakeup = threading.Event()
+        self._thread = threading.Thread(target=self._run, name="drainer", daemon=True)
+
+    @property
+    def rings(self) -> list[Ring]:
+        """The rings that are in the kernel. Any thread may read this."""
+        return [ring for table in self._tables.values() if (ring := table.ring)]
+
+    def update(self, view: View, verdicts: HostSnapshot) -> None:
+        """Pass a new view or new states of the hosts to the thread, starting it if necessary."""
+        self._inputs = view, verdicts
+        if self._thread.ident is None:
+            self._thread.start()
+            threading.Thread(target=self._watch_addresses, name="addresses", daemon=True).start()
+        self._wakeup.set()
+
+    def renew(self) -> None:
+        """Wake the thread, which renews the rules."""
+        self._wakeup.set()
+
+    def status(self) -> dict[str, Any]:
+        """Return the status from the thread's last run."""
+        return dict(self._status)
+
+    def close(self, view: View | None) -> None:
+        """Stop the thread, and remove the rules unless another pod will replace this one.
+
+        During a replacement the rules are needed most, because this node has just handed its
+        addresses over.
+        """
+        del view
+        self._is_closed = True
+        self._wakeup.set()
+        if self._thread.is_alive():
+            self._thread.join(_JOIN_TIMEOUT_S)
+        self._netfilter.close()
+        with contextlib.closing(Netfilter()) as netfilter:
+            tables = [_RingTable(netfilter, address_length) for address_length in ring_rules.TABLES]
+            if any(table.exists() for table in tables) and not is_replaced(self._folder):
+                for table in tables:
+                    table.remove()
+
+    def _run(self) -> None:
+        while self._wakeup.wait() and not self._is_closed:
+            self._wakeup.clear()
+            try:
+                self._status = self._reconcile(*self._inputs, time.monotonic())
+            except Exception as error:  # noqa: BLE001
+                # The status shows the error, and the next renewal tries again.
+                self._status = {"problems": [f"open connections may break in a handover: {error}"]}
+        # If this fails, the existing rules are nearly as good.
+        with contextlib.suppress(OSError):
+            self._write_final_rules()
+
+    def _watch_addresses(self) -> None:
+        """Update the rules as soon as this node gains or loses an address.
+
+        The other nodes need the claim of a new master before that master can hand over or die.
+        """
+        # If this fails, the periodic ``renew`` still notices the change within a second.
+        with contextlib.suppress(OSError):
+            for _ in address_changes():
+                self._wakeup.set()
+
+    def _reconcile(self, view: View, snapshot: HostSnapshot, now: float) -> dict[str, Any]:
+        """Update the rules and the count of connections, and return the status."""
+        self._plan(view, snapshot)
+        addresses = local_addresses() if self._rings else []
+        local_vips = self._services.intersection(address for _, address in addresses)
+        # The rules are written before the count, because clients are waiting and a count can take
+        # long. Until it has finished, this node keeps its previous claims.
+        if self._has_counted:
+            self._reconcile_tables(addresses, local_vips, now)
+        self._counter.refresh(self._services, local_vips, self._shared_addresses)
+        self._has_counted = bool(self._services)
+        problems = self._reconcile_tables(addresses, local_vips, now)
+        rings = self.rings
+        status = {
+            "olderConnections": self._counter.left,
+            "hasAddresses": self._counter.has_addresses,
+            "neighbors": [str(ip_address(ring.neighbor)) for ring in rings if ring.neighbor],
+            "problems": problems,
+        }
+        # The commands that move an address read only ``handoverWarnings``, so it repeats the
+        # problems.
+        warnings = problems + self._handover_warnings(view, snapshot, rings, local_vips)
+        return status | ({"handoverWarnings": warnings} if warnings else {})
+
+    def _handover_warnings(
+        self, view: View, snapshot: HostSnapshot, rings: list[Ring], local_vips: frozenset[bytes]
+    ) -> list[str]:
+        """Return the reasons why moving an address would reset open connections.
+
+        They are cached, because computing them visits every address and node.
+        """
+        inputs = view, snapshot, rings, local_vips
+        if inputs != self._warning_inputs:
+            warnings = (
+                warning
+                for ring in rings
+                for warning in handover_warnings(view, snapshot, ring, local_vips)
+            )
+            self._warnings = list(dict.fromkeys(warnings))
+            self._warning_inputs = inputs
+        return self._warnings
+
+    def _plan(self, view: View, snapshot: HostSnapshot) -> None:
+        if view is self._planned[0] and snapshot is self._planned[1]:
+            return
+        self._rings = _rings_of(view, snapshot)
+        self._services = frozenset().union(*(ring.services for ring in self._rings.values()))
+        self._shared_addresses = _addresses_shared_with_this_node(view)
+        self._planned = view, snapshot
+
+    def _reconcile_tables(
+        self, addresses: list[tuple[int, bytes]], local_vips: frozenset[bytes], now: float
+    ) -> list[str]:
+        """Update the table of each address family, and return the error messages."""
+        problems = []
+        for address_length, table in self._tables.items():
+            in_use = (
+                address
+                for address in self._counter.in_use | local_vips
+                if len(address) == address_length
+            )
+            claimed = claims.of_addresses(
+                in_use, (address for address in local_vips if len(address) == address_length)
+            )
+            try:
+                table.reconcile(self._rings.get(address_length), claimed, addresses, now)
+            except OSError as error:
+                cause = table.features.explain(error, Feature.DUP, Feature.FIB)
+                version = 4 if address_length == 4 else 6
+                problems.append(
+                    f"open connections over IPv{version} are reset in a move, because {cause}"
+                )
+        return problems
+
+    def _write_final_rules(self) -> None:
+        """Write the rules that stay in the kernel after this process has exited.
+
+        They forward to all nodes, because any node may claim an address in the meantime.
+        """
+        view, snapshot = self._inputs
+        self._rings = _rings_of(view, snapshot, is_last=True)
+        addresses = local_addresses()
+        local_vips = self._services.intersection(address for _, address in addresses)
+        self._reconcile_tables(addresses, local_vips, time.monotonic())
+
+
+def _rings_of(view: View, snapshot: HostSnapshot, *, is_last: bool = False) -> dict[int, Ring]:
+    return {
+        address_length: ring
+        for address_length in view.sizes()
+        if (ring := ring_of(view, snapshot, address_length, is_last=is_last))
+    }
+
+
+def _addresses_shared_with_this_node(view: View) -> set[bytes]:
+    """Return the addresses for which the master may give this node a share of the clients."""
+    if view.problem:  # Without the pods, this node cannot know whether it gets a share.
+        return {packed(address) for spread in view.spread for address in spread.addresses}
+    return {
+        packed(candidates.address)
+        for candidates in spread_candidates(view)
+        if view.node in candidates.nodes
+    }
+
+
+class _RingTable:
+    """The nftables table of one address family. All methods can raise OSError."""
+
+    def __init__(self, netfilter: Netfilter, address_length: int) -> None:
+        self.ring: Ring | None = None
+        """The ring that is in the kernel."""
+        self.features = Features(netfilter, address_length)
+        self._written: tuple[Ring, Uplink, claims.Claims] | None = None
+        self._netfilter = netfilter
+        self._address_length = address_length
+        self._table = ring_rules.TABLES[address_length]
+        self._fingerprint: list[bytes] = []
+        self._begin_at = math.inf
+        self._test_firewall_at = 0.0
+
+    def exists(self) -> bool:
+        return self._netfilter.finds(self._table.find())
+
+    def remove(self) -> None:
+        self.ring = None
+        self._written = None
+        self._begin_at = math.inf
+        if self.exists():
+            self._netfilter.commit(self._table.remove())
+
+    def reconcile(
+        self,
+        ring: Ring | None,
+        claimed: claims.Claims,
+        addresses: list[tuple[int, bytes]],
+        now: float,
+    ) -> None:
+        """Write the rules if they differ or are gone, and otherwise renew their timeouts.
+
+        If ``ring`` is None, the rules are removed.
+        """
+        if ring is None:
+            self.remove()
+            return
+        # At first this node only probes the others, and the rules of the previous pod keep working.
+        if self._begin_at == math.inf:
+            self._netfilter.commit(ring_rules.listen(ring))
+            self._begin_at = now + _LISTEN_S
+        if now < self._begin_at:
+            return
+        self._write(ring, find_uplink(ring.own, addresses), claimed)
+        if ring.neighbor and now >= self._test_firewall_at:
+            self._test_firewall(ring, ring.neighbor, now)
+
+    def _write(self, ring: Ring, uplink: Uplink, claimed: claims.Claims) -> None:
+        desired = ring, uplink, claimed
+        if (
+            desired == self._written
+            and fingerprint(self._netfilter, self._table) == self._fingerprint
+        ):
+            ring_rules.LEASES[self._address_length].renew(self._netfilter, [self._address_length])
+            if ring.awaited:
+                ring_rules.AWAITING[self._address_length].renew(
+                    self._netfilter, [self._address_length]
+                )
+            return
+        self._netfilter.commit(ring_rules.build(ring, uplink, claimed, self.features.copier()))
+        self.ring = ring
+        self._written = desired
+        self._fingerprint = fingerprint(self._netfilter, self._table)
+
+    def _test_firewall(self, ring: Ring, neighbor: bytes, now: float) -> None:
+        """Test whether the local firewall drops forwarded packets (``probe_rules.py``).
+
+        Any port of a Service will do for the test.
+        """
+        self._test_firewall_at = now + RENEW_S / 2
+        without_ports = min(ring.services), 0, 0
+        address, _, port = min(ring.ports, default=without_ports)
+        segments.send(
+            self._address_length, [probe_rules.firewall_test_segment(address, port)], via=neighbor
+        )

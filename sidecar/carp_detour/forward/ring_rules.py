@@ -1,0 +1,367 @@
+"""Builds the nftables rules that forward a packet to the node that knows its connection.
+
+Only the node that received the SYN of a connection knows its pod. After a virtual IP has moved,
+another node receives the later packets, and has no conntrack entry for them. That node, the new
+*master*, then starts a *round*: the packet visits the *claimants* of its address, the nodes that
+report open connections at that address (``forward/ring.py``), from the lowest InternalIP to the
+highest. The node with the entry treats the packet as if it still had the address, and answers the
+client directly. If no node has an entry, the packet returns to the master, which does what it would
+have done without these rules. The rules are in place before any move, so a handover needs no
+preparation.
+
+Each node forwards a packet only to a higher address. A round therefore always ends, and it misses
+no claimant that all nodes agree on, even while they disagree about others.
+
+The TTL records how far a packet has got. Clients start with 64, 128 or 255, so their packets arrive
+outside the ranges that are used here:
+
+    234 and more, 33 to 128   from a client
+    233                       load-balanced by the master (``slot_rules.py``); a round may begin
+    232                       in a round
+    129 to 231                in a round that has passed a node with version 0.2.0;
+                              it wraps around, and counts down to 132
+    25 to 32                  unknown to all nodes, and on its way back to the master
+    24 and less               sent by version 0.2.0 in case we know it; never reset
+
+A packet is forwarded by sending a copy and dropping the original. The copy enters the next node
+through its NIC, so it passes every filter there. A SYN is never forwarded. Nor is a packet from a
+local pod, because its copy would bypass the pod's NetworkPolicies.
+
+This module only builds netlink messages.
+
+Terms: The *ring* is the set of nodes that take part in this forwarding. The *detour* is the program
+that writes these rules on each node, and probes the other nodes with pings. A *lease* is a timeout
+that switches rules off unless the detour renews it. The *uplink* is the device with the node's
+InternalIP. ``TABLES``, ``LEASES`` and ``AWAITING`` are indexed by the length of an address in
+bytes.
+"""
+
+__all__ = ["AWAITING", "LEASES", "LEASE_S", "RETURN_TTL", "ROUND_TTLS", "TABLES", "build", "listen"]
+
+import socket
+import struct
+from collections.abc import Iterable, Iterator, Mapping
+from typing import NamedTuple
+
+from carp_common.kernel import ip_rules as ip
+from carp_common.kernel import nft_encoding as nft
+from carp_detour.avoid.translation_rules import POD_LINKS, encode_key
+from carp_detour.forward.ring import Ring
+from carp_detour.kernel.leases import Lease
+from carp_detour.kernel.uplink import Uplink
+from carp_detour.liveness import probe_rules
+from carp_detour.liveness.claims import EVERYTHING, Claims
+
+TABLES = {
+    size: nft.Table(version.family, "kubecarp-older") for size, version in ip.VERSIONS.items()
+}
+LEASE_S = 600
+"""How long the rules keep working after the detour has exited.
+
+This is long, because the pod that replaces it may have to pull its image.
+"""
+LEASES = {size: Lease(table, "lease", LEASE_S, b"carp-rng") for size, table in TABLES.items()}
+_MIN_HEARD_S = 2.0
+_HEARD_S_PER_NODE = 0.1
+"""How long the rules keep forwarding to a claimant after its last acknowledged probe, per node.
+
+The time is at least ``_MIN_HEARD_S``. It grows with the cluster, because each node is then probed
+less often. The kernel enforces it even while no detour runs here.
+"""
+_MAX_SKIPPED_CLAIMANTS = 3
+"""How many claimants in each direction the rules try."""
+AWAITING = {size: Lease(table, "awaiting", 2.5, b"carp-awt") for size, table in TABLES.items()}
+"""The lease of the rule that drops unknown packets while a silent node may still return.
+
+It is short, so that packets are not dropped for long if the process hangs.
+"""
+
+_ROUND_TTL = 232
+_LAST_COUNTED_TTL = 132
+ROUND_TTLS = range(_LAST_COUNTED_TTL - 3, _ROUND_TTL + 1)
+"""The TTLs that a packet can have during a round.
+
+The range extends three below the end of the countdown, because a node that has just lost its rules
+routes the packet normally, which lowers the TTL further.
+"""
+_OWNER_TTL = _ROUND_TTL + 1
+"""The TTL of a packet that the master has load-balanced to this node."""
+_CLIENT_TTL = _ROUND_TTL + 2
+"""The lowest of the high TTLs that identify a packet as coming straight from a client."""
+RETURN_TTL = 32
+"""The TTL of a packet that no node knows, on its way back to the master."""
+_QUIET_TTL = 24
+"""The highest TTL of a packet that version 0.2.0 has sent in case this node knows it."""
+_AFTER_CONNTRACK = -160  # This is still before all NAT chains.
+
+# linux/netfilter/nf_tables.h
+_META_IIF = 4
+_META_PKTTYPE = 19
+_LOOPBACK_INDEX = 1
+
+
+class _Path(NamedTuple):
+    """The first claimants of an address below and above this node. Equal paths share a chain."""
+
+    lowest: tuple[bytes, ...]
+    following: tuple[bytes, ...]
+
+
+def listen(ring: Ring) -> list[bytes]:
+    """Return the messages that let this node send probes.
+
+    All other rules, such as those of the previous pod, stay as they are.
+    """
+    address_length = len(ring.own)
+    table = TABLES[address_length]
+    messages = [table.create(), *probe_rules.hooks(table)]
+    messages += _address_set(table, address_length, "own", [ring.own])
+    messages += _address_set(table, address_length, "sources", ring.sources)
+    messages += probe_rules.send_probes(
+        table, ring.own, ring.sources, max(_MIN_HEARD_S, _HEARD_S_PER_NODE * ring.nodes)
+    )
+    return messages
+
+
+def build(
+    ring: Ring, uplink: Uplink, claims: Claims = EVERYTHING, copier: ip.Copier = ip.Copier.DUP
+) -> list[bytes]:
+    """Return the messages that write the whole table, with a new lease.
+
+    The base chain is flushed and not deleted, so that no packet can slip through between the old
+    rules and the new ones.
+    """
+    address_length = len(ring.own)
+    table = TABLES[address_length]
+    version = ip.VERSIONS[address_length]
+    messages = [
+        table.create(),
+        table.flush_rules(),
+        *listen(ring),
+        table.base_chain("received", nft.PRE_ROUTING, _AFTER_CONNTRACK),
+    ]
+    messages += map(table.chain, ("service", "unknown", "virtual", "nowhere", "given-up"))
+    messages += _address_set(table, address_length, "services", ring.services)
+    messages += _address_set(table, address_length, "routed", ring.routed)
+    messages += _address_set(table, address_length, "awaited", ring.awaited)
+    for lease in (LEASES[address_length], AWAITING[address_length]):
+        messages += lease.create() + lease.grant([address_length])
+    # nft: meta protocol != @lease accept
+    messages.append(table.rule("called", LEASES[address_length].holds(inverted=True), ip.ACCEPT))
+    messages += probe_rules.answer_probes(
+        table, ring.own, is_strict=uplink.is_strict, claims=claims
+    )
+    messages += _path_rules(table, version, ring, copier)
+    messages += _select_unknown_packets(table, version, ring)
+    messages += _exempt_pods(table, uplink.indexes)
+    messages += _continue_round(table, version, picks_up=uplink.picks_up)
+    messages += _end_round(table, version, ring, copier)
+    return messages
+
+
+def _address_set(
+    table: nft.Table, address_length: int, name: str, addresses: Iterable[bytes]
+) -> Iterator[bytes]:
+    # No element has a timeout. But the set survives upgrades and rollbacks, so its flags cannot
+    # change.
+    yield table.set(name, ip.VERSIONS[address_length].address, flags=nft.TIMEOUT)
+    yield table.flush_set(name)
+    yield from table.elements(name, [nft.element(address) for address in sorted(addresses)])
+
+
+def _select_unknown_packets(table: nft.Table, version: ip.Version, ring: Ring) -> Iterator[bytes]:
+    """Send packets from the middle of an unknown connection to the chain ``unknown``."""
+    yield table.set("ports", version.address.then(nft.PROTOCOL).then(nft.PORT))
+    yield table.flush_set("ports")
+    yield from table.elements("ports", [nft.element(encode_key(key)) for key in sorted(ring.ports)])
+    is_tcp = ip.is_protocol(socket.IPPROTO_TCP)
+    is_only_bridged = nft.match(nft.meta(_META_PKTTYPE), bytes([socket.PACKET_HOST]), nft.NOT_EQUAL)
+    is_service_port = version.frontend() + nft.lookup("ports") if ring.ports else b""
+    # nft: ct state invalid,new ip daddr @services goto service
+    yield table.rule(
+        "received",
+        ip.is_new_or_invalid(),
+        version.destination(),
+        nft.lookup("services"),
+        nft.goto("service"),
+    )
+    # nft: meta protocol != @lease accept
+    yield table.rule("service", LEASES[version.address.size].holds(inverted=True), ip.ACCEPT)
+    # nft: ct status confirmed accept
+    yield table.rule("service", ip.is_confirmed(), ip.ACCEPT)
+    # nft: iif "lo" accept
+    yield table.rule("service", _arrives_on(_LOOPBACK_INDEX), ip.ACCEPT)
+    # nft: meta pkttype != host accept
+    yield table.rule("service", is_only_bridged, ip.ACCEPT)
+    # nft: tcp flags ! syn ip daddr . meta l4proto . tcp dport @ports goto unknown
+    yield table.rule(
+        "service",
+        is_tcp,
+        ip.has_tcp_flags(ip.SYN, any_of_them=False),
+        is_service_port,
+        nft.goto("unknown"),
+    )
+    for kind in version.errors:
+        # nft: icmp type ERROR goto unknown
+        yield table.rule("service", version.is_icmp(kind), nft.goto("unknown"))
+
+
+def _arrives_on(index: int) -> bytes:
+    return nft.match(nft.meta(_META_IIF), struct.pack("=I", index))
+
+
+def _exempt_pods(table: nft.Table, own_links: Iterable[int]) -> Iterator[bytes]:
+    """Keep the packets of local pods out of the ring.
+
+    A virtual link counts as a pod's link, unless it has the address of this node, the address of
+    the Service, or the route to the Service.
+    """
+    for kind in POD_LINKS:
+        # nft: meta iifkind "KIND" jump virtual
+        yield table.rule("unknown", ip.arrives_on_kind(kind), ip.jump("virtual"))
+    for index in own_links:
+        # nft: iif "DEVICE" return
+        yield table.rule("virtual", _arrives_on(index), ip.RETURN)
+    # nft: fib daddr . iif type local return
+    yield table.rule("virtual", ip.is_local(ip.FIB_IIF), ip.RETURN)
+    # nft: fib daddr . iif oif != 0 return
+    yield table.rule("virtual", ip.has_route(ip.FIB_DESTINATION | ip.FIB_IIF), ip.RETURN)
+    # nft: accept
+    yield table.rule("virtual", ip.ACCEPT)
+
+
+def _continue_round(table: nft.Table, version: ip.Version, *, picks_up: bool) -> Iterator[bytes]:
+    """Begin a round for the packet, or continue its round."""
+    # nft: ip ttl <= 24 fib daddr type local accept
+    yield table.rule("unknown", version.has_ttl(_QUIET_TTL, ip.AT_MOST), ip.is_local(), ip.ACCEPT)
+    # nft: ip ttl <= 24 drop
+    yield table.rule("unknown", version.has_ttl(_QUIET_TTL, ip.AT_MOST), ip.DROP)
+    # nft: ip ttl <= 32 goto given-up
+    yield table.rule("unknown", version.has_ttl(RETURN_TTL, ip.AT_MOST), nft.goto("given-up"))
+    if picks_up:
+        # With ``nf_conntrack_tcp_loose``, a data packet of an unknown connection counts as new. An
+        # invalid data packet is therefore a bad packet of a known connection, which the master
+        # would reset.
+        is_data = ip.is_protocol(socket.IPPROTO_TCP) + ip.has_tcp_flags(
+            ip.FIN | ip.RST, any_of_them=False
+        )
+        # nft: ip ttl 233 ct state invalid tcp flags ! fin,rst drop
+        yield table.rule("unknown", version.has_ttl(_OWNER_TTL), ip.is_invalid(), is_data, ip.DROP)
+    # nft: ip ttl < 129 ip ttl set 234
+    yield table.rule(
+        "unknown", version.has_ttl(ROUND_TTLS.start, ip.LESS), version.set_ttl(_CLIENT_TTL)
+    )
+    follow_path = version.destination() + nft.lookup("ways", into=nft.VERDICT_REGISTER)
+    # nft: ip ttl > 132 ip daddr vmap @ways
+    yield table.rule("unknown", version.has_ttl(_LAST_COUNTED_TTL, ip.GREATER), follow_path)
+    # nft: goto nowhere
+    yield table.rule("unknown", nft.goto("nowhere"))
+
+
+def _end_round(
+    table: nft.Table, version: ip.Version, ring: Ring, copier: ip.Copier
+) -> Iterator[bytes]:
+    """Handle a packet that no claimant knows.
+
+    It is returned to the master if it came from another node and the master is on a local link.
+    """
+    # nft: fib daddr type local goto given-up
+    yield table.rule("nowhere", ip.is_local(), nft.goto("given-up"))
+    # nft: ip ttl > 233 goto given-up
+    yield table.rule("nowhere", version.has_ttl(_OWNER_TTL, ip.GREATER), nft.goto("given-up"))
+    # nft: ip daddr @routed goto given-up
+    yield table.rule("nowhere", version.destination(), nft.lookup("routed"), nft.goto("given-up"))
+    if copier is ip.Copier.DUP:
+        # nft: ip ttl set 32 dup to ip daddr drop
+        yield table.rule(
+            "nowhere", version.set_ttl(RETURN_TTL), version.destination(), ip.SEND_COPY, ip.DROP
+        )
+    else:
+        # TEE cannot take its gateway from the packet, so each address needs its own rule.
+        for address in sorted(ring.services - ring.routed):
+            is_for_address = nft.match(version.destination(), address)
+            # nft: ip daddr ADDRESS ip ttl set 32 dup to ADDRESS drop
+            yield table.rule(
+                "nowhere",
+                is_for_address,
+                version.set_ttl(RETURN_TTL),
+                ip.copy_to(address, copier),
+                ip.DROP,
+            )
+
+    # nft: ip daddr @awaited meta protocol @awaiting drop
+    yield table.rule(
+        "given-up",
+        version.destination(),
+        nft.lookup("awaited"),
+        AWAITING[version.address.size].holds(),
+        ip.DROP,
+    )
+    # If this node routes the packet to the master, no further round may begin there.
+    # nft: ip ttl set 32 accept
+    yield table.rule("given-up", version.set_ttl(RETURN_TTL), ip.ACCEPT)
+
+
+def _path_rules(
+    table: nft.Table, version: ip.Version, ring: Ring, copier: ip.Copier
+) -> Iterator[bytes]:
+    """Build the map from each address to the chain of its path.
+
+    Chains that are no longer needed stay empty, and are reused later.
+    """
+    paths = {address: _path(ring.own, claimants) for address, claimants in ring.claimants.items()}
+    chains = {path: f"way-{number}" for number, path in enumerate(dict.fromkeys(paths.values()), 1)}
+    nodes = sorted({node for path in chains for node in (*path.lowest, *path.following)})
+    hops = {node: f"hop-{number}" for number, node in enumerate(nodes, 1)}
+    for node, chain in hops.items():
+        yield from _hop(table, chain, node, copier)
+    for path, chain in chains.items():
+        yield from _try_hops(table, version, chain, path, hops)
+    yield table.set("ways", version.address, nft.VERDICT)
+    yield table.flush_set("ways")
+    yield from table.elements(
+        "ways", [nft.element(address, chain=chains[path]) for address, path in paths.items()]
+    )
+
+
+def _hop(table: nft.Table, chain: str, node: bytes, copier: ip.Copier) -> Iterator[bytes]:
+    """Build a chain that forwards the packet to ``node``, or returns if that node is silent."""
+    version = ip.VERSIONS[len(node)]
+    yield table.chain(chain)
+    # nft: ip daddr & NODE | NODE != @heard return
+    yield table.rule(chain, probe_rules.has_answered_recently(node, inverted=True), ip.RETURN)
+    # Copying lowers the TTL by one, so the packet arrives with the TTL of a round. A lower TTL is
+    # counting down, and is left alone.
+    # nft: ip ttl > 231 ip ttl set 233
+    yield table.rule(
+        chain, version.has_ttl(_ROUND_TTL - 1, ip.GREATER), version.set_ttl(_ROUND_TTL + 1)
+    )
+    # nft: counter packets N bytes N dup to NODE drop
+    yield table.rule(chain, nft.expression("counter"), ip.copy_to(node, copier), ip.DROP)
+
+
+def _try_hops(
+    table: nft.Table, version: ip.Version, chain: str, path: _Path, hops: Mapping[bytes, str]
+) -> Iterator[bytes]:
+    """Build a chain that tries the claimants in turn. ``hops`` has the chain of each node."""
+    yield table.chain(chain)
+    # A round begins at the lowest claimant, so only a packet that is not yet in a round may go to a
+    # lower address.
+    for node in path.lowest:
+        # nft: ip ttl > 232 jump hop-N
+        yield table.rule(chain, version.has_ttl(_ROUND_TTL, ip.GREATER), ip.jump(hops[node]))
+    for node in path.following:
+        # nft: jump hop-N
+        yield table.rule(chain, ip.jump(hops[node]))
+    # A round that has passed a node with version 0.2.0 may have begun anywhere, so it wraps around.
+    for node in path.lowest:
+        # nft: ip ttl < 232 jump hop-N
+        yield table.rule(chain, version.has_ttl(_ROUND_TTL, ip.LESS), ip.jump(hops[node]))
+    # nft: goto nowhere
+    yield table.rule(chain, nft.goto("nowhere"))
+
+
+def _path(own: bytes, claimants: tuple[bytes, ...]) -> _Path:
+    below = tuple(node for node in claimants if node < own)
+    above = tuple(node for node in claimants if node > own)
+    return _Path(below[:_MAX_SKIPPED_CLAIMANTS], above[:_MAX_SKIPPED_CLAIMANTS])

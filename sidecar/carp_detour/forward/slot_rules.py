@@ -1,0 +1,207 @@
+"""Builds the nftables rules with which a master distributes its clients over several nodes.
+
+The master is the node that has a virtual IP, and so receives all its packets. The rules hash each
+client to a *slot*, and forward its packets to the node that owns the slot (``forward/slots.py``).
+The owner receives a packet with unchanged addresses, so its kube-proxy, its NetworkPolicies and its
+firewall treat the packet as if that node were master. The owner answers the client directly.
+nftables forwards a packet by sending a copy to the owner and dropping the original.
+
+Every member of the CARP group has the rules, but they take effect only on the master: they match
+only if the destination address is assigned to the device on which the packet arrives. A failover
+therefore needs no change of rules, and packets from pods or from the node itself are never
+forwarded.
+
+The rules run after conntrack. Fragments have therefore been reassembled, so every packet has a
+port, and a connection that the master already tracks stays on the master.
+
+After a slot has moved, its new owner receives packets of connections that it does not know. The
+rules in ``ring_rules.py`` then pass such a packet from node to node (around the *ring*) until one
+node recognizes it. ICMP errors find their node in the same way. Packets that are forwarded between
+nodes have reserved TTLs, so a second master never forwards them back.
+
+All addresses with the same owners share a chain. The chain has a map from slots to nodes, without
+the slots of this node. A kernel without the ``dup`` expression copies packets with the iptables
+target ``TEE``, whose destination is fixed in the rule. There the map leads to one *gateway chain*
+for each owner instead.
+
+This module only builds netlink messages.
+
+A *frontend* is the address, protocol and port of a Service. The *lease* is a timeout that switches
+the rules off unless this process renews it. The parameter ``size`` and the keys of ``TABLES`` and
+``LEASES`` select IPv4 or IPv6 by the length of an address in bytes, 4 or 16.
+"""
+
+__all__ = [
+    "LEASES",
+    "LEASE_S",
+    "RENEWAL",
+    "RENEWAL_PORT",
+    "TABLES",
+    "Route",
+    "add_chain",
+    "add_gateway",
+    "create_table",
+    "set_frontends",
+]
+
+import struct
+from collections.abc import Iterator, Mapping
+from functools import cache, lru_cache
+from typing import NamedTuple
+
+from carp_common.detour_view import SLOTS, FrontendKey
+from carp_common.kernel import ip_rules as ip
+from carp_common.kernel import nft_encoding as nft
+from carp_detour.avoid.translation_rules import encode_key
+from carp_detour.forward.ring_rules import RETURN_TTL, ROUND_TTLS
+from carp_detour.kernel.leases import RENEWAL_PORT, Lease
+
+TABLES = {
+    size: nft.Table(version.family, "kubecarp-slots") for size, version in ip.VERSIONS.items()
+}
+LEASE_S = 5.0
+"""How long the rules keep working after the last renewal. After that, the master serves alone.
+
+Without this limit, the master would keep forwarding to a dead node while this process hangs.
+"""
+RENEWAL = b"kubecarp"
+"""The payload of the local UDP datagram that renews the lease (``leases.py``)."""
+LEASES = {size: Lease(table, "lease", LEASE_S, RENEWAL) for size, table in TABLES.items()}
+
+_FORWARDED_TTL = ROUND_TTLS.stop
+"""The TTL with which a forwarded packet arrives at the owner of its slot."""
+_BEFORE_RING = -165
+"""The priority of our chain: after conntrack, and just before the chain of ``ring_rules.py``."""
+_SEED = 0xCA7B
+"""A fixed seed, so that all nodes hash a client to the same slot."""
+
+
+class Route(NamedTuple):
+    """The nodes to which the clients of an address are forwarded."""
+
+    nodes: tuple[bytes | None, ...]
+    """The packed address of each serving node. None stands for this node."""
+    owners: bytes
+    """For each slot, the index of its owner in ``nodes``."""
+    by_address: bool
+    """Whether the hash ignores the port, so that all connections of a client get the same slot."""
+
+
+def create_table(size: int) -> list[bytes]:
+    """Return the messages that replace the table with one that has no frontends and no lease."""
+    table = TABLES[size]
+    version = ip.VERSIONS[size]
+    return [
+        *table.remove(),
+        table.create(),
+        *LEASES[size].create(),
+        table.set("frontends", version.address.then(nft.PROTOCOL).then(nft.PORT), nft.VERDICT),
+        *_received(table, version),
+    ]
+
+
+def _received(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
+    has_lease = LEASES[version.address.size].holds()
+    yield table.base_chain("received", nft.PRE_ROUTING, _BEFORE_RING)
+    yield table.chain("unknown")
+    # nft: ct state invalid,new meta protocol @lease fib daddr . iif type local goto unknown
+    yield table.rule(
+        "received", ip.is_new_or_invalid(), has_lease, ip.is_local(ip.FIB_IIF), nft.goto("unknown")
+    )
+    # nft: ct status confirmed accept
+    yield table.rule("unknown", ip.is_confirmed(), ip.ACCEPT)
+    # The next two rules skip packets that another node has forwarded, as their TTL shows.
+    # nft: ip ttl <= 32 accept
+    yield table.rule("unknown", version.has_ttl(RETURN_TTL, ip.AT_MOST), ip.ACCEPT)
+    # nft: ip ttl > 128 ip ttl <= 233 accept
+    yield table.rule(
+        "unknown",
+        version.has_ttl(ROUND_TTLS.start - 1, ip.GREATER),
+        version.has_ttl(_FORWARDED_TTL, ip.AT_MOST),
+        ip.ACCEPT,
+    )
+    # nft: ip daddr . meta l4proto . th dport vmap @frontends
+    yield table.rule(
+        "unknown", version.frontend(), nft.lookup("frontends", into=nft.VERDICT_REGISTER)
+    )
+
+
+def add_chain(
+    size: int, chain: str, route: Route, copier: ip.Copier = ip.Copier.DUP
+) -> Iterator[bytes]:
+    """Yield the messages that add the chain for a route.
+
+    The map of slots is anonymous, so it is removed with the chain. With ``TEE``, call
+    ``add_gateway`` for each node first.
+    """
+    table = TABLES[size]
+    version = ip.VERSIONS[size]
+    yield table.chain(chain)
+    # Sending the copy lowers its TTL by one, so the TTL is set one higher.
+    # nft: ip ttl set 234
+    yield table.rule(chain, version.set_ttl(_FORWARDED_TTL + 1))
+    forwarded = {
+        slot: node for slot, owner in enumerate(route.owners) if (node := route.nodes[owner])
+    }
+    if copier is ip.Copier.DUP:
+        starts = _element_starts(size)
+        elements = [starts[slot] + node for slot, node in forwarded.items()]
+        value_type = version.address
+        forward = nft.lookup(chain, into=nft.REGISTER) + ip.SEND_COPY + ip.DROP
+    else:
+        elements = [_element_to_gateway(slot, node) for slot, node in forwarded.items()]
+        value_type = nft.VERDICT
+        forward = nft.lookup(chain, into=nft.VERDICT_REGISTER)
+    yield table.set(chain, nft.MARK, value_type, flags=nft.ANONYMOUS | nft.CONSTANT, size=SLOTS)
+    yield from table.elements(chain, elements)
+    # nft: dup to jhash CLIENT mod 512 seed 0xca7b map { SLOT : NODE, ... } drop
+    # nft: jhash CLIENT mod 512 seed 0xca7b vmap { SLOT : goto to-NODE, ... }
+    yield table.rule(chain, _hash_to_slot(version, by_address=route.by_address), forward)
+
+
+def add_gateway(node: bytes) -> list[bytes]:
+    """Return the messages that add a chain which forwards to ``node`` with ``TEE``.
+
+    All routes share this chain, and it stays as long as the table does.
+    """
+    table = TABLES[len(node)]
+    chain = _gateway_chain(node)
+    # nft: dup to NODE drop
+    return [table.chain(chain), table.rule(chain, ip.copy_to(node, ip.Copier.TEE), ip.DROP)]
+
+
+def _gateway_chain(node: bytes) -> str:
+    return f"to-{node.hex()}"
+
+
+@lru_cache(8 * SLOTS)
+def _element_to_gateway(slot: int, node: bytes) -> bytes:
+    return nft.element(struct.pack("=I", slot), chain=_gateway_chain(node))
+
+
+@cache
+def _element_starts(address_length: int) -> list[bytes]:
+    """Return the encoded element of each slot, without the node's address at its end.
+
+    This is cached, because the death of one node can change hundreds of maps.
+    """
+    return [
+        nft.element(struct.pack("=I", slot), bytes(address_length))[:-address_length]
+        for slot in range(SLOTS)
+    ]
+
+
+def _hash_to_slot(version: ip.Version, *, by_address: bool) -> bytes:
+    client = version.source()
+    key_length = version.address.size
+    if not by_address:
+        _, port = nft.registers(version.address, nft.PORT)
+        client += ip.load_port(ip.SOURCE_PORT_AT, port)
+        key_length = version.address.then(nft.PORT).size
+    return client + ip.hashed(key_length, modulus=SLOTS, seed=_SEED)
+
+
+def set_frontends(size: int, chains: Mapping[FrontendKey, str]) -> list[bytes]:
+    """Return the messages that map exactly these Service ports to their chains."""
+    elements = [nft.element(encode_key(key), chain=chain) for key, chain in chains.items()]
+    return [TABLES[size].flush_set("frontends"), *TABLES[size].elements("frontends", elements)]

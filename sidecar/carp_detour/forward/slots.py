@@ -1,0 +1,221 @@
+"""Decides which node serves which clients of a *spread* address, one that several nodes serve.
+
+The master, the node that has the address, receives all packets. Its kernel hashes each client to
+one of 512 *slots*, and forwards the packet to the node that owns that slot
+(``forward/slot_rules.py``).
+
+The owners are chosen by rendezvous hashing: each node has a pseudo-random score for each slot,
+which depends only on the node's name, and the highest score wins. All nodes therefore compute the
+same table without communicating, and a node that joins or leaves moves only its own slots.
+
+The *view* lists the cluster's nodes and Services. A *frontend* is one port at one address of a
+Service. The *detour* is this program, which runs on every node, and the nodes on which it forwards
+packets form the *ring*. A *path probe* tests whether packets with a client's source address reach a
+node.
+"""
+
+__all__ = [
+    "MAX_HOPS",
+    "ExclusionReason",
+    "SlotAssignment",
+    "SpreadCandidates",
+    "assign_slots",
+    "owners",
+    "spread_candidates",
+]
+
+from array import array
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from enum import StrEnum
+from functools import lru_cache
+from typing import NamedTuple
+
+from carp_common.detour_view import (
+    PROTOCOLS,
+    SLOTS,
+    Frontend,
+    FrontendKey,
+    Rank,
+    SkipReason,
+    View,
+    packed,
+)
+from carp_detour.liveness.snapshot import HostSnapshot
+
+MAX_HOPS = 100
+"""The most other nodes with which an address can be spread.
+
+After a slot has moved, its connections may be on any node, and their packets visit one node after
+the other.
+"""
+_PRIME = (1 << 61) - 1
+_MASK_64 = (1 << 64) - 1
+
+
+class ExclusionReason(StrEnum):
+    """Why a candidate node has no slots. The values appear in the status."""
+
+    AVOIDED = "Avoided"
+    """The node does not answer pings, or has only just begun to answer again."""
+    NO_DETOUR = "NoDetour"
+    """The node does not have the detour's forwarding rules."""
+    FILTERED = "Filtered"
+    """The node has failed the path probe."""
+
+
+class SpreadCandidates(NamedTuple):
+    """A spread address, and the nodes that could serve it as far as Kubernetes knows."""
+
+    address: str
+    frontends: tuple[FrontendKey, ...] = ()
+    nodes: tuple[str, ...] = ()
+    has_affinity: bool = False
+    problem: str = ""
+    """Why the address cannot be spread. It is empty if it can."""
+
+
+class SlotAssignment(NamedTuple):
+    """The nodes that serve a spread address."""
+
+    nodes: tuple[str, ...] = ()
+    """The nodes that own slots. If there are none, the master serves alone."""
+    left_out: tuple[tuple[str, ExclusionReason], ...] = ()
+    """The candidates that have no slots, each with the reason."""
+    problem: str = ""
+    """Why the address is not spread. It is empty if it is."""
+
+
+def spread_candidates(view: View) -> Iterator[SpreadCandidates]:
+    """Yield the candidates of each spread address that a Service uses."""
+    spread = {
+        packed(address): (address, group.nodes)
+        for group in view.spread
+        for address in group.addresses
+    }
+    frontends_by_address: defaultdict[bytes, list[Frontend]] = defaultdict(list)
+    for frontend in view.frontends if spread else ():
+        if frontend.address in spread:
+            frontends_by_address[frontend.address].append(frontend)
+    for key, frontends in frontends_by_address.items():
+        yield _candidates_of(*spread[key], frontends)
+
+
+def _candidates_of(
+    address: str, nodes: tuple[str, ...], frontends: list[Frontend]
+) -> SpreadCandidates:
+    """Return the candidates of one address.
+
+    SCTP ports stay with the master, because their connections could not be forwarded when a slot
+    moves.
+    """
+    frontends = [frontend for frontend in frontends if frontend.protocol != PROTOCOLS["SCTP"]]
+    if not frontends:
+        return SpreadCandidates(
+            address, problem="it has only SCTP ports, and only TCP and UDP can be spread"
+        )
+    for frontend in frontends:
+        if frontend.policy_local and frontend.obstacle is SkipReason.TOO_LARGE:
+            return SpreadCandidates(
+                address,
+                problem=(
+                    f"{frontend.service} has too many endpoints to follow; use "
+                    "externalTrafficPolicy: Cluster"
+                ),
+            )
+    keys = tuple(frontend.key for frontend in frontends)
+    return SpreadCandidates(
+        address,
+        keys,
+        _nodes_with_pods(nodes, frontends),
+        any(frontend.has_affinity for frontend in frontends),
+    )
+
+
+def _nodes_with_pods(nodes: tuple[str, ...], frontends: list[Frontend]) -> tuple[str, ...]:
+    """Return the nodes that may serve.
+
+    With ``externalTrafficPolicy: Local``, a node needs a ready pod.
+
+    A terminating pod does not count, so that its node gives up its slots while the pod still
+    serves. A port that no pod offers excludes no node.
+    """
+    if not any(frontend.policy_local for frontend in frontends):
+        return nodes
+    hosts = [
+        {pod.host for pod in frontend.endpoints if pod.rank is not Rank.TERMINATING}
+        for frontend in frontends
+    ]
+    offered = [ready for ready in hosts if ready] or [set()]
+    return tuple(sorted(set(nodes).intersection(*offered)))
+
+
+def assign_slots(
+    offer: SpreadCandidates, node: str, addresses: Mapping[str, str], verdicts: HostSnapshot
+) -> SlotAssignment:
+    """Choose the candidates that get slots, from the point of view of ``node``.
+
+    ``offer`` has the candidates, and ``verdicts`` says which hosts answer pings. ``addresses`` maps
+    the name of each node to its InternalIP in the family of the spread address.
+    """
+    probes = verdicts.probes
+    if offer.problem:
+        return SlotAssignment(problem=offer.problem)
+    if node not in addresses:
+        return SlotAssignment(
+            problem=f"{node} has no InternalIP in the IP version of the address; give the nodes one"
+        )
+    # The limit applies only to the nodes in the ring. The first condition is a shortcut that saves
+    # small clusters from computing the intersection.
+    if (
+        len(addresses) > MAX_HOPS
+        and len(probes.in_ring.intersection(addresses.values())) > MAX_HOPS
+    ):
+        return SlotAssignment(
+            problem=(
+                f"the network has more than {MAX_HOPS + 1} nodes, so open connections would "
+                "break when a slot moves"
+            )
+        )
+    serving = []
+    left_out = []
+    for name in offer.nodes:
+        address = addresses.get(name)
+        host = verdicts.status_of(name)
+        # A host that stops answering is not always considered faulty (``is_avoided``), because it
+        # may ignore pings, or this node may be cut off. It gets no slots either way.
+        has_stopped_answering = address in probes.in_ring and not host.is_responsive
+        if name == node:
+            serving.append(name)
+        elif host.is_avoided or has_stopped_answering:
+            left_out.append((name, ExclusionReason.AVOIDED))
+        elif address not in probes.in_ring:
+            left_out.append((name, ExclusionReason.NO_DETOUR))
+        elif address in probes.filtered:
+            left_out.append((name, ExclusionReason.FILTERED))
+        elif address in probes.reached:
+            # A node is in neither list until its first path probe has ended.
+            serving.append(name)
+    return SlotAssignment(tuple(serving), tuple(left_out))
+
+
+@lru_cache(1024)
+def owners(nodes: tuple[str, ...]) -> bytes:
+    """Return for each slot the index of its owner in ``nodes``."""
+    return bytes(scores.index(max(scores)) for scores in zip(*map(_scores, nodes), strict=True))
+
+
+@lru_cache(256)
+def _scores(node: str) -> "array[int]":
+    """Return the node's score for each slot, from the generator SplitMix64.
+
+    Nodes with different versions of kubecarp or Python have to get the same numbers.
+    """
+    state = int.from_bytes(node.encode()) % _PRIME
+    scores = array("Q")
+    for _ in range(SLOTS):
+        state = score = state + 0x9E3779B97F4A7C15 & _MASK_64
+        score = (score ^ score >> 30) * 0xBF58476D1CE4E5B9 & _MASK_64
+        score = (score ^ score >> 27) * 0x94D049BB133111EB & _MASK_64
+        scores.append(score ^ score >> 31)
+    return scores

@@ -1,0 +1,1 @@
+"""Finds out which hosts of the cluster are alive."""

@@ -1,0 +1,403 @@
+"""Decides from the replies to pings which hosts of the cluster are dead.
+
+This module does no input or output. ``prober.py`` sends the probes that it requests, and passes in
+the replies. The kernel of a host answers pings, so a host whose kubelet or kubecarp pod has died
+still counts as alive. The module reuses the failure detector of the CARP election, and feeds it
+each reply as if the reply were an advert (the heartbeat of a CARP master). When a reply is missing,
+the detector requests four more pings in quick succession.
+
+A host is declared dead in two steps. It becomes SILENT at once, and new connections then avoid its
+pods, which does no harm if the host is in fact alive. It becomes DEAD, and its connections are
+reset, only if it stays silent for the setting ``resetAfter`` and also ignores a *neighbor probe*.
+That is an ARP request or a similar packet that firewalls let through (``liveness/probes.py``). A
+group can set another ``resetAfter`` for its addresses, and ``gone_for_s`` reports which of those
+have passed.
+
+If most hosts fall silent together, the fault is probably on this node, so they become
+``OUT_OF_REACH`` instead. A host that answers again is ``RETURNING`` until its pods can be trusted.
+The *view* is the list of the cluster's nodes and pods, and the *detour* is this program, which runs
+on every node.
+"""
+
+__all__ = ["RESET_AFTER_S", "DueProbes", "HostMonitor"]
+
+import math
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from carp_common.detour_view import Host, View
+from carp_detour.liveness.snapshot import HostSnapshot, HostState, HostStatus, Silence
+from carp_protocol.failure_detector import FailureDetector
+
+RESET_AFTER_S = 3.0
+"""The default of ``resetAfter``."""
+_MIN_INTERVAL_S = 0.1
+_MAX_PINGS_PER_S = 400
+"""The limit on all pings together, which saves processor time.
+
+With more than 40 hosts, each is pinged less often.
+"""
+_STALL_S = 0.5
+"""The longest silence that may be only a brief pause, counted from the fifth missed ping.
+
+A virtual machine pauses for less than this during a snapshot. Waiting costs clients little, because
+TCP retransmits its SYN only after a second.
+"""
+_RETURN_NOTICED_S = 2.0
+"""How long all nodes need to notice that a host is back after more than a brief pause.
+
+Linux repeats an ARP request only once a second.
+"""
+_MIN_NEIGHBOR_PROBES = 3
+"""A silent host gets at least this many neighbor probes within ``resetAfter``."""
+_OUT_OF_REACH_PROBE_GAP_S = 0.5
+"""The time between two neighbor probes to any of the hosts that are out of reach.
+
+The hosts share this limit, because each probe is a broadcast.
+"""
+_MIN_REBOOT_S = 1.0
+"""The shortest time in which a host can reboot. After a shorter silence it still has its pods."""
+_STABLE_S = 0.3
+"""A host that still has its pods is used again after it has answered for this long."""
+_PROXY_SYNC_S = 1.0
+"""The time allowed for kube-proxy to catch up. It writes its rules at most once a second."""
+_MAX_RETURNING_S = 60.0
+"""How long a rebooted host is avoided at most.
+
+By then the kubelet has reported its pods, or Kubernetes has given up on the node.
+"""
+
+# Some firewalls rate-limit pings, so a host that flaps gets a longer timeout.
+_FLAP_THRESHOLD = 3
+_FLAP_WINDOW_S = 600.0
+_FLAPPING_TIMEOUT_S = 2.0
+
+
+class DueProbes(NamedTuple):
+    """The IP addresses to probe now."""
+
+    pings: list[str]
+    """The addresses that get a ping."""
+    neighbors: list[str]
+    """The addresses that get a neighbor probe."""
+
+
+class _Outage:
+    """What has happened since a host last became SILENT."""
+
+    def __init__(self, began_at: float, pods: frozenset[bytes]) -> None:
+        self.began_at = began_at
+        self.probe_at = began_at
+        """When the next neighbor probe is due."""
+        self.evaluate_at = began_at + _STALL_S
+        self.neighbor_probes_sent = 0
+        self.neighbor_answered = False
+        self.is_given_up = False
+        self.old_pods = pods
+        """The pods that may have died with the host, but that Kubernetes still lists."""
+        self.has_rebooted = False
+        self.use_again_at = math.inf
+
+
+class _MonitoredHost:
+    """The timers and the history of one host."""
+
+    def __init__(self, node: Host) -> None:
+        self.node = node
+        self.address = node.addresses[0]
+        self.state = HostState.UNKNOWN
+        self.silence = Silence.NONE
+        self.detector = FailureDetector(self.address)
+        self.avoid_at = math.inf
+        self.outage = _Outage(0.0, frozenset())
+        self.false_alarms: list[float] = []
+        self.had_rules = False
+        """Whether its last reply showed that it has the nftables rules of a detour."""
+        self.missing_s: float | None = None
+        """The time since its fifth missed ping, or None while it answers."""
+        self.return_noticed_at = 0.0
+        self.gone_for_s = 0.0
+
+    def status(self) -> HostStatus:
+        return HostStatus(
+            self.state,
+            self.silence,
+            has_rebooted=self.state is HostState.RETURNING and self.outage.has_rebooted,
+            is_given_up=self.state is HostState.OUT_OF_REACH and self.outage.is_given_up,
+            gone_for_s=self.gone_for_s,
+        )
+
+    def ignores_neighbor_probes(self, now: float) -> bool:
+        """Return whether the host has had its chance to answer a neighbor probe, and has not."""
+        outage = self.outage
+        if outage.neighbor_answered or now < outage.evaluate_at:
+            return False
+        if self.state is HostState.OUT_OF_REACH:
+            # One probe is not enough, because it may have been sent only just now.
+            return outage.neighbor_probes_sent > 1
+        if self.state is HostState.SILENT:
+            return outage.neighbor_probes_sent > 0
+        return self.state is HostState.DEAD
+
+    def note_false_alarm(self, now: float) -> None:
+        self.false_alarms = [*self.false_alarms, now][-_FLAP_THRESHOLD:]
+
+    def is_flapping(self, now: float) -> bool:
+        return sum(now - at < _FLAP_WINDOW_S for at in self.false_alarms) >= _FLAP_THRESHOLD
+
+
+class HostMonitor:
+    """Tracks the state of all other hosts, and publishes it in ``snapshot``.
+
+    Pass in all replies that have arrived, and then call ``step()``. Do so again at the time
+    ``next_step``.
+    """
+
+    def __init__(self, reset_after_s: float = RESET_AFTER_S) -> None:
+        # With ``Never``, the status and the operator still need to know which hosts are dead.
+        self._reset_after_s = RESET_AFTER_S if math.isinf(reset_after_s) else reset_after_s
+        self._group_limits_s: set[float] = set()
+        self._view = View("")
+        self._hosts: dict[str, _MonitoredHost] = {}
+        """The monitored hosts, by IP address."""
+        self._interval_s = _MIN_INTERVAL_S
+        self._ping_at = 0.0
+        self._stepped_at = 0.0
+        self._probe_out_of_reach_at = 0.0
+        self._has_changed = False
+        self.next_step = 0.0
+        self.snapshot = HostSnapshot()
+        """The current result.
+
+        Its field ``probes`` stays empty, and is filled in by ``prober.py``.
+        """
+
+    def follow(self, view: View, now: float) -> None:
+        """Monitor the hosts of this view from now on."""
+        self._view = view
+        self._group_limits_s = {limit_s for _, limit_s in view.reset_after}
+        self._has_changed = True
+        previous = self._hosts
+        self._hosts = {}
+        # A new node may have the address of a lost one. Ready nodes come last, so the new one wins.
+        for node in sorted(view.hosts, key=lambda node: node.ready):
+            if node.name == view.node or not node.addresses:
+                continue
+            host = previous.get(node.addresses[0])
+            if host is None or host.node.name != node.name:
+                host = _MonitoredHost(node)
+            host.node = node
+            self._hosts[host.address] = host
+            outage = host.outage
+            if outage.old_pods:
+                outage.old_pods &= view.pods_on(node.name)
+                if not outage.old_pods:
+                    outage.use_again_at = min(outage.use_again_at, now + _PROXY_SYNC_S)
+        self._interval_s = max(_MIN_INTERVAL_S, len(self._hosts) / _MAX_PINGS_PER_S)
+
+    def receive_echo(self, address: str, now: float, *, has_rules: bool = False) -> None:
+        """Record a reply to a ping. ``has_rules`` says whether the host has the detour's rules."""
+        host = self._hosts.get(address)
+        if host is None:
+            return
+        host.detector.receive_advert(self._interval_s, now)
+        host.detector.host_answers = True
+        if host.avoid_at < now + _FLAPPING_TIMEOUT_S:
+            host.note_false_alarm(now)
+        host.avoid_at = math.inf
+        if host.missing_s is not None:
+            was_overdue = host.missing_s >= _STALL_S
+            host.return_noticed_at = now + (_RETURN_NOTICED_S if was_overdue else _STABLE_S)
+            host.missing_s = None
+        if host.state in (HostState.SILENT, HostState.DEAD):
+            self._handle_return(host, now, has_lost_rules=host.had_rules and not has_rules)
+        elif host.state is not HostState.ALIVE:
+            must_wait = host.state is HostState.RETURNING and now < host.outage.use_again_at
+            if not must_wait:
+                host.outage.old_pods = frozenset()
+                self._set_state(host, HostState.ALIVE)
+        host.had_rules = has_rules
+
+    def asked_neighbor(self, address: str) -> None:
+        """Record that a neighbor probe was sent. None can be sent without a route to the host."""
+        self._hosts[address].outage.neighbor_probes_sent += 1
+
+    def receive_neighbor_answer(self, address: str, now: float) -> None:
+        """Record a reply to a neighbor probe."""
+        host = self._hosts.get(address)
+        if host and host.state in (HostState.SILENT, HostState.OUT_OF_REACH):
+            host.outage.neighbor_answered = True
+            if now - host.outage.began_at < _MIN_REBOOT_S:
+                host.outage.old_pods = frozenset()
+
+    def step(self, now: float) -> DueProbes:
+        """Update ``snapshot`` and ``next_step``, and return the probes to send now."""
+        probes = DueProbes([], [])
+        pings_all = now >= self._ping_at
+        if pings_all:
+            self._ping_at = now + self._interval_s
+        self.next_step = self._ping_at
+        # Time in which this process was paused does not count as silence.
+        elapsed_s = min(now - self._stepped_at, 2 * self._interval_s)
+        self._stepped_at = now
+        for address, host in self._hosts.items():
+            if host.missing_s is not None:
+                host.missing_s += elapsed_s
+            if self._run_detector(host, now) or pings_all:
+                probes.pings.append(address)
+            if now >= host.avoid_at:
+                self._begin_outage(host, now)
+            silence = self._silence_of(host, now)
+            gone_for_s = self._gone_for_s(host, now)
+            if silence is not host.silence or gone_for_s != host.gone_for_s:
+                host.silence = silence
+                host.gone_for_s = gone_for_s
+                self._has_changed = True
+        # Isolation is checked first, so that a node that is cut off does not broadcast a neighbor
+        # probe for every host.
+        self._update_snapshot()
+        probes.neighbors.extend(self._examine_silent_hosts(now))
+        probes.neighbors.extend(self._examine_hosts_out_of_reach(now))
+        self._update_snapshot()
+        return probes
+
+    def _run_detector(self, host: _MonitoredHost, now: float) -> bool:
+        """Run the host's failure detector if it is due, and return whether it requests a ping."""
+        should_ping = False
+        due = host.detector.next_timer()
+        if due is not None and due <= now:
+            should_ping, failure = host.detector.handle_timer(now)
+            due = host.detector.next_timer()
+            if failure:
+                host.missing_s = 0.0
+                host.avoid_at = now + _FLAPPING_TIMEOUT_S if host.is_flapping(now) else now
+        if due is not None and due < self.next_step:
+            self.next_step = due
+        return should_ping
+
+    def _silence_of(self, host: _MonitoredHost, now: float) -> Silence:
+        if host.missing_s is None:
+            return Silence.ENDED if now < host.return_noticed_at else Silence.NONE
+        if host.missing_s >= self._reset_after_s:
+            return Silence.EXPIRED
+        return Silence.OVERDUE if host.missing_s >= _STALL_S else Silence.MISSING
+
+    def _gone_for_s(self, host: _MonitoredHost, now: float) -> float:
+        """Return the time that a host has been gone, rounded down to the limit of a group.
+
+        Without the rounding, the snapshot would change in every step.
+        """
+        if host.missing_s is None or not host.ignores_neighbor_probes(now):
+            return 0.0
+        passed = [limit_s for limit_s in self._group_limits_s if limit_s <= host.missing_s]
+        return max(passed, default=0.0)
+
+    def _begin_outage(self, host: _MonitoredHost, now: float) -> None:
+        previous = host.outage
+        host.outage = _Outage(now, self._view.pods_on(host.node.name))
+        if previous.old_pods:
+            # The link of a booting host may go down once more. That is still the same outage.
+            host.outage.began_at = previous.began_at
+            host.outage.has_rebooted = previous.has_rebooted
+        host.avoid_at = math.inf
+        self._set_state(host, HostState.SILENT)
+
+    def _handle_return(self, host: _MonitoredHost, now: float, *, has_lost_rules: bool) -> None:
+        """Decide for how long a host that answers again is still avoided.
+
+        The only proof of a reboot is that the host has lost its nftables rules. Without that proof,
+        its pods are soon used again, as kube-proxy would use them.
+        """
+        outage = host.outage
+        if now - outage.began_at < _MIN_REBOOT_S:
+            host.note_false_alarm(now)
+        elif has_lost_rules:
+            outage.has_rebooted = True
+        if outage.has_rebooted:
+            outage.use_again_at = now + (_MAX_RETURNING_S if outage.old_pods else _PROXY_SYNC_S)
+        else:
+            outage.old_pods = frozenset()
+            outage.use_again_at = now + _STABLE_S
+        self._set_state(host, HostState.RETURNING)
+
+    def _examine_silent_hosts(self, now: float) -> Iterator[str]:
+        """Yield the addresses that are due for a neighbor probe, and evaluate expired silences."""
+        for address, host in self._hosts.items():
+            if host.state is not HostState.SILENT:
+                continue
+            if now >= host.outage.probe_at:
+                shortest_s = min([self._reset_after_s, *self._group_limits_s])
+                host.outage.probe_at = now + min(1.0, shortest_s / _MIN_NEIGHBOR_PROBES)
+                yield address
+            # A flapping host becomes SILENT late, and still needs time to answer a neighbor probe.
+            if host.silence is Silence.EXPIRED and now >= host.outage.evaluate_at:
+                self._evaluate_expired(host)
+
+    def _evaluate_expired(self, host: _MonitoredHost) -> None:
+        """Decide whether a host that has been silent for ``resetAfter`` is dead.
+
+        If no neighbor probe could be sent, the host counts as dead only if its Node is not ready
+        either.
+        """
+        if host.outage.neighbor_answered:
+            self._set_state(host, HostState.UNKNOWN)
+        elif host.outage.neighbor_probes_sent or not host.node.ready:
+            self._set_state(host, HostState.DEAD)
+
+    def _examine_hosts_out_of_reach(self, now: float) -> Iterator[str]:
+        """Yield at most one address for a neighbor probe, to learn whether only pings are lost."""
+        hosts = [
+            host
+            for host in self._hosts.values()
+            if host.state is HostState.OUT_OF_REACH and not host.outage.is_given_up
+        ]
+        # One answer ends the avoidance of all these hosts. If it ended for one host after another,
+        # the first hosts would get the connections of the whole cluster.
+        only_pings_are_lost = any(
+            host.outage.neighbor_answered and host.silence is Silence.EXPIRED for host in hosts
+        )
+        candidates = []
+        for host in hosts:
+            outage = host.outage
+            if only_pings_are_lost:
+                self._set_state(host, HostState.UNKNOWN)
+            elif host.silence is Silence.EXPIRED and outage.neighbor_probes_sent > 1:
+                # One probe is not enough, because it may have been sent only just now.
+                outage.is_given_up = True
+                self._has_changed = True
+            elif host.silence >= Silence.OVERDUE and not outage.neighbor_answered:
+                candidates.append(host)
+        if candidates and now >= self._probe_out_of_reach_at:
+            self._probe_out_of_reach_at = now + _OUT_OF_REACH_PROBE_GAP_S
+            chosen = min(candidates, key=lambda host: host.outage.probe_at)
+            chosen.outage.probe_at = now
+            yield chosen.address
+
+    def _set_state(self, host: _MonitoredHost, state: HostState) -> None:
+        host.state = state
+        self._has_changed = True
+
+    def _update_snapshot(self) -> None:
+        """Check whether this node is cut off, and publish the result if anything has changed.
+
+        If most hosts are silent, the fault is probably here. A single silent host never counts as
+        most, or the nodes of a two-node cluster could never declare each other dead.
+        """
+        if not self._has_changed:
+            return
+        self._has_changed = False
+        hosts = self._hosts.values()
+        responsive = sum(host.state in (HostState.ALIVE, HostState.RETURNING) for host in hosts)
+        # If Kubernetes reports a host as not ready too, its silence is no sign of a fault here.
+        silent = [
+            host
+            for host in hosts
+            if host.state in (HostState.SILENT, HostState.OUT_OF_REACH) and host.node.ready
+        ]
+        is_isolated = len(silent) > max(1, responsive)
+        if is_isolated:
+            for host in silent:
+                host.state = HostState.OUT_OF_REACH
+        snapshot = HostSnapshot({host.node.name: host.status() for host in hosts}, is_isolated)
+        if snapshot != self.snapshot:
+            self.snapshot = snapshot

@@ -1,0 +1,342 @@
+"""Builds the nftables rules that send and answer the detour's probes.
+
+The detour is the program on each node that forwards the packets of open connections to the node
+that knows them. A probe is a ping with extra data. The ordinary type, the *ring probe*, asks
+whether a node takes part in that forwarding. The node's rules acknowledge the probe by rewriting
+its data before the kernel echoes it, and add the node's *claims*: the addresses at which it has
+connections.
+
+The probe rules are in the same table as those that forward packets between nodes
+(``ring_rules.py``), so an acknowledged probe proves that the forwarding is in place. This module
+only builds netlink messages.
+
+The data of a probe is at these byte offsets from the start of the ICMP header:
+
+     8  room for the real source address
+    24  the probe type, which the rules of the receiver replace with PROBE_ACK
+    28  a random token
+    36  a tag: BOTH_WAYS in a path probe, HAS_CLAIMS in a reply with claims
+    40  room for the claims (``liveness/claims.py``)
+
+A probe of version 0.2.0 ends before the tag. ``nft`` counts in bits, so it shows the offsets as
+``@th,64``, ``@th,192``, ``@th,288`` and ``@th,320``.
+
+A *path probe* tests whether the network delivers packets that have a client's source address. It
+leaves this node with a foreign source address, and carries the real one in its data. The receiver
+restores the real source before conntrack sees the packet. Both firewalls therefore see an ordinary
+ping, and only the network in between sees what it will see of a client. The reply is treated in the
+same way. The reply travels through the clients' network, because the probe's real source is this
+node's address in that network.
+
+A path probe does not test the firewall of this node, which may drop forwarded packets. Once a
+second, the node therefore passes a TCP segment that looks like a forwarded packet through its own
+firewall (``firewall_test_segment``). Our first chain adds an entry to the set ``stuck``, and our
+last chain removes it. If the firewall drops the segment in between, the entry stays, and all path
+probes are made to fail.
+
+In the parameters, ``own`` is the packed InternalIP of this node, and ``sources`` are the addresses
+from which it sends path probes. The sets of the same names hold the same addresses.
+"""
+
+__all__ = [
+    "BOTH_WAYS",
+    "HAS_CLAIMS",
+    "ON_LINK_TTL",
+    "answer_probes",
+    "firewall_test_segment",
+    "has_answered_recently",
+    "hooks",
+    "send_probes",
+]
+
+import socket
+import struct
+from collections.abc import Iterable, Iterator
+from functools import partial
+from ipaddress import ip_address
+
+from carp_common.kernel import ip_rules as ip
+from carp_common.kernel import nft_encoding as nft
+from carp_common.kernel import segments
+from carp_detour.liveness.claims import EVERYTHING, Claims, encode
+from carp_detour.liveness.probe_tracker import PATH_PROBE, PROBE_ACK, RING_PROBE
+
+ON_LINK_TTL = 255
+"""The TTL of a probe.
+
+A probe that arrives with a lower TTL has passed a router. It is not acknowledged, because the
+detour can forward packets only to a node on the same link.
+"""
+BOTH_WAYS = b"both"
+"""The tag of a path probe. It asks for a reply that has a foreign source address too."""
+HAS_CLAIMS = b"mine"
+"""The tag of a reply into which the receiver has written its claims."""
+_FOREIGN = {4: ip_address("192.0.0.8").packed, 16: ip_address("100::1").packed}
+"""The foreign source addresses. No host has them (RFC 7600, RFC 6666)."""
+_SOURCE_AT = 8
+_TYPE_AT = 24
+_TAG_AT = 36
+_CLAIMS_AT = 40
+_CHECKSUM_AT = 2
+_REGISTER_BYTES = 16
+_AFTER_TRANSLATION = 200
+"""A chain priority that comes after source NAT."""
+_STUCK_S = 3.0
+_MAX_HEARD = 16_384
+_DISCARD_PORT = 9
+_HIGH_PRIORITY = struct.pack("=I", 7)  # TC_PRIO_CONTROL
+
+
+def hooks(table: nft.Table) -> list[bytes]:
+    """Return the messages that create the base chains for the rules of this module."""
+    return [
+        table.base_chain("called", nft.PRE_ROUTING, segments.BEFORE_CONNTRACK),
+        table.base_chain("replied", nft.PRE_ROUTING, segments.BEFORE_CONNTRACK + 1),
+        table.base_chain("rehearsing", nft.LOCAL_OUT, segments.BEFORE_CONNTRACK),
+        table.base_chain("calling", nft.POST_ROUTING, _AFTER_TRANSLATION),
+    ]
+
+
+def send_probes(
+    table: nft.Table, own: bytes, sources: Iterable[bytes], heard_s: float
+) -> Iterator[bytes]:
+    """Yield the messages that replace the rules with which this node probes the others.
+
+    The table needs the ``hooks`` and the sets ``own`` and ``sources``. A node that acknowledges a
+    probe stays in the set ``heard`` for ``heard_s``.
+    """
+    address_length = len(own)
+    sources = sorted(sources)
+    yield table.set(
+        "heard",
+        ip.VERSIONS[address_length].address,
+        flags=nft.TIMEOUT | nft.DYNAMIC,
+        size=_MAX_HEARD,
+    )
+    yield table.set("stuck", ip.ETHER_TYPE, flags=nft.TIMEOUT | nft.DYNAMIC, size=16)
+    yield from map(table.flush_chain, ("replied", "rehearsing", "calling"))
+    yield from _firewall_test_rules(table)
+    yield from _sending_rules(table, own, sources)
+    yield from _receiving_rules(table, address_length, sources, heard_s)
+
+
+def _firewall_test_rules(table: nft.Table) -> Iterator[bytes]:
+    is_test_segment = (
+        segments.is_ours()
+        + ip.is_protocol(socket.IPPROTO_TCP)
+        + _has(ip.SOURCE_PORT_AT, _DISCARD_PORT.to_bytes(2))
+    )
+    # nft: meta priority ca7b:0 notrack
+    yield table.rule("rehearsing", segments.untrack())
+    # nft: meta priority ca7b:0 tcp sport 9 update @stuck { meta protocol timeout 3s }
+    yield table.rule(
+        "rehearsing", is_test_segment, ip.LOAD_ETHER_TYPE, ip.add_to_set("stuck", _STUCK_S)
+    )
+    # nft: meta priority ca7b:0 tcp sport 9 delete @stuck { meta protocol }
+    yield table.rule("calling", is_test_segment, ip.LOAD_ETHER_TYPE, ip.delete_from_set("stuck"))
+    # nft: meta priority ca7b:0 tcp sport 9 drop
+    yield table.rule("calling", is_test_segment, ip.DROP)
+
+
+def firewall_test_segment(address: bytes, port: int) -> segments.Segment:
+    """Return a segment that looks like a client's forwarded packet for this Service.
+
+    Our rules drop it before it leaves the node.
+    """
+    return segments.Segment(_FOREIGN[len(address)], _DISCARD_PORT, address, port or _DISCARD_PORT)
+
+
+def _sending_rules(table: nft.Table, own: bytes, sources: Iterable[bytes]) -> Iterator[bytes]:
+    version = ip.VERSIONS[len(own)]
+    is_request = version.is_icmp(version.echo_request)
+    is_reply = version.is_icmp(version.echo_reply)
+    is_from_us = version.source() + nft.lookup("own")
+    is_path_probe = (
+        is_request + _has(_TYPE_AT, PATH_PROBE) + version.source() + nft.lookup("sources")
+    )
+    is_path_probe_reply = (
+        is_reply + _has(_TYPE_AT, PROBE_ACK) + _has(_TAG_AT, BOTH_WAYS) + is_from_us
+    )
+    is_stuck = ip.LOAD_ETHER_TYPE + nft.lookup("stuck")
+    # If probes had to queue behind the traffic of a saturated link, a living host would seem dead.
+    set_high_priority = ip.constant(_HIGH_PRIORITY) + ip.set_meta(ip.META_PRIORITY)
+
+    # nft: meta l4proto != icmp accept
+    yield table.rule(
+        "calling",
+        nft.match(nft.meta(nft.META_L4PROTO), bytes([version.icmp]), nft.NOT_EQUAL),
+        ip.ACCEPT,
+    )
+    # nft: icmp type echo-request @th,192,32 RING_PROBE ip saddr @own
+    #      meta priority set 0:7 accept
+    yield table.rule(
+        "calling", is_request, _has(_TYPE_AT, RING_PROBE), is_from_us, set_high_priority, ip.ACCEPT
+    )
+    # nft: icmp type echo-request @th,192,32 PATH_PROBE ip saddr @sources meta protocol @stuck drop
+    yield table.rule("calling", is_path_probe, is_stuck, ip.DROP)
+    # nft: icmp type echo-reply @th,192,32 PROBE_ACK @th,288,32 BOTH_WAYS ip saddr @own
+    #      meta protocol @stuck drop
+    yield table.rule("calling", is_path_probe_reply, is_stuck, ip.DROP)
+    for source in sources:
+        # nft: icmp type echo-request @th,192,32 PATH_PROBE ip saddr @sources ip saddr SOURCE
+        #      meta priority set 0:7 @th,64,32 set SOURCE ip saddr set 192.0.0.8 accept
+        yield table.rule(
+            "calling",
+            is_path_probe,
+            nft.match(version.source(), source),
+            set_high_priority,
+            _hide_source(source),
+            ip.ACCEPT,
+        )
+    # nft: icmp type echo-reply @th,192,32 PROBE_ACK @th,288,32 BOTH_WAYS ip saddr @own
+    #      meta priority set 0:7 @th,64,32 set OWN ip saddr set 192.0.0.8 accept
+    yield table.rule(
+        "calling", is_path_probe_reply, set_high_priority, _hide_source(own), ip.ACCEPT
+    )
+    # nft: icmp type echo-reply @th,192,32 PROBE_ACK ip saddr @own meta priority set 0:7
+    yield table.rule("calling", is_reply, _has(_TYPE_AT, PROBE_ACK), is_from_us, set_high_priority)
+
+
+def _receiving_rules(
+    table: nft.Table, address_length: int, sources: Iterable[bytes], heard_s: float
+) -> Iterator[bytes]:
+    version = ip.VERSIONS[address_length]
+    is_foreign_reply = version.is_icmp(version.echo_reply) + _is_foreign(address_length)
+    for source in sources:
+        # nft: icmp type echo-reply ip saddr 192.0.0.8 ip daddr SOURCE @nh,96,64 set @th,64,64 ip
+        #      daddr set SOURCE
+        yield table.rule(
+            "replied",
+            is_foreign_reply,
+            nft.match(version.destination(), source),
+            _restore_source(source),
+        )
+    # This also matches a request that our rules have just acknowledged. A node therefore counts as
+    # heard while the detour runs on either of the two nodes.
+    is_acknowledged = (
+        ip.is_protocol(version.icmp)
+        + _has(_TYPE_AT, PROBE_ACK)
+        + version.destination()
+        + nft.lookup("own")
+    )
+    # nft: meta l4proto icmp @th,192,32 PROBE_ACK ip daddr @own
+    #      update @heard { ip saddr timeout TIME }
+    yield table.rule("replied", is_acknowledged, version.source(), ip.add_to_set("heard", heard_s))
+
+
+def has_answered_recently(node: bytes, *, inverted: bool = False) -> bytes:
+    """Return a match that tests whether the node is in the set ``heard``.
+
+    ``nft`` cannot list the lookup of a constant, so the match computes the constant from the
+    packet.
+    """
+    return nft.masked(ip.VERSIONS[len(node)].destination(), bytes(len(node)), node) + nft.lookup(
+        "heard", inverted=inverted
+    )
+
+
+def answer_probes(
+    table: nft.Table, own: bytes, *, is_strict: bool, claims: Claims = EVERYTHING
+) -> Iterator[bytes]:
+    """Yield the rules that acknowledge the probes of other nodes, and add this node's claims.
+
+    The table needs the ``hooks``, and a set ``own`` with the address of this node. ``is_strict``
+    says whether the uplink has a strict ``rp_filter``.
+    """
+    address_length = len(own)
+    version = ip.VERSIONS[address_length]
+    is_probe = (
+        version.is_icmp(version.echo_request)
+        + version.has_ttl(ON_LINK_TTL)
+        + version.destination()
+        + nft.lookup("own")
+    )
+    is_path_probe = is_probe + _has(_TYPE_AT, PATH_PROBE) + _is_foreign(address_length)
+    acknowledge = _write(_TYPE_AT, PROBE_ACK)
+
+    # The acknowledgement is written first, because the rule stops at the end of a shorter probe of
+    # version 0.2.0.
+    # nft: icmp type echo-request ip ttl 255 ip daddr @own @th,192,32 RING_PROBE
+    #      @th,192,32 set PROBE_ACK @th,288,32 set HAS_CLAIMS @th,PLACE,128 set CLAIMS ...
+    yield table.rule(
+        "called",
+        is_probe,
+        _has(_TYPE_AT, RING_PROBE),
+        acknowledge,
+        _write(_TAG_AT, HAS_CLAIMS),
+        _write(_CLAIMS_AT, encode(claims)),
+    )
+    if is_strict:
+        # A strict rp_filter may drop the forwarded packets of remote clients. It would pass the
+        # probe, because it sees only the restored source. This rule applies the same check to the
+        # foreign source, so that the probe fails too.
+        # nft: icmp type echo-request ip ttl 255 ip daddr @own @th,192,32 PATH_PROBE
+        #      ip saddr 192.0.0.8 fib saddr oif != 0 fib saddr . iif oif 0 drop
+        yield table.rule(
+            "called",
+            is_path_probe,
+            ip.has_route(ip.FIB_SOURCE),
+            ip.has_route(ip.FIB_SOURCE | ip.FIB_IIF, exists=False),
+            ip.DROP,
+        )
+    # nft: icmp type echo-request ip ttl 255 ip daddr @own @th,192,32 PATH_PROBE
+    #      ip saddr 192.0.0.8 @nh,96,64 set @th,64,64 ip daddr set OWN @th,192,32 set PROBE_ACK
+    yield table.rule("called", is_path_probe, _restore_source(own), acknowledge)
+
+
+def _has(offset: int, data: bytes) -> bytes:
+    return nft.match(nft.payload(nft.TRANSPORT_HEADER, offset, len(data)), data)
+
+
+def _is_foreign(address_length: int) -> bytes:
+    return nft.match(ip.VERSIONS[address_length].source(), _FOREIGN[address_length])
+
+
+def _hide_source(source: bytes) -> bytes:
+    address_length = len(source)
+    return (
+        ip.constant(source)
+        + _store(_SOURCE_AT, address_length)
+        + ip.constant(_FOREIGN[address_length])
+        + ip.VERSIONS[address_length].store_source()
+    )
+
+
+def _restore_source(destination: bytes) -> bytes:
+    """Return expressions that copy the real source address from the data into the IP header.
+
+    ``nft`` 1.1 refuses a saved rule that assigns raw bytes to exactly one address, and new kernels
+    do not write half of an address. The copy is therefore four bytes too long, and the
+    ``destination`` that follows in the header is written again.
+    """
+    address_length = len(destination)
+    version = ip.VERSIONS[address_length]
+    store = partial(
+        ip.store, nft.NETWORK_HEADER, checksum_at=version.checksum_at, in_pseudo_header=True
+    )
+    copy = nft.payload(nft.TRANSPORT_HEADER, _SOURCE_AT, address_length + 4) + store(
+        version.source_at, address_length + 4
+    )
+    return (
+        copy + ip.constant(destination) + store(version.source_at + address_length, address_length)
+    )
+
+
+def _write(offset: int, data: bytes) -> bytes:
+    """Return expressions that write data into a probe.
+
+    Zeros are skipped, as the probe has them already.
+    """
+    pieces = {
+        offset + start: data[start : start + _REGISTER_BYTES]
+        for start in range(0, len(data), _REGISTER_BYTES)
+    }
+    return b"".join(
+        ip.constant(piece) + _store(piece_offset, len(piece))
+        for piece_offset, piece in pieces.items()
+        if any(piece)
+    )
+
+
+def _store(offset: int, address_length: int) -> bytes:
+    return ip.store(nft.TRANSPORT_HEADER, offset, address_length, checksum_at=_CHECKSUM_AT)

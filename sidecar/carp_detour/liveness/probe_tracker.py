@@ -1,0 +1,205 @@
+"""Tracks to which hosts this node can forward the packets of clients.
+
+The *detour*, which runs on every node, forwards the packets of open connections after their virtual
+IP has moved. Each ping of the detour carries a four-byte probe type. If the receiving host runs a
+detour, its nftables rules replace the type with ``PROBE_ACK`` before the kernel replies
+(``liveness/probe_rules.py``). An acknowledged reply therefore proves that the forwarding rules are
+in place. A host that has just booted, or runs no detour, returns the type unchanged.
+
+There are two types of probe:
+
+- A *ring probe* asks whether the host takes part in the forwarding between nodes (the *ring*, see
+  ``ring.py``), and which addresses it *claims*, meaning that it has open connections there.
+  Every ordinary ping is a ring probe.
+- A *path probe* tests whether a packet with a client's source address reaches the host, and whether
+  the host can reply in the network of the clients. It goes only to hosts that may get such packets.
+
+This module only decides which probes to send, and evaluates the replies.
+
+The *view* is the list of the cluster's nodes and Services. A *spread* address is served by several
+nodes, each of which gets a share of the clients (its *slots*).
+"""
+
+__all__ = ["PATH_PROBE", "PROBE_ACK", "RING_PROBE", "Probe", "ProbeTracker"]
+
+from collections import defaultdict
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from carp_common.detour_view import View, address_length, packed
+from carp_detour.liveness.claims import EVERYTHING, Claims, bit_of
+from carp_detour.liveness.snapshot import PathResults, ProbeResults
+
+RING_PROBE = b"ring"
+PATH_PROBE = b"slot"
+PROBE_ACK = b"here"
+
+_MIN_INTERVAL_S = 0.1
+_MAX_PROBES_PER_S = 100
+_ATTEMPTS_ON_SAME_NIC = 15
+"""How many path probes may be lost if the clients are on the NIC that has the InternalIP.
+
+The ordinary pings notice a lost link there, so a path probe only has to find filters. A few lost
+packets must not cost a node its connections.
+"""
+_ATTEMPTS_ON_OTHER_NIC = 3
+"""How many path probes may be lost if the clients are on another NIC.
+
+This is low, because only the path probe notices a lost link there, and clients are waiting.
+"""
+_FAILED_RETRY_ROUNDS = 10
+"""A failed probe is repeated only once in this many rounds, because switches log what they filter.
+"""
+
+
+class Probe(NamedTuple):
+    """One kind of ping to one IP address."""
+
+    address: str
+    word: bytes
+    """The probe type, ``RING_PROBE`` or ``PATH_PROBE``."""
+    source: str = ""
+    """The address of this node to which the reply should go. It is empty for the InternalIP."""
+
+
+class ProbeTracker:
+    """Evaluates the replies to all probes, and publishes the results in ``answers``.
+
+    It requests only those probes that ``HostMonitor`` does not send anyway.
+    """
+
+    def __init__(self) -> None:
+        self._nodes: dict[str, str] = {}
+        """The name of each other node, by IP address."""
+        self._secondary_addresses: list[str] = []
+        self._networks: dict[tuple[int, str], int] = {}
+        """The claim bits of the Service addresses in each network.
+
+        A network is identified by the length of its addresses and this node's address in it.
+        """
+        self._spread_lengths: set[int] = set()
+        """The address families of the spread addresses, as address lengths in bytes."""
+        self._claims: dict[str, Claims] = {}
+        """The claims of each host that is in the ring, by IP address."""
+        self._reached: set[Probe] = set()
+        self._missed: dict[Probe, int] = {}
+        """For each probe, the number of rounds since its last reply."""
+        self._probe_at = 0.0
+        self._has_changed = False
+        self.answers = ProbeResults()
+
+    def follow(self, view: View) -> None:
+        """Track the nodes and addresses of this view from now on."""
+        self._nodes = {}
+        for length in view.sizes():
+            self._nodes |= {
+                address: node
+                for node, address in view.node_addresses(length).items()
+                if node != view.node
+            }
+        # ``HostMonitor`` already pings the first address of each host. The ring of the other
+        # address family needs its own probes.
+        probed = {host.addresses[0] for host in view.hosts if host.addresses}
+        self._secondary_addresses = [address for address in self._nodes if address not in probed]
+        self._networks = defaultdict(int)
+        for address, source in view.sources().items():
+            self._networks[len(address), source] |= bit_of(address)
+        self._spread_lengths = {
+            len(packed(address)) for spread in view.spread for address in spread.addresses
+        }
+        self.forget(frozenset())  # This drops the claims of nodes that have left the view.
+
+    def forget(self, dead: frozenset[str]) -> None:
+        """Drop the claims of the hosts with these names.
+
+        A dead host may come back without its rules. The pings to its first address show that at
+        once, but its second address is probed less often.
+        """
+        living = {address for address, node in self._nodes.items() if node not in dead}
+        self._claims = {
+            address: claims for address, claims in self._claims.items() if address in living
+        }
+        self._has_changed = True
+
+    def receive(self, call: Probe, *, is_answered: bool, claims: Claims = EVERYTHING) -> None:
+        """Record the reply to the probe ``call``. ``is_answered`` says whether it was acknowledged.
+
+        A path probe without an acknowledgement proves nothing. Such a probe was sent with its real
+        source address instead of a foreign one, because this node's own rules are missing.
+        """
+        self._missed.pop(call, None)
+        if call.word == PATH_PROBE:
+            if is_answered and call not in self._reached:
+                self._reached.add(call)
+                self._has_changed = True
+        elif not is_answered:
+            self._has_changed |= self._claims.pop(call.address, None) is not None
+        elif call.address in self._nodes and self._claims.get(call.address) != claims:
+            self._claims[call.address] = claims
+            # Probe the path at once, because a new master may hand over again at any moment.
+            self._probe_at = 0.0
+            self._has_changed = True
+
+    def step(self, now: float, missing: frozenset[str] = frozenset()) -> list[Probe]:
+        """Update ``answers``, and return the probes to send now.
+
+        ``missing`` are the names of hosts that reply to nothing at the moment. Their path probes do
+        not count as failed.
+        """
+        due = []
+        if now >= self._probe_at:
+            needed = list(self._needed_probes())
+            self._probe_at = now + max(_MIN_INTERVAL_S, len(needed) / _MAX_PROBES_PER_S)
+            # The result of a probe that is no longer sent would become outdated, so it is dropped.
+            self._reached.intersection_update(needed)
+            self._missed = {
+                probe: self._missed.get(probe, 0) + 1
+                for probe in needed
+                if self._nodes[probe.address] not in missing
+            }
+            due = [
+                probe
+                for probe, rounds in self._missed.items()
+                if not self._has_failed(probe) or rounds % _FAILED_RETRY_ROUNDS == 0
+            ]
+            self._has_changed = True
+        if self._has_changed:
+            self._update_results()
+        return due
+
+    def _needed_probes(self) -> Iterator[Probe]:
+        """Yield the probes that should be sent regularly.
+
+        Only hosts in the ring get a path probe. A host without the rules would reply to its fake
+        source address.
+        """
+        yield from (Probe(address, RING_PROBE) for address in self._secondary_addresses)
+        for address, claims in self._claims.items():
+            for (length, source), bits in self._networks.items():
+                may_get_slots = not source and length in self._spread_lengths
+                if length == address_length(address) and (
+                    claims.connections & bits or may_get_slots
+                ):
+                    yield Probe(address, PATH_PROBE, source)
+
+    def _has_failed(self, probe: Probe) -> bool:
+        attempts = _ATTEMPTS_ON_OTHER_NIC if probe.source else _ATTEMPTS_ON_SAME_NIC
+        return self._missed[probe] > attempts
+
+    def _update_results(self) -> None:
+        failed = set(filter(self._has_failed, self._missed))
+        self._reached -= failed
+
+        def path_results(source: str) -> PathResults:
+            reached = frozenset(probe.address for probe in self._reached if probe.source == source)
+            return PathResults(
+                reached, frozenset(probe.address for probe in failed if probe.source == source)
+            )
+
+        other_networks = {source: path_results(source) for _, source in self._networks if source}
+        answers = ProbeResults(
+            frozenset(self._claims), *path_results(""), other_networks, dict(self._claims)
+        )
+        if answers != self.answers:
+            self.answers = answers
+        self._has_changed = False

@@ -1,0 +1,1 @@
+"""Resets the connections that depend on a dead host."""

@@ -1,0 +1,188 @@
+"""The part of the detour that resets the TCP connections which this node has sent to a dead pod.
+
+Conntrack lists these connections. Each is marked in ``reset/waiting_rules.py``, so that the
+client's next packet gets a reset, and a tickle (``reset/tickles.py``) provokes that packet. A mark
+lasts only while the host is gone. If the whole network was down and no client could be reached,
+the connections therefore continue.
+"""
+
+__all__ = ["Resetter"]
+
+import contextlib
+import math
+import time
+from collections.abc import Iterable
+from typing import Any
+
+from carp_common.detour_view import View, packed
+from carp_common.kernel import conntrack
+from carp_common.kernel.netfilter import Netfilter
+from carp_detour.avoid.translation import Target
+from carp_detour.avoid.translator import Translator, connections_to
+from carp_detour.kernel.features import Feature, Features
+from carp_detour.kernel.leases import fingerprint
+from carp_detour.liveness.snapshot import HostSnapshot
+from carp_detour.reset import tickles
+from carp_detour.reset import waiting_rules as rules
+
+_FIRST_RETRY_S = 2.0
+_LAST_RETRY_S = 600.0
+"""Clients that have not replied are tickled again after pauses that double up to this time.
+
+Each round scans conntrack, and so notices when the last connection has expired.
+"""
+
+
+class Resetter:
+    """The ``Part`` that resets the clients of dead pods.
+
+    ``translator`` is the part that routes new connections around dead pods. This part runs after it
+    and uses its plan, so a client that reconnects gets a living pod.
+    """
+
+    def __init__(self, translator: Translator) -> None:
+        self._translator = translator
+        self._netfilter = Netfilter()
+        self._tables = {
+            address_length: _ResetTable(self._netfilter, address_length)
+            for address_length in rules.TABLES
+        }
+        self._view = View("")
+        self._watched = frozenset[bytes]()
+        self._problems: list[str] = []
+
+    def update(self, view: View, verdicts: HostSnapshot) -> None:  # noqa: ARG002
+        """Watch the Service addresses of the view.
+
+        The dead pods come from the translator's plan.
+        """
+        if view is not self._view:
+            self._view = view
+            self._watched = frozenset(
+                [*map(packed, view.addresses), *(frontend.address for frontend in view.frontends)]
+            )
+        self.renew()
+
+    def renew(self) -> None:
+        """Bring the rules of both address families up to date."""
+        problems = []
+        lost = self._lost_connections()
+        for address_length, table in self._tables.items():
+            watched = frozenset(
+                address for address in self._watched if len(address) == address_length
+            )
+            dead = frozenset(
+                target
+                for target in self._translator.plan.reset
+                if target.is_tcp and len(target.address) == address_length
+            )
+            try:
+                table.reconcile(watched, dead)
+                table.wake(
+                    [rules.key_of(one) for one in lost if one.original.destination in watched]
+                )
+            except OSError as error:
+                cause = table.features.explain(error, Feature.REJECT)
+                problems.append(
+                    f"clients of a dead pod are not reset, which needs Linux 5.10 or later: {cause}"
+                )
+            if table.is_refused:
+                problems.append(tickles.REFUSED)
+        self._problems = problems
+
+    def _lost_connections(self) -> list[conntrack.Connection]:
+        """Return the connections to rebooted hosts whose clients have to be woken."""
+        lost = self._translator.take_lost()
+        if not lost:
+            return []
+        limits = self._view.reset_limits()
+        return [one for one in lost if one.is_open and limits[one.original.destination] != math.inf]
+
+    def status(self) -> dict[str, Any]:
+        """Return the errors of the last update."""
+        return {"problems": self._problems}
+
+    def close(self, view: View | None) -> None:  # noqa: ARG002
+        """Remove the rules."""
+        with contextlib.closing(self._netfilter):
+            for table in self._tables.values():
+                table.reconcile(frozenset(), frozenset())
+
+
+class _ResetTable:
+    """The nftables table of one address family. All methods can raise OSError."""
+
+    def __init__(self, netfilter: Netfilter, address_length: int) -> None:
+        self.features = Features(netfilter, address_length)
+        self.is_refused = False
+        """Whether the firewall has refused the tickles of clients that are still to be reset."""
+        self._netfilter = netfilter
+        self._address_length = address_length
+        self._table = rules.TABLES[address_length]
+        self._watched = frozenset[bytes]()
+        self._dead: frozenset[Target] | None = None
+        """The targets whose connections the table resets, or None if that is unknown."""
+        self._to_reset: dict[bytes, conntrack.Connection] = {}
+        """The connections that have not been reset yet, by their key in the table's sets."""
+        self._retry_at = 0.0
+        self._retry_s = _FIRST_RETRY_S
+        self._fingerprint: list[bytes] = []
+
+    def reconcile(self, watched: frozenset[bytes], dead: frozenset[Target]) -> None:
+        """Track the clients of the addresses ``watched``, and reset those of ``dead`` targets."""
+        current_fingerprint = fingerprint(self._netfilter, self._table)
+        if current_fingerprint != self._fingerprint:
+            self._watched = frozenset()
+            self._dead = None
+        if not watched:
+            self.is_refused = False
+            if current_fingerprint:
+                self._netfilter.commit(self._table.remove())
+            return
+        if watched != self._watched:
+            self._netfilter.commit(rules.build(self._address_length, watched))
+            self._fingerprint = fingerprint(self._netfilter, self._table)
+            self._watched = watched
+        if self._to_reset:
+            rules.LEASES[self._address_length].renew(self._netfilter, [self._address_length])
+            self._delete_connections(
+                tickles.elements(self._netfilter, self._address_length, rules.ENDED)
+            )
+        if dead != self._dead:
+            self._retry_s = _FIRST_RETRY_S
+            self._reset(dead)
+        elif self._to_reset and time.monotonic() > self._retry_at:
+            self._retry_s = min(2 * self._retry_s, _LAST_RETRY_S)
+            self._reset(dead)
+        self.is_refused &= bool(self._to_reset)
+
+    def wake(self, keys: list[bytes]) -> None:
+        """Tickle the clients of these connections."""
+        if keys:
+            segments = tickles.for_connections(self._netfilter, self._address_length, keys)
+            self.is_refused = tickles.wake(self._address_length, list(segments.values())) > 0
+
+    def _reset(self, dead: frozenset[Target]) -> None:
+        connections = connections_to(self._netfilter, dead)
+        to_reset = {rules.key_of(one): one for one in connections if one.is_open}
+        if dead != self._dead or not to_reset.keys() <= self._to_reset.keys():
+            self._netfilter.commit(
+                [
+                    *rules.mark_for_reset(self._address_length, to_reset),
+                    *rules.renew(self._address_length),
+                ]
+            )
+        self._dead = dead
+        self._to_reset = to_reset
+        self._retry_at = time.monotonic() + self._retry_s
+        self.wake(list(to_reset))
+
+    def _delete_connections(self, keys: Iterable[bytes]) -> None:
+        """Delete the conntrack entries of connections that have been reset.
+
+        Some clients, such as NFS, reconnect from the same port. The old entry would send them to
+        the dead pod again.
+        """
+        conntrack.delete_connections(
+            self._netfilter, [self._to_reset.pop(key) for key in keys if key in self._to_reset]
+        )

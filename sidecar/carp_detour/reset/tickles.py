@@ -1,0 +1,89 @@
+"""Makes silent TCP clients send a packet, so that those whose connection is lost get a reset.
+
+A client gets a reset only in reply to a packet of its own. We therefore send it a *tickle*: an
+empty segment with an old sequence number, like a keep-alive. TCP replies to that at once, and the
+rules of ``waiting_rules.py`` reset it. A tickle does no harm to a healthy connection.
+
+The parameter ``size`` selects IPv4 or IPv6 by the length of an address in bytes, 4 or 16.
+"""
+
+__all__ = ["REFUSED", "elements", "for_connections", "waiting_clients", "wake"]
+
+import contextlib
+import struct
+import threading
+from collections.abc import Iterable
+
+from carp_common.kernel import segments
+from carp_common.kernel.netfilter import Netfilter
+from carp_common.kernel.segments import Segment
+from carp_detour.kernel.sets import read_elements
+from carp_detour.reset import waiting_rules
+
+REFUSED = (
+    "silent clients of a dead node are not reset, because the firewall of this node refuses the "
+    "packets that wake them; accept outgoing packets with `meta priority ca7b:0` "
+    "(docs/how-to/firewalls.md)"
+)
+_REPEAT_S = 0.6
+"""Each tickle is repeated after this time.
+
+The first tickle may be lost, or come before another node is ready to reset the client. An earlier
+repetition would be useless, because Linux replies to only one such segment in half a second.
+The repetition has the flag SYN, with which Linux firewalls accept outdated or unknown numbers.
+"""
+
+_PORTS = struct.Struct("!H2xH2x")
+
+
+def waiting_clients(netfilter: Netfilter, size: int) -> dict[bytes, Segment]:
+    """Return a tickle for each client that has sent data through this node in the last ten minutes.
+
+    The keys are those of ``waiting_rules.key_of``. Raises OSError.
+    """
+    return for_connections(netfilter, size, elements(netfilter, size, waiting_rules.WAITING))
+
+
+def for_connections(netfilter: Netfilter, size: int, keys: Iterable[bytes]) -> dict[bytes, Segment]:
+    """Return a tickle for each of these keys from ``waiting_rules.key_of``. Raises OSError."""
+    sequence_numbers = elements(netfilter, size, waiting_rules.NUMBERS)
+    ack_numbers = elements(netfilter, size, waiting_rules.ACK_NUMBERS)
+    tickles = {}
+    for key in keys:
+        client, client_port, service, port = struct.unpack(f"!{size}sH2x{size}sH2x", key)
+        map_key = key if size == 4 else _PORTS.pack(client_port, port)
+        sent = int.from_bytes(sequence_numbers.get(map_key, b""))
+        received = int.from_bytes(ack_numbers.get(map_key, b""))
+        # With sequence numbers that the client has used, the tickle passes stateful firewalls.
+        tickles[key] = Segment(
+            service, port, client, client_port, sequence=(received - 1) % 2**32, acknowledged=sent
+        )
+    return tickles
+
+
+def wake(size: int, tickles: list[Segment]) -> int:
+    """Send the tickles now, and once more a little later.
+
+    Returns how many of them the firewall of this node has refused. Raises OSError.
+    """
+    if not tickles:
+        return 0
+    refused = segments.send(size, tickles)
+    repetition = threading.Timer(_REPEAT_S, _repeat, (size, tickles))
+    repetition.daemon = True
+    repetition.start()
+    return refused
+
+
+def _repeat(address_length: int, tickles: list[Segment]) -> None:
+    # Errors are ignored, because a permanent one would have been raised by the first attempt.
+    with contextlib.suppress(OSError):
+        segments.send(address_length, tickles, with_syn=True)
+
+
+def elements(netfilter: Netfilter, size: int, name: str) -> dict[bytes, bytes]:
+    """Return the keys and values of a set or map of ``waiting_rules.py``.
+
+    The result is empty if the table does not exist. Raises OSError.
+    """
+    return read_elements(netfilter, waiting_rules.TABLES[size], name)

@@ -1,0 +1,216 @@
+"""Builds the nftables rules that reset the TCP clients whose connections are lost.
+
+A packet gets a reset in two cases: its connection leads to a dead pod, or it replies to a tickle
+(``tickles.py``) and no node knows its connection. The rules use these sets and maps of connections:
+
+    doomed             the pod is dead
+    ended              the client has just got its reset
+    tickled            the detour or the sidecar of this node has just sent the client a tickle
+    unanswered         the client has sent data in the last ten minutes
+    sequence-numbers   the sequence number of its first such packet, which firewalls want to see
+    ack-numbers        the acknowledgement number of the same packet
+
+One map could replace the last three, but saved rulesets rule that out. ``nft`` 1.1 loads a rule
+that stores a sequence number only if the map has the type ``mark``, which has room for one number.
+``nft`` 1.0.6 cannot load a rule that fills a map whose key has IPv6 addresses, so for IPv6 the key
+has only the two ports.
+
+In the comments below, CLIENT stands for ``ip saddr . tcp sport . ip daddr . tcp dport``.
+REMEMBER(TIME) stands for ``update @unanswered { CLIENT timeout TIME }`` and the same update of both
+maps. The parameter ``size`` and the keys of ``TABLES`` and ``LEASES`` select IPv4 or IPv6 by the
+length of an address in bytes, 4 or 16. This module only builds netlink messages.
+"""
+
+__all__ = [
+    "ACK_NUMBERS",
+    "ENDED",
+    "LEASES",
+    "LEASE_S",
+    "NUMBERS",
+    "TABLES",
+    "WAITING",
+    "build",
+    "count_as_waiting",
+    "key_of",
+    "mark_for_reset",
+    "renew",
+]
+
+import socket
+import struct
+from collections.abc import Iterable, Iterator
+from functools import partial
+
+from carp_common.kernel import ip_rules as ip
+from carp_common.kernel import nft_encoding as nft
+from carp_common.kernel import segments
+from carp_common.kernel.conntrack import Connection
+from carp_detour.kernel.leases import Lease
+
+TABLES = {
+    size: nft.Table(version.family, "kubecarp-waiting") for size, version in ip.VERSIONS.items()
+}
+# The names of sets and maps. The table survives a process that is killed, and the kernel refuses to
+# change the type of a set. The names "waiting", "numbers" and "lease" of version 0.3.0 therefore
+# cannot be reused.
+WAITING = "unanswered"
+NUMBERS = "sequence-numbers"
+ACK_NUMBERS = "ack-numbers"
+ENDED = "ended"
+LEASE_S = 5.0
+"""How long the rules keep resetting clients after the last renewal of the lease.
+
+If this process hung, nothing else would stop the resets when the dead host is back.
+"""
+LEASES = {size: Lease(table, "resetting", LEASE_S, b"carp-rst") for size, table in TABLES.items()}
+_REMEMBER_S = 600.0
+_CLOSED_S = 0.7
+"""How long a closed connection is remembered."""
+_TICKLED_S = 2.0
+_MAX_WAITING = 1 << 16
+_MAX_TO_RESET = 1 << 20
+_BEFORE_SLOTS = -170
+"""The priority of the chains that see every packet, before ``slot_rules.py`` forwards it."""
+_AFTER_RING = -155
+"""The priority at which ``ring_rules.py`` has found no other node for a packet, before any NAT."""
+_PORT = struct.Struct("!H2x")
+_IS_TCP = ip.is_protocol(socket.IPPROTO_TCP)
+_NUMBERS_AT = {NUMBERS: 4, ACK_NUMBERS: 8}
+"""The offset of each map's value in the TCP header."""
+_FREE_REGISTER = 2
+"""The register for the value of a map. The key fits into the register before it."""
+
+
+def build(size: int, addresses: Iterable[bytes]) -> list[bytes]:
+    """Return the messages that track the clients of these addresses, which have ``size`` bytes.
+
+    If the table exists already, it keeps the clients that it has recorded.
+    """
+    table = TABLES[size]
+    version = ip.VERSIONS[size]
+    messages = [
+        table.create(),
+        table.flush_rules(),
+        *_sets(table, size),
+        *LEASES[size].create(),
+        table.flush_set("watched"),
+    ]
+    messages += table.elements("watched", [nft.element(address) for address in sorted(addresses)])
+    messages.append(table.chain("client"))
+
+    is_from_client = _IS_TCP + version.destination() + nft.lookup("watched")
+    is_unknown = ip.is_new() + is_from_client + ip.has_tcp_flags(ip.SYN, any_of_them=False)
+    was_tickled = _key(size) + nft.lookup("tickled")
+    for chain, hook in (("received", nft.PRE_ROUTING), ("sent", nft.LOCAL_OUT)):
+        messages.append(table.base_chain(chain, hook, _BEFORE_SLOTS))
+        # nft: meta l4proto tcp ip daddr @watched goto client
+        messages.append(table.rule(chain, is_from_client, nft.goto("client")))
+        messages.append(table.base_chain(f"{chain}-unknown", hook, _AFTER_RING))
+        # Conntrack would pick the connection up, and kube-proxy might drop the packet or choose a
+        # dead pod for it.
+        # nft: ct state new ip daddr @watched tcp flags ! syn CLIENT @tickled reject with tcp reset
+        messages.append(table.rule(f"{chain}-unknown", is_unknown, was_tickled, ip.RESET))
+
+    messages.append(table.base_chain("waking", nft.LOCAL_OUT, segments.BEFORE_CONNTRACK))
+    # nft: meta priority ca7b:0 notrack update @tickled { ip daddr . tcp dport . ip saddr . tcp
+    #      sport timeout 2s }
+    messages.append(
+        table.rule(
+            "waking",
+            segments.untrack(),
+            _IS_TCP,
+            _key(size, is_reversed=True),
+            ip.add_to_set("tickled", _TICKLED_S),
+        )
+    )
+    return [*messages, *_client_rules(table, size)]
+
+
+def _sets(table: nft.Table, address_length: int) -> Iterator[bytes]:
+    address = ip.VERSIONS[address_length].address
+    connection = address.then(nft.PORT).then(address).then(nft.PORT)
+    dynamic = partial(table.set, flags=nft.TIMEOUT | nft.DYNAMIC, size=_MAX_WAITING)
+    yield table.set("watched", address)
+    yield dynamic("doomed", connection, size=_MAX_TO_RESET)
+    yield from (dynamic(name, connection) for name in (WAITING, "tickled", ENDED))
+    yield from (
+        dynamic(name, connection if address_length == 4 else nft.PORT.then(nft.PORT), nft.MARK)
+        for name in _NUMBERS_AT
+    )
+
+
+def _client_rules(table: nft.Table, address_length: int) -> Iterator[bytes]:
+    rule = partial(table.rule, "client", _IS_TCP)
+    client = _key(address_length)
+    # A client may reuse its port for a new connection to a living pod.
+    # nft: tcp flags syn delete @doomed { CLIENT }
+    yield rule(ip.has_tcp_flags(ip.SYN), client, ip.delete_from_set("doomed"))
+    # nft: tcp flags psh REMEMBER(10m)
+    yield rule(ip.has_tcp_flags(ip.PSH), _remember(address_length, _REMEMBER_S))
+    is_closing = ip.has_tcp_flags(ip.FIN | ip.RST) + client + nft.lookup(WAITING)
+    # nft: tcp flags fin,rst CLIENT @unanswered REMEMBER(700ms)
+    yield rule(is_closing, _remember(address_length, _CLOSED_S))
+    is_doomed = LEASES[address_length].holds() + client + nft.lookup("doomed")
+    # nft: meta protocol @resetting CLIENT @doomed update @ended { CLIENT timeout 5s }
+    yield rule(is_doomed, client, ip.add_to_set(ENDED, LEASE_S))
+    # This is a separate rule, so that it also runs if the set is full.
+    # nft: meta protocol @resetting CLIENT @doomed reject with tcp reset
+    yield rule(is_doomed, ip.RESET)
+
+
+def _remember(address_length: int, lasts_s: float) -> bytes:
+    """Return expressions that keep the client and its numbers for ``lasts_s``."""
+    expressions = _key(address_length) + ip.add_to_set(WAITING, lasts_s)
+    if address_length != 4:
+        first, last = nft.registers(nft.PORT, nft.PORT)
+        expressions += ip.load_port(ip.SOURCE_PORT_AT, first)
+        expressions += ip.load_port(ip.DESTINATION_PORT_AT, last)
+    for name, offset in _NUMBERS_AT.items():
+        expressions += nft.payload(nft.TRANSPORT_HEADER, offset, nft.MARK.size, _FREE_REGISTER)
+        expressions += ip.add_to_set(name, lasts_s, value_in=_FREE_REGISTER)
+    return expressions
+
+
+def _key(address_length: int, *, is_reversed: bool = False) -> bytes:
+    """Load the key of the connection from a client's packet, or if reversed from a packet to it."""
+    version = ip.VERSIONS[address_length]
+    registers = nft.registers(version.address, nft.PORT, version.address, nft.PORT)
+    ends = [
+        (version.source_at, ip.SOURCE_PORT_AT),
+        (version.source_at + address_length, ip.DESTINATION_PORT_AT),
+    ]
+    loads = b""
+    for address_at, port_at in reversed(ends) if is_reversed else ends:
+        loads += nft.payload(
+            nft.NETWORK_HEADER, address_at, address_length, next(registers)
+        ) + ip.load_port(port_at, next(registers))
+    return loads
+
+
+def key_of(connection: Connection) -> bytes:
+    """Return the key of a connection in the sets."""
+    _, client, client_port, service, port = connection.original
+    return client + _PORT.pack(client_port) + service + _PORT.pack(port)
+
+
+def mark_for_reset(size: int, keys: Iterable[bytes], lasts_s: float = 0.0) -> list[bytes]:
+    """Return the messages that mark exactly these connections to be reset.
+
+    By default the marks have no timeout, and work for as long as the lease holds.
+    """
+    elements = [nft.element(key, lasts_ms=round(1000 * lasts_s)) for key in keys]
+    return [TABLES[size].flush_set("doomed"), *TABLES[size].elements("doomed", elements)]
+
+
+def count_as_waiting(size: int, keys: Iterable[bytes]) -> list[bytes]:
+    """Return the messages that add these clients to ``unanswered``, without their numbers."""
+    return list(
+        TABLES[size].elements(
+            WAITING, [nft.element(key, lasts_ms=round(1000 * _REMEMBER_S)) for key in keys]
+        )
+    )
+
+
+def renew(size: int) -> list[bytes]:
+    """Return the messages that start the lease."""
+    return LEASES[size].grant([size])

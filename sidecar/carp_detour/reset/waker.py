@@ -1,0 +1,130 @@
+"""The part of the detour that wakes all clients of this node's addresses when a node is lost.
+
+``reset/waking.py`` decides when. The sidecar sends the tickles, because its client list has every
+connection with current sequence numbers, even those that have been silent since before the address
+came here. Where the sidecar has no list, the detour tickles the clients that it has seen lately.
+"""
+
+__all__ = ["Waker"]
+
+import contextlib
+import threading
+import time
+from ipaddress import ip_address
+from typing import Any
+
+from carp_common.control_connection import Connection
+from carp_common.detour_view import View, packed
+from carp_common.kernel.netfilter import Netfilter
+from carp_detour.forward.drainer import Drainer
+from carp_detour.kernel.uplink import local_addresses
+from carp_detour.liveness.snapshot import HostSnapshot
+from carp_detour.reset import tickles
+from carp_detour.reset.waking import WakePlanner
+
+_STEP_S = 0.1
+"""How often the planner runs while a round of tickles is scheduled."""
+_SIDECAR_TIMEOUT_S = 2.0
+_ADDRESSES_PER_REQUEST = 200
+_MAX_RESPONSE_BYTES = 1 << 16
+_REPORT_S = 600.0
+"""How long the status reports a round that has failed, unless a later one succeeds."""
+
+
+class Waker:
+    """The ``Part`` that wakes clients. It has its own thread, because the sidecar may be slow."""
+
+    def __init__(self, drainer: Drainer, control_socket: str, reset_after_s: float) -> None:
+        self._drainer = drainer
+        self._control_socket = control_socket
+        self._planner = WakePlanner(reset_after_s)
+        self._inputs = View(""), HostSnapshot()
+        self._problem = ""
+        self._report_until = 0.0
+        self._is_closed = False
+        self._changed = threading.Event()
+        self._thread = threading.Thread(target=self._run, name="waker", daemon=True)
+
+    def update(self, view: View, verdicts: HostSnapshot) -> None:
+        """Pass a new view or new states of the hosts to the thread, starting it if necessary."""
+        self._inputs = view, verdicts
+        if self._thread.ident is None:
+            self._thread.start()
+        self._changed.set()
+
+    def renew(self) -> None:
+        """Let the thread look at the ring again."""
+        self._changed.set()
+
+    def status(self) -> dict[str, Any]:
+        """Return the error of the last round."""
+        return {"problems": [self._problem]} if time.monotonic() < self._report_until else {}
+
+    def close(self, view: View | None) -> None:  # noqa: ARG002
+        """Stop the thread."""
+        self._is_closed = True
+        self._changed.set()
+
+    def _run(self) -> None:
+        while not self._is_closed:
+            self._changed.clear()
+            try:
+                self._step(*self._inputs)
+            except Exception as error:  # noqa: BLE001 - the next loss needs this thread
+                self._report(f"silent clients of a dead node were not reset: {error}")
+            self._changed.wait(_STEP_S if self._planner.is_waiting else None)
+
+    def _step(self, view: View, snapshot: HostSnapshot) -> None:
+        rings = self._drainer.rings
+        needs_addresses = self._planner.is_waiting or any(ring.lost for ring in rings)
+        held = frozenset(address for _, address in (local_addresses() if needs_addresses else ()))
+        if due := self._planner.step(view, snapshot, rings, held, time.monotonic()):
+            self._report_until = 0.0
+            self._wake_recent_clients(due - self._ask_sidecar(due))
+
+    def _ask_sidecar(self, addresses: frozenset[bytes]) -> set[bytes]:
+        """Ask the sidecar to wake the clients of these addresses, and return those it accepts."""
+        accepted = set[bytes]()
+        if not self._control_socket:
+            return accepted
+        texts = [str(ip_address(address)) for address in sorted(addresses)]
+        try:
+            with _Sidecar(self._control_socket, _SIDECAR_TIMEOUT_S, _MAX_RESPONSE_BYTES) as sidecar:
+                for start in range(0, len(texts), _ADDRESSES_PER_REQUEST):
+                    accepted.update(sidecar.wake(texts[start : start + _ADDRESSES_PER_REQUEST]))
+        except ConnectionError as error:
+            self._report(
+                f"some silent clients of a dead node were not reset, because {error}; "
+                "read the log of the sidecar"
+            )
+        return accepted
+
+    def _wake_recent_clients(self, addresses: frozenset[bytes]) -> None:
+        for address_length in set(map(len, addresses)):
+            with contextlib.closing(Netfilter()) as netfilter:
+                recent = tickles.waiting_clients(netfilter, address_length).values()
+            if tickles.wake(address_length, [one for one in recent if one.source in addresses]):
+                self._report(tickles.REFUSED)
+
+    def _report(self, problem: str) -> None:
+        self._problem = problem
+        self._report_until = time.monotonic() + _REPORT_S
+
+
+class _Sidecar(Connection):
+    """A connection to the sidecar's control socket. Every failure is a ConnectionError."""
+
+    def wake(self, addresses: list[str]) -> list[bytes]:
+        response = self.ask(command="wake", addresses=addresses)
+        if not response.get("ok"):
+            raise ConnectionError(f"the sidecar has refused: {response.get('error')}")
+        return list(map(packed, response["result"]["addresses"]))
+
+    def _unreachable(self, error: OSError | ValueError) -> Exception:
+        return ConnectionError(f"the sidecar cannot be reached at {self._path} ({error})")
+
+    def _gone(self, silence: str = "") -> Exception:
+        return ConnectionError(silence or "the sidecar has closed the connection")
+
+    def _bad_line(self, fault: str, /) -> Exception:
+        return ConnectionError(f"the sidecar's answer is {fault}")

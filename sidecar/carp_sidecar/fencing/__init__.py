@@ -1,0 +1,1 @@
+"""Silences a master whose daemon hangs."""

@@ -1,0 +1,436 @@
+"""The fence: nftables rules that silence a master whose daemon hangs, before a backup takes over.
+
+Without the fence, the kernel of that host would keep answering for the virtual IPs. So the rules
+drop a group's packets unless the group has a *lease*, which expires in the kernel and which each
+advert renews. ``fencing/rules.py`` encodes the rules and explains them. This module installs them,
+renews the leases, and restores the rules if another program removes them.
+
+The nftables tables are written only when the groups' configuration changes, because a write can be
+delayed for seconds by other programs. A takeover, a handover or a renewal only sends a packet to
+the loopback interface, where a rule sees it and updates the lease. The packet's mark (``SO_MARK``)
+is the number of the lease.
+
+The fence fails open. Without nftables, the addresses of a master that hangs stay until their
+lifetime ends, and groups that require a fence do not become master.
+
+Terms: The *guardian* is the daemon's parent process, which cleans up if the daemon is killed.
+*Parked* addresses are those that an exiting daemon leaves in the kernel for the next one.
+"""
+
+__all__ = ["Fence"]
+
+import asyncio
+import contextlib
+import errno
+import logging
+import os
+import socket
+import struct
+from collections.abc import Callable, Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from ipaddress import ip_address
+
+from carp_common.kernel.socket_buffers import enlarge_buffers
+from carp_common.logs import log_event
+from carp_sidecar.fencing.rules import HANDOVER, OPEN, FencedGroup, Tables, errnos
+from carp_sidecar.kernel.nft_portmap import Exemptions
+from carp_sidecar.runtime.timers import in_slices
+
+_log = logging.getLogger("carp_sidecar.fence")
+
+_CHECK_S = 2.0
+"""How often we check whether another program has removed the tables.
+
+A check takes 0.1 ms, or 3 ms with 255 groups.
+"""
+_RETRY_S = 10.0
+"""The delay after the kernel has rejected the tables, unless the groups change earlier."""
+# The pause between two writes. Each write replaces all rules, so hundreds of groups that start one
+# after the other would otherwise keep the kernel busy.
+_PAUSE_PER_GROUP_S = 0.002
+_LONGEST_PAUSE_S = 1.0
+_FEW_GROUPS = 16
+"""Up to this many groups, the tables are encoded without yielding to the event loop, because a new
+group may become master after 50 ms.
+"""
+_ATTEMPTS = 20
+"""How often we write the tables before we conclude that our packets do not reach them.
+
+A single failure may mean that another program has just removed them.
+"""
+_ARRIVAL_S = 0.1
+"""How long we wait for a renewal packet to take effect.
+
+A busy kernel may process a packet on the loopback interface some milliseconds after it was sent.
+"""
+_CLOSE_TIMEOUT_S = 3.0
+_FIRST_CANARY = 1 << 31
+"""The lowest lease number for a canary, a dummy lease that shows whether our tables are installed.
+
+The leases of groups have lower numbers.
+"""
+_SEND_BUFFER = 1 << 22  # bytes: 255 groups of 32 addresses
+_READ_SIZE = 1 << 16
+
+_NETLINK_NETFILTER = 12  # linux/netlink.h
+_SOL_NETLINK = 270
+_NETLINK_CAP_ACK = 10
+_SO_MARK = 36  # asm-generic/socket.h
+_ETH_P_IP = 0x0800
+
+
+class Fence:
+    """Maintains the fence for all groups of one daemon.
+
+    A group registers its addresses with ``guard`` before it needs them. Then it calls ``renew``
+    while it is master, ``hand_over`` when it steps down, and ``release`` when the addresses are
+    gone.
+
+    ``owner`` identifies this daemon among others on the host. ``on_change`` is called whenever
+    ``problem`` changes.
+    """
+
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, owner: str, on_change: Callable[[], None]
+    ) -> None:
+        self.problem = "nftables has not answered yet"
+        """A message that says why there is no fence. It is empty while there is one."""
+        self.rebuilt = 0
+        """How often the tables were written again because another program had removed them."""
+        self._loop = loop
+        self._tables = Tables(owner)
+        self._exemptions = Exemptions(self._tables.name)
+        self._failed_exemptions = 0
+        self._on_change = on_change
+        self._groups: dict[str, FencedGroup] = {}
+        self._masters: set[str] = set()
+        self._parked: list[bytes] = []
+        """The transactions for the groups whose addresses stay after this process has exited."""
+        self._lease_lengths: set[int] = set()
+        """The lease lengths, in milliseconds, for which the installed tables have a rule."""
+        self._written_numbers: frozenset[int] = frozenset()
+        """The lease numbers of the groups in the installed tables."""
+        self._last_attempted: frozenset[str] = frozenset()
+        """The names of the groups in the last write, even if the kernel rejected it."""
+        self._canary = _FIRST_CANARY
+        """The number of a dummy lease that exists only in the tables that we wrote last."""
+        self._changed = asyncio.Event()
+        self._loopback: socket.socket | None = None
+        self._task: asyncio.Task[None] | None = None
+        self._thread = ThreadPoolExecutor(1, "nftables")
+        """A dedicated thread, because DNS lookups that hang can occupy the loop's default pool."""
+
+    @property
+    def table(self) -> str:
+        """The name of the tables in ``nft list tables``."""
+        return self._tables.name
+
+    @property
+    def removal(self) -> bytes:
+        """The nftables transaction that removes the tables.
+
+        The guardian sends it if we are killed.
+        """
+        return self._tables.remove
+
+    def knows(self, address: str) -> bool:
+        """Return whether an earlier daemon with our state directory has left this address fenced.
+
+        Call this before ``start``, which replaces those tables.
+        """
+        return not _exchange([self._tables.find_address(ip_address(address).packed)])
+
+    def start(self) -> None:
+        """Install the tables in place of those of an earlier daemon, and keep them installed."""
+        try:
+            self._loopback = socket.socket(
+                socket.AF_PACKET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, 0
+            )
+        except OSError as error:
+            self._set_problem(f"no packet socket can be opened ({error.strerror})")
+        else:
+            self._task = self._loop.create_task(self._keep_tables())
+            # Retrieve the result, or an exception in the task would go unnoticed.
+            self._task.add_done_callback(lambda task: task.cancelled() or task.result())
+
+    async def close(self, *, keep_tables: bool = False) -> None:
+        """Remove the tables, unless another program blocks nftables for too long.
+
+        Pass ``keep_tables`` if addresses were parked (see ``park``), because parked addresses still
+        need their rules.
+        """
+        if self._task and self._loopback:
+            self._loopback.close()
+            self._loopback = None
+            self._changed.set()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_CLOSE_TIMEOUT_S):
+                    await self._task
+                    await self._remove_old_tables()
+                    if keep_tables:
+                        await self._write_parked()
+                    else:
+                        await self._exchange(self._tables.remove)
+                        await self._exempt_from_host_ports(())
+        self._thread.shutdown(wait=False)
+
+    # ---- called by the groups --------------------------------------------------------------------
+
+    def guard(self, name: str, group: FencedGroup | None) -> None:
+        """Set the addresses to fence for a group. None removes the group from the fence."""
+        if group != self._groups.get(name):
+            self._groups.pop(name, None)
+            if group:
+                self._groups[name] = group
+            self._changed.set()
+
+    def is_writing(self, name: str) -> bool:
+        """Return whether the first rules of a group have not reached the kernel yet."""
+        return self._is_open() and name in self._groups and name not in self._last_attempted
+
+    def renew(self, name: str) -> None:
+        """Renew the lease of a group that is about to take over, or has sent an advert."""
+        if group := self._groups.get(name):
+            self._masters.add(name)
+            # Another program may delay the tables that have a rule for a new lease length. Until
+            # then the lease is unlimited, so that the master is not silenced.
+            self._send(
+                group.number, group.lease_ms if group.lease_ms in self._lease_lengths else OPEN
+            )
+
+    def hand_over(self, name: str) -> None:
+        """Keep serving the group's packets briefly, but leave ARP and NDP to the successor."""
+        if group := self._groups.get(name):
+            self._send(group.number, HANDOVER)
+
+    def handover_packet(self, name: str) -> tuple[int, bytes] | None:
+        """Return the mark and the packet with which the guardian can do ``hand_over`` for us.
+
+        Return None if there is no fence.
+        """
+        group = None if self.problem else self._groups.get(name)
+        return (group.number, self._tables.renewal(HANDOVER)) if group else None
+
+    def release(self, name: str) -> None:
+        """Let packets for a group's addresses pass again, after the kernel has removed them."""
+        self._masters.discard(name)
+        if group := self._groups.get(name):
+            self._send(group.number, OPEN)
+
+    def park(self, name: str, interface: str) -> None:
+        """Let a group's addresses answer without a lease after this process has exited.
+
+        ``close`` adds a rule that silences them when another host on ``interface`` announces one.
+        """
+        self.release(name)
+        if group := self._groups.get(name):
+            self._parked.append(self._tables.park(group, interface))
+
+    def _send(self, number: int, length_ms: int) -> bool:
+        """Send the packet that sets lease ``number`` to this length. Return whether it was sent."""
+        if self._loopback:
+            mark = (socket.SOL_SOCKET, _SO_MARK, struct.pack("=I", number))
+            try:
+                self._loopback.sendmsg(
+                    [self._tables.renewal(length_ms)], [mark], 0, ("lo", _ETH_P_IP)
+                )
+                return True
+            except OSError:
+                if not self.problem:  # Otherwise the failure is already known.
+                    self._changed.set()
+        return False
+
+    # ---- the tables ------------------------------------------------------------------------------
+
+    async def _keep_tables(self) -> None:
+        """Write the tables when groups have changed, or when another program has removed them."""
+        while self._is_open():
+            self._changed.clear()
+            await self._remove_old_tables()
+            names = frozenset(self._groups)
+            problem = await self._write()
+            # Remove no exemptions yet, because after a start more groups may still register.
+            await self._exempt_from_host_ports(self._groups.values(), only_add=True)
+            self._last_attempted = names
+            is_installed = await self._is_installed()
+            if self._is_open():  # After ``close``, the check fails for lack of the socket.
+                self._set_problem(problem if problem and not is_installed else "")
+            await asyncio.sleep(min(len(self._groups) * _PAUSE_PER_GROUP_S, _LONGEST_PAUSE_S))
+            while await self._is_unchanged(_RETRY_S if problem else _CHECK_S):
+                if problem:
+                    break
+                if not (await self._is_installed() or await self._is_installed(_ARRIVAL_S)):
+                    self._count_removal()
+                    break
+                # Repeat this, because the portmap plugin creates its chains only for the first pod
+                # with a hostPort.
+                await self._exempt_from_host_ports(self._groups.values())
+
+    def _count_removal(self) -> None:
+        self.rebuilt += 1
+        log_event(
+            _log,
+            logging.WARNING,
+            f"another program removed or replaced the nftables tables {self.table}; "
+            "writing them again",
+        )
+
+    async def _exempt_from_host_ports(
+        self, groups: Iterable[FencedGroup], *, only_add: bool = False
+    ) -> None:
+        """Keep the hostPorts of pods from answering at the addresses of groups with closed ports.
+
+        We warn only at the second failure, because a single failure may be a race with a program
+        that removes the chain. If nftables is missing altogether, ``problem`` already says so.
+        """
+        closed = [address for group in groups if group.closed for address in group.addresses]
+        try:
+            await self._loop.run_in_executor(
+                self._thread, partial(self._exemptions.keep, closed, only_add=only_add)
+            )
+            self._failed_exemptions = 0
+        except OSError as error:
+            self._failed_exemptions += 1
+            if self._failed_exemptions == 2 and closed and not self.problem:
+                remedy = "exclude them with conditionsV4 and conditionsV6 of the CNI plugin portmap"
+                log_event(
+                    _log,
+                    logging.WARNING,
+                    f"hostPorts of pods cannot be closed at the virtual addresses ({error}); "
+                    f"{remedy}",
+                )
+
+    async def _write_parked(self) -> None:
+        if not self._parked or self.problem:
+            return
+        if error := await self._exchange(*self._parked):
+            message = (
+                "this host may answer beside the next master, "
+                f"because of nftables ({os.strerror(error)})"
+            )
+            log_event(_log, logging.WARNING, message)
+
+    async def _remove_old_tables(self) -> None:
+        """Remove the tables of the first release, if there are any.
+
+        If a master of that release was killed, its tables still drop the ARP replies for its
+        addresses. The tables can also come back when an administrator restores a saved rule set.
+        """
+        if await self._exchange(self._tables.find_old):
+            return
+        if error := await self._exchange(self._tables.remove_old):
+            remedy = f"it may drop ARP replies, so run `nft delete table arp {self.table}`"
+            log_event(
+                _log,
+                logging.ERROR,
+                f"a table of an earlier release cannot be removed ({os.strerror(error)}); {remedy}",
+            )
+
+    def _is_open(self) -> bool:
+        return self._loopback is not None
+
+    async def _is_unchanged(self, for_s: float) -> bool:
+        try:
+            async with asyncio.timeout(for_s):
+                await self._changed.wait()
+        except TimeoutError:
+            return True
+        return False
+
+    async def _write(self, attempts: int = _ATTEMPTS) -> str | None:
+        """Write the tables and test them. Return the new ``problem``, or None if they work.
+
+        Other programs may delay this for seconds. The old tables stay in effect until then.
+        """
+        # Make copies, because groups are added, removed and take over while we wait.
+        groups = dict(self._groups)
+        masters = set(self._masters)
+        numbers = {group.number for name, group in groups.items() if name in masters}
+        build = partial(self._tables.build, [*groups.values()], numbers)
+        if len(groups) > _FEW_GROUPS:
+            build = partial(in_slices, self._loop, build)
+        transaction = await self._loop.run_in_executor(self._thread, build)
+        if error := await self._exchange(transaction):
+            return f"the kernel refuses nftables rules ({os.strerror(error)})"
+        self._lease_lengths = {group.lease_ms for group in groups.values()}
+        self._written_numbers = frozenset(group.number for group in groups.values())
+        self._canary = _FIRST_CANARY | int.from_bytes(os.urandom(3))
+        # These groups stepped down during the write, but the new tables treat them as masters.
+        for name in masters - self._masters:
+            self.release(name)
+        # These groups took over during the write, and have the unlimited lease of a backup.
+        for name in self._masters - masters:
+            self.renew(name)
+
+        # Send a packet that creates the canary lease. If that lease appears, these tables are in
+        # the kernel, and our packets reach them.
+        sent = self._send(self._canary, OPEN)
+        if await self._is_installed() or await self._is_installed(_ARRIVAL_S):
+            return None
+        await self._exchange(self._tables.remove)  # Unrenewed tables would silence masters.
+        if sent and attempts > 1:  # Another program may have removed the tables just then.
+            problem = await self._write(attempts - 1)
+            if not problem:  # Packets do reach the tables, so another program did remove them.
+                self._count_removal()
+            return problem
+        return "packets on the loopback interface do not reach nftables rules"
+
+    async def _is_installed(self, after_s: float = 0.0) -> bool:
+        """Return whether the kernel still has the tables that we wrote, after waiting ``after_s``.
+
+        An administrator may save all rules of the host and restore them later. Such tables either
+        lack the current canary, or lack the leases of backups that were masters when the rules were
+        saved. We do not check the leases of masters, because each advert renews them.
+        """
+        await asyncio.sleep(after_s)
+        masters = {group.number for name, group in self._groups.items() if name in self._masters}
+        return not await self._exchange(
+            *self._tables.find([self._canary, *self._written_numbers - masters])
+        )
+
+    async def _exchange(self, *requests: bytes) -> int:
+        return await self._loop.run_in_executor(self._thread, _exchange, requests)
+
+    def _set_problem(self, problem: str) -> None:
+        if problem != self.problem:
+            self.problem = problem
+            if problem:
+                log_event(
+                    _log,
+                    logging.WARNING,
+                    f"{problem}; a master that hangs keeps its addresses until their lifetime ends",
+                )
+            else:
+                log_event(
+                    _log,
+                    logging.INFO,
+                    f"nftables silences a master that hangs, with the tables {self.table}",
+                )
+            self._on_change()
+
+
+def _exchange(requests: Sequence[bytes]) -> int:
+    """Send transactions or queries to nftables, and return the first errno, or 0.
+
+    The kernel has queued all replies by the time ``sendto`` returns.
+
+    We open a new socket each time. The kernel can close such a socket only between the transactions
+    of other programs. If the socket were open when this process is killed, the dying process would
+    wait for those transactions with its other files still open.
+    """
+    error_codes: list[int] = []
+    try:
+        with socket.socket(
+            socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, _NETLINK_NETFILTER
+        ) as kernel:
+            kernel.setsockopt(_SOL_NETLINK, _NETLINK_CAP_ACK, 1)
+            enlarge_buffers(kernel, send=_SEND_BUFFER, receive=_SEND_BUFFER)
+            for request in requests:
+                kernel.sendto(request, (0, 0))
+            with contextlib.suppress(BlockingIOError):
+                while True:
+                    error_codes += errnos(kernel.recv(_READ_SIZE, socket.MSG_DONTWAIT))
+    except OSError as error:
+        return error.errno or errno.EIO
+    return next((code for code in error_codes if code), 0 if error_codes else errno.EPROTO)

@@ -1,0 +1,390 @@
+"""Runs the health checks of one CARP group, and reports when their results change.
+
+A check has the same fields and thresholds as a Kubernetes probe. It runs a program, opens a TCP
+connection, sends an HTTP request or a ping, or reads the state of a link. ``carp_protocol.health``
+turns the results into demotions, which are penalties that rank this host lower in the election.
+"""
+
+__all__ = ["CheckState", "HealthChecker", "OnChange"]
+
+import asyncio
+import contextlib
+import logging
+import os
+import random
+import ssl
+from collections.abc import Callable, Sequence
+from typing import Any, NamedTuple
+
+from carp_protocol.config import Exec, HealthCheck, HttpGet, LinkUp, Ping, TcpSocket
+from carp_protocol.errors import BadPacket
+from carp_protocol.health import HealthStatus, Thresholds
+from carp_sidecar.health_checks.http import StatusParser, request, server_name
+from carp_sidecar.health_checks.ping import ping
+from carp_sidecar.health_checks.resolver import look_up
+from carp_sidecar.kernel.links import Links
+from carp_sidecar.runtime.subprocesses import run_program
+
+_START_SPREAD_S = 0.1
+"""The first attempts are spread over this time, so that the checks of many groups do not run in one
+burst.
+"""
+_HEAD_START_S = 0.25
+"""How long we wait for one address of a host name before we also try the next one."""
+_READ_BYTES = 8192
+_OP_LEGACY_SERVER_CONNECT = 0x4
+"""The ``ssl`` module has a name for this OpenSSL option only since Python 3.12."""
+_MESSAGE_LENGTH = 200
+
+OnChange = Callable[[str, bool, str], None]
+"""Called with the check's name, whether it passes now, and a message that says why."""
+_Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+
+_log = logging.getLogger("carp_sidecar.health")
+
+
+class CheckFailed(Exception):
+    """One attempt of a check has failed. The message says why."""
+
+    def __init__(self, message: str, http_status: int = 0, *, timed_out: bool = False) -> None:
+        super().__init__(message)
+        self.timed_out = timed_out
+        self.http_status = http_status
+
+
+class _Attempt(NamedTuple):
+    """The result of running a check once."""
+
+    passed: bool
+    message: str
+    http_status: int = 0
+    """The HTTP status that made the attempt fail, or 0 if it did not fail because of one."""
+    was_refused: bool = False
+    """Whether the port of the check refused the connection."""
+    timed_out: bool = False
+
+
+class CheckState:
+    """The state of one check: its progress towards the thresholds, and its last message."""
+
+    def __init__(self, check: HealthCheck, before: HealthStatus) -> None:
+        """``before`` is the status that the check has until its first result."""
+        self.check = check
+        self.thresholds = Thresholds(check.success_threshold, check.failure_threshold)
+        self.message = "not checked yet"
+        self.http_status = 0
+        """The failing HTTP status that ``message`` reports, or 0 if it reports none."""
+        self.wake = asyncio.Event()
+        """Set this event to run the check now."""
+        self._initial_status = before
+        self._refused_since: float | None = None
+
+    def tolerates(self, *, was_refused: bool, now: float) -> bool:
+        """Return whether to ignore a refused connection, because the server may be restarting."""
+        if not was_refused or self.standing not in (HealthStatus.PASSING, HealthStatus.RECOVERING):
+            self._refused_since = None
+            return False
+        if self._refused_since is None:
+            self._refused_since = now
+        return now - self._refused_since < self.check.restart_grace_s
+
+    @property
+    def standing(self) -> HealthStatus:
+        """The health status of this check.
+
+        ``RECOVERING`` means that the check passes again, but has failed so often that it has to
+        pass for longer.
+        """
+        if self.thresholds.passing is None:
+            return self._initial_status
+        if self.thresholds.is_recovering:
+            return HealthStatus.RECOVERING
+        if self.thresholds.passing:
+            return HealthStatus.PASSING
+        return HealthStatus.TIMING_OUT if self.thresholds.timed_out else HealthStatus.FAILING
+
+    def observe(
+        self,
+        passed: bool,
+        message: str,
+        now: float,
+        http_status: int = 0,
+        *,
+        timed_out: bool = False,
+    ) -> bool:
+        """Record one attempt. Return whether the check changed between passing and failing."""
+        changed = self.thresholds.observe(passed, now, timed_out=timed_out)
+        if self.thresholds.is_recovering:
+            return changed  # Keep the message that says why the check failed.
+        self.message = message
+        self.http_status = http_status
+        if self.thresholds.passing is False and self.thresholds.probation_s:
+            self.message += (
+                f"; has to pass for {self.thresholds.probation_s:g} s, "
+                "because it failed again soon after it had recovered"
+            )
+        return changed
+
+    def snapshot(self) -> dict[str, Any]:
+        """Return the check's entry in the status document."""
+        return {
+            "name": self.check.name,
+            "passing": self.thresholds.passing,
+            "message": self.message,
+            "http_status": self.http_status,
+            "consecutive": self.thresholds.consecutive,
+            "last_passed": self.thresholds.last_passed,
+        }
+
+
+class HealthChecker:
+    """Runs the checks of one group, each in its own task, from ``update`` until ``close``."""
+
+    def __init__(
+        self,
+        links: Links,
+        on_change: OnChange,
+        on_standing: Callable[[], None],
+        *,
+        spread: Callable[[], float] = random.random,
+    ) -> None:
+        """``on_standing`` is called after a status in ``standings()`` has changed.
+
+        ``spread`` returns a random number between 0 and 1, which delays a check's first attempt.
+        """
+        self._links = links
+        self._on_change = on_change
+        self._on_status_change = on_standing
+        self._spread = spread
+        self._states: dict[str, CheckState] = {}
+        self._tasks: dict[str, asyncio.Task[None]] = {}
+
+    def update(
+        self, checks: Sequence[HealthCheck], new: HealthStatus = HealthStatus.UNKNOWN
+    ) -> None:
+        """Run exactly these checks. Unchanged ones keep running, and changed ones restart.
+
+        Until its first result, a changed check keeps its previous status, and a new check has the
+        status ``new``.
+        """
+        configured = {check.name: check for check in checks}
+        before = {name: state.standing for name, state in self._states.items()}
+        for name in list(self._states):
+            if self._states[name].check != configured.get(name):
+                del self._states[name]
+                self._tasks.pop(name).cancel()
+        for name, check in configured.items():
+            if name not in self._states:
+                state = CheckState(check, before.get(name, new))
+                self._states[name] = state
+                self._tasks[name] = asyncio.create_task(
+                    self._run(state), name=f"health check {name}"
+                )
+                self._tasks[name].add_done_callback(_report_crash)
+        self._states = {name: self._states[name] for name in configured}
+
+    def snapshot(self) -> list[dict[str, Any]]:
+        """Return ``health_checks`` of the status document, in the order of the configuration."""
+        return [state.snapshot() for state in self._states.values()]
+
+    def standings(self) -> list[tuple[HealthCheck, HealthStatus]]:
+        """Return each check with its health status."""
+        return [(state.check, state.standing) for state in self._states.values()]
+
+    def links_changed(self) -> None:
+        """Run the checks of links now, because the kernel has reported a change."""
+        for state in self._states.values():
+            if isinstance(state.check.action, LinkUp):
+                state.wake.set()
+
+    async def close(self) -> None:
+        """Stop all checks, and kill their running programs."""
+        tasks = list(self._tasks.values())
+        self._states.clear()
+        self._tasks.clear()
+        for task in tasks:
+            task.cancel()
+        if tasks:
+            await asyncio.wait(tasks)
+
+    async def _run(self, state: CheckState) -> None:
+        check = state.check
+        loop = asyncio.get_running_loop()
+        await asyncio.sleep(
+            check.initial_delay_s + self._spread() * min(_START_SPREAD_S, check.period_s)
+        )
+        due = loop.time()
+        while True:
+            state.wake.clear()
+            passed, message, http_status, was_refused, timed_out = await _attempt(
+                check, self._links
+            )
+            before = state.standing
+            is_relevant = not state.tolerates(was_refused=was_refused, now=loop.time())
+            if is_relevant and state.observe(
+                passed, message, loop.time(), http_status, timed_out=timed_out
+            ):
+                self._on_change(check.name, passed, message)
+            if state.standing is not before:
+                self._on_status_change()
+            due = max(min(due, loop.time()) + check.period_s, loop.time())
+            if state.thresholds.is_recovering:
+                due = min(due, state.thresholds.recovered_at)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout_at(due):
+                    await state.wake.wait()
+
+
+def _report_crash(task: asyncio.Task[None]) -> None:
+    if not task.cancelled() and (error := task.exception()):
+        _log.error("%s stopped because of an internal error: %r", task.get_name(), error)
+
+
+async def _attempt(check: HealthCheck, links: Links) -> _Attempt:
+    """Run a check once, within its timeout. Every error becomes a failed attempt."""
+    try:
+        match check.action:
+            case Exec(command=command):
+                return _Attempt(True, await _exec(command, check.timeout_s))
+            case TcpSocket() as action:
+                async with asyncio.timeout(check.timeout_s):
+                    return _Attempt(True, await _tcp_socket(action, check.timeout_s))
+            case HttpGet() as action:
+                async with asyncio.timeout(check.timeout_s):
+                    return _Attempt(True, await _http_get(action, check.timeout_s))
+            case Ping(host=host, interface=interface):
+                async with asyncio.timeout(check.timeout_s):
+                    await ping(host, interface)
+                    return _Attempt(True, "answered")
+            case LinkUp(interface=interface):
+                return _Attempt(*_link_up(links, interface))
+    except TimeoutError:
+        # A lost ping shows a dead path, on which no client is served, and not a slow server.
+        may_be_slow = not isinstance(check.action, Ping)
+        return _Attempt(False, f"no answer within {check.timeout_s:g} s", timed_out=may_be_slow)
+    except CheckFailed as error:
+        return _Attempt(False, str(error), error.http_status, timed_out=error.timed_out)
+    except BadPacket as error:
+        return _Attempt(False, error.detail)
+    except ConnectionRefusedError as error:
+        return _Attempt(False, _error_message(error), was_refused=True)
+    except (OSError, UnicodeError) as error:  # An invalid host name raises UnicodeError.
+        return _Attempt(False, _error_message(error))
+    except Exception as error:  # noqa: BLE001
+        # If the exception ended the task, the last result would stay in force forever.
+        _log.debug("health check %s", check.name, exc_info=True)
+        return _Attempt(False, f"an internal error ({type(error).__name__}); please report it")
+
+
+def _error_message(error: OSError | UnicodeError) -> str:
+    """Return a short message, such as "Connection refused" for asyncio's "Connect call failed"."""
+    # The errno of an SSLError is OpenSSL's, and that of a resolver error is negative.
+    code = error.errno if isinstance(error, OSError) else None
+    if code and code > 0 and not isinstance(error, ssl.SSLError):
+        return os.strerror(code)
+    if isinstance(error, ConnectionResetError):  # asyncio raises it without an errno or a message.
+        return "the connection was closed during the TLS handshake"
+    return str(getattr(error, "strerror", None) or error)[:_MESSAGE_LENGTH]
+
+
+def _link_up(links: Links, name: str) -> tuple[bool, str]:
+    link = links.named(name)
+    if link is None:
+        return False, f"there is no interface {name}"
+    if link.running:
+        return True, "has a carrier"
+    return False, "has no carrier" if link.up else "is set down"
+
+
+async def _exec(command: Sequence[str], timeout_s: float) -> str:
+    outcome = await run_program(command, timeout_s=timeout_s)
+    if outcome.problem:
+        raise CheckFailed(
+            f"{outcome.problem}: {outcome.last_line}" if outcome.last_line else outcome.problem,
+            timed_out=outcome.timed_out,
+        )
+    return outcome.last_line or "exit code 0"
+
+
+async def _connect(action: TcpSocket | HttpGet, timeout_s: float, **options: Any) -> _Connection:
+    """Connect to the first address of the host that accepts it.
+
+    An address that does not respond must not use up the time of the others. So the next attempt
+    starts when one has failed or after a short wait, while the earlier ones continue ("Happy
+    Eyeballs", RFC 8305).
+    """
+    addresses = await look_up(action.host)
+    head_start_s = min(_HEAD_START_S, timeout_s / len(addresses))
+    untried = list(addresses)
+    attempts: set[asyncio.Task[_Connection]] = set()
+    try:
+        while True:
+            if untried:
+                connecting = asyncio.open_connection(untried.pop(0), action.port, **options)
+                attempts.add(asyncio.create_task(connecting))
+            finished, _ = await asyncio.wait(
+                attempts,
+                timeout=head_start_s if untried else None,
+                return_when=asyncio.FIRST_COMPLETED,
+            )
+            for attempt in finished:
+                attempts.remove(attempt)
+                is_last = not attempts and not untried
+                if is_last or attempt.exception() is None:
+                    return attempt.result()
+    finally:
+        for attempt in attempts:
+            attempt.cancel()
+            attempt.add_done_callback(_close_unused)
+
+
+def _close_unused(attempt: asyncio.Task[_Connection]) -> None:
+    if not attempt.cancelled() and attempt.exception() is None:
+        _, writer = attempt.result()
+        writer.transport.abort()
+
+
+async def _tcp_socket(action: TcpSocket, timeout_s: float) -> str:
+    # Linux reports a reset only for a connection that was established. So the check passes: the
+    # server has merely closed the connection before we did.
+    with contextlib.suppress(ConnectionResetError):
+        _, writer = await _connect(action, timeout_s)
+        writer.transport.abort()
+    return "connected"
+
+
+async def _http_get(action: HttpGet, timeout_s: float) -> str:
+    tls = _unverified_tls() if action.scheme.upper() == "HTTPS" else None
+    name = server_name(action) if tls else None
+    passing = action.statuses or range(200, 400)
+    parser = StatusParser(passing)
+    status = None
+    reader, writer = await _connect(
+        action, timeout_s, ssl=tls, server_hostname=name, limit=_READ_BYTES
+    )
+    try:
+        writer.write(request(action))
+        while status is None:
+            status = parser.feed_untrusted(await reader.read(_READ_BYTES))
+    finally:
+        writer.transport.abort()
+    if status not in passing:
+        raise CheckFailed(f"HTTP status {status}", status)
+    return f"HTTP status {status}"
+
+
+def _unverified_tls() -> ssl.SSLContext:
+    """Return a TLS context that accepts every certificate, as the kubelet's probes do.
+
+    The check only asks whether the service is alive. The kubelet also accepts two kinds of older
+    servers that Python rejects by default: those without secure renegotiation, and those whose only
+    ciphers are AES-CBC with SHA-1.
+    """
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    context.options |= _OP_LEGACY_SERVER_CONNECT
+    usual_ciphers = [cipher["name"] for cipher in context.get_ciphers()]
+    context.set_ciphers(":".join([*usual_ciphers, "ECDHE+AES+SHA1"]))
+    context.set_alpn_protocols(["http/1.1"])
+    return context

@@ -1,0 +1,107 @@
+"""Converts keepalived's ``vrrp_script`` and ``vrrp_track_process`` blocks to health checks.
+
+It is part of ``carp-sidecar import``. ``report.leave()`` records a warning for the user about a
+statement that is not translated exactly. This module does no IO.
+"""
+
+__all__ = ["Check", "read_process", "read_script"]
+
+from dataclasses import dataclass
+from typing import Any
+
+from carp_sidecar.importer.keepalived import scripts, values
+from carp_sidecar.importer.keepalived.report import Report
+from carp_sidecar.importer.keepalived.statements import Statement
+
+_MAX_DURATION_S = 86_400
+_MAX_THRESHOLD = 1000
+"""The highest success or failure threshold that kubecarp accepts."""
+
+
+@dataclass
+class Check:
+    """A health check that a ``vrrp_instance`` can use ("track")."""
+
+    document: dict[str, Any]
+    """The settings of the check, as they appear in kubecarp's configuration."""
+    weight: list[str]
+    """The words of its ``weight`` statement. An instance can override the weight."""
+    is_tracked: bool = False
+
+
+def read_script(block: list[Statement], report: Report) -> Check | None:
+    """Convert a ``vrrp_script``. Returns None if it specifies no program that kubecarp can run."""
+    action: dict[str, Any] = {}
+    # These are keepalived's defaults.
+    settings = {"period": "1s", "timeout": "", "success_threshold": 1, "failure_threshold": 1}
+    weight: list[str] = []
+    for statement in block:
+        try:
+            match statement.keyword:
+                case "script":
+                    action = scripts.action(scripts.command(statement, report))
+                case "interval":
+                    settings["period"] = values.seconds(statement.value, 0.01, _MAX_DURATION_S)
+                case "timeout":
+                    settings["timeout"] = values.seconds(statement.value, 0.01, _MAX_DURATION_S)
+                case "rise":
+                    settings["success_threshold"] = values.integer(
+                        statement.value, 1, _MAX_THRESHOLD
+                    )
+                case "fall":
+                    settings["failure_threshold"] = values.integer(
+                        statement.value, 1, _MAX_THRESHOLD
+                    )
+                case "weight":
+                    # The weight is parsed later, because an instance may override it.
+                    weight = statement.words
+                case "user":
+                    scripts.check_user(statement.value)
+                case _:
+                    report.unknown(statement)
+        except ValueError as error:
+            report.leave(statement.line, statement.keyword, str(error))
+    # Without a timeout, keepalived gives the script a whole interval.
+    if not settings["timeout"]:
+        settings["timeout"] = settings["period"]
+    return Check(action | _without_defaults(settings), weight) if action else None
+
+
+def read_process(block: list[Statement], report: Report) -> Check | None:
+    """Convert a ``vrrp_track_process``. Returns None if it specifies no process."""
+    action: dict[str, Any] = {}
+    settings = {"period": "1s", "timeout": "1s", "success_threshold": 1, "failure_threshold": 1}
+    weight: list[str] = []
+    for statement in block:
+        try:
+            match statement.keyword:
+                case "process" if len(statement.words) == 2:
+                    action = scripts.process_runs(statement.value)
+                case "quorum" if statement.value == "1":
+                    pass  # The check passes with one process anyway.
+                case "delay" | "fork_delay" | "terminate_delay":
+                    # keepalived waits this many seconds after the process starts or exits. Our
+                    # check runs once a second, so the delay becomes a threshold.
+                    threshold = max(1, round(values.number(statement.value, 0, _MAX_THRESHOLD)))
+                    if statement.keyword in ("delay", "fork_delay"):
+                        settings["success_threshold"] = threshold
+                    if statement.keyword in ("delay", "terminate_delay"):
+                        settings["failure_threshold"] = threshold
+                case "weight":
+                    # keepalived ignores a second weight of a process.
+                    weight = weight or statement.words
+                case _:
+                    report.leave(
+                        statement.line,
+                        statement.keyword,
+                        "Write a health check with exec and pgrep that counts the processes",
+                    )
+        except ValueError as error:
+            report.leave(statement.line, statement.keyword, str(error))
+    return Check(action | _without_defaults(settings), weight) if action else None
+
+
+def _without_defaults(settings: dict[str, Any]) -> dict[str, Any]:
+    """Drop the settings that equal kubecarp's defaults."""
+    defaults = {"period": "10s", "timeout": "1s", "success_threshold": 1, "failure_threshold": 3}
+    return {name: value for name, value in settings.items() if value != defaults[name]}

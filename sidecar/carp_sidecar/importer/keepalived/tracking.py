@@ -1,0 +1,115 @@
+"""Converts the scripts, processes and interfaces that a keepalived instance tracks.
+
+For ``carp-sidecar import``, they become health checks and a fixed priority. This module does no IO.
+
+The two programs treat a failed check differently. keepalived adds weights to the priority. So the
+address moves only if the sum falls below the priority of another host, and only if that host
+preempts. In kubecarp, a failed check gives the host a penalty, called a demotion. Demotions are
+compared before priorities, so the address always moves. The file of one host does not show whether
+both rules give the same result. So we warn the user with ``leave()``, and state the priority that
+another host would need.
+"""
+
+__all__ = ["apply_tracks"]
+
+from carp_sidecar.importer.keepalived.instance import OWNER_PRIORITY, Instance, Track
+
+
+def apply_tracks(instance: Instance, shared: list[Track], *, allows_weights: bool) -> None:
+    """Set the instance's health checks, and the priority that it has while they all pass.
+
+    A track is one tracked script, process or interface. ``shared`` are the tracks of the instance's
+    ``vrrp_sync_group``. ``allows_weights`` is false in a sync group that lacks
+    ``sync_group_tracking_weight``.
+    """
+    tracks = [
+        track
+        for track in instance.tracks.values()
+        if _is_effective(instance, track, allows_weights=allows_weights)
+    ]
+    tracks = _merge_tracks(instance, tracks, shared)
+    # A positive weight is added while its check passes, and a negative one while it fails. So a
+    # failure always lowers the priority by the absolute value.
+    total = instance.priority + sum(max(0, track.weight) for track in tracks)
+    if instance.priority != OWNER_PRIORITY:
+        instance.priority = min(total, OWNER_PRIORITY - 1)
+    if total > instance.priority:
+        message = (
+            f"With its weights it is {total}, which keepalived cuts to {instance.priority}. "
+            "Give each host another priority"
+        )
+        instance.leave("priority", message)
+    for track in tracks:
+        priority_loss = abs(track.weight)
+        is_shared = track in shared
+        if priority_loss:
+            _report_difference(instance, track, total - priority_loss, is_shared=is_shared)
+        # The groups of a sync group share their demotions, so only the first one runs the shared
+        # checks.
+        if not is_shared or instance.is_first_member:
+            # Without a weight, a failed check takes the host out of the election.
+            demotion = priority_loss or "Exclude"
+            instance.health_checks.append(track.check | {"demotion": demotion})
+
+
+def _is_effective(instance: Instance, track: Track, *, allows_weights: bool) -> bool:
+    """Return whether keepalived applies a track, and warn if it does not.
+
+    keepalived also logs that it ignores the weight of an interface in a sync group, but in fact it
+    applies that weight.
+    """
+    if track.weight and instance.priority == OWNER_PRIORITY:
+        message = (
+            "keepalived ignores a check with a weight at priority 255, so it is left out. "
+            "To use it, lower the priority"
+        )
+    elif track.weight and track.keyword == "track_script" and not allows_weights:
+        message = (
+            "keepalived ignores a script with a weight in a vrrp_sync_group, so it is left out. "
+            "To use it, remove the weight"
+        )
+    else:
+        return True
+    instance.report.leave(track.line, track.keyword, message)
+    return False
+
+
+def _merge_tracks(instance: Instance, own: list[Track], shared: list[Track]) -> list[Track]:
+    """Merge the tracks of an instance with those of its sync group.
+
+    If both track the same object, the instance's track wins only if it has no weight.
+    """
+    tracks = {track.key: track for track in own}
+    for track in shared:
+        if track.key not in tracks or tracks[track.key].weight:
+            tracks[track.key] = track
+    # kubecarp always watches a group's own interface, so that needs no check.
+    return [
+        track
+        for track in tracks.values()
+        if track.check.get("link") != {"interface": instance.interface}
+    ]
+
+
+def _report_difference(
+    instance: Instance, track: Track, failed_priority: int, *, is_shared: bool
+) -> None:
+    """Warn if keepalived might keep the address after a failure, where kubecarp moves it."""
+    # The conditions that another host must meet before keepalived moves the address there.
+    conditions = []
+    if failed_priority > 1:
+        conditions.append(f"has a priority above {failed_priority} with its weights")
+    if not instance.preempts:
+        conditions.append("does not have nopreempt")
+    if instance.preemption_delay_s:
+        conditions.append("has waited for its preempt_delay")
+    if instance.sync_group and not is_shared:
+        conditions.append("is better in all instances of the vrrp_sync_group")
+    if not conditions:
+        return
+    message = (
+        "If this check fails, "
+        f"keepalived moves the address only to a host that {' and '.join(conditions)}. "
+        "kubecarp moves it to any healthy host. Remove the check if the address should stay"
+    )
+    instance.report.leave(track.line, track.keyword, message)

@@ -1,0 +1,44 @@
+"""Describes a group to the nftables rules of the fence."""
+
+__all__ = ["FencedGroup"]
+
+from typing import NamedTuple
+
+from carp_protocol.ports import PortRange, ServicePorts
+from carp_sidecar.kernel.macvlan import device_name
+
+
+class FencedGroup(NamedTuple):
+    """What the rules need to know about a group.
+
+    The rules are written long before this host becomes the group's master.
+    """
+
+    number: int
+    """An ID that is unique on this host: 256 times the index of the interface, plus the VHID."""
+    device: str
+    """The name of the device that holds the addresses."""
+    addresses: tuple[bytes, ...]
+    """The packed virtual IPs of both families."""
+    lease_ms: int
+    """The length of its lease.
+
+    With 0, the lease never ends, and the rules act only during a handover.
+    """
+    closed: bool = False
+    """Whether the programs of this host must be unreachable at the addresses."""
+    reply_mark: int = 0
+    """The firewall mark for replies from the addresses, or 0 for none.
+
+    The policy rules of ``route_requests`` route the replies by this mark.
+    """
+    closed_ports: tuple[PortRange, ...] = ()
+    """The NodePorts that cannot be reached at the addresses."""
+    service_ports: tuple[ServicePorts, ...] = ()
+    """The exceptions from ``closed_ports``."""
+
+    @property
+    def has_own_device(self) -> bool:
+        """Whether the addresses are on the group's own macvlan."""
+        parent, vhid = divmod(self.number, 256)
+        return self.device == device_name(vhid, parent)

@@ -1,0 +1,1 @@
+"""Finds out whether a virtual MAC works on this host and network."""

@@ -1,0 +1,190 @@
+"""To which nodes node a forwards the packets of unknown connections, and how it probes them
+first.
+"""
+
+import math
+from ipaddress import ip_address, ip_interface
+
+import pytest
+
+from carp_common.detour_view import Endpoint, Frontend, Host, Spread, Subnet, View, packed
+from carp_detour.forward.ring import addresses_with_lost_connections, handover_warnings, ring_of
+from carp_detour.liveness import claims
+from carp_detour.liveness.probe_tracker import PATH_PROBE, RING_PROBE, Probe, ProbeTracker
+from carp_detour.liveness.snapshot import HostSnapshot, HostState, HostStatus, PathResults, ProbeResults, Silence
+
+WEB, MAIL, SECOND_NIC, ROUTED = "10.0.0.100", "10.0.0.101", "10.1.0.102", "192.0.2.103"
+B, C = "10.0.0.2", "10.0.0.3"
+HOSTS = Host("a", ("10.0.0.1",)), Host("b", (B,)), Host("c", (C,))
+SUBNETS = tuple(
+    Subnet(own.packed, own.network.prefixlen)
+    for own in map(ip_interface, ("10.0.0.9/24", "10.0.0.1/24", "10.1.0.1/24"))
+)
+VIEW = View("a", HOSTS, addresses=(WEB, MAIL, SECOND_NIC, ROUTED), subnets=SUBNETS)
+NONE, ENDED, MISSING, OVERDUE, EXPIRED = Silence
+ALIVE = HostStatus(HostState.ALIVE)
+
+
+def claim(*addresses, is_master=False):
+    listed = list(map(packed, addresses))
+    return claims.decode_untrusted(claims.encode(claims.of_addresses(listed, listed if is_master else ())))
+
+
+def snapshot_of(of_b, of_c=None, silence=NONE, reached=(B, C), state=HostState.ALIVE, **probes):
+    """A snapshot with the claims of b and c. ``state`` and ``silence`` are those of b."""
+    claimed = {B: of_b, C: of_c or claim()}
+    results = ProbeResults(frozenset(claimed), frozenset(reached), claims=claimed, **probes)
+    return HostSnapshot({"b": HostStatus(state, silence), "c": ALIVE}, probes=results)
+
+
+def spread(pods="abc"):
+    frontend = Frontend("default/web", packed(WEB), 6, 80, tuple(Endpoint(b"", 80, name) for name in pods))
+    return VIEW._replace(frontends=(frontend,), spread=(Spread((WEB,), tuple("abc")),))
+
+
+def claimants(ring):
+    return {
+        str(ip_address(address)): [str(ip_address(node)) for node in nodes] for address, nodes in ring.claimants.items()
+    }
+
+
+def test_a_packet_goes_only_to_nodes_that_claim_its_address_and_have_passed_the_path_probe_for_its_network():
+    everything = claim(WEB, MAIL, SECOND_NIC, ROUTED)
+    assert claimants(ring_of(VIEW, snapshot_of(claim(), claim()), 4)) == {}
+    assert claimants(ring_of(VIEW, snapshot_of(everything, claim(WEB)), 4)) == {WEB: [B, C], MAIL: [B]}
+    on_second_nic = {"10.1.0.1": PathResults(frozenset([B]))}
+    assert claimants(ring_of(VIEW, snapshot_of(everything, reached=(), other_networks=on_second_nic), 4)) == {
+        SECOND_NIC: [B]
+    }
+
+
+def test_version_0_2_0_and_the_successors_of_a_pod_may_have_any_connection():
+    assert claimants(ring_of(VIEW, snapshot_of(claims.EVERYTHING), 4)) == {WEB: [B], MAIL: [B]}
+    assert claimants(ring_of(VIEW, snapshot_of(claim(), reached=(), filtered={C}), 4, is_last=True)) == {
+        WEB: [B],
+        MAIL: [B],
+    }
+
+
+def test_each_ip_version_has_a_ring_of_the_first_own_addresses():
+    hosts = (
+        Host("a", ("10.0.0.10", "fd00::1", "10.1.0.1")),
+        Host("b", (WEB, "10.0.0.9")),
+        Host("c", ("fd00::3", "10.0.0.11")),
+    )
+    answers = ProbeResults(claims={address: claim() for host in hosts for address in host.addresses})
+
+    def neighbors(node):
+        rings = (
+            ring_of(View(node, hosts, addresses=(WEB, "fd00::100")), HostSnapshot(probes=answers), size)
+            for size in (4, 16)
+        )
+        return [str(ip_address(ring.neighbor)) for ring in rings if ring]
+
+    assert list(map(neighbors, "abcd")) == [["10.0.0.11", "fd00::3"], ["10.0.0.10"], ["10.0.0.9", "fd00::1"], []]
+    assert ring_of(View("a", hosts), HostSnapshot(), 4) is None
+
+
+@pytest.mark.parametrize(
+    "view, is_master, silence, is_claimant, is_awaited",
+    [
+        (VIEW, True, MISSING, False, False),
+        (VIEW, False, MISSING, True, False),
+        (VIEW, False, OVERDUE, False, False),
+        (VIEW, False, ENDED, True, False),
+        (spread(), True, MISSING, False, False),
+        (spread(), False, MISSING, True, True),
+        (spread(), False, OVERDUE, False, True),
+        (spread(), False, EXPIRED, False, False),
+        (spread(), False, ENDED, True, True),
+        (spread()._replace(addresses=(WEB, "10.0.2.100")), True, MISSING, True, True),  # Both have the same bit.
+    ],
+)
+def test_clients_wait_only_for_a_stall_and_for_the_owner_of_their_slot(
+    view, is_master, silence, is_claimant, is_awaited
+):
+    ring = ring_of(view, snapshot_of(claim(WEB, is_master=is_master), silence=silence), 4)
+    assert (WEB in claimants(ring), packed(WEB) in ring.awaited) == (is_claimant, is_awaited)
+
+
+@pytest.mark.parametrize(
+    "limit_s, host, is_awaited",
+    [
+        (None, HostStatus(HostState.DEAD, EXPIRED), False),
+        (1, HostStatus(HostState.SILENT, OVERDUE, gone_for_s=1), False),
+        (30, HostStatus(HostState.DEAD, EXPIRED), True),
+        (30, HostStatus(HostState.DEAD, EXPIRED, gone_for_s=30), False),
+        (math.inf, HostStatus(HostState.DEAD, EXPIRED, gone_for_s=30), True),
+        (math.inf, HostStatus(HostState.UNKNOWN, EXPIRED), False),
+    ],
+)
+def test_a_spread_address_waits_for_a_node_as_long_as_its_group_says(limit_s, host, is_awaited):
+    view = spread(pods="b")._replace(reset_after=((WEB, limit_s),) if limit_s else ())
+    snapshot = snapshot_of(claim(WEB))._replace(hosts={"b": host, "c": ALIVE})
+    assert bool(ring_of(view, snapshot, 4).awaited) is is_awaited
+
+
+@pytest.mark.parametrize("view, woken", [(VIEW, [False, True, False]), (spread(), [False, False, True])])
+def test_clients_are_woken_once_when_their_node_is_given_up(view, woken):
+    rings = [
+        ring_of(view, snapshot_of(claim(WEB), silence=silence), 4) for silence in (NONE, MISSING, OVERDUE, EXPIRED)
+    ]
+    assert [bool(cut) for cut in map(addresses_with_lost_connections, rings, rings[1:])] == woken
+    assert not addresses_with_lost_connections(rings[0], ring_of(view, snapshot_of(claim()), 4)), (
+        "a claim that ends loses no connection"
+    )
+
+
+@pytest.mark.parametrize(
+    "snapshot, held, words",
+    [
+        (snapshot_of(claim(WEB)), MAIL, None),
+        (snapshot_of(claim(WEB), reached=()), MAIL, None),
+        (snapshot_of(claim(WEB), reached=(), filtered=frozenset([B])), MAIL, "open connections of b are reset"),
+        (snapshot_of(claim()), ROUTED, f"open connections to {ROUTED} are reset"),
+        (HostSnapshot({"b": ALIVE, "c": ALIVE}), MAIL, "no other detour answers"),
+        (HostSnapshot(), MAIL, None),
+    ],
+)
+def test_the_status_says_before_a_move_that_it_would_reset_connections(snapshot, held, words):
+    warnings = list(handover_warnings(VIEW, snapshot, ring_of(VIEW, snapshot, 4), frozenset([packed(held)])))
+    assert [words in warning for warning in warnings] == [True] * bool(words)
+
+
+def tracker_after(view, of_b):
+    tracker = ProbeTracker()
+    tracker.follow(view)
+    tracker.receive(Probe(B, RING_PROBE), is_answered=True, claims=of_b)
+    tracker.receive(Probe(C, RING_PROBE), is_answered=False)
+    return tracker
+
+
+@pytest.mark.parametrize(
+    "view, of_b, sources",
+    [
+        (VIEW, claim(), []),
+        (VIEW, claim(WEB, ROUTED), [""]),
+        (VIEW, claim(SECOND_NIC), ["10.1.0.1"]),
+        (spread(), claim(), [""]),
+    ],
+)
+def test_only_a_node_that_may_get_packets_gets_a_path_probe(view, of_b, sources):
+    assert tracker_after(view, of_b).step(0) == [Probe(B, PATH_PROBE, source) for source in sources]
+
+
+@pytest.mark.parametrize("address, source, attempts", [(WEB, "", 15), (SECOND_NIC, "10.1.0.1", 3)])
+def test_few_lost_path_probes_change_nothing_and_a_failed_one_is_repeated_rarely(address, source, attempts):
+    tracker, path_probe, clock = tracker_after(VIEW, claim(address)), Probe(B, PATH_PROBE, source), iter(range(1000))
+
+    def after(rounds, missing=""):
+        sent = sum(len(tracker.step(next(clock), frozenset(missing))) for _ in range(rounds))
+        return sent, tracker.answers.trials(source)
+
+    tracker.receive(path_probe, is_answered=False)  # Our own rules do not stand yet.
+    assert after(1) == (1, PathResults())
+    tracker.receive(path_probe, is_answered=True)
+    assert after(50, missing="b") == (0, PathResults({B}))
+    assert after(attempts) == (attempts, PathResults({B}))
+    assert after(30) == (3, PathResults(filtered={B}))
+    tracker.receive(Probe(B, RING_PROBE), is_answered=True, claims=claim())
+    assert after(1) == (0, PathResults())

@@ -1,0 +1,88 @@
+"""Which node serves which clients of a spread address."""
+
+from collections import Counter
+from zlib import crc32
+
+import pytest
+
+from carp_agent.services import frontends, read_group_untrusted, read_service_untrusted, read_slice_untrusted
+from carp_common.detour_view import SLOTS, View, decode_untrusted, encode
+from carp_detour.forward.slots import SpreadCandidates, assign_slots, owners, spread_candidates
+from carp_detour.liveness.snapshot import HostSnapshot, HostState, HostStatus, ProbeResults
+from lab.endpoint_slices import endpoint, endpoint_slice, service
+
+VIP = "192.0.2.1"
+A, B, C = (endpoint(f"10.0.0.{number}", node) for number, node in enumerate("abc", 1))
+TERMINATING = {"conditions": {"ready": False, "serving": True, "terminating": True}}
+LOCAL = {"externalTrafficPolicy": "Local"}
+TWO_PORTS = {"ports": [{"name": "http", "port": 80}, {"name": "admin", "port": 81}]}
+
+
+def table(*nodes):
+    return [nodes[place] for place in owners(nodes)]
+
+
+@pytest.mark.parametrize("count", [2, 3, 5, 10, 30])
+def test_a_node_that_comes_or_goes_moves_only_its_own_slots(count):
+    nodes = [f"node-{number}" for number in range(1, count + 1)]
+    whole = table(*nodes)
+    assert max(Counter(whole).values()) < SLOTS / count + 3 * (SLOTS / count) ** 0.5
+    assert table(*reversed(nodes)) == whole
+    for gone in nodes:
+        rest = table(*(node for node in nodes if node != gone))
+        assert {before for before, after in zip(whole, rest, strict=True) if before != after} == {gone}
+
+
+def test_every_version_computes_the_same_table():
+    """Otherwise each failover during an upgrade would move most slots."""
+    assert crc32(owners(("node-1", "node-2", "node-3"))) == 596557943
+
+
+@pytest.mark.parametrize(
+    "spec, slices, expected",
+    [
+        ({}, [[A]], "abc"),
+        (LOCAL, [[A, B | TERMINATING, C]], "ac"),
+        (LOCAL, [[A | TERMINATING]], ""),
+        (LOCAL, [[A, endpoint("10.0.0.9", "no member")]], "a"),
+        (LOCAL | TWO_PORTS, [[A, B, C], [B, C]], "bc"),
+        (LOCAL | TWO_PORTS, [[A, B]], "ab"),
+    ],
+)
+def test_with_the_policy_local_only_members_with_a_ready_pod_serve(spec, slices, expected):
+    ports = zip(slices, ("http", "admin"), strict=False)
+    read = [read_slice_untrusted("a", endpoint_slice("web", *pods, port_name=name)) for pods, name in ports]
+    web = read_service_untrusted(service("web", VIP, clusterIPs=["10.96.0.9"], sessionAffinity="ClientIP", **spec))
+    spread = read_group_untrusted({"status": {"spread": {"addresses": [VIP], "nodes": list("cba")}}})
+    view = View("a", frontends=tuple(frontends("default/web", web, read, "a", "")), spread=(spread,))
+    (candidates,) = spread_candidates(decode_untrusted(encode(view)))
+    assert (candidates.address, "".join(candidates.nodes), candidates.has_affinity) == (VIP, expected, True)
+
+
+@pytest.mark.parametrize("others, node, words", [(3, "unlisted", "no InternalIP"), (101, "0", "more than 101 nodes")])
+def test_the_master_serves_alone_where_the_ring_cannot_follow(others, node, words):
+    addresses = {str(number): f"10.0.0.{number}" for number in range(others + 1)}
+    answering = frozenset(addresses.values()) - {"10.0.0.0"}
+    snapshot = HostSnapshot(
+        dict.fromkeys(addresses, HostStatus(HostState.ALIVE)), probes=ProbeResults(answering, answering)
+    )
+    assignment = assign_slots(SpreadCandidates(VIP, (), ("0", "1")), node, addresses, snapshot)
+    assert (assignment.nodes, words in assignment.problem) == ((), True)
+
+
+def test_a_node_that_is_out_of_reach_is_not_blamed_for_its_version():
+    snapshot = HostSnapshot(probes=ProbeResults(frozenset(["10.0.0.2"])))
+    assignment = assign_slots(
+        SpreadCandidates(VIP, (), ("a", "b", "c")), "a", {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3"}, snapshot
+    )
+    assert assignment == (("a",), (("b", "Avoided"), ("c", "NoDetour")), "")
+
+
+def test_a_node_that_answers_again_gets_no_slots_while_its_pods_may_not_run():
+    answering = frozenset(["10.0.0.2", "10.0.0.3"])
+    hosts = {"b": HostStatus(HostState.RETURNING), "c": HostStatus(HostState.ALIVE)}
+    snapshot = HostSnapshot(hosts, probes=ProbeResults(answering, answering))
+    assignment = assign_slots(
+        SpreadCandidates(VIP, (), ("a", "b", "c")), "a", {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3"}, snapshot
+    )
+    assert assignment == (("a", "c"), (("b", "Avoided"),), "")

@@ -1,0 +1,296 @@
+"""The reconciler's loop with an API server that refuses some objects: what one of them costs the others."""
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable
+from functools import partial
+from typing import Any, cast
+
+import pytest
+
+from carp_operator.controller import reconciler as reconciler_module
+from carp_operator.controller.cache import Cache, Kind
+from carp_operator.controller.reconciler import Reconciler
+from carp_operator.groups.planner import Planner
+from carp_operator.kube.api import Api, ApiError
+from carp_operator.metrics import Metrics
+from carp_operator.services.planner import ServicePlanner
+from lab.groups import INTERFACES
+from lab.manifests import carp_group
+from lab.objects import node
+
+Json = dict[str, Any]
+DEADLINE_S = 30.0
+
+
+class PickyApi:
+    """Keeps what is written, and refuses the paths in ``refused``."""
+
+    def __init__(self) -> None:
+        self.refused: set[str] = set()
+        self.written: dict[str, Json] = {}
+        self.objects: dict[str, Json] = {}
+        """What is there, by path."""
+        self.attempts: list[str] = []
+        self._version = 100
+
+    def store(self, path: str, body: Json) -> Json:
+        self.attempts.append(path)
+        if path in self.refused:
+            raise ApiError(500, "InternalError", f"{path} cannot be written")
+        self._version += 1
+        known = self.objects.get(path.removesuffix("/status"), {"metadata": {"uid": path, "generation": 1}})
+        metadata = known["metadata"] | body["metadata"] | {"resourceVersion": str(self._version)}
+        self.written[path] = known | body | {"metadata": metadata}
+        self.objects[path.removesuffix("/status")] = self.written[path]
+        return self.written[path]
+
+    def create(self, path: str, body: Json) -> Json:
+        return self.store(f"{path}/{body['metadata']['name']}", body)
+
+    replace = store_spec = store
+
+    def store_status(self, path: str, body: Json) -> Json:
+        return self.store(f"{path}/status", body)
+
+
+class BusyApi(PickyApi):
+    """Another program always changes a Service between the operator's look at it and its first write."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.conflicts: set[str] = set()
+
+    def replace_group(self, path: str, body: Json, version: str) -> Json:
+        return self.store(path, body)
+
+    def merge_strategic(self, path: str, body: Json) -> Json:
+        if path not in self.conflicts:
+            self.conflicts.add(path)
+            raise ApiError(409, "Conflict", "the object has been modified")
+        annotations = self.objects[path.removesuffix("/status")]["metadata"]["annotations"] | body["metadata"].get(
+            "annotations", {}
+        )
+        return self.store(path, body | {"metadata": body["metadata"] | {"annotations": annotations}})
+
+
+def small_world(api: PickyApi) -> tuple[Cache, Reconciler]:
+    """Nodes a, b and c that have reported, and a reconciler that has seen them."""
+    cache = Cache()
+    for number, name in enumerate("abc", 1):
+        body = node(name, f"10.77.0.{number}")
+        body["metadata"] |= {"uid": f"node-{name}", "resourceVersion": "1"}
+        cache.put(Kind.NODE, body)
+        status = {"sidecar": {"running": True}, "interfaces": INTERFACES[name], "groups": []}
+        metadata = {
+            "name": name,
+            "uid": f"carp-{name}",
+            "generation": 1,
+            "resourceVersion": "2",
+            "ownerReferences": [{"uid": f"node-{name}"}],
+        }
+        known = {"metadata": metadata, "spec": {"groups": []}, "status": status}
+        api.objects[f"/apis/kubecarp.io/v1alpha1/carpnodes/{name}"] = known
+        cache.put(Kind.CARP_NODE, known)
+    reconciler = Reconciler(
+        cast("Api", api), cache, Planner(lambda _mode: b"9f" * 32), Metrics(), "kubecarp-system", "test"
+    )
+    return cache, reconciler
+
+
+def put_group(api: PickyApi, cache: Cache, name: str, address: str) -> None:
+    body = carp_group(name, address)
+    body["metadata"] |= {
+        "uid": f"group-{name}",
+        "generation": 1,
+        "resourceVersion": "3",
+        "creationTimestamp": "2026-01-01T00:00:00Z",
+    }
+    api.objects[f"/apis/kubecarp.io/v1alpha1/carpgroups/{name}"] = body
+    cache.put(Kind.GROUP, body)
+
+
+async def until(what: Callable[[], bool]) -> None:
+    async with asyncio.timeout(DEADLINE_S):
+        while not what():  # noqa: ASYNC110  the writes happen in threads
+            await asyncio.sleep(0.005)
+
+
+def names_in(api: PickyApi, node_name: str) -> set[str]:
+    body = api.written.get(f"/apis/kubecarp.io/v1alpha1/carpnodes/{node_name}", {"spec": {"groups": []}})
+    return {entry["name"] for entry in body["spec"]["groups"]}
+
+
+async def test_a_node_that_cannot_be_written_holds_up_neither_the_others_nor_what_comes_later() -> None:
+    api = PickyApi()
+    cache, reconciler = small_world(api)
+    broken = "/apis/kubecarp.io/v1alpha1/carpnodes/b"
+    api.refused.add(broken)
+    put_group(api, cache, "first", "10.77.0.100")
+    loop = asyncio.create_task(reconciler.run())
+    reconciler.wake()
+    try:
+        await until(
+            lambda: (
+                names_in(api, "a") == {"first"} and "/apis/kubecarp.io/v1alpha1/carpgroups/first/status" in api.written
+            )
+        )
+        put_group(api, cache, "second", "10.77.0.101")
+        reconciler.wake()
+        await until(lambda: names_in(api, "a") == names_in(api, "c") == {"first", "second"})
+        assert broken not in api.written
+        api.refused.clear()
+        await until(lambda: names_in(api, "b") == {"first", "second"})
+    finally:
+        loop.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await loop
+
+
+async def test_a_key_that_cannot_be_written_holds_up_its_own_group_alone() -> None:
+    """A ResourceQuota or an admission policy may refuse one Secret."""
+    api = PickyApi()
+    cache, reconciler = small_world(api)
+    api.refused.add("/api/v1/namespaces/kubecarp-system/secrets/kubecarp-key-first")
+    put_group(api, cache, "first", "10.77.0.100")
+    put_group(api, cache, "second", "10.77.0.101")
+    loop = asyncio.create_task(reconciler.run())
+    reconciler.wake()
+    try:
+        await until(lambda: [names_in(api, node) for node in "abc"] == [{"second"}] * 3)
+        api.refused.clear()
+        await until(lambda: [names_in(api, node) for node in "abc"] == [{"first", "second"}] * 3)
+    finally:
+        loop.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await loop
+
+
+async def test_reports_of_nodes_do_not_wait_after_a_long_round(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The operator rests only if users have changed more meanwhile. Here it would rest forever."""
+    for name, value in {"_LONG_ROUND_S": 0.0, "_REST_FACTOR": 1e9, "_LONGEST_REST_S": 1e9}.items():
+        monkeypatch.setattr(reconciler_module, name, value)
+    api = PickyApi()
+    cache, reconciler = small_world(api)
+    put_group(api, cache, "first", "10.77.0.100")
+    status = "/apis/kubecarp.io/v1alpha1/carpgroups/first/status"
+    loop = asyncio.create_task(reconciler.run())
+    reconciler.wake()
+    try:
+        await until(lambda: status in api.written)
+        body = api.written["/apis/kubecarp.io/v1alpha1/carpnodes/a"]
+        report = {
+            "name": "first",
+            "version": body["spec"]["groups"][0]["version"],
+            "state": "Master",
+            "since": "2026-03-01T12:00:00Z",
+        }
+        metadata = body["metadata"] | {"resourceVersion": "1000"}
+        cache.put(Kind.CARP_NODE, body | {"metadata": metadata, "status": body["status"] | {"groups": [report]}})
+        reconciler.wake()
+        await until(lambda: api.written[status]["status"].get("master", {}).get("node") == "a")
+    finally:
+        loop.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await loop
+
+
+async def test_no_node_is_told_of_a_key_that_was_not_written() -> None:
+    api = PickyApi()
+    cache, reconciler = small_world(api)
+    ring = "/api/v1/namespaces/kubecarp-system/secrets/kubecarp-key-first"
+    api.refused.add(ring)
+    put_group(api, cache, "first", "10.77.0.100")
+    loop = asyncio.create_task(reconciler.run())
+    reconciler.wake()
+    try:
+        await until(lambda: api.attempts.count(ring) >= 2)
+        assert not any("carpnodes" in path for path in api.attempts)
+        api.refused.clear()
+        await until(lambda: names_in(api, "a") == {"first"})
+    finally:
+        loop.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await loop
+
+
+def put_service(api: PickyApi, cache: Cache, name: str, port: int) -> None:
+    metadata = {
+        "name": name,
+        "namespace": "default",
+        "uid": name,
+        "resourceVersion": "4",
+        "annotations": {"kubecarp.io/share": "x"},
+    }
+    body = {"metadata": metadata, "spec": {"type": "LoadBalancer", "ports": [{"port": port}]}}
+    api.objects[f"/api/v1/namespaces/default/services/{name}"] = body
+    cache.put(Kind.SERVICE, body)
+
+
+async def test_a_service_gets_its_address_although_somebody_changed_it_meanwhile() -> None:
+    """The second one needs no new group, so no status of a group wakes the operator."""
+    api = BusyApi()
+    cache, reconciler = small_world(api)
+    reconciler._services = ServicePlanner()
+    cache.put(Kind.NAMESPACE, {"metadata": {"name": "default"}})
+    pool = {"metadata": {"name": "lan"}, "spec": {"addresses": ["10.77.0.200"]}}
+    api.objects["/apis/kubecarp.io/v1alpha1/carppools/lan"] = pool
+    cache.put(Kind.POOL, pool)
+    loop = asyncio.create_task(reconciler.run())
+    try:
+        for name, port in (("first", 80), ("second", 81)):
+            put_service(api, cache, name, port)
+            reconciler.wake()
+            path = f"/api/v1/namespaces/default/services/{name}/status"
+            await until(partial(api.written.__contains__, path))
+            assert api.written[path]["status"]["loadBalancer"]["ingress"] == [{"ip": "10.77.0.200", "ipMode": "VIP"}]
+            await until(
+                lambda: reconciler._backoff._next_s == reconciler._backoff._first_s
+            )  # or the next one would wait longer
+    finally:
+        loop.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await loop
+
+
+async def test_a_slow_round_is_no_hang_and_pauses_when_the_server_asks():
+    api, refused_at = PickyApi(), []
+    cache, reconciler = small_world(api)
+
+    def overloaded(path, body):
+        refused_at.append(time.monotonic())
+        error = ApiError(429, "TooManyRequests", "later")
+        error.retry_after_s = 0.2
+        raise error
+
+    api.store_spec = overloaded
+    put_group(api, cache, "first", "10.77.0.100")
+    await reconciler._reconcile()
+    assert reconciler.last_step_s >= refused_at[-1] + 0.2
+
+
+@pytest.mark.parametrize(
+    "said", ["is invalid: spec.groups: Too many: 3: must have at most 2 items", "etcdserver: request is too large"]
+)
+async def test_a_full_carp_node_holds_up_only_its_new_groups(said):
+    api = PickyApi()
+    cache, reconciler = small_world(api)
+
+    def store_two(path, body):
+        if len(body["spec"]["groups"]) > 2:
+            raise ApiError(422, "Invalid", said)
+        return api.store(path, body)
+
+    api.store_spec = store_two
+    put_group(api, cache, "web", "10.77.0.100")
+    await reconciler._reconcile()
+    put_group(api, cache, "db", "10.77.0.101")
+    put_group(api, cache, "mail", "10.77.0.102")
+    for _ in range(2):
+        await reconciler._reconcile()
+    assert names_in(api, "a") == {"web", "db"}
+    assert "if the CarpNode is full" in str(cache.world.groups["mail"].status.raw)
+    cache.drop(Kind.GROUP, {"metadata": {"name": "db", "uid": "group-db"}})
+    await reconciler._reconcile()
+    assert names_in(api, "a") == {"web", "mail"}

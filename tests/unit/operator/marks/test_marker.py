@@ -1,0 +1,78 @@
+"""The writes that mark the pods of a silent host, with a fake API server."""
+
+import asyncio
+import contextlib
+import copy
+import time
+
+from carp_operator.api.group import format_time
+from carp_operator.compat import JuryWatch
+from carp_operator.kube import paths
+from carp_operator.kube.api import ApiError
+from carp_operator.marks import marker, silent_hosts
+from carp_operator.metrics import Metrics
+from unit.fake_daemon import until
+
+READY = {"conditions": [{"type": "Ready", "status": "True"}]}
+
+
+def named(name, **fields):
+    return {"metadata": {"namespace": "default", "name": name, "uid": name, "resourceVersion": "1"}, **fields}
+
+
+class Api:
+    """Node a finds b silent. The kubelet of b writes the pod "fresh" just after each list of pods."""
+
+    def __init__(self):
+        self.pods = {name: named(name, status=READY) for name in ("stale", "fresh")}
+        self.events = []
+        self.blocking = self
+        hosts = {"stale": "b", "fresh": "b", "other": "a"}
+        endpoints = [{"targetRef": {"uid": pod}, "nodeName": host} for pod, host in hosts.items()]
+        endpoint_slice = named("web", addressType="IPv4", endpoints=endpoints)
+        endpoint_slice["metadata"]["labels"] = {"kubernetes.io/service-name": "web"}
+        self._lists = {
+            paths.nodes(): [named(name, status=READY) for name in "ab"],
+            paths.all_pods(): list(self.pods.values()),
+            paths.endpoint_slices(): [endpoint_slice],
+        }
+
+    async def pages(self, path, fields=""):
+        yield {"metadata": {"resourceVersion": "1"}, "items": copy.deepcopy(self._lists.get(path, []))}
+        if path == paths.all_pods():
+            self.pods["fresh"]["metadata"]["resourceVersion"] += "0"
+
+    async def changes(self, path, version):
+        if path == paths.carp_nodes():
+            await asyncio.sleep(0.01)  # A replica ignores the votes that it finds when it starts.
+            silent = {"name": "b", "state": "Silent", "since": format_time(time.time())}
+            yield "ADDED", named("a", status={"detour": {"probing": True, "avoidedHosts": [silent]}})
+        await asyncio.Event().wait()
+
+    async def merge_strategic(self, path, body):
+        pod = self.pods[path.split("/")[-2]]
+        if not body["metadata"].items() <= pod["metadata"].items():
+            raise ApiError(409, "Conflict", "the pod has changed")
+        pod["status"] = body["status"]
+
+    async def create(self, path, body):
+        self.events.append(body)
+
+
+class Watch(JuryWatch):
+    """Reads the votes from the fake server. test_quorum.py tests the real watch."""
+
+    quorum = JuryWatch.jury
+
+
+async def test_a_pod_stays_ready_if_its_kubelet_has_written_it_since_it_was_read(monkeypatch):
+    monkeypatch.setattr(silent_hosts, "_MARK_DELAY_S", 0)
+    monkeypatch.setattr(marker, "open_async_api", contextlib.nullcontext)
+    monkeypatch.setattr(marker, "QuorumWatch", Watch)
+    api = Api()
+    async with marker.marking(api, Metrics(), enabled=True):
+        await until(lambda: api.events)
+    assert {name: pod["status"]["conditions"][0]["status"] for name, pod in api.pods.items()} == {
+        "stale": "False",
+        "fresh": "True",
+    }

@@ -1,0 +1,171 @@
+"""The list of clients, its stream, the kernel's reports and the setting."""
+
+import math
+import struct
+
+import pytest
+
+from carp_common.kernel import segments
+from carp_detour.forward import ring_rules
+from carp_protocol.config_agent import read_agent_document
+from carp_protocol.config_reader import read_document
+from carp_protocol.config_writer import group_to_document
+from carp_protocol.errors import ConfigError
+from carp_protocol.packet import checksum
+from carp_sidecar.clients import reports, stream
+from carp_sidecar.clients.old_cipher import Cipher
+from carp_sidecar.clients.reports import parse_reports_untrusted
+from carp_sidecar.clients.rules import TICKLE_PRIORITY
+from carp_sidecar.clients.stream import BadStream, Kind, Message
+from carp_sidecar.clients.table import CLOSED, OUTGOING, Quota, Table
+from carp_sidecar.clients.tickles import encode_tickle
+from fuzz.clients import MESSAGES, RECORDS, report
+
+NUMBERS = struct.pack("!II", 1000, 0)
+
+
+def cipher(key=b"key", nonces=bytes(32), channel=1, vhid=1, from_master=True):
+    return Cipher(key, nonces, channel, vhid, from_master=from_master)
+
+
+def sealed(sender, message):
+    return sender.seal(stream.encode(message))[stream.HEADER_SIZE :]
+
+
+def test_messages_arrive_as_they_were_sent_and_no_record_is_readable():
+    sender, receiver = cipher(), cipher()
+    frames = [sealed(sender, message) for message in MESSAGES]
+    assert [receiver.open_untrusted(frame) for frame in frames] == MESSAGES
+    assert not any(key in frame for frame in frames for key, _ in RECORDS)
+
+
+def test_the_largest_message_fits_into_a_frame():
+    frame = cipher().seal(stream.encode(Message(Kind.HOME, [RECORDS[1]] * stream.MAX_RECORDS, home=bytes(16))))
+    assert stream.parse_header_untrusted(frame[: stream.HEADER_SIZE]).size == len(frame) - stream.HEADER_SIZE
+
+
+@pytest.mark.parametrize(
+    "other", [{"key": b"other"}, {"nonces": b"1" * 32}, {"channel": 2}, {"vhid": 2}, {"from_master": False}], ids=str
+)
+def test_a_frame_opens_only_where_it_belongs(other):
+    with pytest.raises(BadStream):
+        cipher(**other).open_untrusted(sealed(cipher(), Message(Kind.LEFT)))
+
+
+def test_a_frame_cannot_be_repeated_left_out_or_changed():
+    sender, receiver = cipher(), cipher()
+    first, second, third = (sealed(sender, Message(Kind.SERVING)) for _ in range(3))
+    receiver.open_untrusted(first)
+    for frame in (first, third, bytes([second[0] ^ 1]) + second[1:]):
+        with pytest.raises(BadStream):
+            receiver.open_untrusted(frame)
+
+
+def test_a_message_of_a_later_version_is_ignored():
+    assert stream.parse_message_untrusted(b"\xffanything") is None
+
+
+@pytest.mark.parametrize("key", [bytes(range(12)), bytes(range(36))], ids=["IPv4", "IPv6"])
+def test_a_tickle_goes_to_the_client_with_a_number_that_it_has_acknowledged(key):
+    packet = encode_tickle(key, NUMBERS, with_syn=False)
+    assert parse_reports_untrusted(report(packet, hook=4)) == {key: struct.pack("!II", 2**32 - 1, 1000)}
+    assert checksum(key[:-4] + struct.pack("!HH", 6, 20) + packet[-20:]) == 0
+
+
+@pytest.mark.parametrize(
+    "flags, is_reopened", [(b"\x10\x04\x10", True), (b"\x10\x10", False), (b"\x10\x04\x04", False)]
+)
+def test_a_batch_of_reports_shows_a_client_that_was_reset_and_has_used_its_port_again(flags, is_reopened):
+    packet = encode_tickle(bytes(range(12)), NUMBERS, with_syn=False)
+    datagram = b"".join(report(packet[:33] + bytes([one]) + packet[34:], hook=0) for one in flags)
+    batch = reports.parse_batch_untrusted(datagram)
+    (key,) = batch.records
+    assert (key in batch.reopened) is is_reopened
+
+
+def test_the_detour_recognises_our_tickles():
+    assert TICKLE_PRIORITY in segments.is_ours()
+
+
+def test_the_sidecar_recognises_the_tables_of_the_detour():
+    assert set(reports._DETOUR_TABLES) == set(ring_rules.TABLES.values())
+
+
+@pytest.mark.parametrize("body", [b"", b"\4abc", b"\3abc", b"\1\7"])
+def test_a_malformed_home_is_refused(body):
+    with pytest.raises(BadStream, match="a home"):
+        stream.parse_message_untrusted(bytes([Kind.HOME]) + body)
+
+
+def test_only_the_latest_half_closed_connections_stay_listed_and_a_reused_port_is_not_among_them():
+    table = Table(Quota())
+    table.observe([(b"reused", NUMBERS)])
+    table.half_close([b"reused"])
+    table.observe([(b"reused", NUMBERS)])
+    keys = [number.to_bytes(12) for number in range(2000)]
+    for key in keys:
+        table.observe([(key, NUMBERS)])
+        table.observe(table.half_close([key]))
+    assert table.all_keys() == [b"reused", *keys[-1024:]]
+
+
+def test_outgoing_connections_count_towards_the_limit_and_displace_no_client():
+    quota = Quota(limit=1000)
+    table = Table(quota)
+    quota.tables.add(table)
+    table.observe([(b"client", NUMBERS)])
+    table.observe([(number.to_bytes(12), OUTGOING) for number in range(5000)])
+    assert table.size() <= 1000
+    assert table.all_keys() == [b"client"]
+
+
+def test_the_largest_list_forgets_its_oldest_connections():
+    quota = Quota(limit=1000)
+    small, flooded = Table(quota), Table(quota)
+    quota.tables |= {small, flooded}
+    small.observe([(b"quiet", NUMBERS)])
+    for number in range(5000):
+        flooded.observe([(number.to_bytes(12), NUMBERS), (b"busy", NUMBERS)])
+        assert len(small) + len(flooded) <= 1000
+    assert b"quiet" in small
+    assert b"busy" in flooded
+    assert flooded.evicted + len(flooded) == 5001
+
+
+def test_the_end_of_an_unknown_connection_is_not_passed_on():
+    assert Table(Quota()).observe([(bytes(12), CLOSED)]) == []
+
+
+def document(**fields):
+    return {
+        "group": [
+            {"name": "web", "vhid": 1, "addresses": ["192.0.2.10"], "authentication": {"key": "9f" * 32}} | fields
+        ]
+    }
+
+
+@pytest.mark.parametrize(
+    "fields, limit_s",
+    [
+        ({}, 3.0),
+        ({"reset_after": "600ms"}, 0.6),
+        ({"reset_after": "Never"}, math.inf),
+        ({"sync_group": "gateway"}, math.inf),
+        ({"routes": ["default via 192.0.2.1"]}, math.inf),
+        ({"sync_group": "gateway", "reset_after": "3s"}, 3.0),
+    ],
+    ids=str,
+)
+def test_the_setting_is_written_only_where_a_user_has_written_it(fields, limit_s):
+    """A sidecar of 0.3.0 reports a field that it does not know."""
+    (group,) = read_document(document(**fields), load_key=bytes).groups
+    assert group.silence_limit_s == limit_s
+    assert group_to_document(group).get("reset_after") == fields.get("reset_after")
+
+
+@pytest.mark.parametrize("value", ["0s", "500ms", "off", False, 3])
+def test_a_bad_value_is_explained_and_stops_no_group_of_an_agent(value):
+    with pytest.raises(ConfigError, match=r'reset_after: is not a duration of at least 600ms.*"Never"'):
+        read_document(document(reset_after=value), load_key=bytes)
+    (group,) = read_agent_document(document(reset_after=value), load_key=bytes).config.groups
+    assert group.silence_limit_s == 3.0

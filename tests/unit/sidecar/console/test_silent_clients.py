@@ -1,0 +1,104 @@
+"""Clients that send nothing, or half a request, never shut out a good one.
+
+test_control.py has the same for the control socket.
+"""
+
+import asyncio
+import contextlib
+import select
+import socket
+import threading
+from unittest.mock import Mock
+
+import pytest
+
+from carp_agent import endpoints as agent_endpoints
+from carp_common import webserver
+from carp_operator import endpoints as operator_endpoints
+from carp_sidecar.console import endpoints as sidecar_endpoints
+from released.ports import reserved_port
+from unit.fake_daemon import DEADLINE_S, FakeDaemon, until
+from unit.sidecar.console.test_endpoints import get, served
+
+
+@contextlib.asynccontextmanager
+async def operator():
+    with reserved_port() as port:
+        async with operator_endpoints.serve(f"127.0.0.1:{port}", bytes, str, str):
+            yield "127.0.0.1", port
+
+
+@contextlib.asynccontextmanager
+async def agent():
+    server = agent_endpoints.Endpoints("127.0.0.1:0", agent_endpoints.Stats(Mock()), Mock())
+    threading.Thread(target=server.run, daemon=True).start()
+    await until(lambda: server.bound)
+    yield server.bound
+
+
+def sidecar():
+    return served(FakeDaemon())
+
+
+@pytest.fixture
+def crowd(monkeypatch):
+    """Opens connections. No deadline of a server ends them, so only making room can help a good client."""
+    monkeypatch.setattr(webserver, "_REQUEST_TIMEOUT_S", 600)
+    monkeypatch.setattr(webserver._Handler, "timeout", 600)
+    with contextlib.ExitStack() as stack:
+
+        async def connect(address, count, sent):
+            clients = select.poll()
+            for _ in range(count):
+                client = stack.enter_context(await asyncio.to_thread(socket.create_connection, address, DEADLINE_S))
+                client.sendall(sent)
+                clients.register(client, select.POLLRDHUP)
+            return lambda: count - len(clients.poll(0))
+
+        yield connect
+
+
+@pytest.mark.parametrize("sent", [b"", b"GET /healthz HTTP/1.1\r\nHo"])
+@pytest.mark.parametrize("server", [operator, agent, sidecar])
+async def test_silent_clients_make_room(crowd, caplog, server, sent):
+    limit = webserver._MAX_WAITING_CLIENTS
+    async with server() as address:
+        still_open = await crowd(address, limit + 30, sent)
+        assert await get(address, "/healthz") == (200, "ok\n")
+        await until(lambda: still_open() <= limit)
+    assert "ERROR" not in caplog.text
+
+
+async def test_clients_that_do_not_read_make_room(crowd, monkeypatch):
+    page = bytes(16_000_000)  # more than the kernel buffers
+    monkeypatch.setattr(sidecar_endpoints, "render", lambda *_: (page, "text/plain"))
+    async with sidecar() as address:
+        await crowd(address, webserver._MAX_ACTIVE_CLIENTS, b"GET /metrics HTTP/1.1\r\n\r\n")
+        assert await get(address, "/healthz") == (200, "ok\n")
+
+
+@pytest.mark.needs("ipv6")
+async def test_the_operator_answers_both_ip_versions_at_the_address_of_the_chart():
+    with reserved_port() as port:
+        async with operator_endpoints.serve(f":{port}", lambda: b"figures", str, lambda: "standby"):
+            assert await get(("127.0.0.1", port), "/readyz") == (503, "standby\n")
+            assert await get(("::1", port), "/metrics") == (200, "figures")
+            assert (await get(("::1", port), "/"))[0] == 404
+
+
+async def test_the_operator_accepts_a_port_alone():
+    with reserved_port() as port:
+        async with operator_endpoints.serve(str(port), bytes, str, str):
+            assert await get(("127.0.0.1", port), "/healthz") == (200, "ok\n")
+
+
+@pytest.mark.parametrize("server", [operator, agent])
+async def test_only_the_sidecar_rations_its_answers(monkeypatch, server):
+    """Kubelet would wait behind all other clients.
+
+    The turn never ends here, so a ration would hold up the ninth request.
+    """
+    monkeypatch.setattr(webserver, "_CLIENT_TURN_S", 600)
+    async with server() as address:
+        for _ in range(webserver._MAX_ACTIVE_CLIENTS + 1):
+            assert await get(address, "/healthz") == (200, "ok\n")
