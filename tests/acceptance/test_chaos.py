@@ -21,7 +21,7 @@ STOP = Strike("stop", (0,), 0.3, 2.5, 0.5)
 PARTITION = Strike("partition", (0,), 0.3, 3.0, 0.5)
 
 
-def test_what_is_sold_breaks_no_promise(tmp_path: Path) -> None:
+def test_random_faults_violate_no_invariant(tmp_path: Path) -> None:
     result, ends = play(
         tmp_path, "none", STOP, Strike("partition", (1,), 4.0, 2.0, 0.5), Strike("kill", (2,), 5.0, 1.0, 0.5)
     )
@@ -47,7 +47,7 @@ def test_a_fault_of_the_master_takes_effect(tmp_path: Path, word: str) -> None:
         ("deaf to better masters", PARTITION, "not healed"),
     ],
 )
-def test_a_bug_is_found(tmp_path: Path, bug: str, strike: Strike, invariant: str) -> None:
+def test_the_chaos_run_detects_a_planted_bug(tmp_path: Path, bug: str, strike: Strike, invariant: str) -> None:
     result, _ = play(tmp_path, bug, strike)
     assert invariant in {one.invariant for one in result.violations}
     assert list(tmp_path.glob("*.pcap"))

@@ -31,7 +31,7 @@ def oldest_programs(monkeypatch):
     monkeypatch.setenv("KUBEBUILDER_ASSETS", str(folder))
 
 
-def test_it_is_the_oldest_that_the_chart_accepts():
+def test_the_tested_kubernetes_is_the_oldest_that_the_chart_accepts():
     minor = OLDEST.rpartition(".")[0]
     assert yaml.safe_load((CHART / "Chart.yaml").read_text())["kubeVersion"].replace(" ", "").startswith(f">={minor}.0")
 

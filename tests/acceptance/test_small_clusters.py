@@ -27,7 +27,7 @@ def upgrade(cluster):
     cluster.wait_ready("intranet", address=VIP)
 
 
-def test_a_single_node():
+def test_kubecarp_serves_an_address_on_a_single_node():
     with contextlib.closing(RealCluster(1, packages=False)) as cluster:
         cluster.install()
         cluster.apply(carp_group("intranet", VIP))
@@ -39,7 +39,7 @@ def test_a_single_node():
             upgrade(cluster)
 
 
-def test_one_worker_beside_a_tainted_control_plane():
+def test_kubecarp_runs_on_one_worker_beside_a_tainted_control_plane():
     with contextlib.closing(RealCluster(2, packages=False)) as cluster:
         cluster.plane.kubectl("taint", "node", "node-1", "node-role.kubernetes.io/control-plane:NoSchedule")
         cluster.install()

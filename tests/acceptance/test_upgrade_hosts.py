@@ -142,7 +142,7 @@ def test_an_upgrade_and_a_rollback_lose_no_probe(release, example, tmp_path, rec
 
 
 @pytest.mark.parametrize("release", RELEASES)
-def test_what_a_killed_master_left_is_taken_over_and_removed_in_the_end(lab, release, tmp_path):
+def test_the_leftovers_of_a_killed_master_are_adopted_and_finally_removed(lab, release, tmp_path):
     host = lab["a"].namespace
 
     def kernel():
@@ -170,7 +170,7 @@ def test_what_a_killed_master_left_is_taken_over_and_removed_in_the_end(lab, rel
 
 
 @pytest.mark.parametrize("release", RELEASES)
-def test_the_client_works_at_a_running_sidecar_of_a_release(lab, release, tmp_path):
+def test_the_command_line_works_with_the_running_sidecar_of_a_release(lab, release, tmp_path):
     tree = unpack(release, tmp_path)
     members = [Installation(lab, lab[name], WEB).run(tree) for name in "ab"]
     wait_settled(members)

@@ -118,7 +118,7 @@ def status_of(pid: int, name: str) -> str:
     return next(line.partition(":")[2].strip() for line in lines if line.startswith(f"{name}:"))
 
 
-def test_from_the_object_to_the_wire_and_back(cluster: Cluster, member: KubeMember) -> None:
+def test_a_carp_node_entry_reaches_the_wire_and_is_reported_back(cluster: Cluster, member: KubeMember) -> None:
     api, sidecar = cluster.api, member.sidecar
     generation = program(api, "a", entry())
     status = wait_running(api, "a", generation)
@@ -147,7 +147,9 @@ def test_from_the_object_to_the_wire_and_back(cluster: Cluster, member: KubeMemb
 
 @pytest.mark.acceptance
 @pytest.mark.timing
-def test_memory_of_a_node(cluster: Cluster, member: KubeMember, record_property: Callable[[str, object], None]) -> None:
+def test_memory_of_a_node_stays_within_its_limit(
+    cluster: Cluster, member: KubeMember, record_property: Callable[[str, object], None]
+) -> None:
     member.stop_agent()
     member.start_agent("--detour-folder", "/var/lib/kubecarp/agent")
     detour = [sys.executable, "-m", "carp_detour", "run", f"--folder={member.sidecar.agent_folder}"]
@@ -183,7 +185,7 @@ def is_since_another_time(past: str, status: Json) -> bool:
 
 
 @pytest.mark.acceptance
-def test_latency_both_ways(cluster: Cluster, member: KubeMember, goal) -> None:
+def test_the_agent_passes_on_configuration_and_status_quickly(cluster: Cluster, member: KubeMember, goal) -> None:
     api = cluster.api
     wait_running(api, "a", program(api, "a", entry()))
     wait_state(api, "a", "Master")
@@ -208,7 +210,7 @@ def test_latency_both_ways(cluster: Cluster, member: KubeMember, goal) -> None:
 
 @pytest.mark.acceptance
 @pytest.mark.timing
-def test_idle_costs_nothing_and_writes_nothing(
+def test_an_idle_agent_costs_nothing_and_writes_nothing(
     cluster: Cluster, member: KubeMember, record_property: Callable[[str, object], None]
 ) -> None:
     wait_running(cluster.api, "a", program(cluster.api, "a", entry()))
@@ -223,7 +225,7 @@ def test_idle_costs_nothing_and_writes_nothing(
     assert cluster.api.get(CARP_NODE, "a")["metadata"]["resourceVersion"] == before
 
 
-def test_a_missing_key_is_told_and_waited_for(cluster: Cluster, member: KubeMember) -> None:
+def test_the_agent_reports_a_missing_key_and_waits_for_it(cluster: Cluster, member: KubeMember) -> None:
     api = cluster.api
     first = program(api, "a", entry())
     wait_running(api, "a", first)
@@ -239,7 +241,7 @@ def test_a_missing_key_is_told_and_waited_for(cluster: Cluster, member: KubeMemb
     wait_status(api, "a", lambda one: {group["state"] for group in one["groups"]} == {"Master"}, "is master of both")
 
 
-def test_a_refused_configuration_leaves_what_runs(cluster: Cluster, member: KubeMember) -> None:
+def test_a_refused_configuration_keeps_the_previous_one_running(cluster: Cluster, member: KubeMember) -> None:
     api = cluster.api
     program(api, "a", entry())
     wait_state(api, "a", "Master")
@@ -271,7 +273,9 @@ def add_backup(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("outage", [pytest.param("stopped", marks=pytest.mark.acceptance), "hung"])
-def test_a_master_dies_while_the_api_is_away(cluster: Cluster, control_plane: ControlPlane, outage: str, goal) -> None:
+def test_failover_works_while_the_api_server_is_down(
+    cluster: Cluster, control_plane: ControlPlane, outage: str, goal
+) -> None:
     add_backup(cluster)
     outages = cluster["b"].agent_log().count("the API server cannot be used")
     control_plane.stop_api() if outage == "stopped" else control_plane.freeze_api()
@@ -300,7 +304,7 @@ def test_a_master_dies_while_the_api_is_away(cluster: Cluster, control_plane: Co
         )
 
 
-def test_an_agent_that_is_killed_and_started_disturbs_nobody(cluster: Cluster, member: KubeMember) -> None:
+def test_a_restart_of_the_agent_does_not_disturb_the_groups(cluster: Cluster, member: KubeMember) -> None:
     add_backup(cluster)
     before = cluster.api.get(CARP_NODE, "a")
     member.kill_agent()
@@ -328,7 +332,9 @@ def test_an_agent_that_is_killed_and_started_disturbs_nobody(cluster: Cluster, m
 
 
 @pytest.mark.acceptance
-def test_both_start_without_an_api(cluster: Cluster, member: KubeMember, control_plane: ControlPlane) -> None:
+def test_agent_and_sidecar_start_without_an_api_server(
+    cluster: Cluster, member: KubeMember, control_plane: ControlPlane
+) -> None:
     add_backup(cluster)
     control_plane.stop_api()
     member.kill_agent()
@@ -341,7 +347,9 @@ def test_both_start_without_an_api(cluster: Cluster, member: KubeMember, control
     wait_state(cluster.api, "a", "Backup", RECOVERY_S + LONG_S)
 
 
-def test_tokens_are_rotated(cluster: Cluster, member: KubeMember, control_plane: ControlPlane) -> None:
+def test_the_agent_follows_a_rotation_of_its_token(
+    cluster: Cluster, member: KubeMember, control_plane: ControlPlane
+) -> None:
     wait_running(cluster.api, "a", program(cluster.api, "a", entry()))
     cluster.api.delete("v1/Pod", "node-a", NAMESPACE)  # with it the token that the agent has used goes
     control_plane.add_pod("node-a", NAMESPACE, "a", "kubecarp-agent")
@@ -368,7 +376,7 @@ def test_a_handover_is_carried_out_once(cluster: Cluster, member: KubeMember) ->
 
 
 @pytest.mark.acceptance
-def test_a_deleted_object_takes_the_addresses_along(
+def test_deleting_the_carp_node_removes_the_addresses(
     cluster: Cluster, member: KubeMember, control_plane: ControlPlane
 ) -> None:
     member.kill_agent()
@@ -391,7 +399,7 @@ def test_a_deleted_object_takes_the_addresses_along(
     assert member.config()["group"] == []
 
 
-def test_the_end_of_a_pod_is_told(cluster: Cluster, member: KubeMember, goal) -> None:
+def test_a_stopping_agent_reports_that_the_sidecar_has_ended(cluster: Cluster, member: KubeMember, goal) -> None:
     add_backup(cluster)
     member.sidecar.signal(signal.SIGTERM)
     assert member.stop_agent() == 0
@@ -406,7 +414,7 @@ def test_the_end_of_a_pod_is_told(cluster: Cluster, member: KubeMember, goal) ->
     assert cluster.api.get(CARP_NODE, "b")["status"]["sidecar"]["running"], "only the agent ended"
 
 
-def test_probes_and_metrics(cluster: Cluster, member: KubeMember) -> None:
+def test_the_agent_serves_probes_and_metrics(cluster: Cluster, member: KubeMember) -> None:
     wait_running(cluster.api, "a", program(cluster.api, "a", entry()))
 
     def page(path: str) -> str:

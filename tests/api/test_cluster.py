@@ -94,7 +94,7 @@ def test_a_group_answers_and_is_gone_when_it_is_deleted(cluster: Cluster) -> Non
     cluster.api.wait_gone(SECRET, "kubecarp-key-web", NAMESPACE)
 
 
-def test_changes_disturb_nobody(cluster: Cluster) -> None:
+def test_changes_of_a_group_do_not_disturb_clients(cluster: Cluster) -> None:
     """Addresses, interval, priorities, keys: what answered goes on answering, from one host."""
     master = start_without_election(cluster)
     with Prober(cluster.lab.client, VIP4, ask=True) as prober:
@@ -172,7 +172,7 @@ def test_a_pod_that_is_deleted_hands_over(cluster: Cluster, goal) -> None:
 
 
 @pytest.mark.acceptance
-def test_agents_and_operator_come_and_go_without_anybody_noticing(cluster: Cluster) -> None:
+def test_restarts_of_agents_and_operator_do_not_disturb_clients(cluster: Cluster) -> None:
     master = start_without_election(cluster)
     with Prober(cluster.lab.client, VIP4) as prober:
         prober.wait_answering()
@@ -204,7 +204,7 @@ def test_maintenance_and_drain_move_the_address_without_loss(cluster: Cluster, g
     assert cluster[third].sidecar.group("web")["reason"] in PLANNED
 
 
-def test_a_failing_health_check_is_told_and_moves_the_address(cluster: Cluster) -> None:
+def test_a_failing_health_check_is_reported_and_moves_the_address(cluster: Cluster) -> None:
     check = {"name": "service", "tcpSocket": {"port": 8080}, "period": "1s", "failureThreshold": 1}
     servers = {}
     for name, member in cluster.members.items():
@@ -236,7 +236,9 @@ def reports_no_rival(cluster: Cluster) -> bool:
 
 
 @pytest.mark.acceptance
-def test_what_a_node_pays(cluster: Cluster, record_property: Callable[[str, object], None]) -> None:
+def test_an_idle_node_stays_within_its_memory_limit_and_writes_nothing(
+    cluster: Cluster, record_property: Callable[[str, object], None]
+) -> None:
     """Sidecar, its guardian and the agent, with ten groups; and nothing is written while nothing happens."""
     for number in range(10):  # Without preemption, the best member would replace another first master 30 s later.
         cluster.api.create(carp_group(f"g{number}", f"10.77.0.{101 + number}", preemption={"enabled": True}))

@@ -20,7 +20,7 @@ PUBLISHED = "10.77.0.201"
 FREE = "10.77.0.202"
 
 
-def test_the_certificate_counts_without_a_right_and_cluster_info_with_it():
+def test_the_control_plane_address_comes_from_the_certificate_and_with_permission_from_cluster_info():
     with contextlib.closing(ControlPlane(names=[CERTIFIED])) as plane, contextlib.ExitStack() as stack:
         api = plane.api
         helm = Helm("helm4", plane.directory, plane)

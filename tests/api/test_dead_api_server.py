@@ -33,7 +33,7 @@ add rule ip proxy dead ct direction reply ct reply ip saddr {DEAD} drop
 """
 
 
-def test_marks_and_a_new_leader_get_past_it(goal):
+def test_marks_and_a_new_leader_get_past_a_dead_api_server(goal):
     with contextlib.closing(ControlPlane(list(CRDS))) as plane, contextlib.ExitStack() as stack:
         for address in (CLUSTER_IP, DEAD, "10.99.0.2", "10.99.0.3"):
             plane.namespace.ip(f"address add {address}/32 dev lo")

@@ -64,7 +64,9 @@ def conclusions(plane, kind, name):
     [(GROUP, carp_group("web")), pytest.param(POOL, carp_pool("lan"), marks=pytest.mark.acceptance)],
     ids=["group", "pool"],
 )
-def test_they_succeed_only_when_the_newest_generation_runs(agents, api, control_plane, helm_waits_for, kind, body):
+def test_deployment_tools_succeed_only_when_the_newest_generation_runs(
+    agents, api, control_plane, helm_waits_for, kind, body
+):
     name = body["metadata"]["name"]
 
     def changed(**fields):
@@ -100,7 +102,9 @@ def test_they_succeed_only_when_the_newest_generation_runs(agents, api, control_
 @pytest.mark.parametrize(
     "kind, body", [(GROUP, carp_group("new-group")), (POOL, carp_pool("new-pool"))], ids=["group", "pool"]
 )
-def test_they_wait_for_an_object_that_no_operator_has_seen(operator, control_plane, helm_waits_for, kind, body):
+def test_deployment_tools_wait_for_an_object_that_no_operator_has_seen(
+    operator, control_plane, helm_waits_for, kind, body
+):
     if operator.running:
         operator.stop()
     with pytest.raises(HelmError, match="deadline exceeded"):

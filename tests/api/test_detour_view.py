@@ -71,7 +71,7 @@ def test_the_view_follows_pods_nodes_and_services(member, control_plane, api):
     wait_view(member, lambda view: view.reset_after == (("10.77.0.100", math.inf),), "resetAfter arrives")
 
 
-def test_without_the_right_the_view_names_it_and_the_agent_works_on(member, api):
+def test_the_view_names_a_missing_permission_and_the_agent_keeps_working(member, api):
     role = next(body for body in rights() if body["kind"] == "ClusterRole" and "-agent" in body["metadata"]["name"])
     api.apply(role | {"rules": [rule for rule in role["rules"] if "endpointslices" not in rule["resources"]]})
     restart(member, "--detour-cluster-ips")

@@ -124,7 +124,7 @@ def test_status_shows_what_the_cluster_shows(agents: StubAgents, api: KubeClient
     assert [node["name"] for node in document["nodes"]] == list(NODES)
 
 
-def test_describe_tells_members_conditions_and_events(agents: StubAgents, api: KubeClient, kubectl: Kubectl) -> None:
+def test_describe_shows_members_conditions_and_events(agents: StubAgents, api: KubeClient, kubectl: Kubectl) -> None:
     ready(api, "web")
     first, *_ = best(api, "web")
     text = kubectl.carp("describe", "web")
@@ -217,7 +217,7 @@ def test_maintenance_frees_a_node(
     api.wait(CARP_NODE, first, lambda node: "demotion" not in node["spec"]["groups"][0], "is not demoted")
 
 
-def test_rotate_key_goes_round(agents: StubAgents, api: KubeClient, kubectl: Kubectl) -> None:
+def test_rotate_key_completes_a_rotation(agents: StubAgents, api: KubeClient, kubectl: Kubectl) -> None:
     ready(api, "web")
     wait_condition(api, "web", "Programmed", "True")
     out = kubectl.carp("rotate-key", "web").splitlines()
@@ -227,7 +227,7 @@ def test_rotate_key_goes_round(agents: StubAgents, api: KubeClient, kubectl: Kub
     assert entries(api, "web")["a"]["authentication"]["sign"] == "key-2"
 
 
-def test_watching_tells_of_a_new_master(agents: StubAgents, api: KubeClient, kubectl: Kubectl) -> None:
+def test_watching_shows_a_new_master(agents: StubAgents, api: KubeClient, kubectl: Kubectl) -> None:
     ready(api, "web")
     first, second, _ = best(api, "web")
     process = kubectl.start("status", "--watch")

@@ -49,9 +49,7 @@ def test_a_key_is_made_and_never_shown(agents: StubAgents, api: KubeClient, oper
 
 
 @pytest.mark.parametrize("case", REFUSED_LATER, ids=lambda case: case.title)
-def test_what_conflicts_with_other_objects_is_refused_with_a_message(
-    agents: StubAgents, api: KubeClient, case: RefusedLater
-) -> None:
+def test_a_conflicting_group_is_refused_with_a_message(agents: StubAgents, api: KubeClient, case: RefusedLater) -> None:
     for name, spec in case.others.items():
         api.create(carp_group(name) | {"spec": spec})
         wait_condition(api, name, "Accepted", "True")
@@ -70,7 +68,7 @@ def test_what_conflicts_with_other_objects_is_refused_with_a_message(
     assert condition(api.get(GROUP, "web"), "Ready")["status"] == "False"
 
 
-def test_a_refused_change_leaves_what_runs_running(agents: StubAgents, api: KubeClient) -> None:
+def test_a_refused_change_keeps_the_previous_version_running(agents: StubAgents, api: KubeClient) -> None:
     ready(api, "first", "10.77.0.101")
     ready(api, "web", "10.77.0.100")
     before = entries(api, "web")
@@ -85,7 +83,7 @@ def test_a_refused_change_leaves_what_runs_running(agents: StubAgents, api: Kube
     assert entries(api, "web")["a"]["addresses"] == ["10.77.0.100", "10.77.0.102"]
 
 
-def test_what_a_deleted_group_had_is_free_for_the_one_that_waited(agents: StubAgents, api: KubeClient) -> None:
+def test_deleting_a_group_lets_a_conflicting_group_run(agents: StubAgents, api: KubeClient) -> None:
     ready(api, "first", vhid=7)
     api.create(carp_group("web", "10.77.0.100", vhid=7))
     wait_condition(api, "web", "Accepted", "False")
@@ -124,7 +122,7 @@ def test_255_groups_fit_on_a_network_and_the_next_is_told_why_not(agents: StubAg
     wait_condition(api, refused["metadata"]["name"], "Ready", "True")
 
 
-def test_when_nothing_changes_nothing_is_written(agents: StubAgents, api: KubeClient, operator: Operator) -> None:
+def test_an_idle_operator_writes_nothing(agents: StubAgents, api: KubeClient, operator: Operator) -> None:
     ready(api)
     wait_condition(api, "web", "Degraded", "False")
     settled = operator.settle_fully()
@@ -133,7 +131,7 @@ def test_when_nothing_changes_nothing_is_written(agents: StubAgents, api: KubeCl
     assert operator.settle() == settled
 
 
-def test_a_hand_that_changes_a_carp_node_is_overruled(agents: StubAgents, api: KubeClient) -> None:
+def test_a_manual_edit_of_a_carp_node_is_reverted(agents: StubAgents, api: KubeClient) -> None:
     ready(api)
     before = api.get(CARP_NODE, "a")["spec"]
     api.patch(CARP_NODE, "a", {"spec": {"groups": []}})
@@ -142,7 +140,9 @@ def test_a_hand_that_changes_a_carp_node_is_overruled(agents: StubAgents, api: K
     api.wait(CARP_NODE, "b", lambda node: node["spec"]["groups"], "is back")
 
 
-def test_nodes_come_and_go(agents: StubAgents, api: KubeClient, control_plane: ControlPlane) -> None:
+def test_the_operator_follows_added_and_deleted_nodes(
+    agents: StubAgents, api: KubeClient, control_plane: ControlPlane
+) -> None:
     ready(api)
     control_plane.add_node("d", "10.77.0.4")
     api.wait(GROUP, "web", lambda group: group["status"]["summary"]["members"] == "4/4", "has four members")
@@ -177,7 +177,7 @@ def test_maintenance_and_a_cordoned_node_are_demoted(agents: StubAgents, api: Ku
 
 
 @pytest.mark.acceptance
-def test_a_vhid_range_is_kept(agents: StubAgents, api: KubeClient, operator: Operator) -> None:
+def test_vhids_come_from_the_configured_range(agents: StubAgents, api: KubeClient, operator: Operator) -> None:
     operator.stop()
     operator.start("--vhid-range", "128-130")
     try:

@@ -66,7 +66,7 @@ def _rests(doomed: Operator) -> bool:
 
 
 @pytest.mark.acceptance
-def test_killed_at_every_write_of_a_new_group(
+def test_a_new_group_runs_although_the_operator_is_killed_at_every_write(
     agents: StubAgents,
     api: KubeClient,
     operator: Operator,
@@ -92,7 +92,7 @@ def test_killed_at_every_write_of_a_new_group(
 
 
 @pytest.mark.acceptance
-def test_killed_at_every_write_for_services(
+def test_services_get_addresses_although_the_operator_is_killed_at_every_write(
     agents: StubAgents,
     api: KubeClient,
     operator: Operator,
@@ -149,7 +149,7 @@ def test_two_operators_take_turns(
 
 
 @pytest.mark.acceptance
-def test_two_operators_that_both_act_come_to_the_same(
+def test_two_active_operators_reach_the_same_result(
     agents: StubAgents, api: KubeClient, operator: Operator, another: Callable[[], Operator]
 ) -> None:
     """Finding a free VHID and the best node of a new group is what the lease is for, so both are given here."""
@@ -166,7 +166,7 @@ def test_two_operators_that_both_act_come_to_the_same(
 
 
 @pytest.mark.acceptance
-def test_an_api_server_that_is_away_for_longer_than_the_lease(
+def test_the_operator_recovers_from_an_api_outage_longer_than_its_lease(
     agents: StubAgents, api: KubeClient, operator: Operator, control_plane: ControlPlane
 ) -> None:
     ready(api)

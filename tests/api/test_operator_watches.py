@@ -76,7 +76,9 @@ def test_an_operator_without_crds_is_not_ready_and_begins_whenever_they_come(
 
 
 @pytest.mark.acceptance
-def test_etcd_is_restored_within_seconds(waiting: Operator, bare_plane: ControlPlane, crds: list[Json]) -> None:
+def test_the_operator_follows_a_quick_restore_of_etcd(
+    waiting: Operator, bare_plane: ControlPlane, crds: list[Json]
+) -> None:
     """Without a lease, because an outage that is long enough to lose it begins a new term anyway."""
     bare_plane.install(crds)
     waiting.stop()
@@ -92,7 +94,9 @@ def test_etcd_is_restored_within_seconds(waiting: Operator, bare_plane: ControlP
 
 
 @pytest.mark.acceptance
-def test_connections_that_die_without_a_word(waiting: Operator, bare_plane: ControlPlane, crds: list[Json]) -> None:
+def test_the_operator_replaces_watches_that_die_silently(
+    waiting: Operator, bare_plane: ControlPlane, crds: list[Json]
+) -> None:
     """Without a lease, which would be lost first and begin a new term."""
     bare_plane.install(crds)
     waiting.stop()

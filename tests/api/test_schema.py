@@ -33,7 +33,7 @@ def test_a_bad_group_is_refused_with_a_message(shared_control_plane: ControlPlan
 
 
 @pytest.mark.parametrize("case", REFUSED_CHANGES, ids=lambda case: case.title)
-def test_a_change_that_cannot_be_is_refused_with_a_message(control_plane: ControlPlane, case: Refused) -> None:
+def test_a_forbidden_change_of_a_group_is_refused_with_a_message(control_plane: ControlPlane, case: Refused) -> None:
     control_plane.kubectl("apply", "-f", "-", stdin=as_yaml(case, before=True))
     with pytest.raises(LabError) as refusal:
         control_plane.kubectl("apply", "-f", "-", stdin=as_yaml(case))
@@ -79,7 +79,7 @@ def test_a_group_with_nothing_but_addresses_gets_every_default(api: KubeClient) 
         "the longest interval",
     ],
 )
-def test_the_bounds_themselves_are_accepted(shared_control_plane: ControlPlane, spec: dict[str, Any]) -> None:
+def test_the_schema_accepts_values_at_its_bounds(shared_control_plane: ControlPlane, spec: dict[str, Any]) -> None:
     group = carp_group(**spec) if "addresses" not in spec else carp_group() | {"spec": spec}
     assert shared_control_plane.api.create(group, dryRun="All")["spec"].items() >= spec.items()
 

@@ -163,7 +163,7 @@ def test_a_service_without_a_pod_has_a_condition_and_an_event_until_it_has_one(
         ),
     ],
 )
-def test_a_pool_that_makes_no_sense_is_refused(shared_control_plane, spec: Json, message: str) -> None:
+def test_an_invalid_pool_is_refused(shared_control_plane, spec: Json, message: str) -> None:
     with pytest.raises(Exception, match=message.replace("/", ".")):
         shared_control_plane.api.create(carp_pool() | {"spec": spec}, dryRun="All")
 

@@ -11,7 +11,7 @@ from lab.services import SERVICE, assigned, carp_pool, service
 pytestmark = [pytest.mark.acceptance, pytest.mark.needs("netns", "kubernetes"), pytest.mark.timeout(300)]
 
 
-def test_the_operator_backs_off_and_says_so_once(agents, api):
+def test_the_operator_backs_off_from_an_undone_write_and_reports_it_once(agents, api):
     api.create(carp_pool())
     api.create(service())
     addresses = assigned(api)

@@ -68,7 +68,7 @@ def test_a_group_of_a_later_version_runs_on_after_a_rollback(
 
 
 @pytest.mark.acceptance
-def test_a_field_that_the_definition_does_not_know_is_said_and_not_written_again(
+def test_a_field_that_the_crd_lacks_is_reported_and_not_written_again(
     agents: StubAgents, api: KubeClient, operator: Operator, install: Callable[[Json], None]
 ) -> None:
     older = copy.deepcopy(node_crd())

@@ -235,12 +235,12 @@ def test_prometheus_reads_the_rules(rules: Path) -> None:
     assert promtool("check", "rules", str(rules)) == ""
 
 
-def test_a_healthy_cluster_is_quiet(rules: Path) -> None:
+def test_a_healthy_cluster_fires_no_alert(rules: Path) -> None:
     assert evaluate(rules, healthy(), 30, {}) == ""
 
 
 @pytest.mark.parametrize("case", [pytest.param(case, id=case.name.replace(" ", "-")) for case in CASES])
-def test_an_alert_fires(rules: Path, case: Case) -> None:
+def test_each_alert_fires_for_its_fault(rules: Path, case: Case) -> None:
     labels = {"alertname": f"Kubecarp{case.alert}", "alertstate": "firing"} | case.labels
     assert evaluate(rules, healthy() | case.series, case.minutes, {case.alert: [labels]}) == ""
 
@@ -251,7 +251,7 @@ def test_when_every_node_is_gone_the_group_has_no_master(rules: Path) -> None:
     assert evaluate(rules, healthy() | series, 12, firing) == ""
 
 
-def test_a_group_that_is_new_or_deleted_alarms_nobody(rules: Path) -> None:
+def test_a_new_or_deleted_group_fires_no_alert(rules: Path) -> None:
     """The operator knows a group before the first scrape of a sidecar shows it, and maybe for a scrape longer."""
     new = MEMBERS.replace("intranet", "new")
     deleted = MEMBERS.replace("intranet", "deleted")
@@ -262,12 +262,12 @@ def test_a_group_that_is_new_or_deleted_alarms_nobody(rules: Path) -> None:
         )
 
 
-def test_a_pod_that_needs_a_minute_to_start_alarms_nobody(rules: Path) -> None:
+def test_a_pod_that_needs_a_minute_to_start_fires_no_alert(rules: Path) -> None:
     for minutes in (11, 12):
         assert evaluate(rules, healthy() | {UNSERVED: "_x10 1 1 stale"}, minutes, {}) == ""
 
 
-def test_an_address_conflict_of_long_ago_is_over(rules: Path) -> None:
+def test_an_old_address_conflict_fires_no_alert(rules: Path) -> None:
     assert (
         evaluate(rules, healthy() | {sidecar("carp_address_conflicts_total", "b", **GROUP): "0x9 1x60"}, 25, {}) == ""
     )
@@ -280,12 +280,12 @@ def test_an_address_conflict_is_not_new_after_prometheus_was_down(rules: Path) -
     )
 
 
-def test_another_namespace_is_not_ours(rules: Path) -> None:
+def test_alerts_ignore_other_namespaces(rules: Path) -> None:
     elsewhere = {name.replace(NAMESPACE, "other"): "0x60" for name in healthy() if "masters_seen" in name}
     assert evaluate(rules, healthy() | elsewhere, 30, {}) == ""
 
 
-def test_a_handover_between_two_scrapes_alarms_nobody(rules: Path) -> None:
+def test_a_handover_between_two_scrapes_fires_no_alert(rules: Path) -> None:
     series = {
         sidecar("carp_state", "a", **GROUP, state="MASTER"): "1x10 1 0x60",
         sidecar("carp_state", "b", **GROUP, state="MASTER"): "0x10 1x60",
@@ -296,7 +296,7 @@ def test_a_handover_between_two_scrapes_alarms_nobody(rules: Path) -> None:
         assert evaluate(rules, healthy() | series, minutes, {}) == ""
 
 
-def test_a_restart_of_the_api_server_alarms_nobody(rules):
+def test_a_restart_of_the_api_server_fires_no_alert(rules):
     counts = {"0": "0 0 20 40x60", "200": "0+1x60"}
     series = {agent("carp_agent_api_requests_total", verb="get", code=code): values for code, values in counts.items()}
     assert evaluate(rules, healthy() | series, 18, {}) == ""

@@ -28,7 +28,7 @@ scrape_configs:
 SCRAPES_S = 20
 
 
-def test_every_query_has_an_answer(lab: Lab, tmp_path: Path) -> None:
+def test_every_dashboard_query_returns_data(lab: Lab, tmp_path: Path) -> None:
     (tmp_path / "prometheus.yml").write_text(CONFIGURATION)
     files = [f"--config.file={tmp_path}/prometheus.yml", f"--storage.tsdb.path={tmp_path}/data"]
     lab.client.namespace.start(["prometheus", *files, "--web.listen-address=127.0.0.1:9090"], tmp_path / "log")

@@ -34,7 +34,7 @@ def test_the_crds_are_those_of_the_code() -> None:
         assert path.read_text() == text, f"{path.name} is old: {WRITE_ANEW}"
 
 
-def test_the_dashboard_is_that_of_its_table() -> None:
+def test_the_dashboard_file_matches_its_generator() -> None:
     assert (CHART / "files" / "dashboard.json").read_text() == dashboard(), f"the dashboard is old: {WRITE_ANEW}"
 
 
@@ -82,7 +82,7 @@ def test_every_value_is_in_the_schema_and_the_other_way_round() -> None:
     compare(schema, yaml.safe_load(VALUES), "values")
 
 
-def test_versions() -> None:
+def test_the_chart_and_its_image_have_the_version_of_the_code() -> None:
     chart = chart_yaml()
     assert chart["appVersion"] == __version__
     images = yaml.safe_load(chart["annotations"]["artifacthub.io/images"])

@@ -64,7 +64,7 @@ def says(installation: Installation, home: Path, message: str) -> None:
     wait_until(lambda: check(installation, home) == message + "\n", IN_FORCE_S, f"`helm test` says: {message}", 0.1)
 
 
-def test_helm_test_is_content_when_every_node_reports(installation: Installation, tmp_path: Path) -> None:
+def test_helm_test_passes_when_every_node_reports(installation: Installation, tmp_path: Path) -> None:
     installation.install()
     says(installation, tmp_path, "DaemonSet kubecarp-agent has not been looked at yet")
     set_daemonset(installation, 2)
@@ -97,6 +97,6 @@ def test_helm_test_finds_crds_that_check_nothing(installation: Installation, tmp
     )
 
 
-def test_helm_test_says_what_the_api_server_says(installation: Installation, tmp_path: Path) -> None:
+def test_helm_test_shows_the_error_of_the_api_server(installation: Installation, tmp_path: Path) -> None:
     installation.install({"crds": {"enabled": False}})
     says(installation, tmp_path, "the API server does not take a CarpGroup: 404 page not found")

@@ -220,7 +220,7 @@ def test_helm_4_goes_on_with_what_helm_3_installed(control_plane: ControlPlane, 
 
 
 @pytest.mark.acceptance
-def test_no_warning_on_a_labelled_namespace(cluster_helm: Helm, control_plane: ControlPlane) -> None:
+def test_installing_into_a_labelled_namespace_gives_no_warning(cluster_helm: Helm, control_plane: ControlPlane) -> None:
     control_plane.add_namespace(NAMESPACE)
     labels: dict[str, Any] = {"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "privileged"}}}
     control_plane.api.patch("v1/Namespace", NAMESPACE, labels)

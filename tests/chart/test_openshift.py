@@ -66,7 +66,7 @@ def test_agents_get_a_selinux_type_that_may_write_to_the_node(helm, chosen, expe
     assert "seLinuxOptions" not in one_of(objects, "Deployment")["spec"]["template"]["spec"]["securityContext"]
 
 
-def test_other_clusters_get_neither(helm):
+def test_other_clusters_get_no_openshift_settings(helm):
     objects = helm.render()
     assert find_object(objects, KIND) is None
     assert "seLinuxOptions" not in node_pod(objects)["securityContext"]

@@ -33,7 +33,7 @@ def node_pod(objects: list[Json]) -> Json:
 
 
 @every_extreme
-def test_lint_has_nothing_to_say(helm: Helm, values: Json) -> None:
+def test_helm_lint_reports_nothing(helm: Helm, values: Json) -> None:
     said = helm.run("lint", "--strict", str(CHART), values=values)
     assert "[WARNING]" not in said
     assert "[ERROR]" not in said
@@ -42,7 +42,7 @@ def test_lint_has_nothing_to_say(helm: Helm, values: Json) -> None:
 @pytest.mark.acceptance
 @pytest.mark.needs("helm3", "helm4")
 @every_extreme
-def test_both_helms_render_the_same(tmp_path: Any, values: Json) -> None:
+def test_helm_3_and_4_render_the_same_objects(tmp_path: Any, values: Json) -> None:
     first, second = (Helm(name, tmp_path).render(values) for name in ("helm3", "helm4"))
     assert first == second
 
@@ -87,7 +87,7 @@ def test_selectors_find_the_pods(helm: Helm, values: Json) -> None:
 
 
 @every_extreme
-def test_no_container_may_more_than_it_must(helm: Helm, values: Json) -> None:
+def test_no_container_has_more_privileges_than_it_needs(helm: Helm, values: Json) -> None:
     objects = helm.render(values)
     assert set(containers(objects)) - {"detour"} == {"operator", "sidecar", "agent", "check"}
     for name, container in containers(objects).items():
@@ -197,7 +197,7 @@ def test_by_default_the_only_worker_can_be_drained(helm: Helm) -> None:
     ],
     ids=["default", "tag", "digest"],
 )
-def test_image(helm: Helm, image: Json, expected: str) -> None:
+def test_the_image_values_apply_to_every_container(helm: Helm, image: Json, expected: str) -> None:
     assert {container["image"] for container in containers(helm.render({"image": image})).values()} == {expected}
 
 
@@ -210,7 +210,7 @@ def test_image(helm: Helm, image: Json, expected: str) -> None:
         ({"detour": {"clusterIPs": True}}, ["--detour-folder=/run/kubecarp-detour", "--detour-cluster-ips"]),
     ],
 )
-def test_the_detour_comes_and_goes_with_its_rights(helm, values, flags):
+def test_the_detour_and_its_permissions_are_switched_together(helm, values, flags):
     objects = helm.render(values)
     assert [
         word
@@ -293,12 +293,12 @@ def test_the_api_server_is_reached_without_the_service_network(helm: Helm) -> No
     )
 
 
-def test_everything_off_leaves_the_two_programs(helm: Helm) -> None:
+def test_operator_and_agent_remain_when_all_options_are_off(helm: Helm) -> None:
     objects = [one for one in helm.render(ALL_OFF) if "helm.sh/hook" not in one["metadata"].get("annotations", {})]
     assert sorted(one["kind"] for one in objects) == ["DaemonSet", "Deployment"]
 
 
-def test_nothing_of_prometheus_by_default(helm: Helm) -> None:
+def test_no_prometheus_objects_are_rendered_by_default(helm: Helm) -> None:
     assert not [
         one["kind"] for one in helm.render() if "monitoring.coreos.com" in one["apiVersion"] or one["kind"] == "Service"
     ]
@@ -344,7 +344,7 @@ def test_monitors_scrape_every_metrics_port(helm: Helm) -> None:
     }
 
 
-def test_the_kept_crds_are_a_choice(helm: Helm) -> None:
+def test_keeping_the_crds_is_optional(helm: Helm) -> None:
     def policies(crds: Json) -> list[str | None]:
         objects = [one for one in helm.render({"crds": crds}) if one["kind"] == "CustomResourceDefinition"]
         return [one["metadata"].get("annotations", {}).get("helm.sh/resource-policy") for one in objects]
@@ -355,7 +355,7 @@ def test_the_kept_crds_are_a_choice(helm: Helm) -> None:
 
 
 @pytest.mark.parametrize("release, expected", [("kubecarp", "kubecarp"), ("vip", "vip-kubecarp"), ("a" * 53, "a" * 53)])
-def test_names(helm: Helm, release: str, expected: str) -> None:
+def test_object_names_follow_the_release_and_fit_63_characters(helm: Helm, release: str, expected: str) -> None:
     objects = helm.render(release=release)
     assert one_of(objects, "DaemonSet")["metadata"]["name"] == f"{expected}-agent"
     assert all(len(one["metadata"]["name"]) <= 63 for one in objects if one["metadata"].get("namespace") == NAMESPACE)

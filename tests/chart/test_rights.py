@@ -109,7 +109,7 @@ def own_rights(installation: Installation, account: str, namespace: str = NAMESP
     }
 
 
-def test_the_operator_may_exactly_this(installation: Installation) -> None:
+def test_the_operator_has_exactly_the_listed_permissions(installation: Installation) -> None:
     everywhere: Rights = {
         ("kubecarp.io", "carpgroups"): READ | {"create", "patch", "delete"},
         ("kubecarp.io", "carpgroups/status"): {"patch"},
@@ -132,7 +132,7 @@ def test_the_operator_may_exactly_this(installation: Installation) -> None:
     assert own_rights(installation, "kubecarp-operator") == everywhere | at_home
 
 
-def test_an_agent_may_exactly_this(installation: Installation) -> None:
+def test_an_agent_has_exactly_the_listed_permissions(installation: Installation) -> None:
     everywhere: Rights = {
         ("kubecarp.io", "carpnodes"): {"list", "watch"},
         ("kubecarp.io", "carpnodes/status"): {"patch"},
@@ -258,7 +258,7 @@ def claim(agent: KubeClient, node: str, private: X25519PrivateKey, *addresses: s
     agent.request("PATCH", f"/apis/kubecarp.io/v1alpha1/carpnodes/{node}/status", {"status": status}, PATCHES["merge"])
 
 
-def test_what_a_stolen_agent_token_opens(installation: Installation, tmp_path: Path) -> None:
+def test_a_stolen_agent_token_opens_only_the_keys_of_its_node(installation: Installation, tmp_path: Path) -> None:
     """The thief has the token and the private key of node a, and reads every CarpNode."""
     api = installation.plane.api
     thief, agent = installation.agent("a"), installation.agent("b")
@@ -318,7 +318,9 @@ def test_the_policy_is_well_typed_and_complete(installation: Installation) -> No
 
 
 @pytest.mark.parametrize("role, may_write", [("view", False), ("edit", True)])
-def test_users(installation: Installation, role: str, may_write: bool) -> None:
+def test_the_user_roles_grant_reading_or_editing_and_are_aggregated(
+    installation: Installation, role: str, may_write: bool
+) -> None:
     api = installation.plane.api
     api.apply(objects.service_account("user", "default"))
     for granted in {"view", role}:

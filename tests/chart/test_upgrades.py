@@ -45,11 +45,11 @@ def with_old_names(values):
 
 
 @pytest.mark.parametrize("values", [ALL_ON, ALL_OFF], ids=["all-on", "all-off"])
-def test_old_names_give_the_same_objects(helm, values):
+def test_old_value_names_render_the_same_objects(helm, values):
     assert helm.render(with_old_names(values)) == helm.render(values | {"layout": "node"})
 
 
-def test_the_new_name_counts_even_with_its_default_value(helm):
+def test_a_new_value_name_overrides_the_old_one_even_with_its_default(helm):
     values = {
         "node": {"sidecar": {"metricsPort": 9200}},
         "sidecar": {"metricsPort": 10112},

@@ -56,7 +56,7 @@ def developer(tmp_path: Path) -> Iterator[Developer]:
 
 
 @pytest.mark.acceptance
-def test_a_cluster_to_break(developer: Developer) -> None:
+def test_the_cluster_command_starts_a_cluster_and_causes_faults(developer: Developer) -> None:
     up = developer.command("up")
     assert up.returncode == 0, up.stderr
     assert "kubecarp runs on 3 nodes" in up.stdout
@@ -80,7 +80,7 @@ def test_a_cluster_to_break(developer: Developer) -> None:
     assert developer.command("kill", "node-1").stderr == "no cluster is up; `make cluster` starts one\n"
 
 
-def test_it_says_what_a_cni_plugin_lacks(developer, tmp_path):
+def test_the_cluster_command_says_what_a_cni_plugin_lacks(developer, tmp_path):
     (tmp_path / "calico-node").touch()
     for options, message in (
         (["--cni=calcio"], "CNI is 'calcio'. Set it to one of flannel, calico, cilium"),

@@ -31,7 +31,7 @@ LEASE_S = 20.0
 
 @pytest.mark.acceptance
 @pytest.mark.parametrize("fault", FAULTS.values(), ids=lambda fault: fault.name.replace(" ", "-"))
-def test_a_fault_costs_what_it_may(kubecarp: RealCluster, fault: ClusterFault, goal) -> None:
+def test_the_outage_of_each_fault_stays_within_its_limit(kubecarp: RealCluster, fault: ClusterFault, goal) -> None:
     with no_alarms(kubecarp) if fault.name in ORDINARY else contextlib.nullcontext():
         suffered = suffer(kubecarp, fault, "intranet", VIP)
     result = suffered.result
@@ -45,7 +45,7 @@ def test_a_fault_costs_what_it_may(kubecarp: RealCluster, fault: ClusterFault, g
 
 
 @pytest.mark.acceptance
-def test_the_table_is_true_when_the_operator_dies_with_the_master(kubecarp: RealCluster) -> None:
+def test_the_status_is_correct_when_the_operator_dies_with_the_master(kubecarp: RealCluster) -> None:
     """One node has the address and the operator that writes who has it."""
     lease = kubecarp.api.get("coordination.k8s.io/v1/Lease", "kubecarp-operator", NAMESPACE)
     operators = kubecarp.api.list("v1/Pod", NAMESPACE, labelSelector="app.kubernetes.io/component=operator")

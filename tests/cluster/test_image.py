@@ -49,11 +49,11 @@ def image() -> Iterator[ImageRoot]:
         yield ImageRoot(kubecarp_image(), Path(folder))
 
 
-def test_the_name_is_what_the_chart_asks_for(image: ImageRoot) -> None:
+def test_the_image_has_the_name_that_the_chart_uses(image: ImageRoot) -> None:
     assert image.names == [KUBECARP] == [f"docker.io/library/kubecarp:{__version__}"]
 
 
-def test_the_configuration_starts_a_sidecar_and_says_what_it_is(image: ImageRoot) -> None:
+def test_the_image_starts_a_sidecar_and_describes_itself(image: ImageRoot) -> None:
     assert image.config["Entrypoint"] == ["carp-sidecar"]
     assert image.config["Cmd"] == ["run"]
     assert not image.config.get("User")
@@ -71,13 +71,15 @@ def test_the_configuration_starts_a_sidecar_and_says_what_it_is(image: ImageRoot
     }
 
 
-def test_the_size(image: ImageRoot, record_property: Callable[[str, object], None]) -> None:
+def test_the_image_stays_within_its_size_limit(
+    image: ImageRoot, record_property: Callable[[str, object], None]
+) -> None:
     sizes = [layer.stat().st_size / 1e6 for layer in image.layers]
     record_property("megabytes", round(sum(sizes)))
     assert sum(sizes) < LIMIT_MB
 
 
-def test_nothing_is_left_of_what_only_the_build_needs(image: ImageRoot) -> None:
+def test_the_image_contains_nothing_that_only_the_build_needs(image: ImageRoot) -> None:
     patterns = [
         "pip", "pip3*", "ensurepip", "setuptools", "hatchling", "*.whl", "*.deb",
         "bin/*gcc*", "bin/cc", "bin/ld", "bin/make", "bin/git",
@@ -166,7 +168,7 @@ def test_all_code_is_compiled_and_no_start_looks_at_the_source(image: ImageRoot)
         assert compiled.read_bytes()[4:8] == b"\x01\x00\x00\x00", f"{path}: not found by its hash, unchecked (PEP 552)"
 
 
-def test_the_programs_are_ours_alone(image: ImageRoot) -> None:
+def test_the_image_has_no_programs_but_ours_and_python(image: ImageRoot) -> None:
     names = sorted(path.name for path in (image.folder / "opt/kubecarp/bin").iterdir())
     assert names == [*SCRIPTS, "python", "python3", "python3.13"]
 
@@ -180,21 +182,19 @@ def test_every_program_starts(image: ImageRoot, script: str, user: int) -> None:
         assert text in done.stdout
 
 
-def test_completion_answers(image: ImageRoot) -> None:
+def test_shell_completion_works_in_the_image(image: ImageRoot) -> None:
     done = image.run("kubectl_complete-carp", "stat")
     assert done.returncode == 0
     assert "status" in done.stdout
 
 
-def test_nothing_can_be_written(image: ImageRoot) -> None:
+def test_nothing_in_the_image_is_writable(image: ImageRoot) -> None:
     done = image.run("sh", "-c", "touch /opt/kubecarp/new /tmp/new", user=0)
     assert done.returncode != 0
     assert done.stderr.count("Read-only file system") == 2, "the tests here mean something"
 
 
-def test_what_was_built_from_the_same_sources_is_not_built_again(
-    image: ImageRoot, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_image_is_not_rebuilt_from_unchanged_sources(image: ImageRoot, monkeypatch: pytest.MonkeyPatch) -> None:
     archive = kubecarp_image()
     built = archive.stat().st_mtime_ns
     monkeypatch.setenv("PATH", "")
@@ -202,7 +202,7 @@ def test_what_was_built_from_the_same_sources_is_not_built_again(
     assert archive.stat().st_mtime_ns == built
 
 
-def test_another_content_is_another_image_and_another_time_is_not(tmp_path: Path) -> None:
+def test_the_image_depends_on_the_content_of_its_sources_and_not_on_their_times(tmp_path: Path) -> None:
     for name in SOURCES:
         source = ROOT / name
         target = tmp_path / name

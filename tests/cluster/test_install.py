@@ -79,7 +79,7 @@ def test_an_upgrade_causes_no_outage(kubecarp: RealCluster, tmp_path: Path, roll
     assert history[-1]["chart"].startswith("kubecarp-0." if rollback else "kubecarp-1.")
 
 
-def test_uninstalled_means_gone(installed: RealCluster) -> None:
+def test_uninstalling_leaves_nothing_behind(installed: RealCluster) -> None:
     """The addresses go first, the CRDs stay with the groups, as the values say; without them nothing stays at all."""
     hosts = [node.host for node in installed.nodes.values()]
     installed.apply(carp_pool("lan", "10.77.0.101-10.77.0.199"), web_service("web"))

@@ -25,7 +25,7 @@ def shares(cluster, service):
 
 
 @pytest.mark.parametrize("mode", [pytest.param("iptables", marks=pytest.mark.acceptance), "nftables"])
-def test_all_nodes_serve_and_no_open_connection_is_lost_when_that_begins_moves_and_ends(web, mode):
+def test_no_connection_is_lost_when_spreading_begins_moves_and_ends(web, mode):
     for node in web.nodes.values():
         node.use_proxy_mode(mode)
     web.apply(web_service("web", externalTrafficPolicy="Local"))
