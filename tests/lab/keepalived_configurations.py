@@ -10,7 +10,7 @@ from carp_protocol.config_reader import read_document
 from carp_sidecar.importer.keepalived.command import convert
 from carp_sidecar.importer.keepalived.report import Report
 
-CONFIGURATIONS = sorted((Path(__file__).parents[1] / "unit" / "keepalived").glob("*.conf"))
+CONFIGURATIONS = sorted((Path(__file__).parents[1] / "unit/sidecar/importer/keepalived").glob("*.conf"))
 
 
 def convert_file(path: Path) -> tuple[str, Report]:

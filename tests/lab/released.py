@@ -5,7 +5,7 @@ __all__ = ["RELEASES", "unpack"]
 import subprocess
 from pathlib import Path
 
-RELEASES = ("211f64c", "09c477a", "0f87029", "e3a27670")
+RELEASES = ("211f64c", "09c477a", "0f87029", "e3a27670", "5f5ab707")
 """The commits that count as released, the oldest first."""
 
 
