@@ -17,36 +17,43 @@ PREFIXES = {4: "10.77.0.", 16: "fd77::"}
 
 def load_all_tables(copier=Copier.DUP):
     """Raises OSError if the kernel refuses one."""
-    frontends, failed, moved = [], [], []
     with contextlib.closing(Netfilter()) as netfilter:
-        for size, prefix in PREFIXES.items():
-            lower, own, higher, service, cluster_ip = (packed(f"{prefix}{number}") for number in (1, 2, 3, 100, 101))
-            key = service, 6, 80
-            services = frozenset([service])
-            ring = Ring(
-                own,
-                services,
-                {service: (lower, higher)},
-                awaited=services,
-                ports=frozenset([key]),
-                sources=frozenset([own]),
-            )
-            netfilter.commit(ring_rules.build(ring, Uplink((1,), is_strict=True, picks_up=True), copier=copier))
+        for _, messages in all_tables(copier):
+            netfilter.commit(messages)
 
-            route = slot_rules.Route((None, higher), bytes(slot % 2 for slot in range(SLOTS)), by_address=False)
-            gateways = slot_rules.add_gateway(higher) if copier is Copier.TEE else []
-            chain = slot_rules.add_chain(size, "slots-1", route, copier)
-            netfilter.commit(
-                [*slot_rules.create_table(size), *gateways, *chain, *slot_rules.set_frontends(size, {key: "slots-1"})]
-            )
 
-            doomed = waiting_rules.mark_for_reset(size, [lower + bytes(4) + service + bytes(4)])
-            netfilter.commit([*waiting_rules.build(size, services), *doomed, *waiting_rules.renew(size)])
+def all_tables(copier):
+    """Yield a name and the messages of each table."""
+    frontends, failed, moved = [], [], []
+    for size, prefix in PREFIXES.items():
+        lower, own, higher, service, cluster_ip = (packed(f"{prefix}{number}") for number in (1, 2, 3, 100, 101))
+        key = service, 6, 80
+        services = frozenset([service])
+        ring = Ring(
+            own,
+            services,
+            {service: (lower, higher)},
+            awaited=services,
+            ports=frozenset([key]),
+            sources=frozenset([own]),
+        )
+        yield "ring", ring_rules.build(ring, Uplink((1,), is_strict=True, picks_up=True), copier=copier)
 
-            pods = Endpoint(own, 80, "a"), Endpoint(higher, 80, "c")
-            frontends.append(Frontend("default/web", *key, pods, sources=(ip_network(f"{prefix}0/24"),)))
-            frontends.append(Frontend("default/dns", cluster_ip, 17, 53, pods, external=False))
-            frontends.append(Frontend("default/shop", service, 6, 443, pods, has_affinity=True))
-            failed.append(lower)
-            moved.append(higher + translation_rules.encode_key(frontends[-1].key))
-        netfilter.commit(translation_rules.build(frontends, "a", 0x4000, failed, moved))
+        route = slot_rules.Route((None, higher), bytes(slot % 2 for slot in range(SLOTS)), by_address=False)
+        gateways = slot_rules.add_gateway(higher) if copier is Copier.TEE else []
+        chain = slot_rules.add_chain(size, "slots-1", route, copier)
+        yield (
+            "slots",
+            [*slot_rules.create_table(size), *gateways, *chain, *slot_rules.set_frontends(size, {key: "slots-1"})],
+        )
+
+        doomed = waiting_rules.mark_for_reset(size, [lower + bytes(4) + service + bytes(4)])
+        yield "waiting", [*waiting_rules.build(size, services), *doomed, *waiting_rules.renew(size)]
+
+        pods = Endpoint(own, 80, "a"), Endpoint(higher, 80, "c")
+        frontends.append(Frontend("default/web", *key, pods, sources=(ip_network(f"{prefix}0/24"),)))
+        frontends.append(Frontend("default/dns", cluster_ip, 17, 53, pods, external=False))
+        frontends.append(Frontend("default/shop", service, 6, 443, pods, has_affinity=True))
+        failed.append(lower)
+        moved.append(higher + translation_rules.encode_key(frontends[-1].key))
+    yield "translation", translation_rules.build(frontends, "a", 0x4000, failed, moved)

@@ -1,0 +1,172 @@
+"""Pins the bytes of every nftables table and of the tickles, so that no refactoring changes them.
+
+If you change a rule on purpose, test it in ``tests/netns``, and copy its new digest from the failure.
+A change to the table of the client list also needs a new ``_REVISION`` in ``clients/rules.py``.
+"""
+
+import hashlib
+import socket
+import struct
+import sys
+from ipaddress import ip_address
+from unittest.mock import MagicMock, Mock
+
+import pytest
+
+from carp_common.detour_view import SLOTS, packed
+from carp_common.kernel import segments
+from carp_common.kernel.ip_rules import Copier
+from carp_detour.forward import slot_rules
+from carp_detour.kernel.features import Feature, Features
+from carp_detour.reset import tickles, waiting_rules
+from carp_protocol.ports import PortRange, ServicePorts
+from carp_sidecar.clients.rules import Rules
+from carp_sidecar.clients.tickles import send_tickles
+from carp_sidecar.fencing.rules import HANDOVER, OPEN, FencedGroup, Tables
+from carp_sidecar.kernel import nft_portmap
+from lab.detour_tables import all_tables
+
+pytestmark = pytest.mark.skipif(sys.byteorder != "little", reason="netlink uses the byte order of the host")
+
+OWNER = "/var/lib/kubecarp"
+ADDRESSES = packed("192.0.2.10"), packed("2001:db8::10")
+DIGESTS = {
+    "fence": "ff989222e6e789dd",
+    "fence, parked": "81ec8a2968e04257",
+    "fence, renewals": "c068bd97d405e917",
+    "fence, queries": "2b48e55b85a78779",
+    "fence, removal": "b8c62e318f8c3aa5",
+    "client list": "3ea5cd6e58c62ef6",
+    "portmap": "9c7b21e5171a1e04",
+    "ring": "1264f8c29a8f3449",
+    "slots": "7347a4ba2926107e",
+    "waiting": "d27ed73fee4b295c",
+    "translation": "7106cd1c5e080663",
+    "slots, by address": "732c99cd1966e945",
+    "features": "0c98e371f9cb1d49",
+}
+"""The start of the SHA-256 of each table's messages."""
+TICKLES = [
+    (
+        "192.0.2.1",
+        "192.0.2.10",
+        False,
+        "450000000000000040060000c000020ac000020101bb9c40ffffffff000003e85010ffff89e50000",
+    ),
+    (
+        "192.0.2.1",
+        "192.0.2.10",
+        True,
+        "450000000000000040060000c000020ac000020101bb9c40ffffffff000003e85012ffff89e30000",
+    ),
+    (
+        "2001:db8::1",
+        "2001:db8::10",
+        False,
+        (
+            "600000000014064020010db800000000000000000000001020010db8000000000000000000000001"
+            "01bb9c40ffffffff000003e85010ffffb26e0000"
+        ),
+    ),
+    (
+        "2001:db8::1",
+        "2001:db8::10",
+        True,
+        (
+            "600000000014064020010db800000000000000000000001020010db8000000000000000000000001"
+            "01bb9c40ffffffff000003e85012ffffb26c0000"
+        ),
+    ),
+]
+"""The client, the server, whether SYN is set, and the packet."""
+
+
+def assert_pinned(name, messages):
+    assert hashlib.sha256(b"".join(messages)).hexdigest()[:16] == DIGESTS[name]
+
+
+def test_the_tables_and_requests_of_the_fence_are_unchanged():
+    plain = FencedGroup(514, "eth0", (packed("192.0.2.11"),), lease_ms=0)
+    full = FencedGroup(
+        513,
+        "carp1-2",
+        ADDRESSES,
+        lease_ms=503,
+        closed=True,
+        reply_mark=0x40020001,
+        closed_ports=(PortRange(30000, 32767),),
+        service_ports=tuple(ServicePorts(ip_address(one), "TCP", PortRange(32400, 32400)) for one in ADDRESSES),
+    )
+    tables = Tables(OWNER)
+    assert_pinned("fence", [tables.build([plain, full], [full.number])])
+    assert_pinned("fence, parked", [tables.park(full, "eth0")])
+    assert_pinned("fence, renewals", map(tables.renewal, (OPEN, HANDOVER, 503)))
+    assert_pinned("fence, queries", [*tables.find([513, 514]), *map(tables.find_address, ADDRESSES), tables.find_old])
+    assert_pinned("fence, removal", [tables.remove, tables.remove_old])
+
+
+def test_the_table_of_the_client_list_is_unchanged():
+    assert_pinned("client list", Rules(OWNER).build(ADDRESSES, 9112))
+
+
+def test_our_rules_in_the_chains_of_portmap_are_unchanged(monkeypatch):
+    netfilter = Mock(ask=Mock(return_value=[]))
+    monkeypatch.setattr(nft_portmap, "Netfilter", lambda: netfilter)
+    nft_portmap.Exemptions("kubecarp-test").keep(ADDRESSES)
+    assert_pinned("portmap", netfilter.commit.call_args.args[0])
+
+
+@pytest.mark.parametrize("table", ["ring", "slots", "waiting", "translation"])
+def test_a_table_of_the_detour_is_unchanged(table):
+    assert_pinned(
+        table, [b"".join(messages) for copier in Copier for name, messages in all_tables(copier) if name == table]
+    )
+
+
+def test_the_slots_of_a_service_with_affinity_are_unchanged():
+    chains = [
+        slot_rules.add_chain(len(node), "slots-1", slot_rules.Route((node,), bytes(SLOTS), by_address=True))
+        for node in ADDRESSES
+    ]
+    assert_pinned("slots, by address", map(b"".join, chains))
+
+
+def test_the_table_that_tests_the_features_of_the_kernel_is_unchanged():
+    netfilter = Mock()
+    for size in (4, 16):
+        Features(netfilter, size).explain(OSError(), *Feature)
+    assert_pinned("features", [b"".join(call.args[0]) for call in netfilter.commit.call_args_list])
+
+
+@pytest.fixture
+def raw_socket(monkeypatch):
+    """Stands in for every new socket."""
+    sock = MagicMock()
+    sock.__enter__.return_value = sock
+    monkeypatch.setattr(socket, "socket", lambda *_: sock)
+    return sock
+
+
+def assert_sent(sock, packet, priority):
+    assert sock.sendto.call_args.args[0].hex() == packet
+    sock.setsockopt.assert_any_call(socket.SOL_SOCKET, socket.SO_PRIORITY, struct.pack("=I", priority))
+
+
+@pytest.mark.parametrize("tracked, priority", [(False, 0xCA7B0000), (True, 0xCA7C0000)])
+def test_the_tickles_of_the_sidecar_are_unchanged(raw_socket, tracked, priority):
+    for client, server, with_syn, packet in TICKLES:
+        key = packed(client) + packed(server) + struct.pack("!HH", 40000, 443)
+        send_tickles([(key, struct.pack("!II", 1000, 0))], 0, with_syn=with_syn, tracked=tracked)
+        assert_sent(raw_socket, packet, priority)
+
+
+def test_the_tickles_of_the_detour_are_the_same_as_those_of_the_sidecar(raw_socket, monkeypatch):
+    ports = struct.pack("!H2x", 40000), struct.pack("!H2x", 443)
+    maps = {waiting_rules.ACK_NUMBERS: {}}
+    monkeypatch.setattr(tickles, "elements", lambda _netfilter, _size, name: maps[name])
+    for client, server, with_syn, packet in TICKLES:
+        key = packed(client) + ports[0] + packed(server) + ports[1]
+        maps[waiting_rules.NUMBERS] = dict.fromkeys([key, b"".join(ports)], struct.pack("!I", 1000))
+        size = len(packed(client))
+        segments.send(size, tickles.for_connections(None, size, [key]).values(), with_syn=with_syn)
+        assert_sent(raw_socket, packet, 0xCA7B0000)
