@@ -360,12 +360,13 @@ library:
   config_agent.Reading: config problems refused
   config_kinds: Choice(values) Duration() Flag() Kind ListOf(item,most=,least=) Number(lowest,highest) Old(field,kind,translate,key=)
     Reach Setting(key,kind,meaning,reach=,*,left_out=,filled_in=,dispensable=,part_of=,old=) Table(shape,*settings) Text(longest=,pattern=,complaint=,shortest=)
+  config_kinds.Choice: by_word
   config_kinds.ListOf: item least most
   config_kinds.Number: highest lowest
   config_kinds.Old: field key kind translate
   config_kinds.Reach: CARP_GROUP CARP_NODE CARP_POOL FILE
   config_kinds.Setting: attribute dispensable field filled_in key kind left_out meaning old part_of reach
-  config_kinds.Table: default(self,setting) requires(self,setting) within(self,reach)
+  config_kinds.Table: default(self,setting) requires(self,setting) settings shape within(self,reach)
   config_kinds.Text: complaint longest pattern shortest
   config_reader: LoadKey find_clashes(groups) pattern_problem(pattern) read_document(document,*,load_key) read_group(fields,load_key)
     read_key(data,mode) read_settings(top,groups)
@@ -380,9 +381,9 @@ library:
   document: Fields(table,place,problems) Problems(*,ignore_unknown=) format_duration_s(seconds) is_name(value) parse_duration_s(text)
   document.Fields: boolean(self,key,*,default) choice(self,key,default,choices) duration_s(self,key,default_s) has(self,key)
     ignore(self,*keys) integer(self,key,default,lowest,highest) integers(self,key,lowest,highest) is_text(self,key) name(self,key)
-    problem(self,key,message) refuse_unknown(self) respell(self,old,new,value) table(self,key) tables(self,key) text(self,key,default)
-    texts(self,key) written
-  document.Problems: add(self,place,message)
+    place problem(self,key,message) problems refuse_unknown(self) respell(self,old,new,value) table(self,key) tables(self,key)
+    text(self,key,default) texts(self,key) written
+  document.Problems: add(self,place,message) found ignore_unknown ignored notices
   effects: AddAddresses(request,limit_s) AddressConflict(owner) AddressesFree() AddressesHeld(took_s=) Announce() DemotionChanged(total,excluded)
     Effect IdentityChanged(epoch,twin) LeaveToSuccessor() MasterDead(source,reason,silent_since) PacketRejected(reason,source,detail=)
     Prepare() ProbeAddress() ProbeMaster(source) Reason ReleaseAddresses() RemoveAddresses(request) SplitBrain(source,won,race=)
@@ -406,24 +407,29 @@ library:
   election: Demotions() Rank(advbase,advskew,demotion=,sender_id=,provisional_s=) TRANSITIONS Takeover(at,reason,noticed_at,held=)
     as_backup(mine,theirs,mode,preempt,tolerated=) as_master(mine,theirs,mode,dialect) gives_way(mine,theirs,mode,dialect)
     may(state,reason) next_state(state,reason) own_rank(config,demotion,sender_id)
-  election.Demotions: items(self) set(self,name,amount)
+  election.Demotions: excluded is_in_sync_group items(self) set(self,name,amount) total
   election.Rank: advbase advskew demotion is_bow_out provisional_s sender_id
   election.Takeover: at held noticed_at reason
   engine: Engine(config,identity,random_bits)
-  engine.Engine: address_answered(self,owner) addresses_failed(self,now) addresses_lost(self,now) call_backups(self,now) close(self,now,successor_id=)
-    closed handle_timer(self,now) handover(self,now,successor_id=) is_signed_untrusted(self,data,source,destination) learn_of_death(self,dead,now)
-    lease_ends_at(self,now) link_changed(self,up,now) next_effect(self) next_timer(self) packets_to_send(self) prepare(self,now,successor_id=,demotion=)
-    prepared(self,*,ready) presigned_bow_out(self) provisional_s(self,now) questions_changed(self) receive_packet(self,data,origin,now)
-    receive_probe_answer(self,answer,source,now) reconfigure(self,config,now) set_demotion(self,name,amount,now) start(self,now,up_since=)
+  engine.Engine: address_answered(self,owner) addresses_failed(self,now) addresses_lost(self,now) asked_since call_backups(self,now)
+    close(self,now,successor_id=) closed config demotions handle_timer(self,now) handover(self,now,successor_id=) is_signed_untrusted(self,data,source,destination)
+    learn_of_death(self,dead,now) lease_ends_at(self,now) link_changed(self,up,now) master next_effect(self) next_timer(self)
+    noticed_at packets_to_send(self) predecessor prepare(self,now,successor_id=,demotion=) prepared(self,*,ready) presigned_bow_out(self)
+    provisional_s(self,now) questions_changed(self) reason receive_packet(self,data,origin,now) receive_probe_answer(self,answer,source,now)
+    reconfigure(self,config,now) restraint rival set_demotion(self,name,amount,now) since start(self,now,up_since=) state
+    strict
   errors: BadPacket(reason,detail=) CarpError ConfigError(problems) Problem(place,message)
+  errors.BadPacket: detail reason
+  errors.ConfigError: problems
   errors.Problem: message place
   failure_detector: FailureDetector(source) ProbeAnswer
-  failure_detector.FailureDetector: confirms(self,verdict,silent_since) forget_answers(self) handle_timer(self,now) next_timer(self)
-    process_answered receive_advert(self,interval_s,now) receive_probe_answer(self,answer) silent_since
+  failure_detector.FailureDetector: confirms(self,verdict,silent_since) forget_answers(self) handle_timer(self,now) host_answers
+    next_timer(self) process_answered process_answers receive_advert(self,interval_s,now) receive_probe_answer(self,answer)
+    silent_since source
   failure_detector.ProbeAnswer: HOST_ANSWERED PORT_UNREACHABLE PROCESS_ANSWERED
   health: Standing Thresholds(success_threshold,failure_threshold) health_demotions(standings,required,*,demoted)
   health.Standing: FAILING PASSING RECOVERING UNKNOWN
-  health.Thresholds: is_recovering observe(self,passed,now) recovered_at
+  health.Thresholds: consecutive is_recovering observe(self,passed,now) passing probation_s recovered_at
   key_case: camel(document) camel_key(key) snake(document)
   messages: Kind MasterSeen(source,rank,seen_at) Message(kind,trust,rank,interval_s,master_for_s=,challenge=,peer_id=,generation=)
     Origin(source,destination,ttl,own_address=) Trust
@@ -435,9 +441,9 @@ library:
   output: escape_unencodable(*streams) json_text(document,*,indent=) printable(text) shell_word(text) write_document(text)
   ownership: KERNEL Ownership(engine) Possession TRANSITIONS
   ownership.Ownership: added(self,request,now,refusal=,*,some_held=) advertised(self,now,error=,received=) answers(self,address,now)
-    changed(self,now,*,more) claimed(self,mac,now) handle_timer(self,now) is_silent is_using_addresses lost(self,what,now)
-    next_effect(self,now) next_timer(self) packets_to_send(self) reconsider(self,now) removed(self,request,now,*,failed=)
-    stop_yielding(self,now) warning(self,now)
+    changed(self,now,*,more) claimed(self,mac,now) fenced handle_timer(self,now) is_silent is_using_addresses lost(self,what,now)
+    next_effect(self,now) next_timer(self) packets_to_send(self) reconsider(self,now) refusal removed(self,request,now,*,failed=)
+    state stop_yielding(self,now) took_s warning(self,now)
   ownership.Possession: DROPPING FREE HELD TAKING YIELDING
   packet: BOW_OUT HEADER_LENGTH Header(vhid,advskew,advbase,demotion,counter,digest=) PROTOCOL checksum(data) decode_untrusted(data,*,source=,destination=)
     looks_like_vrrp_untrusted(data) signed_part(data) with_digest(unsigned,digest)
@@ -450,7 +456,7 @@ library:
   preemption.Suspension: ADDRESS_FAILED DELAY HANDOVER
   preparation: Assignment(master_id,master_for_s,answer) PREPARE_LIMIT_S Preparation(rank,master_for_s,successor_id,now)
   preparation.Assignment: answer is_for(self,question) master_for_s master_id
-  preparation.Preparation: handle_timer(self,now) next_timer(self) receive(self,answer,source,now)
+  preparation.Preparation: handle_timer(self,now) master_for_s next_timer(self) rank receive(self,answer,source,now) successor_id
   rate_limit: Budgets(rate_per_s,burst,gap_s=) TokenBucket(rate_per_s,burst,gap_s=)
   rate_limit.Budgets: take(self,name,now)
   rate_limit.TokenBucket: take(self,now)
@@ -468,9 +474,10 @@ library:
     peer_id provisional_s sender_id
   strict.Peer: advskew counter demotion generation seen_at sender_id source
   strict.StrictCodec: advert(self,rank,master_for_s,now,answer_to=) bow_out(self,rank,successor_id) challenge(self,rank,doubted,now)
-    challenge_newcomer(self,rank,message,now) has_signed(self,header,data) notice(self,rank,answer_to,was_master_for_s=) prepare(self,rank,master_for_s,successor_id,now)
-    prepare_answer(self,kind,rank,question) presigned_bow_out(self,rank) question(self,rank,now,peer=) receive_untrusted(self,data,origin,now)
-    reconfigure(self,config,now=) reply(self,rank,message,master_for_s,now)
+    challenge_newcomer(self,rank,message,now) counter generation has_signed(self,header,data) notice(self,rank,answer_to,was_master_for_s=)
+    objections own_address peers prepare(self,rank,master_for_s,successor_id,now) prepare_answer(self,kind,rank,question)
+    presigned_bow_out(self,rank) question(self,rank,now,peer=) receive_untrusted(self,data,origin,now) reconfigure(self,config,now=)
+    reply(self,rank,message,master_for_s,now) sender_id
   sync_group: APART MOST_WHILE_ABLE SHARED Situation(demotions,unable,is_master,follows) SyncGroup() UNABLE
   sync_group.Situation: demotions follows is_master unable
   sync_group.SyncGroup: shared_demotions(self,situations,interval_s,now)
@@ -484,6 +491,8 @@ library:
     lease_s(self,state=) next_advert_at(self,sent_advskew,now) phase rank_delay_s(self,mine) skew_unit_s skewed_dead_time
     stall_limit_s
   user_files: BadFile(path,sentence) MB UnreadableFile(path,sentence) read_bytes(path,limit,*,if_missing=) read_text(path,limit,*,stdin=,damaged=)
+  user_files.BadFile: problems sentence
+  user_files.UnreadableFile: problems sentence
   user_text: MAX_DEPTH odd_characters(text,*,comments=) secret_bytes(data) secret_oddity(secret) to_text(data,*,damaged=)
 exports:
   carp_agent.__main__: main(argv=)
@@ -838,6 +847,423 @@ exports:
   carp_sidecar.sync_groups: SyncGroups(loop,idle_queue,runners)
   carp_sidecar.timers: IdleQueue(loop) Owner(*args,**kwargs) Timers(loop,is_kernel_behind=) Urgency in_slices(loop,function,*arguments)
   carp_sidecar.vhid_users: VhidUser(vhid,protocol,source,has_virtual_mac,seen_at,destination,packet) VhidUsers()
+members:
+  carp_agent.agent.Agent: found(self,node) missing(self) reached(self) run(self) serve(self,endpoints) stats stop(self)
+  carp_agent.agent.Options: config control_socket daemon_set detour_cluster_ips detour_folder gone_after_s server settings
+  carp_agent.backoff.Backoff: next_s(self,*,longest_s=) reset(self)
+  carp_agent.carpnode.CarpNode: generation groups name spec status uid version
+  carp_agent.carpnode.Event: bookmark expired node version
+  carp_agent.collection.Collection: problem run(self,ended) summaries(self)
+  carp_agent.configurator.Configurator: apply(self,node,running) key_chain
+  carp_agent.configurator.Outcome: problems refused reloaded
+  carp_agent.departure.Departure: report(self) withdraw(self)
+  carp_agent.detour_status.DetourStatus: end(self) look(self,now) run(self)
+  carp_agent.document.Settings: control_socket metrics_address node node_ip probe_port
+  carp_agent.endpoints.Endpoints: bound run(self)
+  carp_agent.endpoints.Stats: applies beat connected contact detour reports
+  carp_agent.errors.ApiError: retry_after_s status unreachable
+  carp_agent.errors.SidecarRefused: problems
+  carp_agent.gateways.Gateways: addresses problem refresh(self)
+  carp_agent.handovers.Handovers: done(self,request,refusal) learn_untrusted(self,node) next_untrusted(self,node,running,now)
+    results
+  carp_agent.handovers.Request: group id to
+  carp_agent.inbox.Inbox: put(self,kind,value=) take(self,timeout_s)
+  carp_agent.inbox.Worker: busy do(self,kind,job) end(self) start(self)
+  carp_agent.kubeapi.Connection: close(self) request(self,method,path,body=,*,media_type=,accept=) stream(self,path,*,silence_s)
+  carp_agent.kubeapi.Contact: counts(self) last note(self,verb,status,why=)
+  carp_agent.kubeapi.Server: context(self) host host_header port prefix token(self)
+  carp_agent.logs.Log: crash(self,what,error) debug(self,sentence,**fields) error(self,sentence,**fields) info(self,sentence,**fields)
+    warning(self,sentence,**fields)
+  carp_agent.poll_schedule.PollSchedule: answered(self,now,took_s) ask_by(self,due) changed(self,now) wait_s(self,now)
+  carp_agent.poll_schedule.RateLimiter: take(self,now)
+  carp_agent.report.StatusInput: agent_version document gateways generation handovers problems public_key time
+  carp_agent.reporter.Report: name status uid
+  carp_agent.reporter.Reporter: absent config detour document due ended(self,report,error,now) found(self,node) gateways groups
+    hurry(self) next_untrusted(self,rollout,handovers,public_key,time,now) receive_untrusted(self,document) settled started
+  carp_agent.rollout.Attempt: due failed(self,now,*,longest_s=) reset(self)
+  carp_agent.rollout.Rollout: begin(self,started,now) ended(self,outcome,node,now) found(self,node) hurry(self) missing(self,now)
+    next_at(self,now) node problems running_generation(self,config) wanted(self,now)
+  carp_agent.sealed_keys.KeyChain: forget(self) open_untrusted(self,node) public_key
+  carp_agent.services.Service: addresses assigned has_affinity ports
+  carp_agent.services.Slice: own_zone pods ports service
+  carp_agent.sidecar.Control: ask(self,timeout_s=,**fields) read(self,timeout_s) send(self,**fields)
+  carp_agent.sidecar.Follower: end(self) once(self) run(self)
+  carp_agent.view_file.ViewFile: end(self) follow(self,own_groups) start(self)
+  carp_agent.watcher.Listener: found(self,node) missing(self) reached(self)
+  carp_agent.watcher.Watcher: end(self) hurry(self) once(self) run(self)
+  carp_detour.kernel.ip_rules.Version: address checksum_at destination(self) echo_reply echo_request errors family has_ttl(self,ttl,comparison=)
+    icmp is_icmp(self,kind) set_ttl(self,ttl) source(self) source_at store_source(self) ttl_at
+  carp_detour.kernel.older_count.OlderCount: has_addresses left refresh(self,services,local,with_slots)
+  carp_detour.kernel.probes.Neighbors: answers_untrusted(self) ask(self,address) close(self)
+  carp_detour.kernel.probes.Pings: keep_only(self,addresses) problem replies_untrusted(self) send(self,addresses,word=) send_from(self,sources)
+  carp_detour.kernel.slot_rules.Route: by_address nodes owners
+  carp_detour.kernel.uplink.Uplink: indexes is_bridge is_strict
+  carp_detour.loop.Loop: run(self) stop(self)
+  carp_detour.older.PassingBack: close(self,view) renew(self) status(self) update(self,view,verdicts)
+  carp_detour.part.Part: close(self,view) renew(self) status(self) update(self,view,verdicts)
+  carp_detour.plan.calls.Call: address word
+  carp_detour.plan.calls.Calls: answers follow(self,view) forget(self,dead) receive(self,call,*,is_answered) step(self,now)
+  carp_detour.plan.hosts.Findings: answers isolated named(self,*wanted) states verdicts
+  carp_detour.plan.hosts.HostState: ALIVE DEAD OUT_OF_REACH RETURNING SILENT UNKNOWN
+  carp_detour.plan.hosts.Hosts: asked_neighbor(self,address) findings follow(self,view,now) next_step receive_echo(self,address,now)
+    receive_neighbor_answer(self,address,now) step(self,now)
+  carp_detour.plan.hosts.Questions: neighbors pings
+  carp_detour.plan.report.HostReport: follow(self,findings,time) status(self)
+  carp_detour.plan.ring.Ring: answering doubtful hops neighbor own services
+  carp_detour.plan.slots.LeftOut: AVOIDED FILTERED NO_DETOUR
+  carp_detour.plan.slots.Offer: address frontends has_affinity nodes problem
+  carp_detour.plan.slots.Share: left_out nodes problem
+  carp_detour.plan.translation.Plan: reset retried skipped translated
+  carp_detour.plan.translation.Planner: plan(self,view,verdicts,now)
+  carp_detour.plan.translation.Target: address frontend port
+  carp_detour.plan.verdicts.Answers: filtered in_ring reached
+  carp_detour.plan.verdicts.Verdicts: alive answers avoided certain dead returning
+  carp_detour.plan.view.Endpoint: address host port rank
+  carp_detour.plan.view.Frontend: address endpoints external has_affinity key obstacle policy_local port protocol service
+    sources
+  carp_detour.plan.view.Host: addresses name ready
+  carp_detour.plan.view.Obstacle: NO_OTHER_POD POLICY_LOCAL PROTOCOL SESSION_AFFINITY SHARED_PORT TOO_LARGE UNKNOWN_ZONE
+  carp_detour.plan.view.Rank: READY SAME_NODE SAME_ZONE TERMINATING
+  carp_detour.plan.view.Spread: addresses nodes
+  carp_detour.plan.view.View: addresses frontends hosts node node_addresses(self,size) pods_on(self,host) problem sizes(self)
+    spread
+  carp_detour.prober.Prober: findings problem run(self) view
+  carp_detour.spreader.Spreader: close(self,view) renew(self) status(self) update(self,view,verdicts)
+  carp_detour.translator.Translator: close(self,view) renew(self) status(self) update(self,view,verdicts)
+  carp_operator.api.conditions.Condition: message reason status type
+  carp_operator.api.group.CarpGroup: address_texts addresses config created follows_pods generation hand_over_on_cordon handover
+    interface interface_pattern is_ours made mode name node_selector notices peer_mode priorities problems rotate_key secret
+    spread status uid unreadable vhid
+  carp_operator.api.group.GroupStatus: addresses master raw transitions vhid
+  carp_operator.api.group.HandoverRequest: at id to was_new
+  carp_operator.api.group.MadeFor: annotations is_certain pool spec spread version
+  carp_operator.api.group.MasterRecord: node since
+  carp_operator.api.node.CarpNode: detour gateways generation groups has_first_agent interfaces keys links_down name observed_generation
+    owner_uid problem_of(self,group) problems public_key reported roll_call sidecar_running spec_groups
+  carp_operator.api.node.DetourReport: avoided has_addresses host_states older_connections problems reason reported spread
+    unknown
+  carp_operator.api.node.GroupReport: authentication_failed conflicting_mac demoted_by demotion excluded failing_checks handover_id
+    handover_refusal interface interface_state master_is_local master_source missing_addresses name raw reason since source
+    state unfenced version warnings
+  carp_operator.api.node.Interface: addresses name networks prefix_holding(self,address) subnets vhids_in_use
+  carp_operator.api.node.Node: address_labels addresses cordoned detected labels maintenance name ready uid
+  carp_operator.api.node.SealedKeys: sealed version
+  carp_operator.api.node.SpreadReport: problem reasons slots
+  carp_operator.api.node_addresses.DetectedAddress: address complaint(self,node) program
+  carp_operator.api.pool.AddressRange: first last overlap(self,other) size version without(self,other)
+  carp_operator.api.pool.CarpPool: auto_assign created generation group name namespaces priority ranges reserved services
+    spreads status uid
+  carp_operator.api.reasons.ConditionType: ACCEPTED DEGRADED PROGRAMMED READY RECONCILING SPLIT_BRAIN STALLED
+  carp_operator.api.reasons.EventReason: ACCEPTED ADDRESS_CONFLICT ADDRESS_NOT_ASSIGNED ADDRESS_SERVED AUTHENTICATION_FAILED
+    HANDOVER HANDOVER_REFUSED HEALTH_CHECK_FAILED HOST_AVOIDED HOST_USED_AGAIN KEY_CREATED KEY_ROTATED MASTER_ELECTED MASTER_LOST
+    NOT_ACCEPTED SPLIT_BRAIN SPLIT_BRAIN_HEALED
+  carp_operator.api.reasons.PoolReason: GROUP_REFUSED NO_NETWORK OVERLAPS PENDING RESERVED SERVING
+  carp_operator.api.reasons.Reason: ACCEPTED ADDRESS_CONFLICT ADDRESS_NOT_HELD ADDRESS_TAKEN AUTHENTICATION_FAILED HEALTHY
+    HEALTH_CHECK_FAILED HEALTH_CHECK_NOT_ALLOWED INTERFACE_NOT_FOUND INVALID KEY_INVALID KEY_MISSING KEY_ROTATION KEY_TOO_LONG
+    MASTER_ELECTED MASTER_OUTSIDE MEMBER_NOT_READY NODE_ADDRESS NOT_ACCEPTED NOT_STORED NO_BACKUP NO_ELIGIBLE_NODE NO_MASTER
+    NO_MEMBER NO_READY_NODE ONE_MASTER PENDING PROGRAMMED REFUSED SECRET_NOT_FOUND SECRET_TAKEN SEVERAL_MASTERS UNREADABLE
+    USED_AS_NODE_ADDRESS VHIDS_EXHAUSTED VHID_CHANGED VHID_CONFLICT
+  carp_operator.api.reasons.ServiceReason: ADDRESS_TAKEN ASSIGNED GROUP_REFUSED INVALID_REQUEST KEPT NOT_ALLOWED NOT_IN_POOL
+    NO_NETWORK NO_POOL POOL_EXHAUSTED REASSIGN
+  carp_operator.api.reasons.SpreadReason: AVOIDED DETOUR_OFF DETOUR_PROBLEM FILTERED INVALID_REQUEST NO_DETOUR ONE_NODE OTHER_NETWORK
+    PENDING SHARED_ADDRESS SPREAD
+  carp_operator.api.selector.Selector: from_spec(spec) matches(self,labels) requirements
+  carp_operator.api.service.Service: addresses condition created endpoint_port is_foreign is_load_balancer key labels load_balancer_class
+    name namespace needs_all pool ports reassigned requests selector share spread spread_condition uid unknown_annotation
+    version versions was_given(self,address)
+  carp_operator.cli.balance.Move: group to
+  carp_operator.cli.cluster.Cluster: agent_pods(self) ahead_s annotate_group(self,name,annotations) annotate_node(self,name,key,value)
+    carp_node(self,name) carp_nodes(self) events(self,group) foreign_objects(self,path,name=) group(self,name) groups(self)
+    log(self,pod,container) namespace node(self,name) nodes(self) pools(self,*,optional=) reassign(self,service,now) service(self,known)
+    services(self,*,optional=) snapshot(self)
+  carp_operator.cli.cluster.Requests: ahead_s list(self,path,fields=,labels=) request(self,method,path,body=,*,kind=,query=)
+    server text(self,path,query)
+  carp_operator.cli.detail.Detail: events findings group nodes rotation services spread
+  carp_operator.cli.drain_plan.Drain: lost moves node shares stays
+  carp_operator.cli.drain_plan.LostShare: address group note percent
+  carp_operator.cli.drain_plan.Move: address group next note
+  carp_operator.cli.drain_plan.Stay: group master note
+  carp_operator.cli.findings.Finding: level sentence word
+  carp_operator.cli.findings.Level: DOWN LOOK NOTE
+  carp_operator.cli.findings.Verdict: group_findings groups headline healthy hidden level node_findings not_spread operator_findings
+    pool_findings service_findings unreported without_address wrong_groups
+  carp_operator.cli.rotation_progress.Phase: ACCEPT SEND SETTLED
+  carp_operator.cli.rotation_progress.Rotation: nodes phase settled signing waiting
+  carp_operator.cli.session.Session: api_exit_code clock cluster cluster_time(self) connected context flags kubeconfig namespace
+    options
+  carp_operator.cli.snapshot.ConditionSeen: message reason since status type
+  carp_operator.cli.snapshot.EventSeen: note reason time warning
+  carp_operator.cli.snapshot.GroupSeen: addresses best(self,without) checked_ports closes_host_ports conditions created dialect
+    generation health_checks interface interval keeps_on_cordon looked_at mac_address master member(self,node) member_count
+    members mode name observed_generation peer_mode preempts ready_count secret since status successor transitions vhid
+  carp_operator.cli.snapshot.MemberSeen: demotion interface message node priority ready reason since state
+  carp_operator.cli.snapshot.OperatorSeen: holder renewed
+  carp_operator.cli.snapshot.Snapshot: carp_nodes group(self,name) groups nodes operator pools services services_of(self,group)
+    sharing_of(self,group) silent_hosts(self)
+  carp_operator.cli.static.configurations.Rendered: configs documents key_files notes
+  carp_operator.cli.static.configurations.StaticSettings: key_file key_files key_of(self,group) metrics_address probe_port
+    state_dir
+  carp_operator.cli.static.manifests.Document: body path place
+  carp_operator.cli.static.manifests.Manifest: group place subnets
+  carp_operator.cli.static.node_list.StaticNode: addresses labels name virtual
+  carp_operator.cli.static.pod.PodSettings: config_path image key_paths metrics_address state_dir
+  carp_operator.cli.terminal.Screen: is_terminal live(self) progress(self) say(self,sentence,style=) show(self,*things) write(self,text)
+  carp_operator.cli.waiting.Clock: monotonic(self) sleep(self,seconds,/) time(self)
+  carp_operator.cli.waiting.Patience: ask(self,look) elapsed_s
+  carp_operator.controller.cache.Cache: drop(self,kind,body) give_back(self,changes) only_reports(self) put(self,kind,body)
+    put_answer(self,kind,sent,answer) replace_all(self,kind,bodies,version) ring_versions take_changes(self) users_changed(self)
+    world
+  carp_operator.controller.cache.Kind: CARP_NODE GROUP NAMESPACE NODE POOL SECRET SERVICE
+  carp_operator.controller.node_labels.NodeLabels: run(self) wake(self)
+  carp_operator.controller.reconciler.Reconciler: last_step_s run(self) wake(self)
+  carp_operator.controller.watch.Watches: are_open run(self)
+  carp_operator.kube.api.Api: ahead_s apply(self,path,body) configuration create(self,path,body) delete(self,path,uid,version)
+    get(self,path) list(self,path,fields=,labels=) merge(self,path,body) merge_strategic(self,path,body) proxy replace(self,path,body)
+    replace_group(self,path,body,version) request(self,method,path,body=,*,kind=,query=) server store_spec(self,path,body)
+    store_status(self,path,body) text(self,path,query)
+  carp_operator.kube.api.ApiError: is_conflict is_missing reason retry_after_s status
+  carp_operator.kube.lease.Lease: acquire(self) hold(self) problem release(self)
+  carp_operator.metrics.Metrics: duration groups last_reconcile leader members objects pools reconciles text(self,world) waiting
+    writes
+  carp_operator.plan.allocation.Claim: group networks running
+  carp_operator.plan.allocation.Running: addresses networks vhid
+  carp_operator.plan.allocation.Supply: in_use order
+  carp_operator.plan.avoided_hosts.Avoidance: first since
+  carp_operator.plan.decision.Decision: entries members refusal ring rotating stored
+  carp_operator.plan.events.Event: action group kind name namespace node note reason uid warning when
+  carp_operator.plan.keys.NodeKeys: keys public_key rings version
+  carp_operator.plan.masters.Claims: answered calls changed_at masters said
+  carp_operator.plan.masters.Masters: again_in_s changing claims external node rivals roll_calls unresponsive
+  carp_operator.plan.membership.Membership: judge(self,group,world,names) nodes refusal(self) refused waiting
+  carp_operator.plan.memory.GroupMemory: asked asked_master claim complaints decision depends_on_health entries has_deadline
+    has_next_key_step invalid masters membership objection outcome refusals status unconfirmed
+  carp_operator.plan.memory.Memory: entries forget(self,name) groups in_order(self,names) in_sync_with(self,names) leader_of(self,group)
+    links_down may_take_next_step(self,world,group) need_status(self,world,changes) ranked_by_others(self,world,written) releasing(self)
+    set_entries(self,name,entries) working written
+  carp_operator.plan.networks.Place: addresses has_routes interface pattern subnets
+  carp_operator.plan.planner.CarpNodeWrite: groups name owner_uid roll_call
+  carp_operator.plan.planner.Plan: again_in_s carp_nodes events rings statuses
+  carp_operator.plan.planner.Planner: plan(self,world,changes,now)
+  carp_operator.plan.ranks.Balance: first_of(self,nodes) forget(self,group) note(self,group,first,second) second_of(self,nodes,first)
+  carp_operator.plan.service_addresses.Assignment: addresses waiting
+  carp_operator.plan.service_addresses.Pools: former has_reports is_ours(self,address) made networks owner(self,address) pools
+    reserved usable(self,pool,version) why_all_reserved(self,pool,*versions) why_no_network(self,addresses,remedy)
+  carp_operator.plan.service_addresses.Waiting: message reason
+  carp_operator.plan.service_groups.Layout: groups targets
+  carp_operator.plan.service_groups.Place: endpoint_port pool
+  carp_operator.plan.service_groups.PlannedGroup: addresses is_behind objection place settings
+  carp_operator.plan.service_trial.Trial: can_take(self,group,address) objection(self,settings,addresses) refusal(self,group)
+    waits_for_nodes(self,settings)
+  carp_operator.plan.services.GroupWrite: annotations name pool spec spread version
+  carp_operator.plan.services.ServicePlan: again_in_s empty_groups events groups pools services spread
+  carp_operator.plan.services.ServicePlanner: note(self,write,stored) plan(self,world,now)
+  carp_operator.plan.services.ServiceWrite: addresses condition service
+  carp_operator.plan.shares.Share: message node percent reason
+  carp_operator.plan.shares.Sharing: message reason shares
+  carp_operator.plan.spread_conditions.SpreadConditions: again_in_s(self,now) plan(self,world,services,wishes,running,now)
+  carp_operator.plan.spread_conditions.SpreadWrite: condition service
+  carp_operator.plan.spread_wishes.Wishes: objectors spread wants(self,service,address)
+  carp_operator.plan.status.StatusInput: altered carp_nodes decision group masters members nodes refusal reports running unready
+  carp_operator.plan.stored.Altered: again explains(self,wanted,held) fields sent stored
+  carp_operator.plan.subnets.Subnets: holding(self,address) nodes ranges reserved separates(self,first,second)
+  carp_operator.plan.world.Changes: add(self,others) concern_services groups nodes reports services statuses written
+  carp_operator.plan.world.KeyRing: accept is_usable keys newest owner rotated_for sign version
+  carp_operator.plan.world.Member: advskew demotion interface node priority
+  carp_operator.plan.world.Refusal: message reason
+  carp_operator.plan.world.World: altered_entries altered_statuses api_servers carp_nodes entries(self,group) entry(self,group,node)
+    first_vhid groups last_vhid namespaces nodes pools rings secrets services terminating unreadable_nodes
+  carp_operator.program.Settings: classless first_vhid last_vhid leader_election metrics_address namespace node_labels services
+  carp_sidecar.breaker.Breaker: around(self,function,*arguments) call(self,function,/,*arguments,**named) problem trip(self,error)
+  carp_sidecar.calico.Signpost: check_after(self,delay_s=) close(self)
+  carp_sidecar.carriers.Carriers: claimed(self) has_rival_left(self) judge(self,config,link,advert_link,*,is_master,ask) stop(self)
+  carp_sidecar.carriers.Verdict: is_connected may_serve
+  carp_sidecar.concerns.Concerns: of(self,change,links) with_address(self,address)
+  carp_sidecar.console.client.Client: ask(self,timeout_s=,**fields) read(self,timeout_s) request(self,**fields) send(self,**fields)
+  carp_sidecar.console.connection.Connection: ask(self,timeout_s=,**fields) read(self,timeout_s) send(self,**fields)
+  carp_sidecar.console.control.ControlSocket: close(self) open(self)
+  carp_sidecar.console.control.Daemon: catch_up(self,timeout_s) demote(self,group,amount) group_names(self) handover(self,group,to)
+    reload(self) resign(self,group) status(self,names=) subscribe(self,callback) undemote(self,group)
+  carp_sidecar.console.control.Request: amount command group to
+  carp_sidecar.console.control.StatusSource: group_names(self) status(self,names=)
+  carp_sidecar.console.endpoints.Endpoints: bound close(self) page(self,path,accept) start(self)
+  carp_sidecar.console.endpoints.ServedDaemon: catch_up(self,timeout_s) group_names(self) status(self,names=)
+  carp_sidecar.console.webserver.Page: body content_type status
+  carp_sidecar.console.webserver.WebServer: bound run(self,stop)
+  carp_sidecar.daemon.Daemon: catch_up(self,timeout_s) demote(self,group,amount) group_names(self) handover(self,group,to)
+    node reload(self) resign(self,group) start(self) status(self,names=) stop(self) subscribe(self,callback) undemote(self,group)
+  carp_sidecar.demo.real.host.Host: connect(self) errors(self) kill(self) name port power_off(self) power_on(self,switch)
+    start(self) terminate(self)
+  carp_sidecar.demo.real.namespace.Namespace: call(self,function,*args) close(self) command(self,argv) ip(self,*lines) ip_json(self,*argv)
+    kill_all(self) name pid processes(self) run(self,*argv,stdin=,check=,timeout_s=) socket(self,family,kind,protocol=) start(self,argv,log,env=,*,pipe=)
+    sysctl(self,name,value)
+  carp_sidecar.demo.scenes.Scene: act goal_ms masters restart title
+  carp_sidecar.demo.scenes.Stage: cut_off(self,name) cut_power(self,name) errors hand_over(self,name) hurt(self,name,trouble,event)
+    kill(self,name) play(self,scene) reconnect(self,name) return_power(self,name) sleep(self,seconds) start(self,*names) start_sidecar(self,name)
+    story terminate(self,name) wait_masters(self,names,nudge=)
+  carp_sidecar.demo.screen.Audience: close(self) show(self,story)
+  carp_sidecar.demo.screen.Lines: close(self) show(self,story)
+  carp_sidecar.demo.screen.Screen: close(self) show(self,story)
+  carp_sidecar.demo.simulated.host.Host: address alive announced_at boot(self,now,identity,up_since=) config dice die(self,*,host)
+    effects engine feed(self,give,now) holds identity is_master kernel kernel_answers(self,effect,ownership,now) number outbox
+    ownership pending sent_at spoke_at stalled state tick(self,now) timer version waiting wake(self,now)
+  carp_sidecar.demo.simulated.host.Kernel: PROMPT REFUSING SILENT SLOW
+  carp_sidecar.demo.simulated.network.Network: copies(self,sender,receiver) cut delay_s(self) dice heal(self) partition(self,*sides)
+    reaches(self,sender,receiver) recorded survives(self) weather
+  carp_sidecar.demo.simulated.network.Weather: delay_s duplication jitter_s loss reorder_s reordering worst_delay_s
+  carp_sidecar.demo.simulated.stage.SimulatedStage: cut_off(self,name) cut_power(self,name) errors hand_over(self,name) hurt(self,name,trouble,event)
+    kill(self,name) play(self,scene) reconnect(self,name) return_power(self,name) sleep(self,seconds) start(self,*names) start_sidecar(self,name)
+    story terminate(self,name) wait_masters(self,names,nudge=)
+  carp_sidecar.demo.simulated.world.World: boot(self,*numbers,lost=,rolled_back=,up_since=) crash(self,number,*,host=) dice
+    do(self,number,action) engine(self,number) hosts kill(self,number) network now ping(self) run(self,seconds)
+  carp_sidecar.demo.story.Event: at_s what who
+  carp_sidecar.demo.story.HostLine: address name state trouble
+  carp_sidecar.demo.story.Outcome: lost outage_ms remark
+  carp_sidecar.demo.story.Story: answering began_s clock events hosts now_s outcome_since(self,since_s) outcomes probed(self,sent_s,answerer)
+    probes simulated step strip target tell(self,who,what) titles
+  carp_sidecar.device.Device: is_busy make(self,config,parent,done) plan(self,config,parent) refusal release(self,done) released(self)
+    restore_sysctls(self) silence(self,links) use(self,device,parent,done)
+  carp_sidecar.doctor.diagnosis.Kind: ANNOUNCEMENT FROM_VIRTUAL_MAC HELLO LARGE MULTICAST TO_VIRTUAL_MAC UNICAST
+  carp_sidecar.doctor.diagnosis.Report: announces clock_s has_address mac mtu name of_json_untrusted(fields,now) owner received
+    source spanning_tree to_json(self) vhid_users vhids_in_use
+  carp_sidecar.fence.Fence: close(self) guard(self,name,group) hand_over(self,name) handover_packet(self,name) is_writing(self,name)
+    knows(self,address) problem rebuilt release(self,name) removal renew(self,name) start(self) table
+  carp_sidecar.group.GroupRunner: address_answers(self,address) address_claimed(self,mac) address_removed(self,address) addresses
+    advert_link armed_for breaker close(self,successor=) config demote(self,name,amount) device_changed(self,index,device)
+    engine fence_changed(self) fence_problem hand_over(self,successor_id) health host_changed(self) interface_gone(self) is_signed(self,payload,source,destination)
+    learn_of_death(self,dead) leave_sync_group(self) link link_at(self,index) lowest_address mac_taken(self) needs_restart(self,config)
+    on_timer(self,due) ownership placement plan questions_changed(self) receive_packet(self,payload,origin) receive_probe_answer(self,answer,source)
+    reconfigure(self,config) renewals(self,now) start(self,unchecked=) statistics succession tick(self) use_generation(self,generation)
+    wanted wire
+  carp_sidecar.group.addresses.Addresses: add(self,order) change(self,former,plan) forget(self) includes(self,address) keep_device_down(self,*,was_set_up=)
+    leave_to_successor(self) removal_reported(self) remove(self,request) renew_bow_outs(self) routes verify(self)
+  carp_sidecar.group.lease.Lease: begin(self,plan) renew_soon(self) renewals(self,now) sent(self,error)
+  carp_sidecar.group.objections.Objections: close(self) make(self,own) receive_packet(self,payload,origin) repeat(self) review(self)
+    taken
+  carp_sidecar.group.placement.Placement: address_claimed(self,mac) check_sysctls(self) close(self) configure(self,given)
+    given lacks_link leave(self,*,can_send=) mac_choice reconcile(self) review_mac(self) test_mac_again(self,members) waiting_for
+  carp_sidecar.group.reports.Reports: followed health(self,name,passing,message) note(self,effect) packet_received(self) serving(self,addresses_s,announcement_s)
+  carp_sidecar.group.runner.GroupRunner: address_answers(self,address) address_claimed(self,mac) address_removed(self,address)
+    addresses advert_link armed_for breaker close(self,successor=) config demote(self,name,amount) device_changed(self,index,device)
+    engine fence_changed(self) fence_problem hand_over(self,successor_id) health host_changed(self) interface_gone(self) is_signed(self,payload,source,destination)
+    learn_of_death(self,dead) leave_sync_group(self) link link_at(self,index) lowest_address mac_taken(self) needs_restart(self,config)
+    on_timer(self,due) ownership placement plan questions_changed(self) receive_packet(self,payload,origin) receive_probe_answer(self,answer,source)
+    reconfigure(self,config) renewals(self,now) start(self,unchecked=) statistics succession tick(self) use_generation(self,generation)
+    wanted wire
+  carp_sidecar.group.state.GroupState: breaker config engine log(self,level,sentence) now(self) ownership plan process services
+    statistics wanted
+  carp_sidecar.group.succession.Succession: advskew_of(self,sender_id) call_backups(self,wanted_id) peer_id(self,name) peer_sources(self)
+    peer_with(self,advskew) prepare(self,successor_id=,demotion=) ready(self,successor)
+  carp_sidecar.group.wanted.Host: lacks_route links owner sysctls taken
+  carp_sidecar.group.wanted.OwnAddress: address advert_link reason
+  carp_sidecar.group.wanted.Wanted: advert_link demotion device is_router link needs_route network notes obstacles place routes
+    silent sources warnings
+  carp_sidecar.group.wire.Wire: announce_all(self) announce_new(self) ask_addresses(self) ask_first_address(self) ask_host(self,source)
+    bow_outs(self) close(self) count_as_new(self,addresses) encode(self) encode_questions(self,advert_link) interface member
+    open(self,link,advert_link) send(self,packets) source spread_death(self,dead) stop_announcing(self)
+  carp_sidecar.guardian.Cleanup: addresses advert_interface bow_outs drop encoded handover interface rest
+  carp_sidecar.guardian.Connection: lifeline orders
+  carp_sidecar.guardian.Orders: allow_stop(self,until) read(self) stop_allowed_s(self) write(self,cleanups,tables,hooks=)
+  carp_sidecar.guardian_link.GuardianLink: allow_stop(self,for_s) clear(self,group) close(self) forget_guardian(self) set(self,group,cleanup)
+    set_hook(self,group,pid) set_tables(self,transaction) start(self,on_death)
+  carp_sidecar.health.CheckState: check message observe(self,passed,message,now) snapshot(self) standing thresholds wake
+  carp_sidecar.health.HealthChecker: close(self) links_changed(self) snapshot(self) standings(self) update(self,checks,new=)
+  carp_sidecar.hooks.HookRunner: close(self,*,grace_s) fire(self,hook,change,done=)
+  carp_sidecar.host_changes.HostChanges: configure(self,concerns) interface_gone(self,index) interfaces(self) own_addresses(self)
+    start(self,*,listens_everywhere=) stop_listening(self)
+  carp_sidecar.host_services.HostServices: arp_sysctls close_interface fence guardian identity_changed idle_queue is_used
+    loop measurements netlink open_interface rejected report started state_dir store sync timers
+  carp_sidecar.interface.Interface: ask_host(self,member,source,own) close_if_unused(self) index is_kept join(self,vhid,member,*,adverts,addresses)
+    leave(self,vhid,member) members(self) prober questions_changed(self) sockets spread_death(self,dead) test_virtual_mac(self,own,done)
+    use_mac(self,mac) use_responder(self,responder) vhid_users watch(self,member,addresses)
+  carp_sidecar.interface.Member: address_claimed(self,mac) is_signed(self,payload,source,destination) learn_of_death(self,dead)
+    mac_taken(self) questions_changed(self) receive_packet(self,payload,origin) receive_probe_answer(self,answer,source)
+  carp_sidecar.keepalived.checks.Check: document is_tracked weight
+  carp_sidecar.keepalived.expansion.Line: file number place text with_text(self,text)
+  carp_sidecar.keepalived.expansion.NotKeepalived: problems
+  carp_sidecar.keepalived.groups.Group: comments document
+  carp_sidecar.keepalived.groups.Maker: groups(self,instance)
+  carp_sidecar.keepalived.instance.Instance: accepts addresses checks commands family has_addresses has_ah has_virtual_mac
+    health_checks interface interval_s is_first_member is_strict leave(self,keyword,why) line lines name needed_links notifies
+    peers preemption_delay_s preempts priority read(self,block) report routes rules source starts_as_master sync_group tracks
+    tracks_carrier version vhid virtual_mac_device
+  carp_sidecar.keepalived.instance.Track: check key keyword line weight
+  carp_sidecar.keepalived.report.Report: balances_load ignore(self,keyword) leave(self,line,keyword,why) left sends_mail unknown(self,statement)
+    unneeded
+  carp_sidecar.keepalived.statements.Statement: block entries(self) is_on keyword line shell_words(self) text value words
+  carp_sidecar.keepalived.values.Address: interface options value
+  carp_sidecar.kernel.address_plan.AddressPlan: addresses device device_name down drop fenced keep mac macvlan parent renew
+    routes take
+  carp_sidecar.kernel.address_plan.Missing: reason
+  carp_sidecar.kernel.address_plan.Sweep: addresses kept notes parents unused up
+  carp_sidecar.kernel.arp_sysctls.ArpSysctls: before(self,parent) changed(self,index,link) claim(self,parent,group) put_back(self)
+    remember(self,before) yield_back(self,group,keep=)
+  carp_sidecar.kernel.conntrack.Connection: identity original reply status tcp_state
+  carp_sidecar.kernel.conntrack.Direction: destination destination_port protocol source source_port
+  carp_sidecar.kernel.links.Address: address family flags index is_single ours prefix protocol secondary subnet usable
+  carp_sidecar.kernel.links.Change: address former index kind link
+  carp_sidecar.kernel.links.ChangeKind: ADDRESS_ADDED ADDRESS_REMOVED LINK_CHANGED LINK_DOWN LINK_GONE LINK_NEW LINK_UP SETTINGS_CHANGED
+  carp_sidecar.kernel.links.Link: alias arp_announce arp_ignore below_macvlans index is_tunnel kind mac mtu name parent port_of
+    running up vrf
+  carp_sidecar.kernel.links.Links: address(self,index,address,prefix) addresses(self,index) cards(self) drop_address(self,address)
+    drop_link(self,index) get(self,index) host_addresses(self,index) links_with_subnet_of(self,addresses) named(self,name)
+    put_address(self,address) put_link(self,link) replace(self,links,addresses) with_mac(self,mac,beside)
+  carp_sidecar.kernel.macvlan.ArpSettings: announce ignore of(link)
+  carp_sidecar.kernel.macvlan.DeviceAlias: alias before group is_of(self,other) owner read(alias)
+  carp_sidecar.kernel.netfilter.Netfilter: ask(self,request) close(self) commit(self,messages) dump(self,request) finds(self,request)
+  carp_sidecar.kernel.netlink.Netlink: catch_up(self,timeout_s) close(self) is_behind(self) on_change run(self,task,done=)
+    snapshot start(self) submit(self,batch,done=,*,expires=) unreadable
+  carp_sidecar.kernel.nft.FencedGroup: addresses closed device has_own_device lease_ms number reply_mark
+  carp_sidecar.kernel.nft.Tables: build(self,groups,masters) find(self,numbers) find_address(self,address) find_old name remove
+    remove_old renewal(self,length_ms)
+  carp_sidecar.kernel.nft_encoding.Table: base_chain(self,name,hook,priority,*,kind=,device=) chain(self,name) create(self)
+    elements(self,name,elements) family find(self) flush_rules(self) flush_set(self,name) name remove(self) remove_chain(self,name)
+    rule(self,chain,*expressions) set(self,name,key,value=,*,flags=,size=)
+  carp_sidecar.kernel.nft_encoding.Type: code size then(self,other)
+  carp_sidecar.kernel.requests.Sysctl: ARP_ANNOUNCE ARP_FILTER ARP_IGNORE RP_FILTER
+  carp_sidecar.kernel.route_requests.RoutePlan: add drop missing names problem(self,errnos)
+  carp_sidecar.kernel.sysctls.Sysctls: is_outdated(self)
+  carp_sidecar.listeners.Listeners: keep(self,names) link_changed(self,index,link)
+  carp_sidecar.logs.Logs: close(self) emit(self,record)
+  carp_sidecar.logs.RejectedPackets: flush(self) record(self,*,group,reason,source,detail=,interface=)
+  carp_sidecar.mac_choice.MacChoice: address_answered(self,*,from_virtual_mac) apply(self,config) is_provisional judge(self,config,users,now)
+    listen(self,config,interface) obstacle test(self,config,interface,link,links,*,has_worked) test_again(self,config,interface,links,members)
+    tested(self,obstacle)
+  carp_sidecar.measurements.Histogram: copy(self) cumulative(self) observe(self,seconds) total
+  carp_sidecar.measurements.Measurements: copy(self) forget(self,group) loop_lateness observe_lateness(self,seconds) observe_step(self,step,seconds)
+    observe_takeover(self,group,seconds) steps takeover
+  carp_sidecar.packets.announce.Announcer: armed_for on_timer(self,_due) start(self,frames,news) stop(self)
+  carp_sidecar.packets.frames.AdvertHeader: family frame(self,payload)
+  carp_sidecar.packets.frames.ArpReply: address mac
+  carp_sidecar.packets.frames.ArpRequest: address mac
+  carp_sidecar.packets.frames.NeighborAdvert: address mac
+  carp_sidecar.packets.frames.ReceivedAdvert: destination mac payload source ttl
+  carp_sidecar.packets.probe.Prober: answered(self,address,mac) ask_address(self,address) ask_host(self,source,own) close(self)
+    port
+  carp_sidecar.packets.probe.Responder: close(self) finder(self,index,own,on_found) port retire(self)
+  carp_sidecar.packets.sockets.PacketSockets: close(self) errors index is_reflected last_error mac name send(self,frame) send_unicast(self,payload,address,source=)
+    start(self,loop,on_frame,on_rejected,on_gone) use_mac(self,mac,addresses) watch(self,addresses)
+  carp_sidecar.packets.templates.FrameTemplates: announcements frames(self,packet,*,master) is_router source_towards(self,peer)
+    sources
+  carp_sidecar.route_keeper.RouteKeeper: answered(self,plan,errnos) problem replace(self,plan) restore(self,plan,now) stop(self)
+  carp_sidecar.route_record.RouteRecord: keep(self,group,removals) take_left(self)
+  carp_sidecar.state_file.State: begin_epoch(self) calico demotions epoch identity old_metrics_port sender_id virtual_macs
+  carp_sidecar.state_file.StateDir: close(self) load(self,config=) path save(self,state)
+  carp_sidecar.state_file.StateStore: close(self) forget_named_macs(self,config) has_used_virtual_mac(self,group,interface)
+    keep(self) keep_virtual_mac(self,group,interface) learn_identity(self,epoch,*,twin) routes save(self) state
+  carp_sidecar.statistics.Sighting: host is_recent(self,now) seen_at since
+  carp_sidecar.statistics.Statistics: address_conflicts conflict(self,mac,now) other_owner received reject(self,reason,source,now)
+    rejected sent split_brains transitions wrong_key
+  carp_sidecar.subprocesses.Outcome: exit_code last_line problem
+  carp_sidecar.sync_groups.SyncGroups: changed(self,name) close(self,runners,*,for_good=) find_member(self,runner,name) hand_over(self,runner,successor_id)
+    tied_to(self,runners) update(self)
+  carp_sidecar.timers.IdleQueue: call(self,function) flush(self) in_steps(self,items) turn(self)
+  carp_sidecar.timers.Owner: armed_for on_timer(self,due)
+  carp_sidecar.timers.Timers: set(self,owner,due,urgency=)
+  carp_sidecar.timers.Urgency: ADVERT ELECTION REPETITION
+  carp_sidecar.vhid_users.VhidUser: destination has_virtual_mac packet protocol seen_at source to_json(self) vhid
+  carp_sidecar.vhid_users.VhidUsers: carrier_changed(self,has_carrier,now) has_listened(self,vhid,now) in_use(self,now) is_member(self,user)
+    listened_at(self,vhid) listens_until receive_untrusted(self,advert,now,is_signed=) recognize(self,vhid,is_signed,now)
+    set_sending(self,vhid,is_sending,now) user_of_mac(self,vhid,now)
 all_names:
   carp_agent.__main__: main
   carp_agent.agent: Agent Options

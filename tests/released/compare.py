@@ -1,5 +1,6 @@
 """Compares the records of the releases with what today's programs offer."""
 
+import re
 from pathlib import Path
 
 import yaml
@@ -14,6 +15,7 @@ GONE = {
         "carp_detour.plan.ring",
         "Ring(own,services,hops=,answering=,doubtful=)",
     ): "rounds no longer count hops, and none is quiet",
+    **{("carp_detour.plan.ring.Ring", field): "the same" for field in ("hops", "answering", "doubtful")},
 }
 """The internals of mechanisms that were removed. Nothing else may be listed here, and nothing of carp_protocol."""
 
@@ -49,6 +51,7 @@ def replaces(new, old):
 def _parameters(function):
     """The positional parameters in their order, all parameters, and the required ones."""
     text = function.partition("(")[2].removesuffix(")").replace(",", " ")
+    text = re.sub(r"\*\w+", "*rest", text)  # No caller can use the names of *args and **kwargs.
     order = text.partition("*")[0].replace("=", "").split()
     names = set(text.replace("=", "").split()) - {"*"}
     return order, names, {word for word in text.split() if word.isidentifier()}

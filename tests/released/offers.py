@@ -9,7 +9,6 @@ but lose none.
 import argparse
 import asyncio
 import contextlib
-import importlib
 import inspect
 import json
 import re
@@ -32,7 +31,6 @@ import carp_operator.__main__
 import carp_operator.program
 import carp_protocol
 import carp_sidecar.cli
-from carp_compat.old_imports import MOVED_MODULES, MOVED_NAMES
 from carp_operator.api import names
 from carp_operator.cli.main import carp
 from carp_operator.metrics import Metrics
@@ -43,12 +41,12 @@ from carp_sidecar.runtime.measurements import Measurements
 from lab.namespace import wait_until
 from lab.sidecar import Sidecar, group
 from released.ports import reserved_port
+from released.python_names import all_names, exports, library, members
 from unit.fake_daemon import DEADLINE_S, FakeDaemon, group_status
 from unit.operator import fake_cluster
 
 ROOT = Path(carp_protocol.__file__).resolve().parents[2]
 CHART = ROOT / "charts" / "kubecarp"
-PROGRAMS = ("carp_common", "carp_sidecar", "carp_agent", "carp_detour", "carp_operator")
 ROUTES = ("/metrics", "/healthz", "/readyz", "/groups/intranet/master")
 """No server lists its routes, so we try these. Add a new route here."""
 TABLES = ("authentication", "preemption", "peers")
@@ -301,68 +299,6 @@ def _fields(place, value):
             yield from _fields(f"{place}.{name}", inner)
 
 
-def library():
-    """The names that carp_protocol exports, and the public members of its classes.
-
-    A function has its parameters in brackets.
-    """
-    for place, name, exported in _exported("carp_protocol"):
-        module = place.removeprefix("carp_protocol.")
-        yield module, name + _parameters(exported)
-        if not inspect.isclass(exported):
-            continue
-        for base in exported.__mro__:
-            if base.__module__.startswith("carp_"):
-                members = [
-                    member for member in (*vars(base), *inspect.get_annotations(base)) if not member.startswith("_")
-                ]
-                yield from (
-                    (f"{module}.{name}", member + _parameters(getattr(exported, member, None))) for member in members
-                )
-
-
-def exports():
-    """The functions and classes that the modules of the programs export, each with its parameters."""
-    for package in PROGRAMS:
-        for place, name, exported in _exported(package):
-            if callable(exported):
-                yield place, name + _parameters(exported)
-
-
-def all_names():
-    """Every name in every ``__all__``, also those of constants."""
-    for package in ("carp_protocol", *PROGRAMS):
-        for place, name, _ in _exported(package):
-            yield place, name
-
-
-def _exported(package):
-    """Module, name and object of all that can be imported from a package, also under an old name."""
-    folder = Path(importlib.import_module(package).__file__).parent
-    files = [path.relative_to(folder.parent).with_suffix("") for path in folder.rglob("*.py")]
-    present = {".".join(file.parts).removesuffix(".__init__") for file in files}
-    old = {place for place in (*MOVED_MODULES, *MOVED_NAMES) if place.startswith(f"{package}.")}
-    for place in sorted(present | old):
-        module = importlib.import_module(place)
-        for name in sorted({*getattr(module, "__all__", ()), *MOVED_NAMES.get(module.__name__, ())}):
-            yield place, name, getattr(module, name)
-
-
-def _parameters(exported):
-    """As in "(a,b=,*,c)", where b has a default. Empty for anything but our own functions and constructors."""
-    if not (inspect.isroutine(exported) or inspect.isclass(exported)) or hasattr(exported, "__members__"):
-        return ""
-    try:
-        parameters = inspect.signature(exported).parameters.values()
-    except (TypeError, ValueError):
-        return ""
-    bare = [parameter.replace(annotation=parameter.empty) for parameter in parameters]
-    bare = [
-        parameter if parameter.default is parameter.empty else parameter.replace(default=None) for parameter in bare
-    ]
-    return str(inspect.Signature(bare)).replace("=None", "=").replace(" ", "")
-
-
 SURVEYS = (
     definitions,
     helm_values,
@@ -373,6 +309,7 @@ SURVEYS = (
     kubectl_json,
     library,
     exports,
+    members,
     all_names,
 )
 """All but ``sidecar_json``, which needs network namespaces."""

@@ -23,9 +23,6 @@ from lab.network import Lab
 from released import offers
 from unit.operator.fake_cluster import FakeApi, run
 
-INTERNAL = (offers.exports, offers.all_names)
-"""Since 0.4.0, new Python names are public only in carp_protocol, which the survey ``library`` covers."""
-
 
 def by_place(pairs):
     words = defaultdict(set)
@@ -90,7 +87,7 @@ def main():
     )
     options = parser.parse_args()
     become_root()
-    offered = {survey.__name__: by_place(survey()) for survey in offers.SURVEYS if survey not in INTERNAL}
+    offered = {survey.__name__: by_place(survey()) for survey in offers.SURVEYS}
     if options.without_library:
         offered["library"] = {}
     with Lab.simple(2) as lab:
