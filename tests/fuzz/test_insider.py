@@ -56,7 +56,7 @@ def open_challenge_of(member: Member) -> int:
 
 @pytest.mark.parametrize("mode", Mode)
 @given(data=st.data())
-def test_nonsense_with_the_right_digest(mode: Mode, data: st.DataObject) -> None:
+def test_the_engine_survives_signed_nonsense(mode: Mode, data: st.DataObject) -> None:
     member = Member.make(1, mode, advskew=50).start()
     for _ in range(data.draw(st.integers(1, 15))):
         packet = data.draw(PACKETS[mode])

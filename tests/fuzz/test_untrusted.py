@@ -58,7 +58,7 @@ ADDRESS = st.sampled_from(["", "10.0.0.1", "224.0.0.18", "fe80::1%eth0", "fe80::
 
 @given(st.one_of(st.binary(max_size=200), mutated(PAYLOADS), mutated(PAYLOADS).map(with_checksum)), ADDRESS, ADDRESS)
 @example(b"", "", "")
-def test_headers(data: bytes, source: str, destination: str) -> None:
+def test_the_parser_survives_random_headers(data: bytes, source: str, destination: str) -> None:
     assert looks_like_vrrp_untrusted(data) in (True, False)
     with suppress(BadPacket):
         header = decode_untrusted(data, source=source, destination=destination)
@@ -69,14 +69,14 @@ def test_headers(data: bytes, source: str, destination: str) -> None:
 
 
 @given(st.one_of(st.binary(max_size=100), mutated([PAYLOADS[-1][HEADER_LENGTH:]])))
-def test_extensions(data: bytes) -> None:
+def test_the_parser_survives_random_extensions(data: bytes) -> None:
     with suppress(BadPacket):
         extension = Extension.decode_untrusted(data)
         assert Extension.decode_untrusted(extension.encode()) == extension
 
 
 @given(st.one_of(st.binary(max_size=200), mutated(FRAMES)))
-def test_frames(frame: bytes) -> None:
+def test_the_parser_survives_random_frames(frame: bytes) -> None:
     with suppress(BadPacket):
         repr(decode_frame_untrusted(frame))
 
@@ -116,13 +116,13 @@ REQUESTS = st.fixed_dictionaries(
 @example(b'{"command":"demote","group":"a","amount":' + b"9" * 5000 + b"}")
 @example(b'{"command":"status","group":"\\ud800"}')
 @example(b'{"command":"demote","amount":NaN}')
-def test_requests(line: bytes) -> None:
+def test_the_parser_survives_random_control_requests(line: bytes) -> None:
     with suppress(BadRequest):
         assert isinstance(parse_request_untrusted(line), Request)
 
 
 @given(st.one_of(st.binary(max_size=60), mutated([b"HTTP/1.1 200 OK\r\n", b"HTTP/1.0 404\r\n"])))
-def test_status_lines(line: bytes) -> None:
+def test_the_parser_survives_random_http_status_lines(line: bytes) -> None:
     with suppress(BadPacket):
         assert 0 <= _parse_status_line_untrusted(line) <= 999
 

@@ -51,7 +51,7 @@ def commands(program: str) -> Iterator[tuple[str, list[str]]]:
                 yield f"{page.relative_to(ROOT)}: {program} {' '.join(words)}", words
 
 
-def test_every_command_of_the_sidecar_is_one() -> None:
+def test_every_documented_command_of_the_sidecar_parses() -> None:
     parser, known = build_parser()
     shown = [(place, words) for place, words in commands("carp-sidecar") if words[1:] and words[0] in known]
     assert shown
@@ -63,7 +63,7 @@ def test_every_command_of_the_sidecar_is_one() -> None:
                 pytest.fail(place)
 
 
-def test_every_command_of_the_plugin_is_one() -> None:
+def test_every_documented_command_of_the_plugin_parses() -> None:
     context = click.Context(carp)
     shown = [
         (place, words)

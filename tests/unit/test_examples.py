@@ -60,7 +60,7 @@ def routers(folder: Path) -> tuple[SidecarConfig, SidecarConfig]:
 
 
 @pytest.mark.parametrize("example", CONFIGURATIONS, ids=lambda path: path.name)
-def test_check_finds_nothing_wrong(example: Path, tmp_path: Path) -> None:
+def test_check_accepts_each_example(example: Path, tmp_path: Path) -> None:
     assert main(["check", str(with_key(example, tmp_path))]) == 0
 
 
@@ -76,7 +76,7 @@ def test_each_router_is_best_for_one_network(tmp_path: Path) -> None:
     assert [group.advskew for group in second.groups] == [100, 0]
 
 
-def test_routers_agree_on_everything_else(tmp_path: Path) -> None:
+def test_the_example_routers_differ_only_in_their_priorities(tmp_path: Path) -> None:
     def shared(group: GroupConfig) -> tuple[object, ...]:
         return (
             group.name,

@@ -82,7 +82,7 @@ def test_versions_agree() -> None:
         assert __version__ in changelog.read_text()
 
 
-def test_every_python_version_named_is_the_same_floor() -> None:
+def test_the_project_and_ruff_require_the_same_oldest_python() -> None:
     tables = tomllib.loads((ROOT / "pyproject.toml").read_text())
     assert tables["project"]["requires-python"] == ">=3.11"
     assert tables["tool"]["ruff"]["target-version"] == "py311"
@@ -142,7 +142,7 @@ def test_a_closure_is_of_entries_of_the_lock_and_holds_nothing_of_development() 
         assert not entry or "--hash=sha256:" in entry
 
 
-def test_a_closure_of_what_is_not_locked_is_an_error() -> None:
+def test_the_closure_of_an_unlocked_package_is_an_error() -> None:
     with pytest.raises(KeyError, match=r"not in requirements\.lock: left-pad"):
         closure(LOCK, {"left-pad"})
 
@@ -172,7 +172,7 @@ def test_guardian_runs_without_any_installed_package() -> None:
     assert imported(ROOT / "sidecar" / "carp_sidecar" / "guardian" / "supervisor.py") <= sys.stdlib_module_names
 
 
-def test_readers_of_network_bytes_say_so() -> None:
+def test_the_names_of_packet_decoders_end_in_untrusted() -> None:
     """A function of the protocol whose name says that it decodes or parses bytes ends in _untrusted."""
     suspects = [
         f"{short(path)}: {node.name}"

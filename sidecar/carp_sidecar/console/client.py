@@ -2,11 +2,6 @@
 
 They send requests over the daemon's control socket, and block until the response arrives. Each
 takes the parsed command line and returns the exit code. ``views`` formats the output.
-
-Terms: the "sidecar" is the daemon, and its "guardian" is the parent process that restarts it. A
-group is a set of virtual IPs that fail over together, and its members are the hosts that can serve
-it. A handover passes a group to another member on purpose. A demotion makes a member less eligible
-as master. "Compatible" mode is the protocol of the BSDs.
 """
 
 __all__ = ["Client", "CommandFailed", "act", "handover", "reload", "status", "watch"]

@@ -3,13 +3,6 @@
 The protocol is newline-delimited JSON over a Unix socket. Each request gets one response. After a
 ``watch`` request, the client (a "watcher") also receives a line for each change. The socket has
 mode 0600, or 0660 if it is shared with the agent.
-
-Terms: the "sidecar" is this daemon. The node agent is the program that connects it to Kubernetes. A
-group is a set of virtual IPs that fail over together. A handover passes a group to another host
-(the successor) on purpose. A demotion makes this host less eligible as master.
-
-The suffix ``_untrusted`` marks a function that parses input from outside the process. The only
-exception that malformed input can cause is ``BadRequest``.
 """
 
 __all__ = [

@@ -1,11 +1,4 @@
-"""Renders the daemon's status document and its measurements as Prometheus metrics.
-
-Terms: a group is a set of virtual IPs that fail over together, and a member is a host that can
-serve it. An advert is the periodic CARP packet of a master. A demotion makes a member less eligible
-as master. The fence is a set of nftables rules that block the addresses when the daemon stops
-renewing a timeout (the lease). The client list contains the master's TCP connections. Backups copy
-it, so that they can notify ("wake") idle clients after a failover.
-"""
+"""Renders the daemon's status document and its measurements as Prometheus metrics."""
 
 __all__ = ["render"]
 

@@ -1,11 +1,6 @@
 """Formats status documents, change events and configurations as lines for the terminal.
 
 The status may come from a daemon of an earlier release, so newer fields are treated as optional.
-
-Terms: a group is a set of virtual IPs that fail over together, and its VHID is its number on the
-network. An advert is the periodic CARP packet of a master. A demotion makes a host less eligible as
-master. "Strict" mode is kubecarp's own authenticated protocol, and "Compatible" mode is the
-protocol of the BSDs. The "sidecar" is the daemon.
 """
 
 __all__ = [

@@ -6,9 +6,6 @@ hypervisor and switch.
 
 A group is a set of virtual IPs that fail over together. Its VHID is its number on the network, like
 the VRID of VRRP. Its virtual MAC is a MAC that moves with the addresses.
-
-The suffix ``_untrusted`` marks a function that parses input from outside the process, which may be
-malformed.
 """
 
 __all__ = ["VIRTUAL_MACS", "FrameKind", "Report", "diagnose"]

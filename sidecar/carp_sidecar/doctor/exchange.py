@@ -6,9 +6,6 @@ every member knows what all the others have received.
 
 A CARP group is identified by a number, its VHID, which also determines its virtual MAC. The test
 uses the virtual MAC of VHID 0. No group can have that VHID, so the test disturbs no running group.
-
-The suffix ``_untrusted`` marks a function that parses input from outside the process. In this
-module, malformed input causes no exception.
 """
 
 __all__ = ["exchange", "interface_ioctl"]

@@ -1,6 +1,5 @@
 """The resources that all CARP groups of a host share.
 
-These are the open interfaces, the fence (nftables rules that silence a master whose daemon hangs),
-the state file, and what the daemon knows about other programs on the host and other routers on its
-networks.
+These are the open interfaces, the state file, and what the daemon knows about other programs on the
+host and other routers on its networks. Start with ``host_services``, which bundles them.
 """

@@ -10,9 +10,6 @@ rejects. So while a faster CARP group uses the same ID, keepalived serves its ad
 only once, when it becomes master. During that time, silence does not prove that there is no router.
 
 A *member* is a host that has our group's key. This module does no IO and reads no clock.
-
-The suffix ``_untrusted`` marks a function that parses input from outside the process. In this
-module, malformed input causes no exception.
 """
 
 __all__ = ["LISTEN_S", "VhidUser", "VhidUsers"]

@@ -1,5 +1,5 @@
 """The command ``carp-sidecar import``, which converts the configuration of another failover tool.
 
-This package has the entry point and the output code. The converters are in the packages
-``keepalived`` and ``bsd``. The daemon loads none of them.
+Start with ``command``. The converters are in ``keepalived`` and ``bsd``. The daemon loads none of
+this package.
 """

@@ -1,1 +1,4 @@
-"""Sends and receives the daemon's packets: CARP adverts, probes and gratuitous ARP."""
+"""Sends and receives the daemon's packets: CARP adverts, probes and gratuitous ARP.
+
+Start with ``sockets``. ``carp_protocol`` defines what an advert contains.
+"""

@@ -2,11 +2,6 @@
 
 An event, or "change", is a JSON object of the control socket's change stream. Its field ``event``
 gives its type.
-
-Terms: A *group* is a set of virtual IPs for which several hosts, its *members*, elect a master.
-*Sidecar* is another name for the daemon, ``carp-sidecar``. A *demotion* is a named penalty that
-ranks a member lower in the election. A master *bows out* with a last advert that makes a backup
-take over at once.
 """
 
 __all__ = ["WARNING_EVENTS", "describe_change", "describe_reason"]

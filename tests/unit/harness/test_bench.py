@@ -56,14 +56,14 @@ def document(*measured: dict[str, Any]) -> dict[str, Any]:
         ({"a": [], "b": []}, 0, 2000, []),
     ],
 )
-def test_who_answers_when_and_how_many_at_once(
+def test_the_answers_of_hosts_give_their_periods_and_overlaps(
     answering: dict[str, Any], two_hosts_ms: float, nobody_ms: float, at_the_end: list[str]
 ) -> None:
     told = Sighting(0.0, 2.0, answering)
     assert (told.two_hosts_ms, told.nobody_ms, told.at_the_end) == (two_hosts_ms, nobody_ms, at_the_end)
 
 
-def test_the_ratio_is_of_medians_beside_each_other() -> None:
+def test_a_ratio_compares_the_medians_of_one_run() -> None:
     ours = cell("kubecarp", "host dies", [run(40, 40), run(60, 60), run(90, 90)])
     theirs = cell("keepalived", "host dies", [run(200, 200), run(300, 300), run(310, 310)])
     page = table(document(ours, theirs))
@@ -74,7 +74,7 @@ def test_the_ratio_is_of_medians_beside_each_other() -> None:
     )
 
 
-def test_a_promise_that_is_not_kept_is_said() -> None:
+def test_the_report_names_a_missed_goal() -> None:
     slow = document(cell("kubecarp", "host dies", [run(160, 160)]), cell("keepalived", "host dies", [run(300, 300)]))
     assert "| **no**: 0.53 |" in table(slow)
     lossy = document(cell("kubecarp, virtual MAC", "SIGTERM", [run(0, 0), run(1, 1)]))
@@ -98,7 +98,7 @@ def test_a_cell_whose_runs_all_failed_is_shown_as_such() -> None:
     assert "| outage ms 40 (40), two hosts ms 0 (0) | failed | - |" in page
 
 
-def test_files(tmp_path: Path) -> None:
+def test_the_results_are_written_to_files(tmp_path: Path) -> None:
     many = cell(
         "kubecarp",
         "host dies",
@@ -113,7 +113,7 @@ def test_files(tmp_path: Path) -> None:
     assert "| last address ms 140 (140) |" in page
 
 
-def test_what_is_compared_is_measured_in_turn() -> None:
+def test_compared_programs_are_measured_in_turn() -> None:
     blocks = [block for block in cells(list(CONTENDERS)) if block]
     assert len({one for block in blocks for one in block}) == sum(map(len, blocks)), "no cell twice"
     for block in blocks:

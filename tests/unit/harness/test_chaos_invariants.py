@@ -35,17 +35,17 @@ def told(seen: Timeline) -> list[str]:
 WHOLE = (0.0, LENGTH_S)
 
 
-def test_one_that_always_answers_breaks_no_promise() -> None:
+def test_a_master_that_always_answers_is_no_violation() -> None:
     seen = timeline(a=[WHOLE])
     assert told(seen) == []
     assert figures(seen) == {"two": 0.0, "nobody": 0.0, "pause": 0.0}
 
 
-def test_a_takeover_after_a_death_breaks_none() -> None:
+def test_a_takeover_after_a_death_is_no_violation() -> None:
     assert told(timeline([Happening("kill", ("a",), 2.0, 4.0)], a=[(0.0, 2.1)], b=[(2.05, LENGTH_S)])) == []
 
 
-def test_two_answer_too_long_without_a_reason() -> None:
+def test_a_long_overlap_of_two_masters_is_a_violation() -> None:
     assert told(timeline(a=[WHOLE], b=[(3.0, 3.0 + BOUNDS.peace_s + 0.05)])) == ["two answer"]
     assert told(timeline(a=[WHOLE], b=[(3.0, 3.0 + BOUNDS.peace_s - 0.05)])) == []
 
@@ -53,7 +53,7 @@ def test_two_answer_too_long_without_a_reason() -> None:
 @pytest.mark.parametrize(
     "word, allowed_s", [("stop", BOUNDS.stopped_s), ("kill", BOUNDS.killed_s), ("kill-both", BOUNDS.orphaned_s)]
 )
-def test_each_reason_has_its_own_bound(word: str, allowed_s: float) -> None:
+def test_each_cause_of_an_overlap_has_its_own_bound(word: str, allowed_s: float) -> None:
     for over_s, expected in ((0.05, ["two answer"]), (-0.05, [])):
         seen = timeline([Happening(word, ("a",), 2.0, 6.0)], a=[(0.0, 2.2 + allowed_s + over_s)], b=[(2.2, LENGTH_S)])
         assert told(seen) == expected
@@ -65,7 +65,7 @@ def test_a_pause_of_the_machine_is_allowed_for_and_one_elsewhere_is_not() -> Non
     assert told(timeline(pauses=[(8.0, 0.1)], a=[WHOLE], b=[too_long])) == ["two answer"]
 
 
-def test_a_partition_has_one_on_each_side() -> None:
+def test_a_partition_may_have_a_master_on_each_side() -> None:
     parted = Happening("partition", ("a",), 2.0, 6.0)
     assert told(timeline([parted], a=[WHOLE], b=[(2.7, 6.2)])) == []
     assert told(timeline([parted], a=[WHOLE], b=[(2.7, 6.2)], c=[(2.7, 6.2)])) == ["two answer"]
@@ -73,19 +73,19 @@ def test_a_partition_has_one_on_each_side() -> None:
     assert told(timeline([parted], a=[WHOLE], b=[(2.7, LENGTH_S)])) == ["not healed", "two answer"]
 
 
-def test_a_sick_lan_promises_nothing_but_heals() -> None:
+def test_a_faulty_lan_is_checked_only_after_it_has_healed() -> None:
     sick = Happening("one-way", ("a",), 2.0, 6.0)
     assert told(timeline([sick], a=[WHOLE], b=[(2.7, 6.2)])) == []
     assert told(timeline([sick], a=[WHOLE], b=[(2.7, LENGTH_S)])) == ["not healed", "two answer"]
 
 
-def test_silence_counts_from_the_last_thing_that_was_done() -> None:
+def test_an_outage_counts_from_the_last_fault() -> None:
     dead = Happening("kill", ("a",), 2.0, 8.0)
     assert told(timeline([dead], a=[(0.0, 2.1)], b=[(2.1 + BOUNDS.nobody_s - 0.2, LENGTH_S)])) == []
     assert told(timeline([dead], a=[(0.0, 2.1)], b=[(2.1 + BOUNDS.nobody_s + 0.1, LENGTH_S)])) == ["nobody answers"]
 
 
-def test_nobody_can_answer_when_nobody_is_able() -> None:
+def test_an_outage_is_no_violation_while_no_host_can_serve() -> None:
     down = [Happening("stop", (host,), 2.0, 6.0) for host in "abc"]
     assert told(timeline(down, a=[(0.0, 2.1), (6.3, LENGTH_S)])) == []
 
@@ -96,7 +96,7 @@ def test_after_healing_a_glitch_is_forgiven_and_silence_is_not() -> None:
     assert "not healed" in told(timeline([harm], a=[(0.0, 11.3), (11.6, LENGTH_S)]))
 
 
-def test_at_the_end_the_best_answers_where_it_may_preempt() -> None:
+def test_with_preemption_the_best_host_must_be_master_at_the_end() -> None:
     seen = timeline([Happening("reload", ("a", "b", "c"), 1.0, 1.1)], best="b", a=[WHOLE])
     assert told(seen) == ["not healed (the best is b)"]
 
@@ -116,7 +116,7 @@ def test_a_few_missed_probes_are_no_silence() -> None:
     assert len(timeline(a=[(0.0, 3.0), (3.0 + 8 * SLOT_S, LENGTH_S)]).spans("10.77.0.100", "a")) == 2
 
 
-def test_intervals() -> None:
+def test_the_arithmetic_of_time_intervals() -> None:
     assert common([(0, 4), (6, 8)], [(3, 7)]) == [(3, 4), (6, 7)]
     assert without([(0, 10)], [(2, 3), (5, 12)]) == [(0, 2), (3, 5)]
 

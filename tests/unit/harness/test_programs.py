@@ -85,7 +85,9 @@ def test_every_program_is_a_tool_of_a_module_with_hashes(name: str) -> None:
     )
 
 
-def test_it_is_built_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_program_is_built_once(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
     log = install_go(tmp_path, monkeypatch, "go1.21.0")
     assert programs.find("kubectl") is None
     programs.build("kubectl")

@@ -30,7 +30,7 @@ def test_growth_is_found_and_lies_within_its_bound(seed: int) -> None:
 
 @pytest.mark.parametrize("samples, stick", [(100, 0.0), (100, 0.8), (900, 0.97), (900, 0.99)])
 @pytest.mark.slow
-def test_what_only_jumps_about_grows_in_few_of_many_runs(samples: int, stick: float) -> None:
+def test_noise_rarely_counts_as_growth(samples: int, stick: float) -> None:
     """Two and a half of a hundred are expected to look as if they grew, also when noise sticks, and however often it is
     looked at.
     """
@@ -41,7 +41,7 @@ def test_what_only_jumps_about_grows_in_few_of_many_runs(samples: int, stick: fl
     assert sum(grown) <= 14
 
 
-def test_what_stands_still_has_no_slope() -> None:
+def test_a_constant_figure_has_no_slope() -> None:
     assert slope_of(HOURS, [5.0] * len(HOURS)) == (0.0, 0.0)
 
 
@@ -71,5 +71,5 @@ def test_the_warm_up_is_not_evaluated() -> None:
     assert not all(one.flat for one in slopes(document(fds=[20 + at // 10 for at in range(100)])))
 
 
-def test_a_digest_is_equal_or_not() -> None:
+def test_a_digest_is_compared_for_equality() -> None:
     assert [one.figure for one in slopes(document(sysctls=[*[9] * 60, *[3] * 40])) if not one.flat] == ["sysctls"]

@@ -114,7 +114,7 @@ def program(*argv: str, **options: Any) -> "subprocess.CompletedProcess[str]":
     )
 
 
-def test_status(served: Served, run: Run) -> None:
+def test_status_prints_the_table_of_groups(served: Served, run: Run) -> None:
     code, out, err = run("status")
     assert (code, err) == (0, "")
     assert out.splitlines()[0].split() == [
@@ -166,7 +166,9 @@ def test_an_unknown_group_fails(served: Served, run: Run) -> None:
         (["reload"], ("reload",), "the configuration was read again: 1 group on this host\n"),
     ],
 )
-def test_commands(served: Served, run: Run, argv: list[str], call: tuple[Any, ...], out: str) -> None:
+def test_each_command_reaches_the_daemon(
+    served: Served, run: Run, argv: list[str], call: tuple[Any, ...], out: str
+) -> None:
     assert run(*argv) == (0, out, "")
     assert served.daemon.calls == [call]
 
@@ -240,7 +242,7 @@ def test_a_missing_daemon_gives_an_error_message(
     )
 
 
-def test_other_reasons_why_nobody_answers(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_unusable_socket_gives_an_error_message(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     import socket
 
     with socket.socket(socket.AF_UNIX) as dead:
@@ -254,7 +256,7 @@ def test_other_reasons_why_nobody_answers(tmp_path: Path, capsys: pytest.Capture
 @pytest.mark.parametrize(
     "answer, words", [(b"hello\n", "is not a sidecar"), (b"[1]\n", "is not a sidecar"), (b"", "has gone away")]
 )
-def test_something_else_on_the_socket(
+def test_another_program_on_the_socket_gives_an_error_message(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], answer: bytes, words: str
 ) -> None:
     import socket
@@ -441,7 +443,7 @@ def test_check_prints_every_problem(config: Path, capsys: pytest.CaptureFixture[
     assert len(json.loads(capsys.readouterr().out)["problems"]) == 2
 
 
-def test_a_configuration_that_is_missing(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_missing_configuration_gives_an_error_message(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["check", str(tmp_path / "none.toml")]) == 2
     assert "No such file" in capsys.readouterr().out
 
@@ -536,17 +538,17 @@ def test_bad_usage_is_exit_code_2(argv: list[str], capsys: pytest.CaptureFixture
     assert "usage: carp-sidecar" in capsys.readouterr().err
 
 
-def test_version(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_version_is_printed(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit):
         main(["--version"])
     assert re.fullmatch(r"carp-sidecar \d+\.\d+\.\d+\n", capsys.readouterr().out)
 
 
-def test_one_default_path() -> None:
+def test_the_default_configuration_path_is_the_same_everywhere() -> None:
     assert _DEFAULT_CONFIG == config_file.DEFAULT_PATH
 
 
-def test_who_mistakes_a_command_is_told_the_words_of_that_command(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_wrong_argument_shows_the_usage_of_its_command(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as ended:
         main(["run", "--file=sidecar.toml"])
     assert ended.value.code == 2

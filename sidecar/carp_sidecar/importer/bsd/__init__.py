@@ -7,6 +7,6 @@ It reads the files of FreeBSD, OpenBSD, NetBSD, OPNsense, pfSense and ucarp in t
 3. ``documents`` writes a TOML configuration or Kubernetes manifests.
 
 Whatever cannot be translated exactly is recorded with ``Host.leave()``, and shown to the user in a
-final report. In messages, "that host" is the machine whose files are imported. The daemon does not
-load this package.
+final report. In messages, "that host" is the machine whose files are imported. The advskew is a
+host's rank in the election, where the lowest wins.
 """

@@ -2,9 +2,6 @@
 
 It converts the files, writes the new configuration and the passwords, and prints a report of the
 statements that were not translated exactly.
-
-A VHID (virtual host ID) identifies one CARP group. The advskew is a host's rank in the election,
-where the lowest wins.
 """
 
 __all__ = ["convert", "import_bsd"]

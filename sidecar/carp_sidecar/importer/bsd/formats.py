@@ -4,8 +4,6 @@ This is the first step of ``carp-sidecar import`` for the BSDs, OPNsense, pfSens
 format is detected from the content and not from the file name, because users often rename their
 copies. All parsers add to one ``Host``, whose ``leave()`` records a warning for the user. This
 module does no IO.
-
-A VHID (virtual host ID) identifies one CARP group.
 """
 
 __all__ = ["Format", "read_host", "recognize"]

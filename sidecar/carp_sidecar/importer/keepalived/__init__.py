@@ -8,5 +8,4 @@ The steps are:
 3. ``groups`` turns the instances into CARP groups.
 
 Whatever cannot be translated exactly is recorded in a ``Report``, and shown to the user at the end.
-The daemon does not load this package.
 """

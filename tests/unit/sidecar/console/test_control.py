@@ -69,7 +69,7 @@ async def client_of(tmp_path: Path, daemon: FakeDaemon) -> AsyncIterator[Connect
         yield client
 
 
-async def test_status(tmp_path: Path) -> None:
+async def test_the_socket_answers_a_status_request(tmp_path: Path) -> None:
     daemon = FakeDaemon(group_status("a"), group_status("b"))
     async with client_of(tmp_path, daemon) as client:
         assert await client.ask(command="status") == {"ok": True, "result": daemon.document}
@@ -318,7 +318,7 @@ async def test_a_hung_reload_is_answered(tmp_path: Path, monkeypatch: pytest.Mon
         assert "took more than" in (await client.ask(command="reload"))["error"]
 
 
-async def test_only_the_owner_may_use_it(tmp_path: Path) -> None:
+async def test_only_its_owner_may_use_the_socket(tmp_path: Path) -> None:
     path = tmp_path / "run" / "control.sock"
     async with opened(path, FakeDaemon()):
         assert stat.S_IMODE(path.stat().st_mode) == 0o600
@@ -326,7 +326,7 @@ async def test_only_the_owner_may_use_it(tmp_path: Path) -> None:
     assert not path.exists()
 
 
-async def test_a_unix_group_may_use_it_too(tmp_path: Path) -> None:
+async def test_a_unix_group_may_use_the_socket_too(tmp_path: Path) -> None:
     path, group = tmp_path / "run" / "control.sock", os.getgid()
     server = ControlSocket(path, FakeDaemon(), group=group)
     await server.open()
@@ -335,7 +335,7 @@ async def test_a_unix_group_may_use_it_too(tmp_path: Path) -> None:
     await server.close()
 
 
-async def test_a_folder_the_group_may_not_enter(tmp_path: Path) -> None:
+async def test_a_socket_folder_that_the_group_may_not_enter_is_reported(tmp_path: Path) -> None:
     folder = tmp_path / "run"
     folder.mkdir(mode=0o700)
     (folder / "other").touch()
@@ -372,13 +372,13 @@ async def test_a_file_is_not_removed(tmp_path: Path) -> None:
     assert path.read_text() == "precious"
 
 
-async def test_a_folder_that_cannot_be_made(tmp_path: Path) -> None:
+async def test_a_socket_folder_that_cannot_be_made_is_reported(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     with pytest.raises(ControlSocketError, match=r"cannot be opened: .*; choose a path"):
         await ControlSocket(tmp_path / "file" / "control.sock", FakeDaemon()).open()
 
 
-async def test_a_path_that_is_too_long(tmp_path: Path) -> None:
+async def test_a_socket_path_that_is_too_long_is_reported(tmp_path: Path) -> None:
     with pytest.raises(ControlSocketError, match="longer than the 107 bytes"):
         await ControlSocket(tmp_path / ("x" * 110), FakeDaemon()).open()
 

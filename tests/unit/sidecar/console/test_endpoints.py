@@ -222,7 +222,7 @@ async def test_a_taken_address_is_a_warning_and_tried_again(caplog: pytest.LogCa
     assert f"cannot listen on 127.0.0.1:{port} for metrics: Address already in use" in caplog.text
 
 
-async def test_no_address_is_no_server() -> None:
+async def test_no_server_starts_without_a_listen_address() -> None:
     server = Endpoints("", FakeDaemon(), Measurements())
     server.start()
     assert server.bound is None
@@ -241,7 +241,7 @@ async def test_no_address_is_no_server() -> None:
         ("::1:10112", ("::1", 10112)),
     ],
 )
-def test_addresses(text: str, address: tuple[str, int] | None) -> None:
+def test_listen_addresses_are_parsed(text: str, address: tuple[str, int] | None) -> None:
     assert parse_address(text) == address
     assert read_document({"metrics_address": text}, load_key=lambda _path: b"").metrics_address == text
 

@@ -45,7 +45,7 @@ def key(name: str, **labels: str) -> tuple[str, frozenset[tuple[str, str]]]:
     return name, frozenset(labels.items())
 
 
-def test_values() -> None:
+def test_metrics_have_the_values_of_the_status() -> None:
     got = samples(full_status())
     assert got[key("carp_state", group="intranet", state="BACKUP")] == 1
     assert got[key("carp_state", group="intranet", state="MASTER")] == 0
@@ -73,7 +73,7 @@ def test_the_age_of_an_advert_is_about_another_master() -> None:
     )
 
 
-def test_histograms() -> None:
+def test_measurements_are_rendered_as_histograms() -> None:
     measurements = Measurements()
     measurements.observe_lateness(0.0004)
     measurements.observe_lateness(99.0)

@@ -23,7 +23,7 @@ from unit.fake_daemon import group_status, status_document, transition
         (9 * 86_400 + 4 * 3600, "9d4h"),
     ],
 )
-def test_duration(seconds: float, text: str) -> None:
+def test_durations_are_formatted(seconds: float, text: str) -> None:
     assert format_duration(seconds) == text
 
 
@@ -31,7 +31,7 @@ def test_duration(seconds: float, text: str) -> None:
     "seconds, text",
     [(0, "0s"), (0.00025, "250us"), (0.0012, "1.2ms"), (0.2, "200ms"), (1, "1s"), (2.5, "2.5s"), (90, "1m30s")],
 )
-def test_interval(seconds: float, text: str) -> None:
+def test_intervals_are_formatted(seconds: float, text: str) -> None:
     assert format_interval(seconds) == text
 
 

@@ -127,7 +127,7 @@ sys.exit(7 if signal.sigtimedwait([signal.SIGHUP], 10) else 0)
     assert done.returncode == 7
 
 
-def test_it_works_with_more_than_1024_inherited_files():
+def test_the_guardian_works_with_more_than_1024_inherited_files():
     code = """
 import os, resource, sys
 from carp_sidecar.guardian.supervisor import supervise

@@ -87,7 +87,7 @@ def test_what_could_give_a_wrong_group_is_named(text, words):
 # ---- FreeBSD --------------------------------------------------------------------------------------------------
 
 
-def test_rc_conf():
+def test_rc_conf_is_imported():
     (first, second), left = imported(files.RC_CONF, more={"sysctl.conf": files.SYSCTL_CONF})
     assert not left
     assert (first.name, first.vhid, first.advskew, first.advertisement_interval_s) == ("em0-vhid1", 1, 20, 2)
@@ -268,7 +268,7 @@ def test_the_firewalls_change_a_password_on_its_way_to_the_kernel(text, written,
 
 
 @pytest.mark.parametrize("name", ["hostname.carp0", "copy.txt"])
-def test_openbsd(name):
+def test_the_files_of_openbsd_are_imported(name):
     group = only(files.HOSTNAME_CARP, name)
     assert (group.vhid, group.advskew, group.advertisement_interval_s, group.authentication.key) == (
         1,
@@ -281,7 +281,7 @@ def test_openbsd(name):
 
 
 @pytest.mark.parametrize("name", ["ifconfig.carp0", "copy.txt"])
-def test_netbsd(name):
+def test_the_files_of_netbsd_are_imported(name):
     group = only(files.IFCONFIG_CARP, name)
     assert (group.advskew, addresses(group), group.authentication.dialect) == (
         20,
@@ -324,7 +324,7 @@ def test_lines_of_openbsd_that_need_attention():
 # ---- the firewalls --------------------------------------------------------------------------------------------
 
 
-def test_opnsense():
+def test_a_backup_of_opnsense_is_imported():
     (lan, wan), left = imported(files.OPNSENSE)
     assert (lan.name, lan.vhid, lan.advskew, lan.advertisement_interval_s) == ("lan-vhid1", 1, 20, 2)
     assert (addresses(lan), addresses(wan), left) == ({"192.0.2.10", "192.0.2.11"}, {"198.51.100.10"}, [])
@@ -334,7 +334,7 @@ def test_opnsense():
 
 
 @pytest.mark.parametrize("parent", ["_vip5f00aa", "lan_vip1", "vip1"])
-def test_pfsense(parent):
+def test_a_backup_of_pfsense_is_imported(parent):
     group = only(files.PFSENSE.replace("_vip5f00aa", parent))
     assert (addresses(group), group.authentication.key, group.preemption.enabled) == (
         {"192.0.2.10", "192.0.2.11"},
@@ -402,7 +402,7 @@ def test_an_error_names_the_cause(text, cause):
     ],
     ids=["script", "unit", "debian", "variables", "up", "rc.conf"],
 )
-def test_ucarp(text):
+def test_each_kind_of_ucarp_file_is_imported(text):
     group = only(text)
     assert (group.name, group.advskew, addresses(group), group.authentication.key) == (
         "eth0-vhid1",
@@ -562,7 +562,7 @@ def test_a_large_backup_as_windows_saves_it(folder):
         (["rc.conf", "missing"], "missing: cannot be read"),
     ],
 )
-def test_wrong_use(words, message, folder, capsys):
+def test_wrong_arguments_of_import_give_an_error_message(words, message, folder, capsys):
     (folder / "keepalived.conf").write_text("vrrp_instance a {\n}\n")
     (folder / "letter").write_text("Dear all\n")
     assert main(["import", *words]) == 2

@@ -310,7 +310,7 @@ def test_the_manual_shows_what_the_command_writes() -> None:
     assert listed == f"{line.place}: {keyword}: {why}\n"
 
 
-def test_the_command(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_import_command_converts_a_keepalived_file(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     old, new = tmp_path / "keepalived.conf", tmp_path / "sidecar.toml"
     (tmp_path / "conf.d").mkdir()
     (tmp_path / "conf.d/web.conf").write_text(INSTANCE + "authentication {\nauth_pass hunter2\n}\n@b priority 7\n}")

@@ -76,7 +76,7 @@ def test_a_value_cannot_forge_a_line_or_move_the_cursor() -> None:
     assert "\x1b" not in text
 
 
-def test_level_is_kept() -> None:
+def test_lines_below_the_log_level_are_left_out() -> None:
     assert written("json", "error") == ""
 
 
@@ -93,7 +93,7 @@ def test_exceptions_have_no_traceback_for_people() -> None:
         assert ("Traceback" in stream.getvalue()) is has_traceback
 
 
-def test_configure_again_replaces() -> None:
+def test_a_second_configuration_replaces_the_log_handler() -> None:
     configure("json", "info", stream=io.StringIO())
     stream = io.StringIO()
     handler = configure("json", "info", stream=stream)
@@ -102,7 +102,7 @@ def test_configure_again_replaces() -> None:
     assert stream.getvalue().count("once") == 1
 
 
-def test_a_reader_that_does_not_read_stops_nobody() -> None:
+def test_a_full_log_pipe_blocks_no_caller() -> None:
     read_end, write_end = os.pipe()
     # After a failure, the reader has to close first, or closing the full pipe would hang.
     with open(write_end, "w") as stream, open(read_end) as reader:
@@ -164,7 +164,7 @@ def test_an_unloggable_record_is_a_line() -> None:
         ({"event": "link", "group": "a", "state": "up"}, logging.INFO),
     ],
 )
-def test_changes_are_as_loud_as_they_matter(
+def test_the_log_level_of_an_event_follows_its_severity(
     change: dict[str, object], level: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.DEBUG)

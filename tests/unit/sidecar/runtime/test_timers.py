@@ -116,7 +116,7 @@ def test_takeovers_wait_for_a_kernel_that_is_behind_and_adverts_do_not() -> None
     assert woken == [("advert", 1.1), ("takeover", 1.0)]
 
 
-def test_one_that_raises_does_not_silence_the_others() -> None:
+def test_a_timer_that_raises_does_not_stop_the_others() -> None:
     loop, woken = FakeLoop(), list[tuple[str, float]]()
     timers = Timers(loop)  # type: ignore[arg-type]
 
@@ -144,7 +144,7 @@ async def test_a_function_that_waits_already_is_called_once() -> None:
     assert seen == ["first", "second", "first"]
 
 
-async def test_what_is_handed_over_meanwhile_comes_last() -> None:
+async def test_a_function_that_is_queued_meanwhile_runs_last() -> None:
     afterwards, seen = IdleQueue(asyncio.get_running_loop()), list[str]()
 
     def first() -> None:
@@ -158,7 +158,7 @@ async def test_what_is_handed_over_meanwhile_comes_last() -> None:
     assert seen == ["first", "second", "third"]
 
 
-async def test_nothing_is_lost_at_the_end_or_called_twice() -> None:
+async def test_each_queued_function_runs_once_at_the_end() -> None:
     afterwards, seen = IdleQueue(asyncio.get_running_loop()), list[int]()
     for number in range(3):
         afterwards.call(partial(seen.append, number))
@@ -169,7 +169,7 @@ async def test_nothing_is_lost_at_the_end_or_called_twice() -> None:
     assert seen == [0, 1, 2]
 
 
-async def test_one_that_fails_does_not_hold_up_the_next() -> None:
+async def test_an_idle_function_that_fails_does_not_hold_up_the_next() -> None:
     loop = asyncio.get_running_loop()
     failures: list[str] = []
     loop.set_exception_handler(lambda _, context: failures.append(repr(context["exception"])))
