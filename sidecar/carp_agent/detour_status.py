@@ -15,6 +15,8 @@ from typing import Any
 
 from carp_agent import files
 from carp_common.detour_view import STATUS_FILE
+from carp_common.status.detour_report import DETOUR_REPORT
+from carp_common.status.fields import PARSE_ERRORS
 
 _POLL_S = 0.1
 """The polling interval.
@@ -58,8 +60,8 @@ class DetourStatus:
         if (written_at := files.written_at(self._path)) != self._written_at:
             self._written_at = written_at
             # A malformed file is treated like a missing one.
-            with contextlib.suppress(ValueError, TypeError, RecursionError):
-                status = dict(json.loads(files.read(self._path) or b""))
+            with contextlib.suppress(*PARSE_ERRORS, RecursionError):
+                status = DETOUR_REPORT.write(json.loads(files.read(self._path) or b""))
                 self._read_at = now
         if now - self._read_at > _STALE_AFTER_S:
             status = _NOT_RUNNING

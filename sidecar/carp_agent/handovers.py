@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from carp_agent.carpnode import CarpNode
+from carp_common.status.group_report import GROUP_REPORT
 from carp_common.times import read_time
 
 _MAX_AGE_S = 120.0
@@ -97,8 +98,12 @@ class Handovers:
 
     def done(self, request: HandoverRequest, refusal: str) -> None:
         """Record the result. ``refusal`` is the error message, or empty if the handover started."""
-        result = {"id": request.id, "result": "Refused" if refusal else "Started"}
-        self.results[request.group] = result | ({"message": refusal[:1024]} if refusal else {})
+        result = {
+            "id": request.id,
+            "result": "Refused" if refusal else "Started",
+            "message": refusal,
+        }
+        self.results[request.group] = GROUP_REPORT.fields["handover"].write(result)
 
     def _remember(self, group: str, request_id: str) -> None:
         self._seen[group, request_id] = None

@@ -48,6 +48,8 @@ __all__ = [
     "key_ring_name",
 ]
 
+from carp_common.status.node import MAX_GROUPS_OF_A_NODE
+
 GROUP = "kubecarp.io"
 VERSION = "v1alpha1"
 CATEGORY = "kubecarp"
@@ -145,11 +147,6 @@ EXCLUDE_LABEL = "node.kubernetes.io/exclude-from-external-load-balancers"
 CORDON_DEMOTION = 100
 """The demotion of a cordoned node. It is below that of a failing health check, because a cordoned
 node is still better than a broken one."""
-
-MAX_GROUPS_OF_A_NODE = 1024
-"""The maximum number of groups in a CarpNode, because lists in a schema need a bound. It allows for
-four interfaces with all 255 CARP group numbers (VHIDs) in use, which is more than one host can
-carry."""
 
 
 def key_ring_name(group: str) -> str:

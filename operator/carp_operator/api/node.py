@@ -1,15 +1,4 @@
-"""Parses Node and CarpNode objects into typed values.
-
-Each Node has a CarpNode of the same name. The operator writes its spec, which has one *entry* for
-each group that the node should run. The *agent* on the node writes its status, with reports from
-the *sidecar* (the CARP daemon) and from the *detour* (the component that steers the connections of
-Services around dead hosts).
-
-A VHID is the number that identifies a CARP group on its network. A *demotion* is a penalty in the
-election. A *spread* address is served by several nodes at once: the master forwards a share of the
-clients to each of them. In a *roll call*, the operator raises a counter in a CarpNode to make the
-node send a fresh report.
-"""
+"""Parses Node and CarpNode objects into typed values."""
 
 __all__ = [
     "NO_KEYS",
@@ -30,16 +19,17 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Interface, IPv6Address, IPv6Interface, ip_interface
 from typing import Any, NamedTuple
 
-from carp_protocol.fitness import Fitness
+from carp_common.status.detour_report import DetourReport, SpreadReport, read_detour_report
+from carp_common.status.fields import PARSE_ERRORS
+from carp_common.status.group_report import GroupReport, read_group_report
+from carp_common.status.node import NODE_STATUS
+from carp_common.status.reader import Reader
 
 from .errors import BadObject
 from .group import parse_time
 from .names import ADDRESS_LABEL_PREFIX, MAINTENANCE_ANNOTATION
 from .node_addresses import DetectedAddress, read_detected
-from .old_spellings import without_prefix
 
-_PARSE_ERRORS = (KeyError, TypeError, ValueError, AttributeError, OverflowError)
-"""The exceptions that parsing raises if an object has an unexpected structure."""
 _FIRST_AGENT = {"version": "0.1.0"}
 """The ``status.agent`` that an agent of the first release reports. The second release has the same
 version number, but also reports a public key."""
@@ -89,108 +79,6 @@ class Interface:
             if length > longest and version == address_version and address_bits & mask == network:
                 longest = length
         return longest
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class GroupReport:
-    """The report of one node about one group."""
-
-    name: str
-    version: str = ""
-    """The version of the entry that the sidecar runs."""
-    state: str = "Init"
-    since: str = ""
-    reason: str = ""
-    interface: str = ""
-    interface_state: str = "Missing"
-    source: str = ""
-    """The source address of this member's adverts. Empty if it has reported none."""
-    demotion: int = 0
-    excluded: bool = False
-    """True if the member takes no part in the election."""
-    demoted_by: tuple[str, ...] = ()
-    """The causes of the demotion, such as the names of failing health checks."""
-    fitness: Fitness = Fitness.ABLE
-    """Whether the member can serve clients."""
-    missing_addresses: tuple[str, ...] = ()
-    """The addresses that this node lacks in its kernel although it is master."""
-    master_source: str = ""
-    """The source address of the master's adverts, as this member sees it."""
-    master_is_local: bool = False
-    authentication_failed: bool = False
-    conflicting_mac: str = ""
-    """The MAC address of a host without CARP that answers for one of the group's addresses."""
-    checks: Mapping[str, bool | None] = field(default_factory=dict)
-    """Whether each running health check passes. None means that it has no result yet."""
-    failing_checks: Mapping[str, str] = field(default_factory=dict)
-    """The error message of each failing check."""
-    http_statuses: Mapping[str, int] = field(default_factory=dict)
-    """The HTTP status with which each check failed, or 0 if it failed without one. Agents before
-    0.3 do not report this."""
-    parked: bool = False
-    """True if the kernel keeps serving the addresses while the sidecar is replaced."""
-    interface_mac: bool = False
-    services_without_pods: tuple[str, ...] = ()
-    """The Services, as namespace/name, that have no ready pod. Only a master reports them."""
-    terminating_pods_serve: bool = False
-    """True if the master passes clients to terminating pods, because it has no ready one."""
-    forwarding_fault: str = ""
-    """Why the node cannot pass packets on to the pods, and what to do. Empty if it can."""
-    unfenced: str = ""
-    """Why this member has no nftables fence, which would block its traffic if the sidecar hung
-    while it is master. Empty if it has one."""
-    warnings: tuple[str, ...] = ()
-    handover_id: str = ""
-    handover_refusal: str = ""
-    raw: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
-
-    def passes(self, check: str) -> bool:
-        """Return whether the check passes. A check without a result neither passes nor fails."""
-        return bool(self.checks.get(check))
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SpreadReport:
-    """The master's report of how the clients of a spread address are divided among nodes."""
-
-    slots: Mapping[str, int]
-    """The number of slots of each node. A slot is a fixed share of the clients."""
-    reasons: Mapping[str, str]
-    """For each node, the reason code if it has no slots."""
-    problem: str
-    """The error that makes the master serve alone. Empty if there is none."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class DetourReport:
-    """The report of the detour on one node."""
-
-    reported: bool = False
-    reason: str = ""
-    """Why the detour is off. Empty if it is active."""
-    problems: tuple[str, ...] = ()
-    avoided: Mapping[str, str] = field(default_factory=dict)
-    """The hosts that get no new connections from this node, each with the time when that began."""
-    host_states: Mapping[str, str] = field(default_factory=dict)
-    """The state of each avoided host: ``Silent``, ``Dead`` or ``Returning``."""
-    unknown: tuple[str, ...] = ()
-    """The hosts that answer no ping but are not avoided."""
-    older_connections: int | None = None
-    """The number of connections that were opened before this node handed their address over, and
-    are still open. None if the node reports no such number."""
-    has_addresses: bool = False
-    """True if the node still had addresses of Services when it counted ``older_connections``, so
-    that the number may still grow."""
-    spread: Mapping[str, SpreadReport] = field(default_factory=dict)
-    """The report for each address that several nodes serve."""
-    handover_warnings: tuple[str, ...] = ()
-    """The reasons why a planned move of an address would reset open connections."""
-    probing: bool = False
-    """True if the node probes for dead hosts, in which case every host that is in neither
-    ``avoided`` nor ``unknown`` has answered. A node can probe even while the rest of the detour is
-    off."""
-    skipped: Mapping[str, str] = field(default_factory=dict)
-    """The Services that the detour leaves to kube-proxy, each with a reason code."""
 
 
 class SealedKeys(NamedTuple):
@@ -318,11 +206,11 @@ def read_node(body: Mapping[str, Any]) -> Node:
             cordoned=bool(spec.get("unschedulable")),
             maintenance=annotations.get(MAINTENANCE_ANNOTATION, "").lower()
             in {"true", "on", "yes"},
-            addresses=tuple(str(address.ip) for address in _read_interfaces(addresses)),
+            addresses=tuple(str(address.ip) for address in _read_addresses(addresses)),
             ready_since_ms=_ready_since_ms(status),
             detected=read_detected(annotations, [str(address) for address in addresses]),
         )
-    except _PARSE_ERRORS as error:
+    except PARSE_ERRORS as error:
         raise BadObject(f"a Node cannot be read: {type(error).__name__}: {error}") from error
 
 
@@ -346,7 +234,9 @@ def read_carp_node(body: Mapping[str, Any], before: CarpNode | None = None) -> C
         keys = spec.get("keys") or {}
         # The operator sets a single owner, which is the Node.
         owners = metadata.get("ownerReferences") or [{}]
-        return CarpNode(
+        return _with_report(
+            status,
+            before.groups if before else {},
             name=metadata["name"],
             generation=int(metadata.get("generation", 0)),
             owner_uid=owners[0].get("uid", ""),
@@ -361,96 +251,39 @@ def read_carp_node(body: Mapping[str, Any], before: CarpNode | None = None) -> C
             ),
             has_first_agent=status.get("agent") == _FIRST_AGENT,
             reported=bool(status),
-            # The rest is parsed separately, so that an invalid report leaves the spec readable.
-            **_read_status(status, before.groups if before else {}),
         )
-    except _PARSE_ERRORS as error:
+    except PARSE_ERRORS as error:
         raise BadObject(f"a CarpNode cannot be read: {type(error).__name__}: {error}") from error
 
 
-def _read_status(
-    status: Mapping[str, Any], previous_reports: Mapping[str, GroupReport]
-) -> dict[str, Any]:
-    """Parse the agent's report into fields of ``CarpNode``.
+def _with_report(
+    status: Mapping[str, Any], previous_reports: Mapping[str, GroupReport], **known: Any
+) -> CarpNode:
+    """Build a CarpNode from the ``known`` attributes and the agent's report.
 
-    An agent of another release may write something that we cannot parse. That error is then
-    returned as a problem of the node.
+    An agent of another release may write something that we cannot parse. That error then becomes a
+    problem of the node, which keeps its spec and its keys.
     """
     try:
-        return {
-            "observed_generation": int(status.get("observedGeneration") or 0),
-            "problems": tuple(map(str, status.get("problems") or ())),
-            "sidecar_running": bool((status.get("sidecar") or {}).get("running")),
-            "interfaces": tuple(
-                sorted(
-                    (_read_interface(entry) for entry in status.get("interfaces") or ()),
-                    key=lambda interface: interface.name,
-                )
-            ),
-            "gateways": tuple(
-                address.ip for address in _read_interfaces(status.get("gateways") or ())
-            ),
-            "host_ports": _read_ports(status.get("hostPorts") or ()),
-            "legacy_host_ports": _read_ports(
-                entry for entry in status.get("hostPorts") or () if entry.get("legacy")
-            ),
-            "detour": _read_detour(status.get("detour") or {}),
-            "answered_roll_call": int(status["rollCall"]) if "rollCall" in status else None,
-            "kube_proxy_port": int(status.get("kubeProxyPort") or 0),
-            "outdated_view": str(status.get("outdatedView", "")),
-            "groups": {
-                entry["name"]: _read_report(entry, previous_reports.get(entry["name"]))
-                for entry in status.get("groups") or ()
-            },
+        groups = {
+            entry["name"]: read_group_report(entry, previous_reports.get(entry["name"]))
+            for entry in status.get("groups") or ()
         }
-    except _PARSE_ERRORS as error:
+        return _READER.read(status, groups=groups, **known)
+    except PARSE_ERRORS as error:
         message = (
             "this version of the operator cannot read what the agent reports: "
             f"{type(error).__name__}: {error}"
         )
         # Nothing says that the sidecar has stopped, so we assume that it still runs.
-        return {"problems": (message,), "sidecar_running": True}
+        return CarpNode(problems=(message,), sidecar_running=True, **known)
 
 
 def _read_ports(entries: Iterable[Mapping[str, Any]]) -> frozenset[tuple[str, int]]:
     return frozenset((str(entry["protocol"]), int(entry["port"])) for entry in entries)
 
 
-def _read_detour(entry: Mapping[str, Any]) -> DetourReport:
-    return DetourReport(
-        reported=bool(entry),
-        reason=str(entry.get("reason", "")),
-        problems=tuple(map(str, entry.get("problems") or ())),
-        avoided={str(host["name"]): str(host["since"]) for host in entry.get("avoidedHosts") or ()},
-        host_states={
-            str(host["name"]): str(host.get("state", "Silent"))
-            for host in entry.get("avoidedHosts") or ()
-        },
-        unknown=tuple(map(str, entry.get("unknownHosts") or ())),
-        older_connections=int(entry["olderConnections"]) if "olderConnections" in entry else None,
-        has_addresses=bool(entry.get("hasAddresses")),
-        spread=dict(pair for spread in entry.get("spread") or () for pair in _read_spread(spread)),
-        handover_warnings=tuple(map(str, entry.get("handoverWarnings") or ())),
-        # Earlier releases probe only while they are active.
-        probing=bool(entry.get("probing", entry.get("active"))),
-        skipped={
-            str(service["name"]): str(service.get("reason", ""))
-            for service in entry.get("skippedServices") or ()
-        },
-    )
-
-
-def _read_spread(entry: Mapping[str, Any]) -> list[tuple[str, SpreadReport]]:
-    nodes = entry.get("nodes") or ()
-    report = SpreadReport(
-        slots={str(node["name"]): int(node["slots"]) for node in nodes},
-        reasons={str(node["name"]): str(node.get("reason", "")) for node in nodes},
-        problem=str(entry.get("problem", "")),
-    )
-    return [(str(address), report) for address in entry.get("addresses") or ()]
-
-
-def _read_interfaces(texts: Iterable[Any]) -> tuple[IPv4Interface | IPv6Interface, ...]:
+def _read_addresses(texts: Iterable[Any]) -> tuple[IPv4Interface | IPv6Interface, ...]:
     """Parse addresses with an optional prefix length, and skip any text that is not one."""
     addresses = []
     for text in texts:
@@ -460,7 +293,7 @@ def _read_interfaces(texts: Iterable[Any]) -> tuple[IPv4Interface | IPv6Interfac
 
 
 def _read_interface(entry: Mapping[str, Any]) -> Interface:
-    addresses = _read_interfaces(entry.get("addresses") or ())
+    addresses = _read_addresses(entry.get("addresses") or ())
     networks = {address.network for address in addresses}
     return Interface(
         name=entry["name"],
@@ -474,57 +307,24 @@ def _read_interface(entry: Mapping[str, Any]) -> Interface:
     )
 
 
-def _read_report(entry: Mapping[str, Any], before: GroupReport | None) -> GroupReport:
-    # A CarpNode arrives whole, although usually only one of its reports has changed.
-    if before is not None and entry == before.raw:
-        return before
-    demotion = entry.get("demotion") or {}
-    master = entry.get("master") or {}
-    handover = entry.get("handover") or {}
-    checks = entry.get("healthChecks") or ()
-    return GroupReport(
-        name=entry["name"],
-        version=entry.get("version", ""),
-        state=entry.get("state", "Init"),
-        since=entry.get("since", ""),
-        reason=entry.get("reason", ""),
-        interface=entry.get("interface") or "",
-        interface_state=entry.get("interfaceState", "Missing"),
-        source=entry.get("source", ""),
-        demotion=int(demotion.get("total") or 0),
-        excluded=bool(demotion.get("excluded")),
-        demoted_by=tuple(reason["name"] for reason in demotion.get("reasons") or ()),
-        fitness=Fitness.named(entry.get("fitness")),
-        missing_addresses=_missing_addresses(entry),
-        master_source=master.get("source", ""),
-        master_is_local=bool(master.get("local")),
-        authentication_failed=bool(entry.get("authenticationFailed")),
-        conflicting_mac=(entry.get("addressConflict") or {}).get("mac", ""),
-        checks={check["name"]: check.get("passing") for check in checks},
-        failing_checks={
-            check["name"]: check.get("message", "")
-            for check in checks
-            if check.get("passing") is False
-        },
-        http_statuses={
-            check["name"]: int(check["httpStatus"]) for check in checks if "httpStatus" in check
-        },
-        parked=bool(entry.get("parked")),
-        interface_mac=bool(entry.get("interfaceMac")),
-        services_without_pods=tuple(map(str, entry.get("servicesWithoutPods") or ())),
-        terminating_pods_serve=bool(entry.get("terminatingPodsServe")),
-        forwarding_fault=str(entry.get("forwardingFault", "")),
-        unfenced=(entry.get("fence") or {}).get("reason", ""),
-        warnings=tuple(map(str, entry.get("warnings") or ())),
-        raw=entry,
-        handover_id=handover.get("id", ""),
-        handover_refusal=handover.get("message", "") if handover.get("result") == "Refused" else "",
-    )
+def _read_interfaces(entries: Iterable[Mapping[str, Any]]) -> tuple[Interface, ...]:
+    return tuple(sorted(map(_read_interface, entries), key=lambda interface: interface.name))
 
 
-def _missing_addresses(entry: Mapping[str, Any]) -> tuple[str, ...]:
-    missing = entry.get("missingAddresses") or ()
-    # An agent of the first release reports only the list ``addresses``.
-    if not missing and entry.get("state") == "Master":
-        missing = [item["address"] for item in entry.get("addresses") or () if not item["held"]]
-    return tuple(map(without_prefix, missing))
+def _read_legacy_ports(entries: Iterable[Mapping[str, Any]]) -> frozenset[tuple[str, int]]:
+    return _read_ports(entry for entry in entries if entry.get("legacy"))
+
+
+_READER = Reader(
+    CarpNode,
+    NODE_STATUS,
+    roll_call=None,
+    groups=None,
+    answered_roll_call="rollCall",
+    sidecar_running="sidecar.running",
+    interfaces=("interfaces", _read_interfaces),
+    gateways=("gateways", lambda texts: tuple(address.ip for address in _read_addresses(texts))),
+    host_ports=("hostPorts", _read_ports),
+    legacy_host_ports=("hostPorts", _read_legacy_ports),
+    detour=("detour", read_detour_report),
+)

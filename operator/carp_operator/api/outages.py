@@ -9,12 +9,10 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from carp_common.status.group_report import MAX_OUTAGES
+
 from .conditions import storable_text
 from .names import UNSERVED_CONDITION
-
-MAX_OUTAGES = 128
-"""The maximum number of outages in the status of a group. A group has up to 32 addresses, and
-several Services may share each."""
 
 
 @dataclass(frozen=True, slots=True)

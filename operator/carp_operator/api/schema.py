@@ -20,11 +20,14 @@ __all__ = [
     "map_list",
     "record",
     "rule",
+    "status_schema",
     "text",
     "time",
 ]  # fmt: skip
 
 from typing import Any
+
+from carp_common.status.fields import MAX_CIDR_LENGTH, Field, Flag, ListOf, Number, Record, Text
 
 from .names import CATEGORY, GROUP, VERSION
 
@@ -32,8 +35,6 @@ Schema = dict[str, Any]
 
 DURATION = r"^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$"
 """The pattern of durations such as 200ms, 1s and 1m30s."""
-MAX_CIDR_LENGTH = 49
-"""The maximum length of an IPv6 address with its prefix length, in characters."""
 RULES = "x-kubernetes-validations"
 
 
@@ -106,6 +107,28 @@ def map_list(
         **{"x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": list(keys)},
         **more,
     )
+
+
+def status_schema(field: Field) -> Schema:
+    """Build the schema of a status, or of one of its fields."""
+    description = field.description
+    match field:
+        case Record():
+            properties = {name: status_schema(inner) for name, inner in field.fields.items()}
+            return record(description, properties, required=field.required)
+        case ListOf(keys=keys) if keys:
+            return map_list(description, status_schema(field.item), keys=keys, most=field.most)
+        case ListOf():
+            build = atomic_list if field.atomic else items
+            return build(description, status_schema(field.item), most=field.most)
+        case Text():
+            return text(description, longest=field.longest, **field.schema)
+        case Number():
+            return integer(description, field.lowest, field.highest)
+        case Flag():
+            return boolean(description, **field.schema)
+        case _:
+            return time(description)
 
 
 def definition(kind: str, short: str | None, schema: Schema, columns: list[Schema]) -> Schema:

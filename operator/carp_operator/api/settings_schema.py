@@ -9,6 +9,7 @@ __all__ = ["fields_of", "old_field"]
 
 from dataclasses import MISSING
 
+from carp_common.status.fields import old_field
 from carp_protocol.config_kinds import (
     Choice,
     Duration,
@@ -36,11 +37,6 @@ def fields_of(table: Table, reach: Scope) -> dict[str, Schema]:
         if (old := setting.old) and (old.key or reach is Scope.CARP_GROUP):
             fields[old.field] = _schema(old.kind, old_field(setting.field), reach)
     return fields
-
-
-def old_field(new: str) -> str:
-    """Return the description of a deprecated field whose replacement is ``new``."""
-    return f"Old spelling, which still works. Use {new} instead."
 
 
 def _default(table: Table, setting: Setting) -> Schema:

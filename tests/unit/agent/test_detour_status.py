@@ -46,3 +46,10 @@ def test_the_metrics_have_the_share_of_each_node():
     assert lines == [
         f'carp_agent_detour_share{{address="192.0.2.1",member="{name}"}} {share}' for name, share in shares.items()
     ]
+
+
+def test_the_report_of_the_detour_is_cut_to_what_the_api_server_accepts(tmp_path):
+    reported = []
+    (tmp_path / "status.json").write_text(json.dumps({"active": False, "handoverWarnings": ["x" * 2000] * 9}))
+    DetourStatus(str(tmp_path), reported.append).look(time.monotonic())
+    assert reported == [{"active": False, "handoverWarnings": ["x" * 1024] * 8}]

@@ -1,0 +1,178 @@
+"""The report of the detour on one node, which is ``status.detour`` of its CarpNode.
+
+The detour writes these fields to a file. The agent applies the limits when it reads that file, and
+drops any field that is not listed here.
+"""
+
+__all__ = ["DETOUR_REPORT", "DetourReport", "SpreadReport", "read_detour_report"]
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from .fields import (
+    ADDRESS,
+    MESSAGE,
+    Flag,
+    ListOf,
+    Number,
+    Record,
+    Text,
+    Time,
+)
+from .reader import Reader
+
+_Entries = Iterable[Mapping[str, Any]]
+
+_SHARE = Record(
+    "One node.",
+    name=Text("The name of the Node."),
+    slots=Number(
+        "How many of the 512 slots the node has. A slot is a fixed share of the clients.", 0, 512
+    ),
+    reason=Text("Why the node has no slots: Avoided, NoDetour or Filtered.", longest=64),
+    required=("name", "slots"),
+)
+_SPREAD = Record(
+    "Addresses whose clients are divided among the nodes in the same way.",
+    addresses=ListOf("The addresses.", ADDRESS, most=1024),
+    nodes=ListOf(
+        "The nodes that may serve the addresses. With externalTrafficPolicy Local, these are "
+        "the nodes with a ready pod.",
+        _SHARE,
+        most=255,
+        keep_empty=True,
+    ),
+    problem=Text("Why this node serves the addresses alone.", longest=1024),
+)
+DETOUR_REPORT = Record(
+    "The state of the detour, which steers the connections of Services around dead hosts.",
+    active=Flag("Whether the detour works on this node.", keep_empty=True),
+    reason=Text("Why the detour is not active.", longest=1024),
+    probing=Flag(
+        "Whether the node probes for dead hosts. That works without kube-proxy too.",
+        keep_empty=True,
+    ),
+    problems=ListOf("The current errors of the detour.", MESSAGE, most=8),
+    isolated=Flag("True if most hosts do not answer, so that this node suspects its own network."),
+    avoidedHosts=ListOf(
+        "The hosts that have stopped answering. If the detour is active, their pods get no "
+        "new connections from this node.",
+        Record(
+            "One host.",
+            name=Text("The name of the Node."),
+            state=Text("Silent, Dead or Returning.", longest=16),
+            since=Time("When the host stopped answering."),
+            required=("name", "since"),
+        ),
+        most=64,
+    ),
+    unknownHosts=ListOf("Hosts that answer no ping and are not avoided.", Text("A Node."), most=64),
+    translatedServices=Number(
+        "The number of Services whose connections are redirected away from the avoided hosts."
+    ),
+    skippedServices=ListOf(
+        "The Services with pods on avoided hosts that the detour leaves to kube-proxy.",
+        Record(
+            "One Service.",
+            name=Text("The Service, as namespace/name."),
+            reason=Text("Why the Service is skipped.", longest=1024),
+        ),
+        most=16,
+        keep_empty=True,
+    ),
+    olderConnections=Number(
+        "The number of connections that are still draining at addresses that this node has "
+        "handed over."
+    ),
+    hasAddresses=Flag(
+        "Whether the node still had addresses of Services when it counted those connections.",
+        keep_empty=True,
+    ),
+    neighbors=ListOf(
+        "For each address family, the next node in address order whose detour answers.",
+        Text("The address of a node."),
+        most=2,
+        keep_empty=True,
+    ),
+    handoverWarnings=ListOf("Why a planned move would reset open connections.", MESSAGE, most=8),
+    spread=ListOf(
+        "How the clients are divided for the spread addresses of which this node is master.",
+        _SPREAD,
+        most=256,
+    ),
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SpreadReport:
+    """The master's report of how the clients of a spread address are divided among nodes."""
+
+    slots: Mapping[str, int]
+    """The number of slots of each node. A slot is a fixed share of the clients."""
+    reasons: Mapping[str, str]
+    """For each node, the reason code if it has no slots."""
+    problem: str
+    """The error that makes the master serve alone. Empty if there is none."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DetourReport:
+    """What the operator and ``kubectl carp`` use of the report. ``DETOUR_REPORT`` describes it."""
+
+    reported: bool = False
+    reason: str = ""
+    problems: tuple[str, ...] = ()
+    avoided: Mapping[str, str] = field(default_factory=dict)
+    """The hosts that get no new connections from this node, each with the time when that began."""
+    host_states: Mapping[str, str] = field(default_factory=dict)
+    """The state of each avoided host: ``Silent``, ``Dead`` or ``Returning``."""
+    unknown: tuple[str, ...] = ()
+    older_connections: int | None = None
+    """The number of connections that were opened before this node handed their address over, and
+    are still open. None if the node reports no such number."""
+    has_addresses: bool = False
+    """True if the node still had addresses of Services when it counted ``older_connections``, so
+    that the number may still grow."""
+    spread: Mapping[str, SpreadReport] = field(default_factory=dict)
+    """The report for each address that several nodes serve."""
+    handover_warnings: tuple[str, ...] = ()
+    probing: bool = False
+    """True if the node probes for dead hosts, in which case every host that is in neither
+    ``avoided`` nor ``unknown`` has answered. A node can probe even while the rest of the detour is
+    off."""
+    skipped: Mapping[str, str] = field(default_factory=dict)
+    """The Services that the detour leaves to kube-proxy, each with a reason code."""
+
+
+def _by_name(entries: _Entries, key: str, default: str = "") -> dict[str, str]:
+    return {str(entry["name"]): str(entry.get(key, default)) for entry in entries}
+
+
+def _spread_by_address(entries: _Entries) -> dict[str, SpreadReport]:
+    reports: dict[str, SpreadReport] = {}
+    for entry in entries:
+        nodes = entry.get("nodes") or ()
+        report = SpreadReport(
+            slots={str(node["name"]): int(node["slots"]) for node in nodes},
+            reasons=_by_name(nodes, "reason"),
+            problem=str(entry.get("problem", "")),
+        )
+        reports |= dict.fromkeys(map(str, entry.get("addresses") or ()), report)
+    return reports
+
+
+_READER = Reader(
+    DetourReport,
+    DETOUR_REPORT,
+    avoided=("avoidedHosts", lambda hosts: _by_name(hosts, "since")),
+    host_states=("avoidedHosts", lambda hosts: _by_name(hosts, "state", "Silent")),
+    unknown="unknownHosts",
+    spread=("spread", _spread_by_address),
+    skipped=("skippedServices", lambda services: _by_name(services, "reason")),
+)
+
+
+def read_detour_report(entry: Mapping[str, Any]) -> DetourReport:
+    """Parse the report. Earlier releases lack ``probing``, and probe only while they are active."""
+    return _READER.read(entry, reported=bool(entry), probing=bool(entry.get("active")))

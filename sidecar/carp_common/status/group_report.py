@@ -1,0 +1,271 @@
+"""The report of one node about one group, which is an item of a CarpNode's ``status.groups``.
+
+The agent fills each field from the field of the same name in the sidecar's status, unless
+``carp_agent.report`` computes it.
+"""
+
+__all__ = ["GROUP_REPORT", "MAX_OUTAGES", "GroupReport", "read_group_report"]
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from carp_protocol.fitness import Fitness
+
+from .fields import (
+    MAX_CIDR_LENGTH,
+    MESSAGE,
+    Flag,
+    ListOf,
+    Number,
+    Record,
+    Text,
+    Time,
+    old_field,
+)
+from .reader import Reader
+
+_Entries = Iterable[Mapping[str, Any]]
+
+MAX_OUTAGES = 128
+"""The maximum number of outages in the status of a group. A group has up to 32 addresses, and
+several Services may share each."""
+
+_DEMOTION = Record(
+    "The member's penalty in the election, and its causes.",
+    total=Number("The sum of all demotions.", 0, 65535),
+    excluded=Flag("Whether the member is excluded from the election.", keep_empty=True),
+    reasons=ListOf(
+        "The causes of the demotion.",
+        Record(
+            "One cause.",
+            name=Text("The name of the cause, such as that of a health check.", longest=128),
+            amount=Number(
+                "How much it adds to the demotion. Absent if it excludes the member.", 0, 65535
+            ),
+            required=("name",),
+        ),
+        most=32,
+        keep_empty=True,
+    ),
+)
+GROUP_REPORT = Record(
+    "The state of one group on this node.",
+    name=Text("Name of the CarpGroup.", longest=63, minLength=1),
+    version=Text("The version of the group's configuration that the sidecar runs.", longest=63),
+    vhid=Number("Virtual host ID.", 1, 255),
+    state=Text(
+        "Init, Backup, Master or Handover.",
+        longest=8,
+        enum=["Init", "Backup", "Master", "Handover"],
+    ),
+    since=Time("When the member entered its state."),
+    reason=Text("The reason code for the last change of state.", longest=64, keep_empty=True),
+    interface=Text("The interface that the group uses.", longest=15),
+    interfaceState=Text("Up, Down or Missing.", longest=7, enum=["Up", "Down", "Missing"]),
+    source=Text(
+        "The source address of the member's adverts, or its ID if it has no address.", longest=64
+    ),
+    advskew=Number("The member's rank in the election. The lowest one wins.", 0, 255),
+    demotion=_DEMOTION,
+    fitness=Text(
+        "`Failing` if its health checks fail, `Unreachable` if clients cannot reach its host, "
+        "or `Recovering`. Absent if the member is healthy.",
+        longest=16,
+    ),
+    parked=Flag(
+        "True while the kernel keeps serving the addresses because the sidecar is being replaced."
+    ),
+    interfaceMac=Flag(
+        "True if the member answers from the MAC address of the interface. Absent if it uses "
+        "a virtual MAC."
+    ),
+    missingAddresses=ListOf(
+        "The addresses that are missing from the kernel although this node is master.",
+        Text("An address.", longest=64),
+        most=32,
+    ),
+    addresses=ListOf(
+        old_field("missingAddresses"),
+        Record(
+            "One address.",
+            address=Text("The address.", longest=MAX_CIDR_LENGTH),
+            held=Flag("Whether the address is configured in the kernel."),
+            required=("address", "held"),
+        ),
+        most=32,
+        keep_empty=True,
+    ),
+    master=Record(
+        "The current master, as this member sees it.",
+        source=Text("The source address of the master's adverts.", longest=64, keep_empty=True),
+        local=Flag("Whether this node is the master.", keep_empty=True),
+    ),
+    mastersSeen=Number(
+        "The number of masters that this member sees, including itself. More than one is a "
+        "split brain.",
+        0,
+        255,
+    ),
+    transitions=Number("The number of state changes since the sidecar started."),
+    splitBrains=Number("How often this member has met another master since the sidecar started."),
+    authenticationFailed=Flag(
+        "Whether adverts with a wrong signature arrived during the last minute."
+    ),
+    addressConflict=Record(
+        "Present if a host without CARP has answered for an address during the last minute.",
+        mac=Text("The MAC address of that host.", longest=32),
+        at=Time("When the conflict was last seen."),
+    ),
+    healthChecks=ListOf(
+        "The results of the health checks.",
+        Record(
+            "One check.",
+            name=Text("Its name.", longest=63),
+            passing=Flag(
+                "Whether the check passes. Absent until it has a result.", keep_empty=True
+            ),
+            message=Text("The error message, if the check fails.", longest=1024, keep_empty=True),
+            httpStatus=Number(
+                "The HTTP status with which the check failed, or 0 if it failed without one.",
+                0,
+                999,
+            ),
+            required=("name",),
+        ),
+        most=8,
+    ),
+    fence=Record(
+        "The mechanism that stops this node from answering if its sidecar hangs while it is "
+        "master.",
+        active=Text(
+            "`Nftables` (firewall rules block the node's traffic) or `Lifetime` (the "
+            "addresses expire).",
+            longest=8,
+        ),
+        reason=Text("Why nftables is not used.", longest=1024),
+        required=("active",),
+    ),
+    forwardingFault=Text(
+        "Why this node cannot pass packets on to the pods of the group's Services.", longest=1024
+    ),
+    terminatingPodsServe=Flag(
+        "True if the master passes clients to terminating pods, because it has no ready one."
+    ),
+    servicesWithoutPods=ListOf(
+        "The Services that use one of the master's addresses and have no ready pod.",
+        Text("The Service, as namespace/name."),
+        most=MAX_OUTAGES,
+    ),
+    warnings=ListOf("Warnings about this member.", MESSAGE, most=16),
+    handover=Record(
+        "The result of the last handover request.",
+        id=Text("The ID of the request.", longest=63, keep_empty=True),
+        result=Text("Started or Refused.", longest=8),
+        message=Text("Why it was refused.", longest=1024),
+    ),
+    required=("name", "state"),
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GroupReport:
+    """What the operator and ``kubectl carp`` use of a report. ``GROUP_REPORT`` describes it."""
+
+    name: str
+    version: str = ""
+    state: str = "Init"
+    since: str = ""
+    reason: str = ""
+    interface: str = ""
+    interface_state: str = "Missing"
+    source: str = ""
+    demotion: int = 0
+    excluded: bool = False
+    demoted_by: tuple[str, ...] = ()
+    """The causes of the demotion, such as the names of failing health checks."""
+    fitness: Fitness = Fitness.ABLE
+    missing_addresses: tuple[str, ...] = ()
+    master_source: str = ""
+    master_is_local: bool = False
+    authentication_failed: bool = False
+    conflicting_mac: str = ""
+    """The MAC address of a host without CARP that answers for one of the group's addresses."""
+    checks: Mapping[str, bool | None] = field(default_factory=dict)
+    """Whether each running health check passes. None means that it has no result yet."""
+    failing_checks: Mapping[str, str] = field(default_factory=dict)
+    """The error message of each failing check."""
+    http_statuses: Mapping[str, int] = field(default_factory=dict)
+    """The HTTP status with which each check failed, or 0 if it failed without one. Agents before
+    0.3 do not report this."""
+    parked: bool = False
+    interface_mac: bool = False
+    services_without_pods: tuple[str, ...] = ()
+    terminating_pods_serve: bool = False
+    forwarding_fault: str = ""
+    unfenced: str = ""
+    """Why this member has no nftables fence, which would block its traffic if the sidecar hung
+    while it is master. Empty if it has one."""
+    warnings: tuple[str, ...] = ()
+    handover_id: str = ""
+    handover_refusal: str = ""
+    raw: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
+
+    def passes(self, check: str) -> bool:
+        """Return whether the check passes. A check without a result neither passes nor fails."""
+        return bool(self.checks.get(check))
+
+
+def _check_results(checks: _Entries) -> dict[str, Any]:
+    """Return the three attributes that come from ``healthChecks``."""
+    passing = {}
+    messages = {}
+    http_statuses = {}
+    for check in checks:
+        name = check["name"]
+        passing[name] = check.get("passing")
+        if passing[name] is False:
+            messages[name] = check.get("message", "")
+        if "httpStatus" in check:
+            http_statuses[name] = int(check["httpStatus"])
+    return {"checks": passing, "failing_checks": messages, "http_statuses": http_statuses}
+
+
+def _refusal(handover: Mapping[str, str]) -> str:
+    return handover.get("message", "") if handover.get("result") == "Refused" else ""
+
+
+def _without_prefixes(addresses: Iterable[object]) -> tuple[str, ...]:
+    return tuple(str(address).partition("/")[0] for address in addresses)
+
+
+_READER = Reader(
+    GroupReport,
+    GROUP_REPORT,
+    demotion="demotion.total",
+    excluded="demotion.excluded",
+    demoted_by=("demotion.reasons", lambda reasons: tuple(reason["name"] for reason in reasons)),
+    fitness=("fitness", Fitness.named),
+    missing_addresses=("missingAddresses", _without_prefixes),
+    master_source="master.source",
+    master_is_local="master.local",
+    conflicting_mac="addressConflict.mac",
+    unfenced="fence.reason",
+    handover_id="handover.id",
+    handover_refusal=("handover", _refusal),
+)
+
+
+def read_group_report(entry: Mapping[str, Any], before: GroupReport | None = None) -> GroupReport:
+    """Parse a report, or return ``before`` if that was parsed from an equal one."""
+    # A CarpNode arrives whole, although usually only one of its reports has changed.
+    if before is not None and entry == before.raw:
+        return before
+    values = _check_results(entry["healthChecks"]) if entry.get("healthChecks") else {}
+    values["raw"] = entry
+    if entry.get("state") == "Master":
+        # An agent of the first release reports only the list ``addresses``.
+        missing = [item["address"] for item in entry.get("addresses") or () if not item["held"]]
+        if missing:
+            values["missing_addresses"] = _without_prefixes(missing)
+    return _READER.read(entry, **values)
