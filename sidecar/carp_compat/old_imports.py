@@ -271,6 +271,9 @@ MOVED_NAMES = {
         "forget": "carp_common.kernel.ip_rules:delete_from_set",
         "remember": "carp_common.kernel.ip_rules:add_to_set",
     },
+    "carp_common.kernel.segments": {
+        "BEFORE_CONNTRACK": "carp_common.kernel.priorities:OWN_SEGMENTS",
+    },
     "carp_common.kernel.socket_buffers": {
         "widen": "carp_common.kernel.socket_buffers:enlarge_buffers",
     },
@@ -671,6 +674,9 @@ MOVED_NAMES = {
     },
     "carp_sidecar.check.service": {
         "start_obstacles": "carp_sidecar.check.service:start_problems",
+    },
+    "carp_sidecar.clients.rules": {
+        "TICKLE_PRIORITY": "carp_common.kernel.priorities:TICKLE_PRIORITY",
     },
     "carp_sidecar.clients.stream": {
         "Cipher": "carp_sidecar.clients.old_cipher:Cipher",

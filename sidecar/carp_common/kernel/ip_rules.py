@@ -1,8 +1,4 @@
-"""Building blocks for the detour's nftables rules, for tables of the families ``ip`` and ``ip6``.
-
-The detour is a program on each node. It steers new connections of Services away from the pods of
-dead hosts. After a virtual IP has moved, it also forwards the packets of open connections to their
-old node, by sending that node a copy. This module has nothing to do with ``ip rule``.
+"""The vocabulary of all our nftables rules. It has nothing to do with ``ip rule``.
 
 Each function returns encoded nftables expressions as bytes, and a rule is their concatenation.
 Expressions pass values to each other in a register: one loads a value, and the next compares or
@@ -11,7 +7,10 @@ stores it. This module does no input or output.
 
 __all__ = [
     "ACCEPT",
+    "ACK",
+    "AT_LEAST",
     "AT_MOST",
+    "COUNT",
     "DESTINATION_PORT_AT",
     "DROP",
     "ETHER_TYPE",
@@ -20,8 +19,11 @@ __all__ = [
     "FIB_SOURCE",
     "FIN",
     "GREATER",
+    "IPV4",
+    "IPV6",
     "LESS",
     "LOAD_ETHER_TYPE",
+    "LOOPBACK_INDEX",
     "META_PRIORITY",
     "PSH",
     "RESET",
@@ -34,20 +36,24 @@ __all__ = [
     "Copier",
     "Version",
     "add_to_set",
+    "arrives_on",
     "arrives_on_kind",
     "constant",
     "copy_to",
     "delete_from_set",
+    "has_priority",
     "has_route",
     "has_tcp_flags",
     "hashed",
     "is_confirmed",
     "is_from_local",
+    "is_in",
     "is_invalid",
     "is_local",
     "is_new",
     "is_new_or_invalid",
     "is_protocol",
+    "is_reply",
     "is_untranslated",
     "jump",
     "load_port",
@@ -56,7 +62,9 @@ __all__ = [
 ]
 
 import struct
+from collections.abc import Iterable
 from enum import Enum, auto
+from ipaddress import IPv4Network, IPv6Network
 from typing import NamedTuple
 
 from carp_common.kernel import nft_encoding as nft
@@ -89,6 +97,7 @@ _TARGET_INFO = 3
 LESS = 2
 AT_MOST = 3
 GREATER = 4
+AT_LEAST = 5
 FIB_SOURCE = 1
 FIB_DESTINATION = 2
 FIB_IIF = 8
@@ -100,9 +109,14 @@ _META_IIFKIND = 26
 _CT_STATE = 0
 _INVALID = 0x1
 _NEW = 0x8
+_CT_DIRECTION = 1
+_REPLY = b"\x01"
+_CT_DST_IP = 20
+_CT_DST_IP6 = 22
 _CT_STATUS = 2
 _CONFIRMED = 0x8
 _DESTINATION_NAT = 0x20
+_DYNSET_ADD = 0
 _DYNSET_UPDATE = 1
 _DYNSET_DELETE = 2
 _VERDICT_RETURN = -5
@@ -116,6 +130,7 @@ _TEE_INFO_BYTES = 40
 It begins with the gateway. Zeros in the rest let the routing table choose the device.
 """
 
+LOOPBACK_INDEX = 1
 SOURCE_PORT_AT = 0
 DESTINATION_PORT_AT = 2
 _TCP_FLAGS_AT = 13
@@ -123,15 +138,18 @@ FIN = 0x1
 SYN = 0x2
 RST = 0x4
 PSH = 0x8
+ACK = 0x10
 
 ACCEPT = nft.verdict(nft.ACCEPT)
 DROP = nft.verdict(nft.DROP)
 RETURN = nft.verdict(_VERDICT_RETURN)
+COUNT = nft.expression("counter")
 RESET = nft.expression("reject", nft.number(_REJECT_TYPE, _REJECT_TCP_RST))
 SEND_COPY = nft.expression("dup", nft.number(_DUP_SREG_ADDR, nft.REGISTER))
 """Sends a copy of the packet to the neighbor whose address is in the register.
 
-The copy's TTL is lower by one, and conntrack ignores the copy.
+The copy's TTL is lower by one, and conntrack ignores the copy. Tables of the family ``inet`` cannot
+copy packets, so each IP version needs its own table.
 """
 LOAD_ETHER_TYPE = nft.meta(_META_PROTOCOL)
 ETHER_TYPE = nft.Type(code=10, size=2)
@@ -175,15 +193,58 @@ class Version(NamedTuple):
     errors: tuple[int, ...]
     """The ICMP types that concern a connection, such as the one that reports a smaller path MTU."""
 
-    def source(self) -> bytes:
-        """Load the source address."""
-        return nft.payload(nft.NETWORK_HEADER, self.source_at, self.address.size)
+    @property
+    def number(self) -> int:
+        """4 or 6, as in the names of sets and chains."""
+        return 4 if self.family == nft.IPV4 else 6
 
-    def destination(self) -> bytes:
+    @property
+    def ether_type(self) -> bytes:
+        """The value that ``LOAD_ETHER_TYPE`` loads for packets of this version."""
+        return b"\x08\x00" if self.family == nft.IPV4 else b"\x86\xdd"
+
+    @property
+    def frontend_type(self) -> nft.Type:
+        """The type of the key that ``frontend`` loads."""
+        return self.address.then(nft.PROTOCOL).then(nft.PORT)
+
+    @property
+    def connection_type(self) -> nft.Type:
+        """The type of the key that ``connection`` loads."""
+        return self.address.then(nft.PORT).then(self.address).then(nft.PORT)
+
+    def select(self, addresses: Iterable[bytes]) -> list[bytes]:
+        """Return those of the packed addresses that have this version."""
+        return [address for address in addresses if len(address) == self.address.size]
+
+    def matches(self, table_family: int = nft.INET) -> bytes:
+        """Match packets of this version, in a table of the family ``inet`` or ``netdev``."""
+        if table_family == nft.INET:
+            return nft.match(nft.meta(nft.META_NFPROTO), bytes([self.family]))
+        return nft.match(LOAD_ETHER_TYPE, self.ether_type)
+
+    def source(self, register: int = nft.REGISTER) -> bytes:
+        """Load the source address."""
+        return nft.payload(nft.NETWORK_HEADER, self.source_at, self.address.size, register)
+
+    def destination(self, register: int = nft.REGISTER) -> bytes:
         """Load the destination address."""
-        return nft.payload(
-            nft.NETWORK_HEADER, self.source_at + self.address.size, self.address.size
-        )
+        offset = self.source_at + self.address.size
+        return nft.payload(nft.NETWORK_HEADER, offset, self.address.size, register)
+
+    def original_destination(self, register: int = nft.REGISTER) -> bytes:
+        """Load the address to which the connection was opened, before any NAT."""
+        key = _CT_DST_IP if self.family == nft.IPV4 else _CT_DST_IP6
+        return nft.ct(key, register, original=True)
+
+    def connection(self, *, is_reversed: bool = False) -> bytes:
+        """Load the address and port of the source and then of the destination, or the reverse."""
+        registers = nft.registers(self.address, nft.PORT, self.address, nft.PORT)
+        ends = [(self.source, SOURCE_PORT_AT), (self.destination, DESTINATION_PORT_AT)]
+        loads = b""
+        for load_address, port_at in reversed(ends) if is_reversed else ends:
+            loads += load_address(next(registers)) + load_port(port_at, next(registers))
+        return loads
 
     def frontend(self) -> bytes:
         """Load the key of a Service's frontend: destination address, protocol and port."""
@@ -194,10 +255,10 @@ class Version(NamedTuple):
             + load_port(DESTINATION_PORT_AT, port)
         )
 
-    def is_icmp(self, kind: int) -> bytes:
-        """Match ICMP packets of this type."""
+    def is_icmp(self, kind: int, comparison: int = nft.EQUAL) -> bytes:
+        """Match ICMP packets by their type."""
         return is_protocol(self.icmp) + nft.match(
-            nft.payload(nft.TRANSPORT_HEADER, 0, 1), bytes([kind])
+            nft.payload(nft.TRANSPORT_HEADER, 0, 1), bytes([kind]), comparison
         )
 
     def has_ttl(self, ttl: int, comparison: int = nft.EQUAL) -> bytes:
@@ -226,34 +287,30 @@ class Version(NamedTuple):
         )
 
 
-VERSIONS = {
-    4: Version(
-        nft.IPV4,
-        nft.ADDRESS4,
-        source_at=12,
-        ttl_at=8,
-        checksum_at=10,
-        icmp=1,
-        echo_request=8,
-        echo_reply=0,
-        errors=(3, 11, 12),
-    ),
-    16: Version(
-        nft.IPV6,
-        nft.ADDRESS6,
-        source_at=8,
-        ttl_at=7,
-        checksum_at=0,
-        icmp=58,
-        echo_request=128,
-        echo_reply=129,
-        errors=(1, 2, 3, 4),
-    ),
-}
-"""The ``Version`` of IPv4 and IPv6, by the length of an address in bytes.
-
-Each IP version needs its own table, because tables of the family ``inet`` cannot copy packets.
-"""
+IPV4 = Version(
+    nft.IPV4,
+    nft.ADDRESS4,
+    source_at=12,
+    ttl_at=8,
+    checksum_at=10,
+    icmp=1,
+    echo_request=8,
+    echo_reply=0,
+    errors=(3, 11, 12),
+)
+IPV6 = Version(
+    nft.IPV6,
+    nft.ADDRESS6,
+    source_at=8,
+    ttl_at=7,
+    checksum_at=0,
+    icmp=58,
+    echo_request=128,
+    echo_reply=129,
+    errors=(1, 2, 3, 4),
+)
+VERSIONS = {4: IPV4, 16: IPV6}
+"""The ``Version`` of IPv4 and IPv6, by the length of an address in bytes."""
 
 
 def is_protocol(protocol: int) -> bytes:
@@ -264,6 +321,22 @@ def is_protocol(protocol: int) -> bytes:
 def load_port(offset: int, register: int = nft.REGISTER) -> bytes:
     """Load the port at this offset of the transport header."""
     return nft.payload(nft.TRANSPORT_HEADER, offset, nft.PORT.size, register)
+
+
+def is_in(load_address: bytes, network: IPv4Network | IPv6Network) -> bytes:
+    """Match if the address that ``load_address`` loads is in the network."""
+    prefix = nft.masked(load_address, network.netmask.packed)
+    return nft.match(prefix, network.network_address.packed)
+
+
+def has_priority(priority: bytes) -> bytes:
+    """Match packets with this socket priority."""
+    return nft.match(nft.meta(META_PRIORITY), priority)
+
+
+def arrives_on(index: int, comparison: int = nft.EQUAL) -> bytes:
+    """Compare the index of the device on which the packet has arrived."""
+    return nft.match(nft.meta(nft.META_IIF), struct.pack("=I", index), comparison)
 
 
 def arrives_on_kind(kind: bytes) -> bytes:
@@ -288,6 +361,11 @@ def is_new() -> bytes:
     return _has_bit(_CT_STATE, _NEW)
 
 
+def is_reply() -> bytes:
+    """Match packets to the side that has opened the connection."""
+    return nft.match(nft.ct(_CT_DIRECTION), _REPLY)
+
+
 def is_invalid() -> bytes:
     """Match packets that conntrack considers invalid."""
     return _has_bit(_CT_STATE, _INVALID)
@@ -307,14 +385,16 @@ def jump(chain: str) -> bytes:
     return nft.verdict(nft.JUMP, chain)
 
 
-def add_to_set(name: str, lasts_s: float, *, value_in: int | None = None) -> bytes:
-    """Add the key in the register to a dynamic set, or restart its timeout of ``lasts_s``.
+def add_to_set(
+    name: str, lasts_s: float, *, value_in: int | None = None, restart: bool = True
+) -> bytes:
+    """Add the key in the register to a dynamic set, or ``restart`` its timeout of ``lasts_s``.
 
     For a map, ``value_in`` is the register with the value. An existing key keeps its first value.
     """
     timeout = nft.attribute(_DYNSET_TIMEOUT, struct.pack("!Q", round(1000 * lasts_s)))
     value = b"" if value_in is None else nft.number(_DYNSET_SREG_DATA, value_in)
-    return _change_set(name, _DYNSET_UPDATE, value, timeout)
+    return _change_set(name, _DYNSET_UPDATE if restart else _DYNSET_ADD, value, timeout)
 
 
 def delete_from_set(name: str) -> bytes:

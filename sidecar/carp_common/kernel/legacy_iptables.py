@@ -1,13 +1,14 @@
 """Reads the tables of iptables-legacy with ``getsockopt``, because netlink does not show them."""
 
-__all__ = ["legacy_table", "legacy_table_names"]
+__all__ = ["LegacyRule", "legacy_rules", "legacy_table", "legacy_table_names"]
 
 import os
 import socket
 import struct
+from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from carp_common.kernel import nft_encoding as nft
 
@@ -21,6 +22,60 @@ _GET_ENTRIES = 65
 # Both structures hold the name of a table and its size.
 _INFO = struct.Struct("=32s48xI")
 _ENTRIES = struct.Struct("@32sI0Q")
+
+# linux/netfilter/x_tables.h, linux/netfilter_ipv4/ip_tables.h, linux/netfilter_ipv6/ip6_tables.h
+_RULE_HEADERS = {
+    nft.IPV4: struct.Struct("=16x 16s16s16s16s HxB 4xHH20x"),
+    nft.IPV6: struct.Struct("=64x 16s16s16s16s H2xB 7xHH24x"),
+}
+"""The header of a rule, after which come its matches and its target.
+
+We read both interfaces and their masks, the protocol, the negation flags, and the offsets of the
+target and of the next rule.
+"""
+_EXTENSION = struct.Struct("=H29sx")
+"""The header of a match or a target: its size and its name. The data comes after it."""
+
+
+class LegacyRule(NamedTuple):
+    """A rule of iptables-legacy. An interface is a prefix, or a whole name with its NUL byte."""
+
+    chain: bytes
+    incoming: bytes
+    outgoing: bytes
+    protocol: int
+    negations: int
+    encoded_matches: bytes
+
+    def matches(self, name: bytes) -> Iterator[bytes]:
+        """Yield the data of each match with this name."""
+        remaining = self.encoded_matches
+        while remaining:
+            size, padded_name = _EXTENSION.unpack_from(remaining)
+            if padded_name.startswith(name + b"\0"):
+                yield remaining[_EXTENSION.size : size]
+            remaining = remaining[size:]
+
+
+def legacy_rules(family: int, table: bytes) -> Iterator[LegacyRule]:
+    """Yield the rules in a result of ``legacy_table``.
+
+    The table is one flat list. Each user-defined chain begins with a pseudo-rule whose target is
+    ``ERROR``, and whose target data are the name of the chain. Built-in chains have no name here.
+    """
+    header = _RULE_HEADERS[family]
+    chain = b""
+    start = 0
+    while start < len(table):
+        fields = header.unpack_from(table, start)
+        incoming, outgoing, in_mask, out_mask, protocol, negations, target_at, size = fields
+        rule = table[start : start + size]
+        start += max(size, header.size)
+        _, target = _EXTENSION.unpack_from(rule, target_at)
+        if target.startswith(b"ERROR\0"):
+            chain, _, _ = rule[target_at + _EXTENSION.size :].partition(b"\0")
+        interfaces = incoming[: in_mask.count(0xFF)], outgoing[: out_mask.count(0xFF)]
+        yield LegacyRule(chain, *interfaces, protocol, negations, rule[header.size : target_at])
 
 
 def legacy_table_names(family: int) -> list[str]:

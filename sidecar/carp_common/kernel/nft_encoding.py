@@ -13,6 +13,7 @@ __all__ = [
     "Table",
     "Type",
     "attribute",
+    "comment",
     "ct",
     "element",
     "expression",
@@ -52,6 +53,7 @@ from carp_common.kernel.netlink import (
 # Table families.
 INET = 1
 IPV4 = 2
+ARP = 3
 NETDEV = 5
 IPV6 = 10
 PRE_ROUTING, LOCAL_IN, FORWARD, LOCAL_OUT, POST_ROUTING = range(5)
@@ -61,8 +63,13 @@ PRE_ROUTING, LOCAL_IN, FORWARD, LOCAL_OUT, POST_ROUTING = range(5)
 VERDICT_REGISTER = 0
 REGISTER = 1
 META_MARK = 3
+META_IIF = 4
+META_OIF = 5
+META_IIFNAME = 6
+META_OIFNAME = 7
 META_NFPROTO = 15
 META_L4PROTO = 16
+META_PKTTYPE = 19
 LINK_HEADER, NETWORK_HEADER, TRANSPORT_HEADER = range(3)
 
 
@@ -88,6 +95,7 @@ DYNAMIC = 0x20
 
 # Attribute types. The kernel's names have the prefix NFTA_.
 TABLE_NAME = 1  # Chains, rules, sets and lists of elements use this type for their table too.
+TABLE_USERDATA = 6
 CHAIN_NAME = 3
 CHAIN_HOOK = 4
 CHAIN_TYPE = 7
@@ -95,7 +103,9 @@ HOOK_HOOKNUM = 1
 HOOK_PRIORITY = 2
 HOOK_DEV = 3
 RULE_CHAIN = 2
+RULE_HANDLE = 3
 RULE_EXPRESSIONS = 4
+RULE_USERDATA = 7
 
 
 # Attributes of sets and their elements.
@@ -156,23 +166,26 @@ IMMEDIATE_DATA = 2
 _NFTABLES = 10
 _BATCH_BEGIN = 16
 _BATCH_END = 17
-_NEWTABLE = 0
-_GETTABLE = 1
-_DELTABLE = 2
-_NEWCHAIN = 3
-_GETCHAIN = 4
-_DELCHAIN = 5
-_NEWRULE = 6
-_DELRULE = 8
-_NEWSET = 9
-_NEWELEMENT = 12
-_GETELEMENT = 13
-_DELELEMENT = 14
+NEWTABLE = 0
+GETTABLE = 1
+DELTABLE = 2
+NEWCHAIN = 3
+GETCHAIN = 4
+DELCHAIN = 5
+NEWRULE = 6
+GETRULE = 7
+DELRULE = 8
+NEWSET = 9
+GETSET = 10
+NEWELEMENT = 12
+GETELEMENT = 13
+DELELEMENT = 14
+GETGEN = 16
 
 
 # User data of a set, which tells the ``nft`` command the byte order of the keys.
 _KEYS_IN_HOST_ORDER = struct.pack("=BBI", 0, 4, 1)  # NFTNL_UDATA_SET_KEYBYTEORDER
-_FIRST_SMALL_REGISTER = 8
+FIRST_SMALL_REGISTER = 8
 """The number of the first 4-byte register (``NFT_REG32_00``), which overlaps ``REGISTER``."""
 _ELEMENTS_PER_MESSAGE = 500
 """How many set elements are sent in one message.
@@ -215,6 +228,12 @@ def number(kind: int, value: int) -> bytes:
     return attribute(kind, struct.pack("!I", value & 0xFFFFFFFF))
 
 
+def comment(kind: int, value: str) -> bytes:
+    """Encode the user data that ``nft list`` shows as the comment of a table or rule."""
+    encoded = value.encode() + b"\0"
+    return attribute(kind, bytes([0, len(encoded)]) + encoded)
+
+
 def message(
     kind: int, flags: int, family: int, *attributes: bytes, subsystem: int = _NFTABLES
 ) -> bytes:
@@ -254,15 +273,15 @@ class Table(NamedTuple):
 
     def create(self) -> bytes:
         """Create the table, unless it exists."""
-        return self._message(_NEWTABLE, CREATE)
+        return self.request(NEWTABLE, CREATE)
 
     def find(self) -> bytes:
         """Get the table. This fails if it does not exist, and never waits for a transaction."""
-        return self._message(_GETTABLE, ACK)
+        return self.request(GETTABLE, ACK)
 
     def find_chain(self, name: str) -> bytes:
         """Get a chain. This fails if it does not exist, and never waits for a transaction."""
-        return self._message(_GETCHAIN, ACK, text(CHAIN_NAME, name))
+        return self.request(GETCHAIN, ACK, text(CHAIN_NAME, name))
 
     def remove(self) -> list[bytes]:
         """Delete the table, whether it exists or not.
@@ -270,23 +289,27 @@ class Table(NamedTuple):
         Deleting a missing table would fail, but creating an existing one succeeds. So the first
         message creates the table.
         """
-        return [self.create(), self._message(_DELTABLE, 0)]
+        return [self.create(), self.request(DELTABLE, 0)]
 
     def chain(self, name: str) -> bytes:
         """Create a regular chain, which packets reach only by a jump or a goto."""
-        return self._message(_NEWCHAIN, CREATE, text(CHAIN_NAME, name))
+        return self.request(NEWCHAIN, CREATE, text(CHAIN_NAME, name))
 
     def remove_chain(self, name: str) -> bytes:
         """Delete a chain."""
-        return self._message(_DELCHAIN, 0, text(CHAIN_NAME, name))
+        return self.request(DELCHAIN, 0, text(CHAIN_NAME, name))
+
+    def list_rules(self, chain: str = "") -> bytes:
+        """Dump the rules of one chain, or of all."""
+        return self.request(GETRULE, DUMP, text(RULE_CHAIN, chain) if chain else b"")
 
     def flush_rules(self) -> bytes:
         """Delete the rules of all chains."""
-        return self._message(_DELRULE, 0)
+        return self.request(DELRULE, 0)
 
     def flush_chain(self, name: str) -> bytes:
         """Delete the rules of one chain."""
-        return self._message(_DELRULE, 0, text(RULE_CHAIN, name))
+        return self.request(DELRULE, 0, text(RULE_CHAIN, name))
 
     def base_chain(
         self, name: str, hook: int, priority: int, *, kind: str = "filter", device: str = ""
@@ -296,14 +319,14 @@ class Table(NamedTuple):
         attachment = nested(
             CHAIN_HOOK, number(HOOK_HOOKNUM, hook), number(HOOK_PRIORITY, priority), on_device
         )
-        return self._message(
-            _NEWCHAIN, CREATE, text(CHAIN_NAME, name), attachment, text(CHAIN_TYPE, kind)
+        return self.request(
+            NEWCHAIN, CREATE, text(CHAIN_NAME, name), attachment, text(CHAIN_TYPE, kind)
         )
 
     def rule(self, chain: str, *expressions: bytes) -> bytes:
         """Append a rule to a chain."""
-        return self._message(
-            _NEWRULE,
+        return self.request(
+            NEWRULE,
             CREATE | APPEND,
             text(RULE_CHAIN, chain),
             nested(RULE_EXPRESSIONS, *expressions),
@@ -329,23 +352,24 @@ class Table(NamedTuple):
             parts.append(attribute(SET_USERDATA, _KEYS_IN_HOST_ORDER))
         if size:
             parts.append(nested(SET_DESC, number(SET_DESC_SIZE, size)))
-        return self._message(_NEWSET, CREATE, number(SET_FLAGS, flags), *parts)
+        return self.request(NEWSET, CREATE, number(SET_FLAGS, flags), *parts)
 
     def elements(self, name: str, elements: Sequence[bytes]) -> Iterator[bytes]:
         """Yield the messages that add encoded elements to a set."""
         for start in range(0, len(elements), _ELEMENTS_PER_MESSAGE):
             chunk = nested(SET_ELEM_LIST_ELEMENTS, *elements[start : start + _ELEMENTS_PER_MESSAGE])
-            yield self._message(_NEWELEMENT, CREATE, text(SET_ELEM_LIST_SET, name), chunk)
+            yield self.request(NEWELEMENT, CREATE, text(SET_ELEM_LIST_SET, name), chunk)
 
     def list_elements(self, name: str) -> bytes:
         """Dump the elements of a set."""
-        return self._message(_GETELEMENT, DUMP, text(SET_ELEM_LIST_SET, name))
+        return self.request(GETELEMENT, DUMP, text(SET_ELEM_LIST_SET, name))
 
     def flush_set(self, name: str) -> bytes:
         """Delete all elements of a set."""
-        return self._message(_DELELEMENT, 0, text(SET_ELEM_LIST_SET, name))
+        return self.request(DELELEMENT, 0, text(SET_ELEM_LIST_SET, name))
 
-    def _message(self, kind: int, flags: int, *attributes: bytes) -> bytes:
+    def request(self, kind: int, flags: int, *attributes: bytes) -> bytes:
+        """Encode any other message about this table."""
         return message(kind, flags, self.family, text(TABLE_NAME, self.name), *attributes)
 
 
@@ -369,7 +393,7 @@ def registers(*types: Type) -> Iterator[int]:
 
     The whole key then begins at ``REGISTER``.
     """
-    register = _FIRST_SMALL_REGISTER
+    register = FIRST_SMALL_REGISTER
     for part in types:
         yield register
         register += (part.size + 3) // 4

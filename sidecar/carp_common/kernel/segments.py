@@ -1,11 +1,11 @@
-"""Sends single TCP segments through a raw socket, outside of any connection of this node.
+"""Encodes and sends single TCP segments, outside of any connection of this host.
 
-The detour, the program that keeps the connections of Services working, uses them to provoke a
-packet from a waiting client so that it can be reset (``tickles.py``) and to test the node's
-firewall (``probe_rules.py``).
+Most of them are *tickles*. A client gets a reset only in reply to a packet of its own, and a tickle
+provokes that packet. Like a keep-alive, it has no data, and a sequence number that the client has
+already acknowledged, so it does not harm a working connection.
 """
 
-__all__ = ["BEFORE_CONNTRACK", "Segment", "is_ours", "send", "untrack"]
+__all__ = ["Segment", "encode", "is_ours", "send", "tickle", "untrack"]
 
 import errno
 import socket
@@ -16,27 +16,16 @@ from typing import NamedTuple
 
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
+from carp_common.kernel.priorities import TICKLE_PRIORITY
 from carp_common.kernel.socket_buffers import enlarge_buffers
 from carp_protocol.packet import checksum
 
-BEFORE_CONNTRACK = -310
-"""A chain priority that comes before connection tracking."""
-_PRIORITY = struct.pack("=I", 0xCA7B0000)
-"""The socket priority by which our nftables rules recognize the segments.
-
-Unlike a packet mark, it does not affect routing.
-"""
 _BUFFER_BYTES = 16 << 20
-"""The size of the send buffer.
-
-Thousands of segments may be queued for the NIC at once.
-"""
+"""The size of the send buffer. Thousands of segments may be queued for the NIC at once."""
 _TCP = struct.Struct("!HHIIBBHH2x")  # ports, sequence numbers, length, flags, window, checksum
 _IPV4 = struct.Struct("!B7xBB2x4s4s")  # The kernel fills in the length and the checksum.
 _IPV6 = struct.Struct("!B3xHBB16s16s")
-_DATA_OFFSET = 0x50
-_SYN = 0x02
-_ACK = 0x10
+_DATA_OFFSET = 0x50  # a TCP header of five 32-bit words
 _WINDOW = 0xFFFF
 _TTL = 64
 
@@ -52,13 +41,24 @@ class Segment(NamedTuple):
     acknowledged: int = 0
 
 
+def tickle(
+    client: tuple[bytes, int], server: tuple[bytes, int], sent: int, received: int
+) -> Segment:
+    """Return the tickle for a connection, whose two ends each have an address and a port.
+
+    ``sent`` and ``received`` are the sequence and acknowledgement number in a segment from the
+    client. Stateful firewalls let the tickle through because it has these numbers.
+    """
+    return Segment(*server, *client, (received - 1) % 2**32, sent)
+
+
 def is_ours() -> bytes:
-    """Return a match for the segments that ``send`` has sent."""
-    return nft.match(nft.meta(ip.META_PRIORITY), _PRIORITY)
+    """Return a match for the segments of the sidecar and of the detour."""
+    return ip.has_priority(TICKLE_PRIORITY)
 
 
 def untrack() -> bytes:
-    """Return a rule, for the priority ``BEFORE_CONNTRACK``, that leaves our segments untracked.
+    """Return a rule, for the priority ``OWN_SEGMENTS``, that leaves our segments untracked.
 
     Conntrack would take a segment for a new connection, and change its port.
     """
@@ -75,21 +75,25 @@ def send(
     """
     family = socket.AF_INET if size == 4 else socket.AF_INET6
     with socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_RAW) as sock:
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, _PRIORITY)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, TICKLE_PRIORITY)
         enlarge_buffers(sock, send=_BUFFER_BYTES)
-        flags = _SYN | _ACK if with_syn else _ACK
         refused = 0
         for segment in segments:
             destination = str(ip_address(via or segment.destination))
             try:
-                sock.sendto(_encode(segment, flags), (destination, 0))
+                sock.sendto(encode(segment, with_syn=with_syn), (destination, 0))
             except OSError as error:
                 # Any other error, such as a missing route, is like a packet lost on the way.
                 refused += error.errno == errno.EPERM
     return refused
 
 
-def _encode(segment: Segment, flags: int) -> bytes:
+def encode(segment: Segment, *, with_syn: bool) -> bytes:
+    """Return the IP packet of a segment.
+
+    With the flag SYN, Linux firewalls let it through even if its numbers are outdated or unknown.
+    """
+    flags = ip.SYN | ip.ACK if with_syn else ip.ACK
     source, source_port, destination, destination_port, sequence, acknowledged = segment
     fields = source_port, destination_port, sequence, acknowledged, _DATA_OFFSET, flags, _WINDOW
     pseudo_header = source + destination + struct.pack("!HH", socket.IPPROTO_TCP, _TCP.size)

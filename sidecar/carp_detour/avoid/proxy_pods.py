@@ -14,13 +14,12 @@ __all__ = ["pods_in_rules"]
 import sys
 from collections.abc import Iterator
 
+from carp_common.kernel import nft_decoding as decode
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.legacy_iptables import legacy_table
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.netlink import attributes
 
-_GETRULE = 7
-_GETSET = 10
 _TABLES = ("kube-proxy", "nat")
 """The tables of kube-proxy's modes nftables and iptables."""
 _CHUNK_BYTES = 1 << 16
@@ -51,9 +50,7 @@ def _rule_chunks(netfilter: Netfilter, family: int) -> Iterator[bytes]:
         table = nft.Table(family, name)
         if not netfilter.finds(table.find()):
             continue
-        yield from netfilter.dump(
-            nft.message(_GETRULE, nft.DUMP, family, nft.text(nft.TABLE_NAME, name))
-        )
+        yield from netfilter.dump(table.list_rules())
         for map_name in _maps_with_values(netfilter, table):
             yield from netfilter.dump(table.list_elements(map_name))
     legacy = legacy_table(family, "nat")
@@ -64,9 +61,7 @@ def _rule_chunks(netfilter: Netfilter, family: int) -> Iterator[bytes]:
 def _maps_with_values(netfilter: Netfilter, table: nft.Table) -> Iterator[str]:
     """Yield the names of the maps whose values are data rather than chains."""
     verdict_type = nft.VERDICT.code.to_bytes(4)
-    for answer in netfilter.ask(
-        nft.message(_GETSET, nft.DUMP, table.family, nft.text(nft.TABLE_NAME, table.name))
-    ):
+    for answer in netfilter.ask(table.request(nft.GETSET, nft.DUMP)):
         fields = dict(attributes(answer))
         if fields.get(nft.SET_DATA_TYPE, verdict_type) != verdict_type:
-            yield fields[nft.SET_NAME].rstrip(b"\0").decode(errors="replace")
+            yield decode.text(fields[nft.SET_NAME])

@@ -46,23 +46,16 @@ __all__ = [
 import struct
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
-from ipaddress import IPv4Network, IPv6Network
-from typing import NamedTuple
 
 from carp_common.detour_view import Frontend, FrontendKey
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
+from carp_common.kernel import priorities
 from carp_common.kernel.nft_encoding import element, expression, goto, lookup, match, number
 from carp_detour.kernel.leases import Lease
 
 TABLE = nft.Table(nft.INET, "kubecarp-pods")
 LEASE_S = 5.0
-_BEFORE_PROXY = -110
-"""The priority of our DNAT chains, just before those of kube-proxy."""
-_AFTER_PROXY = 110
-"""The priority of our masquerading chain, just after that of kube-proxy."""
-_BEFORE_SOURCE_NAT = 90
-"""The priority of the chain that sees the chosen pod together with the client's own address."""
 MOVED = ("moved4", "moved6")
 """The sets of moved clients. A key is the client's address, followed by ``encode_key``."""
 _MOVED_S = 86_400
@@ -90,65 +83,6 @@ _DNAT = 1
 _FULLY_RANDOM = 0x10
 
 
-class _Family(NamedTuple):
-    """The constants of IPv4 or IPv6, and the expressions that depend on them."""
-
-    version: int
-    code: int
-    address: nft.Type
-    source_at: int
-    destination_at: int
-    ct_destination: int
-
-    @property
-    def key(self) -> nft.Type:
-        return self.address.then(nft.PROTOCOL).then(nft.PORT)
-
-    def is_family(self) -> bytes:
-        return match(nft.meta(nft.META_NFPROTO), bytes([self.code]))
-
-    def load_address(self, offset: int, register: int = nft.REGISTER) -> bytes:
-        return nft.payload(nft.NETWORK_HEADER, offset, self.address.size, register)
-
-    def load_key(self, *, with_client: bool = False) -> bytes:
-        client, address, protocol, port = self._begin_key(with_client=with_client)
-        return (
-            self.is_family()
-            + client
-            + self.load_address(self.destination_at, address)
-            + nft.meta(nft.META_L4PROTO, protocol)
-            + ip.load_port(ip.DESTINATION_PORT_AT, port)
-        )
-
-    def load_original_key(self, protocol: int, *, with_client: bool = False) -> bytes:
-        """Load the key that the connection had before its translation.
-
-        The rule is limited to one protocol, because ``nft`` could not read its own listing
-        otherwise.
-        """
-        client, first, second, third = self._begin_key(with_client=with_client)
-        return (
-            self.is_family()
-            + ip.is_protocol(protocol)
-            + client
-            + nft.ct(self.ct_destination, first, original=True)
-            + nft.meta(nft.META_L4PROTO, second)
-            + nft.ct(_CT_DESTINATION_PORT, third, original=True)
-        )
-
-    def _begin_key(self, *, with_client: bool) -> tuple[bytes, int, int, int]:
-        """Return the expression that loads the client, and the registers for the rest of a key."""
-        prefix = [self.address] if with_client else []
-        *_, address, protocol, port = nft.registers(*prefix, self.address, nft.PROTOCOL, nft.PORT)
-        return self.load_address(self.source_at) if with_client else b"", address, protocol, port
-
-
-_FAMILIES = (
-    _Family(4, nft.IPV4, nft.ADDRESS4, source_at=12, destination_at=16, ct_destination=20),
-    _Family(6, nft.IPV6, nft.ADDRESS6, source_at=8, destination_at=24, ct_destination=22),
-)
-
-
 def build(
     frontends: Sequence[Frontend],
     node: str,
@@ -163,35 +97,35 @@ def build(
     """
     has_cluster_ips = not all(frontend.external for frontend in frontends)
     messages = [*TABLE.remove(), TABLE.create(), *_hooks(cluster_ips=has_cluster_ips)]
-    for family in _FAMILIES:
-        of_family = [
-            frontend for frontend in frontends if len(frontend.address) == family.address.size
+    for version in ip.VERSIONS.values():
+        of_version = [
+            frontend for frontend in frontends if len(frontend.address) == version.address.size
         ]
-        if of_family:
-            messages += _pod_maps(family, of_family)
-            messages += _affinity(family, of_family, failed, moved)
-            messages += _translate(family, of_family, node, forward_mark)
+        if of_version:
+            messages += _pod_maps(version, of_version)
+            messages += _affinity(version, of_version, failed, moved)
+            messages += _translate(version, of_version, node, forward_mark)
     return messages + renew()
 
 
 def _translate(
-    family: _Family, frontends: Sequence[Frontend], node: str, forward_mark: int
+    version: ip.Version, frontends: Sequence[Frontend], node: str, forward_mark: int
 ) -> Iterator[bytes]:
     external = [frontend for frontend in frontends if frontend.external]
     internal = [frontend for frontend in frontends if not frontend.external]
     # nft: numgen random mod N 0 dnat ip to KEY map @pod4-N
-    yield from _choose_pod(family, f"draw{family.version}", frontends, _random_below)
+    yield from _choose_pod(version, f"draw{version.number}", frontends, _random_below)
     if external:
         # The source ranges come first, so that no forbidden client reaches the rule that
         # translates.
-        yield from _source_ranges(family, external)
-        yield from _select_frontends(family, "external", external, forward_mark)
+        yield from _source_ranges(version, external)
+        yield from _select_frontends(version, "external", external, forward_mark)
         # The pod may be on another node, and its replies have to come back through this one. Every
         # client is therefore masqueraded.
-        yield from _masquerade(family, "external", external, conditions=[b""])
+        yield from _masquerade(version, "external", external, conditions=[b""])
     if internal:
-        yield from _select_frontends(family, "internal", internal, mark=0)
-        yield from _masquerade_internal(family, internal, node)
+        yield from _select_frontends(version, "internal", internal, mark=0)
+        yield from _masquerade_internal(version, internal, node)
 
 
 def leases() -> tuple[Lease, Lease]:
@@ -221,9 +155,9 @@ def _hooks(*, cluster_ips: bool) -> Iterator[bytes]:
     yield from translating.create()
     yield from masquerading.create()
     for chain, hook, priority, lease in (
-        ("received", nft.PRE_ROUTING, _BEFORE_PROXY, translating),
-        ("sent", nft.LOCAL_OUT, _BEFORE_PROXY, translating),
-        ("leaving", nft.POST_ROUTING, _AFTER_PROXY, masquerading),
+        ("received", nft.PRE_ROUTING, priorities.AVOID_DNAT, translating),
+        ("sent", nft.LOCAL_OUT, priorities.AVOID_DNAT, translating),
+        ("leaving", nft.POST_ROUTING, priorities.AVOID_MASQUERADE, masquerading),
     ):
         yield TABLE.base_chain(chain, hook, priority, kind="nat")
         # nft: meta protocol != @LEASE accept
@@ -248,9 +182,9 @@ def _hooks(*, cluster_ips: bool) -> Iterator[bytes]:
             yield TABLE.rule("received", ip.arrives_on_kind(kind), goto("internal"))
 
 
-def _pod_maps(family: _Family, frontends: Sequence[Frontend]) -> Iterator[bytes]:
+def _pod_maps(version: ip.Version, frontends: Sequence[Frontend]) -> Iterator[bytes]:
     """Build the maps of pods, and the empty chain that chooses among them."""
-    value = family.address.then(nft.PORT)
+    value = version.address.then(nft.PORT)
     # The elements of a frontend all begin with the same bytes. Those are encoded only once, because
     # there may be 10 000 pods.
     remaining = [
@@ -264,27 +198,32 @@ def _pod_maps(family: _Family, frontends: Sequence[Frontend]) -> Iterator[bytes]
             for element_prefix, pods in remaining
         ]
         pod_count += 1
-        yield TABLE.set(f"pod{family.version}-{pod_count}", family.key, value, size=len(elements))
-        yield from TABLE.elements(f"pod{family.version}-{pod_count}", elements)
+        yield TABLE.set(
+            f"pod{version.number}-{pod_count}", version.frontend_type, value, size=len(elements)
+        )
+        yield from TABLE.elements(f"pod{version.number}-{pod_count}", elements)
         remaining = [
             (element_prefix, pods) for element_prefix, pods in remaining if len(pods) > pod_count
         ]
-    yield TABLE.chain(f"draw{family.version}")
+    yield TABLE.chain(f"draw{version.number}")
 
 
 def _choose_pod(
-    family: _Family, chain: str, frontends: Sequence[Frontend], number_below: Callable[[int], bytes]
+    version: ip.Version,
+    chain: str,
+    frontends: Sequence[Frontend],
+    number_below: Callable[[int], bytes],
 ) -> Iterator[bytes]:
     """Add the rules that pick a pod. ``number_below(N)`` loads a number from 0 to N - 1.
 
     Starting with the highest N, the chain picks pod N with the probability 1/N if the frontend has
     such a pod. That gives all pods of a frontend the same probability.
     """
-    load_key = family.load_key()
-    dnat = _dnat(family)
+    load_key = _load_key(version)
+    dnat = _dnat(version)
     for position in range(max(len(frontend.endpoints) for frontend in frontends), 0, -1):
         is_picked = match(number_below(position), bytes(4))
-        find_pod = lookup(f"pod{family.version}-{position}", into=nft.REGISTER)
+        find_pod = lookup(f"pod{version.number}-{position}", into=nft.REGISTER)
         yield TABLE.rule(chain, is_picked, load_key, find_pod, dnat)
 
 
@@ -297,13 +236,13 @@ def _random_below(limit: int) -> bytes:
     )
 
 
-def _client_hash_below(family: _Family, limit: int) -> bytes:
-    client = family.is_family() + family.load_address(family.source_at)
-    return client + ip.hashed(family.address.size, modulus=limit, seed=limit)
+def _client_hash_below(version: ip.Version, limit: int) -> bytes:
+    client = version.matches() + version.source()
+    return client + ip.hashed(version.address.size, modulus=limit, seed=limit)
 
 
 def _affinity(
-    family: _Family,
+    version: ip.Version,
     frontends: Sequence[Frontend],
     failed_pods: Collection[bytes],
     moved_clients: Collection[bytes],
@@ -312,33 +251,33 @@ def _affinity(
     frontends = [frontend for frontend in frontends if frontend.has_affinity]
     if not frontends:
         return
-    affinity = f"affinity{family.version}"
-    failed = f"failed{family.version}"
-    moved = f"moved{family.version}"
-    client = family.address.then(family.address).then(nft.PROTOCOL).then(nft.PORT)
+    affinity = f"affinity{version.number}"
+    failed = f"failed{version.number}"
+    moved = f"moved{version.number}"
+    client = version.address.then(version.address).then(nft.PROTOCOL).then(nft.PORT)
     clients = [key for key in moved_clients if len(key) == client.size][:_MAX_MOVED]
-    pods = [pod for pod in failed_pods if len(pod) == family.address.size]
-    yield TABLE.set(affinity, family.key)
+    pods = version.select(failed_pods)
+    yield TABLE.set(affinity, version.frontend_type)
     yield from TABLE.elements(affinity, [element(encode_key(one.key)) for one in frontends])
-    yield TABLE.set(failed, family.address)
+    yield TABLE.set(failed, version.address)
     yield from TABLE.elements(failed, list(map(element, pods)))
     yield TABLE.set(moved, client, flags=nft.TIMEOUT | nft.DYNAMIC, size=_MAX_MOVED)
     yield from TABLE.elements(moved, [element(key, lasts_ms=1000 * _MOVED_S) for key in clients])
 
-    has_affinity = family.load_key() + lookup(affinity)
-    load_client = family.load_key(with_client=True)
+    has_affinity = _load_key(version) + lookup(affinity)
+    load_client = _load_key(version, with_client=True)
     remember = ip.add_to_set(moved, _MOVED_S)
     # nft: KEY @affinity4 ip saddr . KEY != @moved4 accept
     yield TABLE.rule("external", has_affinity, load_client, lookup(moved, inverted=True), ip.ACCEPT)
     yield TABLE.chain(affinity)
     # nft: KEY @affinity4 update @moved4 { ip saddr . KEY timeout 1d } goto affinity4
-    yield TABLE.rule(f"draw{family.version}", has_affinity, load_client, remember, goto(affinity))
+    yield TABLE.rule(f"draw{version.number}", has_affinity, load_client, remember, goto(affinity))
     # nft: jhash ip saddr mod N seed N 0 dnat ip to KEY map @pod4-N
-    yield from _choose_pod(family, affinity, frontends, partial(_client_hash_below, family))
+    yield from _choose_pod(version, affinity, frontends, partial(_client_hash_below, version))
 
     translating, _ = leases()
-    is_to_failed = family.is_family() + family.load_address(family.destination_at) + lookup(failed)
-    yield TABLE.base_chain(failed, nft.POST_ROUTING, _BEFORE_SOURCE_NAT)
+    is_to_failed = version.matches() + version.destination() + lookup(failed)
+    yield TABLE.base_chain(failed, nft.POST_ROUTING, priorities.AVOID_AFFINITY)
     # nft: ct status confirmed accept
     yield TABLE.rule(failed, ip.is_confirmed(), ip.ACCEPT)
     for protocol in sorted({frontend.protocol for frontend in frontends}):
@@ -348,35 +287,37 @@ def _affinity(
         yield TABLE.rule(
             failed,
             translating.holds() + is_to_failed,
-            family.load_original_key(protocol) + lookup(affinity),
-            family.load_original_key(protocol, with_client=True) + remember,
+            _load_original_key(version, protocol) + lookup(affinity),
+            _load_original_key(version, protocol, with_client=True) + remember,
             ip.DROP,
         )
 
 
-def _dnat(family: _Family) -> bytes:
+def _dnat(version: ip.Version) -> bytes:
     """Translate the destination to the address and port in the register."""
-    _, port = nft.registers(family.address, nft.PORT)
+    _, port = nft.registers(version.address, nft.PORT)
     target = number(_NAT_REG_ADDR_MIN, nft.REGISTER) + number(_NAT_REG_PROTO_MIN, port)
-    return expression("nat", number(_NAT_TYPE, _DNAT), number(_NAT_FAMILY, family.code), target)
+    return expression("nat", number(_NAT_TYPE, _DNAT), number(_NAT_FAMILY, version.family), target)
 
 
-def _source_ranges(family: _Family, frontends: Sequence[Frontend]) -> Iterator[bytes]:
+def _source_ranges(version: ip.Version, frontends: Sequence[Frontend]) -> Iterator[bytes]:
     """Build the chains that check the source ranges.
 
     Only allowed clients return from them. The others leave our table, and kube-proxy drops them.
     """
-    name = f"restricted{family.version}"
+    name = f"restricted{version.number}"
     restricted = [frontend for frontend in frontends if frontend.sources]
     chains = {frontend.sources: f"{name}-{index}" for index, frontend in enumerate(restricted)}
     for sources, chain in chains.items():
         yield TABLE.chain(chain)
         for network in sources:
             # nft: ip saddr NETWORK return
-            yield TABLE.rule(chain, _is_from(family, network), ip.RETURN)
+            yield TABLE.rule(
+                chain, version.matches(), ip.is_in(version.source(), network), ip.RETURN
+            )
         # nft: accept
         yield TABLE.rule(chain, ip.ACCEPT)
-    yield TABLE.set(name, family.key, nft.VERDICT)
+    yield TABLE.set(name, version.frontend_type, nft.VERDICT)
     yield from TABLE.elements(
         name,
         [
@@ -386,70 +327,98 @@ def _source_ranges(family: _Family, frontends: Sequence[Frontend]) -> Iterator[b
     )
     yield TABLE.chain(name)
     # nft: KEY vmap @restricted4
-    yield TABLE.rule(name, family.load_key(), lookup(name, into=nft.VERDICT_REGISTER))
+    yield TABLE.rule(name, _load_key(version), lookup(name, into=nft.VERDICT_REGISTER))
     # nft: jump restricted4
     yield TABLE.rule("external", ip.jump(name))
 
 
 def _select_frontends(
-    family: _Family, side: str, frontends: Sequence[Frontend], mark: int
+    version: ip.Version, side: str, frontends: Sequence[Frontend], mark: int
 ) -> Iterator[bytes]:
-    name = f"{side}{family.version}"
-    yield TABLE.set(name, family.key, size=len(frontends))
+    name = f"{side}{version.number}"
+    yield TABLE.set(name, version.frontend_type, size=len(frontends))
     yield from TABLE.elements(name, [element(encode_key(frontend.key)) for frontend in frontends])
     # nft: KEY @external4 meta mark set meta mark | MARK goto draw4
     # nft: KEY @internal4 goto draw4
     yield TABLE.rule(
-        side, family.load_key(), lookup(name), _add_mark(mark), goto(f"draw{family.version}")
+        side, _load_key(version), lookup(name), _add_mark(mark), goto(f"draw{version.number}")
     )
 
 
 def _masquerade(
-    family: _Family, side: str, frontends: Sequence[Frontend], conditions: Sequence[bytes]
+    version: ip.Version, side: str, frontends: Sequence[Frontend], conditions: Sequence[bytes]
 ) -> Iterator[bytes]:
     """Masquerade the connections of these frontends that meet any of the ``conditions``."""
-    name = f"{side}{family.version}"
+    name = f"{side}{version.number}"
     masquerade = expression("masq", number(_MASQ_FLAGS, _FULLY_RANDOM))
     for protocol in sorted({frontend.protocol for frontend in frontends}):
         for condition in conditions:
             # nft: ... meta l4proto PROTOCOL ct original ip daddr . meta l4proto . ct original
             #      proto-dst @NAME ... masquerade fully-random
             yield TABLE.rule(
-                "leaving", family.load_original_key(protocol), lookup(name), condition, masquerade
+                "leaving",
+                _load_original_key(version, protocol),
+                lookup(name),
+                condition,
+                masquerade,
             )
 
 
 def _masquerade_internal(
-    family: _Family, frontends: Sequence[Frontend], node: str
+    version: ip.Version, frontends: Sequence[Frontend], node: str
 ) -> Iterator[bytes]:
     """Masquerade at a ClusterIP if the client is this host or the chosen pod, like kube-proxy."""
-    name = f"hairpins{family.version}"
+    name = f"hairpins{version.number}"
     own_pods = {
         pod.address for frontend in frontends for pod in frontend.endpoints if pod.host == node
     }
-    yield TABLE.set(name, family.address.then(family.address))
+    yield TABLE.set(name, version.address.then(version.address))
     yield from TABLE.elements(name, [element(address + address) for address in own_pods])
-    _, second = nft.registers(family.address, family.address)
-    to_itself = (
-        family.load_address(family.source_at)
-        + family.load_address(family.destination_at, second)
-        + lookup(name)
-    )
+    _, second = nft.registers(version.address, version.address)
+    to_itself = version.source() + version.destination(second) + lookup(name)
     from_host = ip.is_from_local()
-    yield from _masquerade(family, "internal", frontends, [to_itself, from_host])
+    yield from _masquerade(version, "internal", frontends, [to_itself, from_host])
+
+
+def _load_key(version: ip.Version, *, with_client: bool = False) -> bytes:
+    client, address, protocol, port = _begin_key(version, with_client=with_client)
+    return (
+        version.matches()
+        + client
+        + version.destination(address)
+        + nft.meta(nft.META_L4PROTO, protocol)
+        + ip.load_port(ip.DESTINATION_PORT_AT, port)
+    )
+
+
+def _load_original_key(version: ip.Version, protocol: int, *, with_client: bool = False) -> bytes:
+    """Load the key that the connection had before its translation.
+
+    The rule is limited to one protocol, because ``nft`` could not read its own listing
+    otherwise.
+    """
+    client, first, second, third = _begin_key(version, with_client=with_client)
+    return (
+        version.matches()
+        + ip.is_protocol(protocol)
+        + client
+        + version.original_destination(first)
+        + nft.meta(nft.META_L4PROTO, second)
+        + nft.ct(_CT_DESTINATION_PORT, third, original=True)
+    )
+
+
+def _begin_key(version: ip.Version, *, with_client: bool) -> tuple[bytes, int, int, int]:
+    """Return the expression that loads the client, and the registers for the rest of a key."""
+    prefix = [version.address] if with_client else []
+    *_, address, protocol, port = nft.registers(*prefix, version.address, nft.PROTOCOL, nft.PORT)
+    return version.source() if with_client else b"", address, protocol, port
 
 
 def encode_key(key: FrontendKey) -> bytes:
     """Return the key of a frontend as it appears in the sets."""
     address, protocol, port = key
     return address + struct.pack("!B3xH2x", protocol, port)
-
-
-def _is_from(family: _Family, network: IPv4Network | IPv6Network) -> bytes:
-    return family.is_family() + match(
-        nft.masked(family.load_address(family.source_at), network.netmask.packed),
-        network.network_address.packed,
-    )
 
 
 def _add_mark(mark: int) -> bytes:

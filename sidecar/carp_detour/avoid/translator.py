@@ -22,12 +22,12 @@ from typing import Any
 from carp_common.detour_view import Frontend, View
 from carp_common.kernel import conntrack
 from carp_common.kernel.netfilter import Netfilter
+from carp_common.kernel.nft_decoding import read_elements
 from carp_detour.avoid import translation_rules as rules
 from carp_detour.avoid.proxy_pods import pods_in_rules
 from carp_detour.avoid.translation import PROXY_LAG_S, Plan, Planner, Target, stale_flows
 from carp_detour.kernel.forward_mark import forward_mark
 from carp_detour.kernel.leases import fingerprint
-from carp_detour.kernel.sets import read_elements
 from carp_detour.liveness.snapshot import HostSnapshot
 
 _MAX_REPORTED_SKIPPED = 16

@@ -39,12 +39,12 @@ bytes.
 __all__ = ["AWAITING", "LEASES", "LEASE_S", "RETURN_TTL", "ROUND_TTLS", "TABLES", "build", "listen"]
 
 import socket
-import struct
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
+from carp_common.kernel import priorities
 from carp_detour.avoid.translation_rules import POD_LINKS, encode_key
 from carp_detour.forward.ring import Ring
 from carp_detour.kernel.leases import Lease
@@ -92,12 +92,6 @@ RETURN_TTL = 32
 """The TTL of a packet that no node knows, on its way back to the master."""
 _QUIET_TTL = 24
 """The highest TTL of a packet that version 0.2.0 has sent in case this node knows it."""
-_AFTER_CONNTRACK = -160  # This is still before all NAT chains.
-
-# linux/netfilter/nf_tables.h
-_META_IIF = 4
-_META_PKTTYPE = 19
-_LOOPBACK_INDEX = 1
 
 
 class _Path(NamedTuple):
@@ -138,7 +132,7 @@ def build(
         table.create(),
         table.flush_rules(),
         *listen(ring),
-        table.base_chain("received", nft.PRE_ROUTING, _AFTER_CONNTRACK),
+        table.base_chain("received", nft.PRE_ROUTING, priorities.RING),
     ]
     messages += map(table.chain, ("service", "unknown", "virtual", "nowhere", "given-up"))
     messages += _address_set(table, address_length, "services", ring.services)
@@ -171,11 +165,13 @@ def _address_set(
 
 def _select_unknown_packets(table: nft.Table, version: ip.Version, ring: Ring) -> Iterator[bytes]:
     """Send packets from the middle of an unknown connection to the chain ``unknown``."""
-    yield table.set("ports", version.address.then(nft.PROTOCOL).then(nft.PORT))
+    yield table.set("ports", version.frontend_type)
     yield table.flush_set("ports")
     yield from table.elements("ports", [nft.element(encode_key(key)) for key in sorted(ring.ports)])
     is_tcp = ip.is_protocol(socket.IPPROTO_TCP)
-    is_only_bridged = nft.match(nft.meta(_META_PKTTYPE), bytes([socket.PACKET_HOST]), nft.NOT_EQUAL)
+    is_only_bridged = nft.match(
+        nft.meta(nft.META_PKTTYPE), bytes([socket.PACKET_HOST]), nft.NOT_EQUAL
+    )
     is_service_port = version.frontend() + nft.lookup("ports") if ring.ports else b""
     # nft: ct state invalid,new ip daddr @services goto service
     yield table.rule(
@@ -190,7 +186,7 @@ def _select_unknown_packets(table: nft.Table, version: ip.Version, ring: Ring) -
     # nft: ct status confirmed accept
     yield table.rule("service", ip.is_confirmed(), ip.ACCEPT)
     # nft: iif "lo" accept
-    yield table.rule("service", _arrives_on(_LOOPBACK_INDEX), ip.ACCEPT)
+    yield table.rule("service", ip.arrives_on(ip.LOOPBACK_INDEX), ip.ACCEPT)
     # nft: meta pkttype != host accept
     yield table.rule("service", is_only_bridged, ip.ACCEPT)
     # nft: tcp flags ! syn ip daddr . meta l4proto . tcp dport @ports goto unknown
@@ -206,10 +202,6 @@ def _select_unknown_packets(table: nft.Table, version: ip.Version, ring: Ring) -
         yield table.rule("service", version.is_icmp(kind), nft.goto("unknown"))
 
 
-def _arrives_on(index: int) -> bytes:
-    return nft.match(nft.meta(_META_IIF), struct.pack("=I", index))
-
-
 def _exempt_pods(table: nft.Table, own_links: Iterable[int]) -> Iterator[bytes]:
     """Keep the packets of local pods out of the ring.
 
@@ -221,7 +213,7 @@ def _exempt_pods(table: nft.Table, own_links: Iterable[int]) -> Iterator[bytes]:
         yield table.rule("unknown", ip.arrives_on_kind(kind), ip.jump("virtual"))
     for index in own_links:
         # nft: iif "DEVICE" return
-        yield table.rule("virtual", _arrives_on(index), ip.RETURN)
+        yield table.rule("virtual", ip.arrives_on(index), ip.RETURN)
     # nft: fib daddr . iif type local return
     yield table.rule("virtual", ip.is_local(ip.FIB_IIF), ip.RETURN)
     # nft: fib daddr . iif oif != 0 return
@@ -337,7 +329,7 @@ def _hop(table: nft.Table, chain: str, node: bytes, copier: ip.Copier) -> Iterat
         chain, version.has_ttl(_ROUND_TTL - 1, ip.GREATER), version.set_ttl(_ROUND_TTL + 1)
     )
     # nft: counter packets N bytes N dup to NODE drop
-    yield table.rule(chain, nft.expression("counter"), ip.copy_to(node, copier), ip.DROP)
+    yield table.rule(chain, ip.COUNT, ip.copy_to(node, copier), ip.DROP)
 
 
 def _try_hops(

@@ -52,6 +52,7 @@ from typing import NamedTuple
 from carp_common.detour_view import SLOTS, FrontendKey
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
+from carp_common.kernel import priorities
 from carp_detour.avoid.translation_rules import encode_key
 from carp_detour.forward.ring_rules import RETURN_TTL, ROUND_TTLS
 from carp_detour.kernel.leases import RENEWAL_PORT, Lease
@@ -70,8 +71,6 @@ LEASES = {size: Lease(table, "lease", LEASE_S, RENEWAL) for size, table in TABLE
 
 _FORWARDED_TTL = ROUND_TTLS.stop
 """The TTL with which a forwarded packet arrives at the owner of its slot."""
-_BEFORE_RING = -165
-"""The priority of our chain: after conntrack, and just before the chain of ``ring_rules.py``."""
 _SEED = 0xCA7B
 """A fixed seed, so that all nodes hash a client to the same slot."""
 
@@ -95,14 +94,14 @@ def create_table(size: int) -> list[bytes]:
         *table.remove(),
         table.create(),
         *LEASES[size].create(),
-        table.set("frontends", version.address.then(nft.PROTOCOL).then(nft.PORT), nft.VERDICT),
+        table.set("frontends", version.frontend_type, nft.VERDICT),
         *_received(table, version),
     ]
 
 
 def _received(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
     has_lease = LEASES[version.address.size].holds()
-    yield table.base_chain("received", nft.PRE_ROUTING, _BEFORE_RING)
+    yield table.base_chain("received", nft.PRE_ROUTING, priorities.SLOTS)
     yield table.chain("unknown")
     # nft: ct state invalid,new meta protocol @lease fib daddr . iif type local goto unknown
     yield table.rule(

@@ -7,25 +7,14 @@ iptables mode. An administrator can change the mark, so it is read from kube-pro
 
 __all__ = ["forward_mark"]
 
-import re
 import sys
 
+from carp_common.kernel import nft_decoding as decode
 from carp_common.kernel import nft_encoding as nft
-from carp_common.kernel.legacy_iptables import legacy_table
+from carp_common.kernel.legacy_iptables import legacy_rules, legacy_table
 from carp_common.kernel.netfilter import Netfilter
-from carp_common.kernel.netlink import attributes
 
 _COMMENT = b"kubernetes forwarding rules\0"
-_LEGACY_RULE = re.compile(_COMMENT + rb".{230}mark\0.{25}(.{4})", re.DOTALL)
-"""Finds the mark in a table of iptables-legacy.
-
-The rule's comment is padded to 256 bytes. The ``mark`` match follows, with 2 bytes for its size, 29
-for its name, 1 for its revision, and then the value of the mark.
-"""
-_GETRULE = 7
-# linux/netfilter/nf_tables_compat.h
-_MATCH_NAME = 1
-_MATCH_INFO = 3
 _MARK_BYTES = 4
 
 
@@ -38,28 +27,21 @@ def forward_mark(netfilter: Netfilter) -> int:
 
 
 def _in_nftables(netfilter: Netfilter, family: int) -> bytes | None:
-    request = nft.message(
-        _GETRULE,
-        nft.DUMP,
-        family,
-        nft.text(nft.TABLE_NAME, "filter"),
-        nft.text(nft.RULE_CHAIN, "KUBE-FORWARD"),
-    )
+    request = nft.Table(family, "filter").list_rules("KUBE-FORWARD")
     commented = [rule for rule in netfilter.dump(request) if _COMMENT in rule]
     for rule in commented:
-        expressions = dict(attributes(rule))[nft.RULE_EXPRESSIONS]
-        for _, encoded in attributes(expressions):
-            expression = dict(attributes(encoded))
-            name = expression[nft.EXPR_NAME]
-            fields = dict(attributes(expression.get(nft.EXPR_DATA, b"")))
+        for name, fields in decode.expressions(rule):
             # The version of iptables decides which of these two expressions it writes.
-            if name == b"cmp\0":
-                return dict(attributes(fields[nft.CMP_DATA]))[nft.DATA_VALUE]
-            if name == b"match\0" and fields[_MATCH_NAME] == b"mark\0":
-                return fields[_MATCH_INFO][:_MARK_BYTES]
+            if name == "cmp":
+                return decode.value(fields, nft.CMP_DATA)
+            if name == "match" and (data := decode.iptables_match(fields, "mark")):
+                return data[:_MARK_BYTES]
     return None
 
 
 def _in_legacy_iptables(family: int) -> bytes | None:
-    match = _LEGACY_RULE.search(legacy_table(family, "filter"))
-    return match[1] if match else None
+    for rule in legacy_rules(family, legacy_table(family, "filter")):
+        if _COMMENT in rule.encoded_matches:
+            for data in rule.matches(b"mark"):
+                return data[:_MARK_BYTES]
+    return None

@@ -19,21 +19,16 @@ from typing import NamedTuple
 
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
+from carp_common.kernel import priorities
 from carp_common.kernel.netfilter import Netfilter
 
 RENEWAL_PORT = 9
 """The UDP port of the renewal datagram, which is that of the discard service."""
 _CHAIN = "renewing"
-_BEFORE_FIREWALLS = -500
-"""The priority of the chain with the renewal rule."""
 _UDP_DATA_AT = 8
 _MAX_ELEMENTS = 16
 """The size of the set. An expired element takes up room until the kernel collects it."""
 _LOOPBACK = {4: "127.0.0.1", 16: "::1"}
-_LOOPBACK_INDEX = struct.pack("=I", 1)
-_ETHER_TYPES = {4: b"\x08\x00", 16: b"\x86\xdd"}
-_META_OIF = 5  # linux/netfilter/nf_tables.h
-_GETRULE = 7
 
 
 class Lease(NamedTuple):
@@ -54,7 +49,7 @@ class Lease(NamedTuple):
     def create(self) -> list[bytes]:
         """Return the messages that add the set and the renewal rule to a table without rules."""
         is_renewal = (
-            nft.match(nft.meta(_META_OIF), _LOOPBACK_INDEX)
+            nft.match(nft.meta(nft.META_OIF), struct.pack("=I", ip.LOOPBACK_INDEX))
             + ip.is_protocol(socket.IPPROTO_UDP)
             + nft.match(ip.load_port(ip.DESTINATION_PORT_AT), RENEWAL_PORT.to_bytes(2))
             + nft.match(
@@ -66,7 +61,7 @@ class Lease(NamedTuple):
             self.table.set(
                 self.name, ip.ETHER_TYPE, flags=nft.TIMEOUT | nft.DYNAMIC, size=_MAX_ELEMENTS
             ),
-            self.table.base_chain(_CHAIN, nft.LOCAL_OUT, _BEFORE_FIREWALLS),
+            self.table.base_chain(_CHAIN, nft.LOCAL_OUT, priorities.LEASE_RENEWALS),
             # nft: oif "lo" udp dport 9 @th,64,64 PAYLOAD update @NAME
             #      { meta protocol timeout TIME } drop
             self.table.rule(_CHAIN, is_renewal, extend, ip.DROP),
@@ -79,9 +74,7 @@ class Lease(NamedTuple):
     def grant(self, sizes: Iterable[int]) -> list[bytes]:
         """Return the messages that start the lease for these families and end it for others."""
         lasts_ms = round(1000 * self.lasts_s)
-        elements = [
-            nft.element(_ETHER_TYPES[address_length], lasts_ms=lasts_ms) for address_length in sizes
-        ]
+        elements = [nft.element(ip.VERSIONS[size].ether_type, lasts_ms=lasts_ms) for size in sizes]
         return [self.table.flush_set(self.name), *self.table.elements(self.name, elements)]
 
     def renew(self, netfilter: Netfilter, sizes: Iterable[int]) -> None:
@@ -113,10 +106,7 @@ def fingerprint(netfilter: Netfilter, table: nft.Table) -> list[bytes]:
     never reuses, so even the same rules from a saved ruleset give a different value. Raises
     OSError.
     """
-    names = nft.text(nft.TABLE_NAME, table.name) + nft.text(nft.RULE_CHAIN, _CHAIN)
     try:
-        return netfilter.ask(table.find()) + netfilter.ask(
-            nft.message(_GETRULE, nft.DUMP, table.family, names)
-        )
+        return netfilter.ask(table.find()) + netfilter.ask(table.list_rules(_CHAIN))
     except FileNotFoundError:
         return []

@@ -11,10 +11,8 @@ import socket
 
 from carp_common.kernel.legacy_iptables import legacy_table
 from carp_common.kernel.netfilter import Netfilter
-from carp_common.kernel.nft_encoding import ACK, CHAIN_NAME, IPV4, IPV6, TABLE_NAME, message, text
+from carp_common.kernel.nft_encoding import IPV4, IPV6, Table
 
-_GETTABLE = 1
-_GETCHAIN = 4
 _NEEDED = "the detour needs kube-proxy in the mode nftables or iptables"
 
 
@@ -23,23 +21,17 @@ def unsupported_reason(netfilter: Netfilter) -> str:
 
     Raises OSError if the rules cannot be read.
     """
-    if _exists(netfilter, _GETTABLE, text(TABLE_NAME, "kube-proxy")):
+    if any(netfilter.finds(Table(family, "kube-proxy").find()) for family in (IPV4, IPV6)):
         return ""
     # IPVS mode also creates the chain KUBE-SERVICES, so IPVS has to be ruled out first.
     if _has_device("kube-ipvs0"):
         return f"kube-proxy uses IPVS on this node; {_NEEDED}"
-    if (
-        _exists(netfilter, _GETCHAIN, text(TABLE_NAME, "nat"), text(CHAIN_NAME, "KUBE-SERVICES"))
-        or _uses_legacy_iptables()
-    ):
+    queries = [Table(family, "nat").find_chain("KUBE-SERVICES") for family in (IPV4, IPV6)]
+    if any(map(netfilter.finds, queries)) or _uses_legacy_iptables():
         return ""
     if _has_device("cilium_host"):
         return f"Cilium runs without kube-proxy on this node; {_NEEDED}"
     return f"this node has no rules of kube-proxy; {_NEEDED}"
-
-
-def _exists(netfilter: Netfilter, request: int, *names: bytes) -> bool:
-    return any(netfilter.finds(message(request, ACK, family, *names)) for family in (IPV4, IPV6))
 
 
 def _has_device(name: str) -> bool:

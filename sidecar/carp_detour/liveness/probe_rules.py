@@ -57,7 +57,7 @@ from ipaddress import ip_address
 
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
-from carp_common.kernel import segments
+from carp_common.kernel import priorities, segments
 from carp_detour.liveness.claims import EVERYTHING, Claims, encode
 from carp_detour.liveness.probe_tracker import PATH_PROBE, PROBE_ACK, RING_PROBE
 
@@ -79,21 +79,19 @@ _TAG_AT = 36
 _CLAIMS_AT = 40
 _CHECKSUM_AT = 2
 _REGISTER_BYTES = 16
-_AFTER_TRANSLATION = 200
-"""A chain priority that comes after source NAT."""
 _STUCK_S = 3.0
 _MAX_HEARD = 16_384
 _DISCARD_PORT = 9
-_HIGH_PRIORITY = struct.pack("=I", 7)  # TC_PRIO_CONTROL
+_HIGH_PRIORITY = struct.pack("=I", priorities.CONTROL_PRIORITY)
 
 
 def hooks(table: nft.Table) -> list[bytes]:
     """Return the messages that create the base chains for the rules of this module."""
     return [
-        table.base_chain("called", nft.PRE_ROUTING, segments.BEFORE_CONNTRACK),
-        table.base_chain("replied", nft.PRE_ROUTING, segments.BEFORE_CONNTRACK + 1),
-        table.base_chain("rehearsing", nft.LOCAL_OUT, segments.BEFORE_CONNTRACK),
-        table.base_chain("calling", nft.POST_ROUTING, _AFTER_TRANSLATION),
+        table.base_chain("called", nft.PRE_ROUTING, priorities.PROBE_REQUESTS),
+        table.base_chain("replied", nft.PRE_ROUTING, priorities.PROBE_REPLIES),
+        table.base_chain("rehearsing", nft.LOCAL_OUT, priorities.OWN_SEGMENTS),
+        table.base_chain("calling", nft.POST_ROUTING, priorities.PROBES_SENT),
     ]
 
 

@@ -1,10 +1,6 @@
 """Makes silent TCP clients send a packet, so that those whose connection is lost get a reset.
 
-A client gets a reset only in reply to a packet of its own. We therefore send it a *tickle*: an
-empty segment with an old sequence number, like a keep-alive. TCP replies to that at once, and the
-rules of ``waiting_rules.py`` reset it. A tickle does no harm to a healthy connection.
-
-The parameter ``size`` selects IPv4 or IPv6 by the length of an address in bytes, 4 or 16.
+It sends them tickles (``carp_common.kernel.segments``), and ``waiting_rules.py`` resets the reply.
 """
 
 __all__ = ["REFUSED", "elements", "for_connections", "waiting_clients", "wake"]
@@ -16,8 +12,8 @@ from collections.abc import Iterable
 
 from carp_common.kernel import segments
 from carp_common.kernel.netfilter import Netfilter
+from carp_common.kernel.nft_decoding import read_elements
 from carp_common.kernel.segments import Segment
-from carp_detour.kernel.sets import read_elements
 from carp_detour.reset import waiting_rules
 
 REFUSED = (
@@ -54,10 +50,7 @@ def for_connections(netfilter: Netfilter, size: int, keys: Iterable[bytes]) -> d
         map_key = key if size == 4 else _PORTS.pack(client_port, port)
         sent = int.from_bytes(sequence_numbers.get(map_key, b""))
         received = int.from_bytes(ack_numbers.get(map_key, b""))
-        # With sequence numbers that the client has used, the tickle passes stateful firewalls.
-        tickles[key] = Segment(
-            service, port, client, client_port, sequence=(received - 1) % 2**32, acknowledged=sent
-        )
+        tickles[key] = segments.tickle((client, client_port), (service, port), sent, received)
     return tickles
 
 

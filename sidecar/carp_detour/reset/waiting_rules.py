@@ -43,7 +43,7 @@ from functools import partial
 
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
-from carp_common.kernel import segments
+from carp_common.kernel import priorities, segments
 from carp_common.kernel.conntrack import Connection
 from carp_detour.kernel.leases import Lease
 
@@ -69,10 +69,6 @@ _CLOSED_S = 0.7
 _TICKLED_S = 2.0
 _MAX_WAITING = 1 << 16
 _MAX_TO_RESET = 1 << 20
-_BEFORE_SLOTS = -170
-"""The priority of the chains that see every packet, before ``slot_rules.py`` forwards it."""
-_AFTER_RING = -155
-"""The priority at which ``ring_rules.py`` has found no other node for a packet, before any NAT."""
 _PORT = struct.Struct("!H2x")
 _IS_TCP = ip.is_protocol(socket.IPPROTO_TCP)
 _NUMBERS_AT = {NUMBERS: 4, ACK_NUMBERS: 8}
@@ -100,18 +96,18 @@ def build(size: int, addresses: Iterable[bytes]) -> list[bytes]:
 
     is_from_client = _IS_TCP + version.destination() + nft.lookup("watched")
     is_unknown = ip.is_new() + is_from_client + ip.has_tcp_flags(ip.SYN, any_of_them=False)
-    was_tickled = _key(size) + nft.lookup("tickled")
+    was_tickled = version.connection() + nft.lookup("tickled")
     for chain, hook in (("received", nft.PRE_ROUTING), ("sent", nft.LOCAL_OUT)):
-        messages.append(table.base_chain(chain, hook, _BEFORE_SLOTS))
+        messages.append(table.base_chain(chain, hook, priorities.RESET_DOOMED))
         # nft: meta l4proto tcp ip daddr @watched goto client
         messages.append(table.rule(chain, is_from_client, nft.goto("client")))
-        messages.append(table.base_chain(f"{chain}-unknown", hook, _AFTER_RING))
+        messages.append(table.base_chain(f"{chain}-unknown", hook, priorities.RESET_UNKNOWN))
         # Conntrack would pick the connection up, and kube-proxy might drop the packet or choose a
         # dead pod for it.
         # nft: ct state new ip daddr @watched tcp flags ! syn CLIENT @tickled reject with tcp reset
         messages.append(table.rule(f"{chain}-unknown", is_unknown, was_tickled, ip.RESET))
 
-    messages.append(table.base_chain("waking", nft.LOCAL_OUT, segments.BEFORE_CONNTRACK))
+    messages.append(table.base_chain("waking", nft.LOCAL_OUT, priorities.OWN_SEGMENTS))
     # nft: meta priority ca7b:0 notrack update @tickled { ip daddr . tcp dport . ip saddr . tcp
     #      sport timeout 2s }
     messages.append(
@@ -119,7 +115,7 @@ def build(size: int, addresses: Iterable[bytes]) -> list[bytes]:
             "waking",
             segments.untrack(),
             _IS_TCP,
-            _key(size, is_reversed=True),
+            version.connection(is_reversed=True),
             ip.add_to_set("tickled", _TICKLED_S),
         )
     )
@@ -128,7 +124,7 @@ def build(size: int, addresses: Iterable[bytes]) -> list[bytes]:
 
 def _sets(table: nft.Table, address_length: int) -> Iterator[bytes]:
     address = ip.VERSIONS[address_length].address
-    connection = address.then(nft.PORT).then(address).then(nft.PORT)
+    connection = ip.VERSIONS[address_length].connection_type
     dynamic = partial(table.set, flags=nft.TIMEOUT | nft.DYNAMIC, size=_MAX_WAITING)
     yield table.set("watched", address)
     yield dynamic("doomed", connection, size=_MAX_TO_RESET)
@@ -141,7 +137,7 @@ def _sets(table: nft.Table, address_length: int) -> Iterator[bytes]:
 
 def _client_rules(table: nft.Table, address_length: int) -> Iterator[bytes]:
     rule = partial(table.rule, "client", _IS_TCP)
-    client = _key(address_length)
+    client = ip.VERSIONS[address_length].connection()
     # A client may reuse its port for a new connection to a living pod.
     # nft: tcp flags syn delete @doomed { CLIENT }
     yield rule(ip.has_tcp_flags(ip.SYN), client, ip.delete_from_set("doomed"))
@@ -160,7 +156,7 @@ def _client_rules(table: nft.Table, address_length: int) -> Iterator[bytes]:
 
 def _remember(address_length: int, lasts_s: float) -> bytes:
     """Return expressions that keep the client and its numbers for ``lasts_s``."""
-    expressions = _key(address_length) + ip.add_to_set(WAITING, lasts_s)
+    expressions = ip.VERSIONS[address_length].connection() + ip.add_to_set(WAITING, lasts_s)
     if address_length != 4:
         first, last = nft.registers(nft.PORT, nft.PORT)
         expressions += ip.load_port(ip.SOURCE_PORT_AT, first)
@@ -169,22 +165,6 @@ def _remember(address_length: int, lasts_s: float) -> bytes:
         expressions += nft.payload(nft.TRANSPORT_HEADER, offset, nft.MARK.size, _FREE_REGISTER)
         expressions += ip.add_to_set(name, lasts_s, value_in=_FREE_REGISTER)
     return expressions
-
-
-def _key(address_length: int, *, is_reversed: bool = False) -> bytes:
-    """Load the key of the connection from a client's packet, or if reversed from a packet to it."""
-    version = ip.VERSIONS[address_length]
-    registers = nft.registers(version.address, nft.PORT, version.address, nft.PORT)
-    ends = [
-        (version.source_at, ip.SOURCE_PORT_AT),
-        (version.source_at + address_length, ip.DESTINATION_PORT_AT),
-    ]
-    loads = b""
-    for address_at, port_at in reversed(ends) if is_reversed else ends:
-        loads += nft.payload(
-            nft.NETWORK_HEADER, address_at, address_length, next(registers)
-        ) + ip.load_port(port_at, next(registers))
-    return loads
 
 
 def key_of(connection: Connection) -> bytes:

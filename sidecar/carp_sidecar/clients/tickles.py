@@ -1,14 +1,7 @@
-"""Sends tickles: TCP segments without data that make a client reply.
+"""Sends tickles (``carp_common.kernel.segments``) to the clients of the virtual IPs.
 
-After a failover, the new master answers that reply with a reset, and so an idle client learns that
+After a failover, the new master answers the reply with a reset, and so an idle client learns that
 its connection is gone.
-
-Like a keep-alive, a tickle has a sequence number that the client has already acknowledged, so it
-does not harm a working connection. Its numbers come from the real connection, so stateful firewalls
-let it through.
-
-Terms: A *record* is a connection's key (its addresses and ports) with its *numbers* (the TCP
-sequence and acknowledgement numbers).
 """
 
 __all__ = ["encode_tickle", "send_tickles"]
@@ -18,39 +11,23 @@ import socket
 import struct
 from collections.abc import Iterable
 
+from carp_common.kernel import segments
+from carp_common.kernel.priorities import TICKLE_PRIORITY, TRACKED_PRIORITY
 from carp_common.kernel.socket_buffers import enlarge_buffers
-from carp_protocol.packet import checksum
-from carp_sidecar.clients.rules import TICKLE_PRIORITY, TRACKED_PRIORITY
-from carp_sidecar.clients.table import Record, client_of, is_ipv4, server_of
+from carp_sidecar.clients.table import Record, client_of, server_of
 
-_TCP = struct.Struct("!2s2sIIBBHH2x")  # ports, sequence numbers, length, flags, window, checksum
-_IPV4 = struct.Struct("!B7xBB2x4s4s")  # The kernel fills in the length and the checksum.
-_IPV6 = struct.Struct("!B3xHBB16s16s")
+_PORTS = struct.Struct("!HH")
 _NUMBERS = struct.Struct("!II")
-_DATA_OFFSET = 0x50  # a TCP header of five 32-bit words
-_SYN = 0x02
-_ACK = 0x10
-_WINDOW = 0xFFFF
-_TTL = 64
 _BUFFER_BYTES = 1 << 20
 
 
 def encode_tickle(key: bytes, numbers: bytes, *, with_syn: bool) -> bytes:
-    """Return the IP packet of a tickle.
-
-    ``with_syn`` sets the SYN flag. Linux firewalls let such a tickle through even if its numbers
-    are outdated or unknown.
-    """
-    client = client_of(key)
-    server = server_of(key)
-    sent, received = _NUMBERS.unpack(numbers)
-    flags = _SYN | _ACK if with_syn else _ACK
-    fields = key[-2:], key[-4:-2], (received - 1) % 2**32, sent, _DATA_OFFSET, flags, _WINDOW
-    pseudo_header = server + client + struct.pack("!HH", socket.IPPROTO_TCP, _TCP.size)
-    segment = _TCP.pack(*fields, checksum(pseudo_header + _TCP.pack(*fields, 0)))
-    if is_ipv4(key):
-        return _IPV4.pack(0x45, _TTL, socket.IPPROTO_TCP, server, client) + segment
-    return _IPV6.pack(0x60, _TCP.size, socket.IPPROTO_TCP, _TTL, server, client) + segment
+    """Return the IP packet of the tickle for a record of the client list."""
+    client_port, server_port = _PORTS.unpack(key[-_PORTS.size :])
+    client = client_of(key), client_port
+    server = server_of(key), server_port
+    tickle = segments.tickle(client, server, *_NUMBERS.unpack(numbers))
+    return segments.encode(tickle, with_syn=with_syn)
 
 
 def send_tickles(

@@ -15,30 +15,15 @@ import struct
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from carp_common.kernel import nft_decoding as decode
 from carp_common.kernel import nft_encoding as nft
-from carp_common.kernel.legacy_iptables import legacy_table
+from carp_common.kernel.legacy_iptables import legacy_rules, legacy_table
 from carp_common.kernel.netfilter import Netfilter
-from carp_common.kernel.netlink import attributes
 from carp_sidecar.kernel.nft_portmap import IPTABLES_CHAIN, NFTABLES_CHAIN, Chain
 
 _PROTOCOLS = {6: "TCP", 17: "UDP", 132: "SCTP"}
-# The attributes of an nftables expression that wraps an iptables match.
-_MATCH_NAME = 1
-_MATCH_INFO = 3
 # linux/netfilter/xt_multiport.h: the number of ports, and the ports.
 _MULTIPORT = struct.Struct("=xB15H")
-
-# linux/netfilter/x_tables.h, linux/netfilter_ipv4/ip_tables.h, linux/netfilter_ipv6/ip6_tables.h
-_EXTENSION = struct.Struct("=H29sx")
-"""The header of a match or a target: its size and its name. The data comes after it."""
-_RULE_HEADERS = {
-    nft.IPV4: struct.Struct("=80xHxB4xHH20x"),
-    nft.IPV6: struct.Struct("=128xH2xB7xHH24x"),
-}
-"""The header of a rule, by address family. The rule's matches come after it.
-
-We read the protocol, the negation flags, and the offsets of the target and of the next rule.
-"""
 _NOT_DESTINATION = 0x10
 _LARGEST_TABLE_BYTES = 16 << 20
 
@@ -73,14 +58,14 @@ def _ports_of_nft_rule(rule: bytes) -> list[HostPort]:
     """
     protocol = 0
     ports: list[int] = []
-    for name, fields in _expressions(rule):
-        if name == b"match" and _text(fields[_MATCH_NAME]) == b"multiport":
-            ports += _multiport(fields[_MATCH_INFO])
-        if name != b"cmp":
+    for name, fields in decode.expressions(rule):
+        if name == "match" and (data := decode.iptables_match(fields, "multiport")):
+            ports += _multiport(data)
+        if name != "cmp":
             continue
         if int.from_bytes(fields[nft.CMP_OP]) == nft.NOT_EQUAL:
             return []
-        value = dict(attributes(fields[nft.CMP_DATA]))[nft.DATA_VALUE]
+        value = decode.value(fields, nft.CMP_DATA)
         if len(value) == 1:
             protocol = value[0]
         elif len(value) == 2 and protocol:
@@ -88,46 +73,16 @@ def _ports_of_nft_rule(rule: bytes) -> list[HostPort]:
     return _host_ports(protocol, ports, is_legacy=False)
 
 
-def _expressions(rule: bytes) -> Iterator[tuple[bytes, dict[int, bytes]]]:
-    """Yield the name and the attributes of each expression in a rule."""
-    for _, expression in attributes(dict(attributes(rule)).get(nft.RULE_EXPRESSIONS, b"")):
-        parts = dict(attributes(expression))
-        yield _text(parts[nft.EXPR_NAME]), dict(attributes(parts.get(nft.EXPR_DATA, b"")))
-
-
 def _ports_of_legacy_table(family: int, table: bytes) -> Iterator[HostPort]:
-    """Yield the hostPorts in portmap's chain of a binary iptables table.
-
-    The table is one flat list of rules. Each user-defined chain begins with a pseudo-rule whose
-    target is ``ERROR``, and whose target data are the name of the chain.
-    """
+    """Yield the hostPorts in portmap's chain of a binary iptables table."""
     portmap_chain = IPTABLES_CHAIN[1].encode()
     # This check saves decoding the thousands of rules of kube-proxy.
     if portmap_chain not in table:
         return
-    header = _RULE_HEADERS[family]
-    chain = b""
-    start = 0
-    while start < len(table):
-        protocol, negations, target_at, size = header.unpack_from(table, start)
-        rule = table[start : start + size]
-        start += size
-        target, data = next(_extensions(rule[target_at:]))
-        if target == b"ERROR":
-            chain = _text(data)
-        if chain != portmap_chain or negations & _NOT_DESTINATION:
-            continue
-        for name, data in _extensions(rule[header.size : target_at]):
-            if name == b"multiport":
-                yield from _host_ports(protocol, _multiport(data), is_legacy=True)
-
-
-def _extensions(packed: bytes) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the name and the data of each match or target in ``packed``."""
-    while packed:
-        size, name = _EXTENSION.unpack_from(packed)
-        yield _text(name), packed[_EXTENSION.size : size]
-        packed = packed[size:]
+    for rule in legacy_rules(family, table):
+        if rule.chain == portmap_chain and not rule.negations & _NOT_DESTINATION:
+            for data in rule.matches(b"multiport"):
+                yield from _host_ports(rule.protocol, _multiport(data), is_legacy=True)
 
 
 def _multiport(data: bytes) -> list[int]:
@@ -139,7 +94,3 @@ def _host_ports(protocol: int, ports: list[int], *, is_legacy: bool) -> list[Hos
     return [
         HostPort(_PROTOCOLS[protocol], port, is_legacy) for port in ports if protocol in _PROTOCOLS
     ]
-
-
-def _text(field: bytes) -> bytes:
-    return field.partition(b"\0")[0]

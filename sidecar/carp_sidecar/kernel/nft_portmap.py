@@ -25,18 +25,10 @@ from collections.abc import Iterable
 from ipaddress import IPv4Network, IPv6Network, collapse_addresses
 from typing import NamedTuple
 
+from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.netlink import attributes
-
-# linux/netfilter/nf_tables.h
-_NEWRULE = 6
-_GETRULE = 7
-_DELRULE = 8
-_RULE_HANDLE = 3
-_RULE_USERDATA = 7
-_RETURN = -5
-_DESTINATION_AT = {nft.IPV4: 16, nft.IPV6: 24}
 
 _Networks = dict[str, IPv4Network | IPv6Network]
 """Networks by their text form, which is also in the comment of each rule."""
@@ -59,18 +51,12 @@ class Chain(NamedTuple):
         """Return the encoded rules, or None if the chain does not exist. Raises OSError."""
         if not netfilter.finds(nft.Table(self.family, self.table).find_chain(self.name)):
             return None
-        return netfilter.ask(self.about_rules(_GETRULE, nft.DUMP))
+        return netfilter.ask(self.about_rules(nft.GETRULE, nft.DUMP))
 
     def about_rules(self, kind: int, flags: int, *more: bytes) -> bytes:
         """Encode a request that lists, adds or deletes rules of this chain."""
-        return nft.message(
-            kind,
-            flags,
-            self.family,
-            nft.text(nft.TABLE_NAME, self.table),
-            nft.text(nft.RULE_CHAIN, self.name),
-            *more,
-        )
+        table = nft.Table(self.family, self.table)
+        return table.request(kind, flags, nft.text(nft.RULE_CHAIN, self.name), *more)
 
 
 _CHAINS = [
@@ -125,26 +111,20 @@ class Exemptions:
             # iptables-restore turns the comment into an expression, so we search the whole rule.
             our_comment = self._comment.search(rule)
             if our_comment and missing.pop(our_comment[1].decode(), None) is None:
-                handle = dict(attributes(rule))[_RULE_HANDLE]
-                removals.append(chain.about_rules(_DELRULE, 0, nft.attribute(_RULE_HANDLE, handle)))
+                handle = dict(attributes(rule))[nft.RULE_HANDLE]
+                removals.append(
+                    chain.about_rules(nft.DELRULE, 0, nft.attribute(nft.RULE_HANDLE, handle))
+                )
         return removals, [self._insertion(chain, network) for network in missing.values()]
 
     def _insertion(self, chain: Chain, network: IPv4Network | IPv6Network) -> bytes:
         """Encode the rule for a network. Without the flag ``APPEND``, it becomes the first rule."""
-        address = network.network_address.packed
-        destination = nft.payload(nft.NETWORK_HEADER, _DESTINATION_AT[chain.family], len(address))
-        is_in_network = nft.match(nft.masked(destination, network.netmask.packed), address)
+        version = ip.IPV4 if network.version == 4 else ip.IPV6
+        is_in_network = ip.is_in(version.destination(), network)
         # ip daddr 192.0.2.16/28 counter return comment "kubecarp-dbb834f8 closes 192.0.2.16/28"
-        expressions = nft.nested(
-            nft.RULE_EXPRESSIONS, is_in_network, nft.expression("counter"), nft.verdict(_RETURN)
-        )
-        comment = f"{self._prefix}{network}\0".encode()
-        return chain.about_rules(
-            _NEWRULE,
-            nft.CREATE,
-            expressions,
-            nft.attribute(_RULE_USERDATA, bytes([0, len(comment)]) + comment),
-        )
+        expressions = nft.nested(nft.RULE_EXPRESSIONS, is_in_network, ip.COUNT, ip.RETURN)
+        comment = nft.comment(nft.RULE_USERDATA, f"{self._prefix}{network}")
+        return chain.about_rules(nft.NEWRULE, nft.CREATE, expressions, comment)
 
 
 def _networks(addresses: set[bytes]) -> dict[int, _Networks]:

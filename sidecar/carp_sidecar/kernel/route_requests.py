@@ -30,6 +30,7 @@ from pyroute2.netlink.rtnl import RTM_DELROUTE, RTM_DELRULE, RTM_NEWROUTE, RTM_N
 from pyroute2.netlink.rtnl.fibmsg import FR_ACT_TO_TBL, fibmsg
 from pyroute2.netlink.rtnl.rtmsg import rtmsg
 
+from carp_common.kernel.priorities import reply_mark
 from carp_protocol.config import GroupConfig
 from carp_protocol.routes import MAIN_TABLE, RULE_PRIORITY, Route, Rule
 from carp_sidecar.kernel.links import Link, Links
@@ -147,10 +148,9 @@ def plan_routes(
 def reply_table(group: GroupConfig, parent: Link) -> int:
     """Return the number of the routing table for the group's replies, or 0 if it needs none.
 
-    The number is also the firewall mark of the replies. The bits 0xff00 stay clear, because
-    kube-proxy and Cilium act on them.
+    The number is also the firewall mark of the replies.
     """
-    return 0x4000_0000 | (parent.index & 0x3FFF) << 16 | group.vhid if group.network else 0
+    return reply_mark(parent.index, group.vhid) if group.network else 0
 
 
 def _reply_routes(group: GroupConfig, parent: Link) -> Iterator[Route]:

@@ -46,6 +46,7 @@ from carp_common.frames import (
     mac_to_bytes,
     wrap_tunnel_packet,
 )
+from carp_common.kernel.priorities import CONTROL_PRIORITY
 from carp_common.kernel.socket_buffers import enlarge_buffers
 from carp_protocol.errors import BadPacket, CarpError
 from carp_sidecar.kernel.socket_options import (
@@ -79,7 +80,6 @@ _MAX_FRAME_BYTES = 1 << 14
 
 Adverts are shorter than 200 bytes.
 """
-CONTROL_PRIORITY = 7  # TC_PRIO_CONTROL: adverts leave before the bulk traffic of a busy host
 
 _ETH_P_ALL = 0x0003
 _SOL_PACKET = 263  # linux/socket.h, linux/if_packet.h

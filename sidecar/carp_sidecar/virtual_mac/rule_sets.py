@@ -19,8 +19,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from carp_common.kernel import nft_decoding as decode
 from carp_common.kernel import nft_encoding as nft
-from carp_common.kernel.legacy_iptables import legacy_table, legacy_table_names
+from carp_common.kernel.legacy_iptables import legacy_rules, legacy_table, legacy_table_names
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.netlink import DUMP, attributes, request
 
@@ -82,8 +83,6 @@ def policy_rules() -> list[RuleSet]:
 
 # ---- nftables and iptables-nft (linux/netfilter/nf_tables.h) ----
 
-_GETRULE_OF_NFT = 7
-_GETGEN = 16
 _FAMILIES = {nft.INET: ("inet", (4, 6)), nft.IPV4: ("ip", (4,)), nft.IPV6: ("ip6", (6,))}
 """The name and the IP versions of each nftables family that we examine.
 
@@ -91,13 +90,9 @@ The families ``netdev`` and ``bridge`` are omitted, because they see a packet be
 does.
 """
 _OUR_TABLES = "kubecarp-"
-# The keys of the expression "meta" that load an interface.
-_IIF = 4
-_OIF = 5
-_IIFNAME = 6
-_OIFNAME = 7
+_INTERFACE_KEYS = (nft.META_IIF, nft.META_OIF, nft.META_IIFNAME, nft.META_OIFNAME)
 _MAY_LOAD_INTERFACE = re.compile(
-    b"|".join(re.escape(nft.number(nft.META_KEY, key)) for key in (_IIF, _OIF, _IIFNAME, _OIFNAME))
+    b"|".join(re.escape(nft.number(nft.META_KEY, key)) for key in _INTERFACE_KEYS)
 )
 """A quick prefilter for rules that may refer to an interface.
 
@@ -107,7 +102,6 @@ _GENERATION_ID = 1
 _INTERVAL_END = 1
 _NAME_SIZE = 16
 _INDEX = struct.Struct("=I")
-_FIRST_SMALL_REGISTER = 8
 
 
 class _SetLookup(NamedTuple):
@@ -130,7 +124,7 @@ class Nftables:
     def read(self) -> list[RuleSet]:
         """Return the interfaces that the tables of other programs refer to."""
         with contextlib.closing(Netfilter()) as kernel:
-            (reply,) = kernel.ask(nft.message(_GETGEN, nft.ACK, socket.AF_UNSPEC))
+            (reply,) = kernel.ask(nft.message(nft.GETGEN, nft.ACK, socket.AF_UNSPEC))
             generation = dict(attributes(reply))[_GENERATION_ID]
             if generation != self._generation:
                 self._rule_sets = [
@@ -146,36 +140,33 @@ def _comparisons_by_table(
 ) -> dict[nft.Table, set[tuple[int, bytes | _SetLookup]]]:
     comparisons = defaultdict[nft.Table, set[tuple[int, bytes | _SetLookup]]](set)
     # ``skip=0`` keeps the 4-byte netfilter header, whose first byte is the family.
-    for reply in kernel.dump(nft.message(_GETRULE_OF_NFT, nft.DUMP, socket.AF_UNSPEC), skip=0):
+    for reply in kernel.dump(nft.message(nft.GETRULE, nft.DUMP, socket.AF_UNSPEC), skip=0):
         if reply[0] in _FAMILIES and _MAY_LOAD_INTERFACE.search(reply):
-            rule = dict(attributes(reply[4:]))
-            table = nft.Table(reply[0], _text(rule[nft.TABLE_NAME]))
+            rule = reply[4:]
+            table = nft.Table(reply[0], decode.text(dict(attributes(rule))[nft.TABLE_NAME]))
             if not table.name.startswith(_OUR_TABLES):
-                comparisons[table].update(_comparisons(rule.get(nft.RULE_EXPRESSIONS, b"")))
+                comparisons[table].update(_comparisons(rule))
     return comparisons
 
 
-def _comparisons(expressions: bytes) -> Iterator[tuple[int, bytes | _SetLookup]]:
+def _comparisons(rule: bytes) -> Iterator[tuple[int, bytes | _SetLookup]]:
     """Yield the meta key of each interface that a rule loads, with what it is compared to.
 
     The comparison is the first ``cmp`` or ``lookup`` expression after the load.
     """
     loaded: dict[int, int] = {}
-    for _, item in attributes(expressions):
-        expression = dict(attributes(item))
-        name = expression[nft.EXPR_NAME]
-        data = dict(attributes(expression.get(nft.EXPR_DATA, b"")))
-        if name == b"meta\0" and nft.META_DREG in data:
+    for name, data in decode.expressions(rule):
+        if name == "meta" and nft.META_DREG in data:
             key = int.from_bytes(data[nft.META_KEY])
-            if _IIF <= key <= _OIFNAME:
+            if key in _INTERFACE_KEYS:
                 loaded[key] = _register_offset(data[nft.META_DREG])
-        elif name == b"cmp\0":
-            yield from ((key, _value(data[nft.CMP_DATA])) for key in loaded)
+        elif name == "cmp":
+            yield from ((key, decode.value(data, nft.CMP_DATA)) for key in loaded)
             loaded = {}
-        elif name == b"lookup\0":
+        elif name == "lookup":
             start = _register_offset(data[nft.LOOKUP_SREG])
             yield from (
-                (key, _SetLookup(_text(data[nft.LOOKUP_SET]), position - start))
+                (key, _SetLookup(decode.text(data[nft.LOOKUP_SET]), position - start))
                 for key, position in loaded.items()
             )
             loaded = {}
@@ -187,9 +178,9 @@ def _register_offset(register: bytes) -> int:
     The registers of 16 bytes and those of 4 bytes are two ways to address the same memory.
     """
     number = int.from_bytes(register)
-    if number < _FIRST_SMALL_REGISTER:
+    if number < nft.FIRST_SMALL_REGISTER:
         return 16 * (number - nft.REGISTER)
-    return 4 * (number - _FIRST_SMALL_REGISTER)
+    return 4 * (number - nft.FIRST_SMALL_REGISTER)
 
 
 def _rule_set(
@@ -198,8 +189,8 @@ def _rule_set(
     family, versions = _FAMILIES[table.family]
     rules = RuleSet(f"the nftables table {family} {table.name}", versions)
     for key, operand in comparisons:
-        patterns = rules.incoming if key in (_IIF, _IIFNAME) else rules.outgoing
-        is_index = key in (_IIF, _OIF)
+        patterns = rules.incoming if key in (nft.META_IIF, nft.META_IIFNAME) else rules.outgoing
+        is_index = key in (nft.META_IIF, nft.META_OIF)
         size = _INDEX.size if is_index else _NAME_SIZE
         if isinstance(operand, _SetLookup):
             values = list(_interfaces_in_set(kernel, table, operand, size))
@@ -221,14 +212,9 @@ def _interfaces_in_set(
     A set stores ``eth*`` as a range that begins at ``eth``. So in a set with ranges, we treat each
     name as a prefix.
     """
-    try:
-        replies = kernel.dump(table.list_elements(lookup.name))
-        lists = [dict(attributes(reply)).get(nft.SET_ELEM_LIST_ELEMENTS, b"") for reply in replies]
-    except FileNotFoundError:
-        # Another program has just removed the set. That changed the generation of the ruleset, so
-        # the next call of ``Nftables.read`` reads everything again.
-        return
-    elements = [dict(attributes(item)) for items in lists for _, item in attributes(items)]
+    # If another program has just removed the set, the generation of the ruleset has changed, and
+    # the next call of ``Nftables.read`` reads everything again.
+    elements = list(decode.list_elements(kernel, table, lookup.name))
     # The end of a range is an element of its own. With a concatenated key, it is instead a second
     # key in the element that starts the range.
     starts = [element for element in elements if not _is_end_of_range(element)]
@@ -236,7 +222,7 @@ def _interfaces_in_set(
         nft.SET_ELEM_KEY_END in element for element in starts
     )
     for element in starts:
-        whole_key = _value(element.get(nft.SET_ELEM_KEY, b""))
+        whole_key = decode.value(element, nft.SET_ELEM_KEY)
         interface = whole_key[lookup.offset : lookup.offset + size]
         # Without its final NUL byte, a ``Pattern`` is a prefix.
         yield (interface.rstrip(b"\0") if has_ranges else interface)
@@ -247,29 +233,10 @@ def _is_end_of_range(element: dict[int, bytes]) -> bool:
     return bool(flags & _INTERVAL_END)
 
 
-def _value(data: bytes) -> bytes:
-    return dict(attributes(data)).get(nft.DATA_VALUE, b"")
+# ---- iptables-legacy ----
 
 
-def _text(value: bytes) -> str:
-    return value.rstrip(b"\0").decode(errors="backslashreplace")
-
-
-# ---- iptables-legacy (ip_tables.h and ip6_tables.h) ----
-
-
-class _Legacy(NamedTuple):
-    """The binary format of iptables-legacy in one address family."""
-
-    program: str
-    entry: struct.Struct
-    """The input and output interface of a rule, their masks, and the size of the rule."""
-
-
-_LEGACY = {
-    socket.AF_INET: _Legacy("iptables-legacy", struct.Struct("=16x 16s16s16s16s 10xH")),
-    socket.AF_INET6: _Legacy("ip6tables-legacy", struct.Struct("=64x 16s16s16s16s 14xH")),
-}
+_LEGACY = {socket.AF_INET: "iptables-legacy", socket.AF_INET6: "ip6tables-legacy"}
 _LARGEST_TABLE = 4 << 20
 """The size of the largest table that we read, in bytes.
 
@@ -285,15 +252,8 @@ def legacy_iptables() -> list[RuleSet]:
 
 
 def _legacy_rule_set(family: socket.AddressFamily, name: str) -> RuleSet:
-    legacy = _LEGACY[family]
-    rules = RuleSet(f"the table {name} of {legacy.program}", (_VERSIONS[family],))
-    table = legacy_table(family, name, _LARGEST_TABLE)
-    offset = 0
-    while offset < len(table):
-        incoming, outgoing, incoming_mask, outgoing_mask, length = legacy.entry.unpack_from(
-            table, offset
-        )
-        rules.incoming.add(incoming[: incoming_mask.count(0xFF)])
-        rules.outgoing.add(outgoing[: outgoing_mask.count(0xFF)])
-        offset += max(length, legacy.entry.size)
+    rules = RuleSet(f"the table {name} of {_LEGACY[family]}", (_VERSIONS[family],))
+    for rule in legacy_rules(family, legacy_table(family, name, _LARGEST_TABLE)):
+        rules.incoming.add(rule.incoming)
+        rules.outgoing.add(rule.outgoing)
     return rules

@@ -5,7 +5,6 @@ import struct
 
 import pytest
 
-from carp_common.kernel import segments
 from carp_detour.forward import ring_rules
 from carp_protocol.config_agent import read_agent_document
 from carp_protocol.config_reader import read_document
@@ -15,7 +14,6 @@ from carp_protocol.packet import checksum
 from carp_sidecar.clients import reports, stream
 from carp_sidecar.clients.old_cipher import Cipher
 from carp_sidecar.clients.reports import parse_reports_untrusted
-from carp_sidecar.clients.rules import TICKLE_PRIORITY
 from carp_sidecar.clients.stream import BadStream, Kind, Message
 from carp_sidecar.clients.table import CLOSED, OUTGOING, Quota, Table
 from carp_sidecar.clients.tickles import encode_tickle
@@ -81,10 +79,6 @@ def test_a_batch_of_reports_shows_a_client_that_was_reset_and_has_used_its_port_
     batch = reports.parse_batch_untrusted(datagram)
     (key,) = batch.records
     assert (key in batch.reopened) is is_reopened
-
-
-def test_the_detour_recognises_our_tickles():
-    assert TICKLE_PRIORITY in segments.is_ours()
 
 
 def test_the_sidecar_recognises_the_tables_of_the_detour():

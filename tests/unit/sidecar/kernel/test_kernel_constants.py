@@ -43,25 +43,23 @@ PREFIXES = {
     "carp_common.kernel.ip_rules": "IPS_",
     "carp_detour.avoid.translation_rules": "NFT_NAT_",
     "carp_sidecar.virtual_mac.bound_sockets": "SOCK_DIAG_",
-    "carp_sidecar.fencing.rules": "NFT_DYNSET_OP_ NF_IP_PRI_ IPPROTO_ IP_CT_DIR_",
-    "carp_sidecar.kernel.nft_portmap": "NFT_",
     "carp_sidecar.kernel.requests": "IPV4_DEVCONF_",
     "carp_sidecar.kernel.route_requests": "RTN_ RT_SCOPE_",
-    "carp_sidecar.virtual_mac.rule_sets": "NFT_META_ NFT_SET_ELEM_",
+    "carp_sidecar.virtual_mac.rule_sets": "NFT_SET_ELEM_",
     "carp_sidecar.health_checks.ping": "ICMP_",
 }
 """What these modules omit from any name."""
 RENAMED = """
     ADDRESS_GROUPS=RTMGRP_IPV4_IFADDR|RTMGRP_IPV6_IFADDR ANY_SCOPE=RT_SCOPE_NOWHERE
-    ARP_FAMILY=NFPROTO_ARP ARP_FILTER=IPV4_DEVCONF_ARPFILTER AT_LEAST=NFT_CMP_GTE AT_MOST=NFT_CMP_LTE
-    CONTROL_PRIORITY=TC_PRIO_CONTROL CT_DESTINATION_PORT=NFT_CT_PROTO_DST
+    ARP_FILTER=IPV4_DEVCONF_ARPFILTER AT_LEAST=NFT_CMP_GTE AT_MOST=NFT_CMP_LTE
+    CONTROL_PRIORITY=TC_PRIO_CONTROL CT_DESTINATION_PORT=NFT_CT_PROTO_DST DYNSET_ADD=NFT_DYNSET_OP_ADD
     CT_SOURCE_PORT=NFT_CT_PROTO_SRC DESTINATION_NAT=IPS_DST_NAT DYNSET_DELETE=NFT_DYNSET_OP_DELETE
     DYNSET_UPDATE=NFT_DYNSET_OP_UPDATE EQUAL=NFT_CMP_EQ NOT_EQUAL=NFT_CMP_NEQ LESS=NFT_CMP_LT
     GREATER=NFT_CMP_GT FIB_ADDRESS_TYPE=NFT_FIB_RESULT_ADDRTYPE FIB_OIF=NFT_FIB_RESULT_OIF
     FIB_SOURCE=NFTA_FIB_F_SADDR FIB_DESTINATION=NFTA_FIB_F_DADDR FIB_IIF=NFTA_FIB_F_IIF
     FIRST_SMALL_REGISTER=NFT_REG32_00 FREE_REGISTER=NFT_REG_2 VERDICT_REGISTER=NFT_REG_VERDICT
     FULLY_RANDOM=NF_NAT_RANGE_PROTO_RANDOM_FULLY GENERATION_ID=NFTA_GEN_ID GET_ROUTE=RTM_GETROUTE
-    GET_NEXT_HOP=RTM_GETNEXTHOP GETRULE_OF_NFT=NFT_MSG_GETRULE NEWELEMENT=NFT_MSG_NEWSETELEM
+    GET_NEXT_HOP=RTM_GETNEXTHOP NEWELEMENT=NFT_MSG_NEWSETELEM
     GETELEMENT=NFT_MSG_GETSETELEM DELELEMENT=NFT_MSG_DELSETELEM IFLA_NAME=IFLA_IFNAME
     IFLA_INFO=IFLA_LINKINFO INFO_KIND=IFLA_INFO_KIND ICMPX_PORT=NFT_REJECT_ICMPX_PORT_UNREACH
     ICMPX_UNREACHABLE=NFT_REJECT_ICMPX_UNREACH TCP_RESET=NFT_REJECT_TCP_RST
@@ -90,7 +88,7 @@ STRUCTURES = {
     "carp_sidecar.virtual_mac.bound_sockets._REQUEST": "inet_diag_req_v2 sdiag_family sdiag_protocol idiag_states",
     "carp_sidecar.virtual_mac.bound_sockets._REPLY": "inet_diag_msg id.idiag_sport id.idiag_src id.idiag_if",
     "carp_sidecar.kernel.host_ports._MULTIPORT": "xt_multiport_v1 count ports",
-    "carp_sidecar.kernel.host_ports._EXTENSION": "xt_entry_match u.user.match_size u.user.name",
+    "carp_common.kernel.legacy_iptables._EXTENSION": "xt_entry_match u.user.match_size u.user.name",
     "carp_sidecar.kernel.requests._LINK": "ifinfomsg ifi_family ifi_type ifi_index ifi_flags ifi_change",
     "carp_sidecar.kernel.requests._ADDRESS": "ifaddrmsg ifa_family ifa_prefixlen ifa_flags ifa_scope ifa_index",
     "carp_sidecar.kernel.socket_options._INSTRUCTION": "sock_filter code jt jf k",

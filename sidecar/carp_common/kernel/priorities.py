@@ -1,0 +1,107 @@
+"""The priorities of all our nftables chains, in the order in which a packet meets them.
+
+A packet from the network passes the hooks ingress and prerouting, and then either input, or forward
+and postrouting. A packet from this host passes output and postrouting. Within a hook, the chain
+with the lowest priority runs first. The comments show where the kernel and other programs come in.
+
+The kernel cannot change the priority of a chain, and some of our tables outlive an upgrade. So a
+chain that gets another priority also needs another name.
+
+The marks that we put on packets are at the end of this file.
+"""
+
+__all__ = ["reply_mark"]
+
+import struct
+
+# ---- ingress ----
+
+FENCE_NETDEV = -500
+"""The fence drops packets for a hung master before ARP or IP can answer them."""
+FENCE_INET = -499
+"""This table drops the packet that renews a lease, so the table ``netdev`` has to see it first."""
+
+# ---- prerouting and output ----
+
+LEASE_RENEWALS = -500
+"""Output: the detour renews its leases before any firewall can drop the datagram."""
+
+# -400: the kernel reassembles fragments, so every later packet has its ports.
+
+CLIENTS_RECEIVED = -310
+"""Prerouting: the client list sees a segment before anything forwards or translates it."""
+PROBE_REQUESTS = -310
+"""Prerouting: a probe gets its real source address back before conntrack records the false one."""
+OWN_SEGMENTS = -310
+"""Output: a tickle is exempted from conntrack, which would take it for a new connection."""
+PROBE_REPLIES = -309
+"""Prerouting: like ``PROBE_REQUESTS``, and it also counts the requests just acknowledged there."""
+FENCE_SENT = -300
+"""Output: the fence drops what a hung master sends before conntrack records it."""
+
+# -300: the table raw of iptables.
+# -200: conntrack. The next four chains act on connections that it does not know, or that are lost.
+
+RESET_DOOMED = -170
+"""The detour records or resets a client before ``SLOTS`` or ``RING`` takes its packet away."""
+SLOTS = -165
+"""Prerouting: a packet goes straight to the owner of its slot, which most likely knows it."""
+RING = -160
+"""Prerouting: any other unknown packet visits the other nodes, before NAT gives it a new pod."""
+RESET_UNKNOWN = -155
+"""The reply to a tickle is reset only after ``RING`` has found no node that knows it."""
+
+# -150: the table mangle of iptables.
+
+CLOSED_NODE_PORTS = -140
+"""Prerouting: conntrack can tell replies apart, and the destination is still the virtual IP."""
+REPLY_MARKS = -140
+"""A reply gets its ``reply_mark`` after mangle, which could overwrite it, and before routing."""
+AVOID_DNAT = -110
+"""The first translation is final, so the detour chooses a living pod just before kube-proxy."""
+
+# -100: the DNAT of kube-proxy and portmap.
+
+# ---- input and forward ----
+
+# 0: the firewall of the host, and NetworkPolicies.
+# Up to 100: IPVS takes the packets of its Services.
+
+CLOSED_HOST_PORTS = 150
+"""Input: a packet that is still here is for a program of this host, and not for a Service."""
+
+# ---- postrouting ----
+
+AVOID_AFFINITY = 90
+"""The packet has both the pod that kube-proxy has chosen, and the client's own address."""
+
+# 100: the source NAT of kube-proxy and of the CNI plugin.
+
+AVOID_MASQUERADE = 110
+"""The detour masquerades those of its connections that kube-proxy has not."""
+PROBES_SENT = 200
+"""A probe gets its false source address after the firewall and NAT, which see an ordinary ping."""
+CLIENTS_SENT = 300
+"""The client list sees the reply of a pod after NAT has made the virtual IP its source again."""
+
+# ---- socket priorities (SO_PRIORITY), which unlike firewall marks do not affect routing ----
+
+CONTROL_PRIORITY = 7
+"""Adverts and probes leave before the bulk traffic of a busy host (``TC_PRIO_CONTROL``)."""
+TICKLE_PRIORITY = struct.pack("=I", 0xCA7B0000)
+"""By this, the sidecar, the detour and the firewalls of users recognize our own TCP segments."""
+TRACKED_PRIORITY = struct.pack("=I", 0xCA7C0000)
+"""A tickle that conntrack has to see, for the sake of a firewall."""
+
+# ---- firewall marks ----
+
+# The fence marks a renewal with the number of its group, but that packet ends at ``FENCE_INET``.
+# ``AVOID_DNAT`` adds kube-proxy's own mark, which is 0x4000 by default.
+
+
+def reply_mark(interface_index: int, vhid: int) -> int:
+    """Return the mark that selects the routing table for the replies of a group.
+
+    The bits 0xff00 stay clear, because kube-proxy and Cilium act on them.
+    """
+    return 0x4000_0000 | (interface_index & 0x3FFF) << 16 | vhid
