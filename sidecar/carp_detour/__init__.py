@@ -1,8 +1,16 @@
 """``carp-detour``, the program on each node that keeps the connections of Services working.
 
-It routes new connections around the pods of dead hosts, resets the connections that depend on such
-hosts, and forwards open connections to their old node after a virtual IP has moved. ``loop.py``
-explains how the pieces fit together.
+It pings the other hosts (``liveness``), routes new connections around the pods of dead ones
+(``avoid``), resets the connections that depend on them (``reset``), and forwards packets to the
+node that serves their connection (``forward``). Read ``loop.py`` first.
+
+The *view* lists the nodes, Services and pods of the cluster, and a *frontend* is one port at one
+address of a Service. The *snapshot*, or the parameter ``verdicts``, says which hosts answer pings.
+A *part* implements one feature, and owns its nftables rules. A *lease* is a timeout that switches
+rules off unless this process renews it.
+
+The modules ``*_rules.py`` only build netlink messages. The parameter ``size``, and the keys of
+constants such as ``TABLES``, select IPv4 or IPv6 by the length of an address in bytes, 4 or 16.
 """
 
 __all__ = ["STATUS_FILE"]

@@ -1,9 +1,7 @@
 """The command line of ``carp-detour`` and ``python -m carp_detour``.
 
-The detour runs on each Kubernetes node. It pings the other nodes, and installs nftables rules that
-keep the connections of Services working when a node dies or a virtual IP moves. The agent
-(``carp-agent``), another container of the same pod, describes the cluster to it through files in a
-shared folder.
+The agent (``carp-agent``), another container of the same pod, describes the cluster to it through
+files in a shared folder.
 """
 
 __all__ = ["build_parser", "main"]

@@ -1,10 +1,9 @@
 """Keeps the detour's Python names of versions 0.2 and 0.3 working.
 
-The detour is the program on each node that pings the other hosts and routes connections around dead
-ones. Versions 0.2 and 0.3 described the other hosts with three records: ``Findings``, ``Verdicts``
-and ``Silences``. Today there is one, ``HostSnapshot``. The old records here forward unknown
-attributes to an equivalent snapshot, so today's functions accept them. The subclasses here return
-or pass an old record wherever the class of the same name did in those versions.
+Versions 0.2 and 0.3 described the other hosts with three records: ``Findings``, ``Verdicts`` and
+``Silences``. Today there is one, ``HostSnapshot``. The old records here forward unknown attributes
+to an equivalent snapshot, so today's functions accept them. The subclasses here return or pass an
+old record wherever the class of the same name did in those versions.
 
 The detour itself never imports this module. It is reached only through the table in
 ``carp_compat/old_imports.py``.

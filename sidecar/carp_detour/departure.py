@@ -1,8 +1,8 @@
 """Finds out at shutdown whether this pod is being replaced or removed for good.
 
 The agent, which is the other container of the pod, asks the API server and writes the answer to a
-file. This program, the detour, has nftables rules that forward open connections between nodes. It
-leaves those rules in the kernel only if another pod will follow.
+file. The detour has nftables rules that forward open connections between nodes. It leaves those
+rules in the kernel only if another pod will follow.
 """
 
 __all__ = ["DEPARTURE_FILE", "REMOVED", "REPLACED", "is_replaced"]

@@ -10,19 +10,17 @@ installs nftables rules that run before those of kube-proxy.
     agent  ──► view.json ─┐                ┌─► parts ────────► nftables rules
     prober ──► snapshot  ─┴─► this loop ───┴─► status.json ──► agent
 
-The loop has two inputs. The *view* lists the nodes, Services and pods of the cluster. The *agent*,
-another container of the same pod, watches the API server and writes the view to a file. The
-*snapshot* says which hosts answer pings, and comes from the prober thread. The detour never talks
-to the API server itself, so it keeps working with the last view while the control plane is down.
+The loop has two inputs. The agent, another container of the same pod, watches the API server and
+writes the view to a file. The snapshot comes from the prober thread. The detour never talks to the
+API server itself, so it keeps working with the last view while the control plane is down.
 
-Whenever an input changes, the loop passes both to each *part*. A part implements one feature and
-owns the rules for it: ``Translator`` routes new connections to living pods, ``Spreader`` lets
-several nodes serve one address, ``Drainer`` forwards open connections after an address has moved,
-``Resetter`` resets this node's connections to dead pods, and ``Waker`` finds the clients whose
-connections were lost with another node.
+Whenever an input changes, the loop passes both to each part: ``Translator`` routes new connections
+to living pods, ``Spreader`` lets several nodes serve one address, ``Drainer`` forwards open
+connections after an address has moved, ``Resetter`` resets this node's connections to dead pods,
+and ``Waker`` finds the clients whose connections were lost with another node.
 
-Once a second, the loop also renews the *leases* of the rules and writes the status. Rules whose
-lease has expired do nothing, so if this process hangs or is killed, the node falls back to plain
+Once a second, the loop also renews the leases of the rules and writes the status. Rules whose lease
+has expired do nothing, so if this process hangs or is killed, the node falls back to plain
 kube-proxy. An error in one step is reported in the status and retried, and never stops the other
 steps.
 """

@@ -1,9 +1,4 @@
-"""The interface between the detour's main loop and its parts.
-
-The detour is the program on each node that keeps the connections of Services working when a node
-dies or a virtual IP moves. A part implements one feature of the detour, and owns the nftables rules
-for it.
-"""
+"""The interface between the detour's main loop and its parts."""
 
 __all__ = ["RENEW_S", "Part"]
 

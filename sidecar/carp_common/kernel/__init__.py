@@ -1,4 +1,6 @@
-"""Generic clients and encoders for netlink, nftables and conntrack.
+"""Clients, encoders and decoders for netlink, nftables and conntrack.
 
-The rules that kubecarp installs are not defined here, but in the programs that need them.
+Read ``priorities.py`` first, which lists all our chains. Each feature builds its own rules from the
+expressions in ``ip_rules.py``. A comment that begins with ``nft:`` shows the next rule as ``nft
+list`` prints it for IPv4, and words in capitals stand for values.
 """

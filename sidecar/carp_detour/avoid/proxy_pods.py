@@ -1,7 +1,6 @@
 """Finds out whether the rules of kube-proxy still send connections to certain pods.
 
-While kube-proxy may choose a pod on a dead host, the detour (this program) does the DNAT for that
-pod's Service itself. It uses this module to learn when it can stop.
+The detour stops translating a frontend when kube-proxy can no longer choose its dead pods.
 
 The layout of the rules depends on the mode and the version of kube-proxy. But in every layout, the
 address of a pod appears as raw bytes at an offset that is a multiple of four. This module therefore

@@ -1,15 +1,10 @@
 """Decides which Service ports the detour translates to living pods in place of kube-proxy.
 
-A *frontend* is one port at one address of a Service. While a host is avoided because it does not
-answer pings, kube-proxy may still choose the pods on that host. The *detour*, this program, then
-does the destination NAT for the affected frontends itself. This module plans that, and also decides
-which existing connections are retried or reset. ``translator.py`` and ``resetter.py`` carry out the
-plan.
+This module also decides which existing connections are retried or reset. ``translator.py`` and
+``resetter.py`` carry out the plan.
 
-The *view* is the detour's list of the cluster's nodes, Services and pods. The parameter
-``verdicts`` is the snapshot of which hosts answer pings. A silent host is *overdue* after more than
-a brief pause, and dead after the setting ``resetAfter``. Hosts are *out of reach* if most of them
-are silent at once.
+A silent host is *overdue* after more than a brief pause, and dead after the setting ``resetAfter``.
+Hosts are *out of reach* if most of them are silent at once.
 """
 
 __all__ = ["PROXY_LAG_S", "Plan", "Planner", "Target", "stale_flows"]

@@ -5,11 +5,10 @@ before those of kube-proxy. The kernel stops at the first chain that translates,
 whatever we do not match, such as a client outside the allowed source ranges. In both cases the
 packet then passes the same filters, so NetworkPolicies still apply. Only the first packet of a
 connection traverses a nat chain. The others follow conntrack, so open connections need neither the
-table nor its *lease*, the timeout that switches the rules off unless this process renews it
-(``leases.py``).
+table nor its lease.
 
-A *frontend* is one port at one address of a Service, and its key is ``address . protocol . port``.
-IPv4 has these sets and maps of keys, and IPv6 has their counterparts:
+The key of a frontend is ``address . protocol . port``. IPv4 has these sets and maps of keys, and
+IPv6 has their counterparts:
 
     external4, internal4    the frontends to translate, at virtual IPs and at ClusterIPs
     restricted4             maps a frontend to the chain that checks its source ranges
@@ -27,8 +26,7 @@ packet on, we translate that client, by a hash of its address:
     failed4                 their failed pods
     moved4                  the clients that were bound to such a pod, each with its frontend
 
-In the comments below, KEY stands for ``ip daddr . meta l4proto . th dport``. This module only
-builds netlink messages.
+In the comments below, KEY stands for ``ip daddr . meta l4proto . th dport``.
 """
 
 __all__ = [

@@ -1,15 +1,7 @@
 """The part of the detour that routes new connections to living pods.
 
-The detour is the program on each node that keeps the connections of Services working. While a host
-does not answer pings, this part translates (DNAT) the affected Service ports before kube-proxy can
-choose a pod on that host. ``avoid/translation.py`` decides what to translate, and
-``avoid/translation_rules.py`` builds the rules. While all hosts answer, the part has no rules in
-the kernel.
-
-A *frontend* is one port at one address of a Service, and a *target* identifies the connections
-through one frontend to one pod. The *view* lists the cluster's Services and pods, and ``verdicts``
-is the snapshot of which hosts answer pings. The *lease* is a timeout that switches the rules off
-unless it is renewed.
+``translation.py`` decides what to translate, and ``translation_rules.py`` builds the
+rules. While all hosts answer, the part has no rules in the kernel.
 """
 
 __all__ = ["Translator", "connections_to", "target_of"]

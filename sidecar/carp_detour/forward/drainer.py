@@ -1,13 +1,6 @@
 """The part of the detour that keeps open connections alive after their virtual IP has moved.
 
-The detour is the program on each node that keeps the connections of Services working. Its inputs
-are the *view*, which lists the nodes and Services, and a snapshot of which hosts answer pings.
-
-Only the node that accepted a connection has its conntrack entry. After a move, the new master (the
-node that now has the address) therefore forwards the packets of such *draining* connections to the
-nodes that may know them. Those nodes form the *ring*, and each reports its *claims*: the addresses
-to which it still has connections. ``forward/ring.py`` computes the ring, and
-``forward/ring_rules.py`` explains the forwarding.
+``ring.py`` computes the ring, and ``ring_rules.py`` explains the forwarding.
 """
 
 __all__ = ["Drainer"]

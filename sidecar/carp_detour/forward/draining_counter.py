@@ -1,8 +1,7 @@
 """Counts the draining connections: those that still need this node after their address has moved.
 
-Several nodes can also serve one virtual IP, each with a share of the clients (its *slots*). A node
-that loses its slots has draining connections too. The node's status shows the count. As long as a
-node has draining connections, it asks the other nodes to forward their packets to it.
+A node that loses its slots has draining connections too. The node's status shows the count. As long
+as a node has draining connections, it asks the other nodes to forward their packets to it.
 
 Each count also deletes the conntrack entries of closed connections. A client behind a NAT may reuse
 the same ports for a new connection through another node. If a packet of that connection were

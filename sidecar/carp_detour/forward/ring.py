@@ -1,15 +1,7 @@
 """Decides to which nodes this node forwards a packet whose connection it does not know.
 
-This module is part of the *detour*, a program on every node that keeps the connections of Services
-working. After a virtual IP has moved, the packets of open connections arrive at the new master (the
-node that now has the address), but only the old node has their conntrack entries. Such a packet is
-therefore forwarded from node to node until one recognizes it. The nodes that do this form the
-*ring*, and each address family has its own. This module computes the ring, and
-``forward/ring_rules.py`` turns it into nftables rules.
-
-There are two inputs. The *view* lists the cluster's nodes, and the *frontends* of its Services
-(address, protocol and port) with their pods. The ``HostSnapshot``, which the public functions call
-``verdicts``, holds what this node has learned by pinging the other nodes.
+Each address family has its own ring. This module computes the ring, and ``ring_rules.py``
+turns it into nftables rules.
 
 Claims and bits
 ---------------
@@ -29,9 +21,8 @@ Claimants
 ---------
 
 A packet visits only the *claimants* of its address. A claimant is a node that claims the address,
-has not been silent for too long, and has passed the *path probe*. That probe tests whether a packet
-with a client's source address gets to the node and back (``probe_tracker.py``). It is sent from the
-*probe source*, this node's own address in the network of the clients. A node that has passed is
+has not been silent for too long, and has passed the path probe. That probe is sent from the *probe
+source*, this node's own address in the network of the clients. A node that has passed is
 ``reached``, one that has failed is ``filtered``, and one without a result is neither.
 
 If there is no claimant, the packet stays here and its client is reset, as it would be without the

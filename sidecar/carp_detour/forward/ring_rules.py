@@ -1,13 +1,10 @@
 """Builds the nftables rules that forward a packet to the node that knows its connection.
 
-Only the node that received the SYN of a connection knows its pod. After a virtual IP has moved,
-another node receives the later packets, and has no conntrack entry for them. That node, the new
-*master*, then starts a *round*: the packet visits the *claimants* of its address, the nodes that
-report open connections at that address (``forward/ring.py``), from the lowest InternalIP to the
-highest. The node with the entry treats the packet as if it still had the address, and answers the
-client directly. If no node has an entry, the packet returns to the master, which does what it would
-have done without these rules. The rules are in place before any move, so a handover needs no
-preparation.
+A master that has no conntrack entry for a packet starts a *round*: the packet visits the claimants
+of its address (``ring.py``), from the lowest InternalIP to the highest. The node with the entry
+treats the packet as if it still had the address, and answers the client directly. If no node has an
+entry, the packet returns to the master, which does what it would have done without these rules. The
+rules are in place before any move, so a handover needs no preparation.
 
 Each node forwards a packet only to a higher address. A round therefore always ends, and it misses
 no claimant that all nodes agree on, even while they disagree about others.
@@ -26,14 +23,6 @@ outside the ranges that are used here:
 A packet is forwarded by sending a copy and dropping the original. The copy enters the next node
 through its NIC, so it passes every filter there. A SYN is never forwarded. Nor is a packet from a
 local pod, because its copy would bypass the pod's NetworkPolicies.
-
-This module only builds netlink messages.
-
-Terms: The *ring* is the set of nodes that take part in this forwarding. The *detour* is the program
-that writes these rules on each node, and probes the other nodes with pings. A *lease* is a timeout
-that switches rules off unless the detour renews it. The *uplink* is the device with the node's
-InternalIP. ``TABLES``, ``LEASES`` and ``AWAITING`` are indexed by the length of an address in
-bytes.
 """
 
 __all__ = ["AWAITING", "LEASES", "LEASE_S", "RETURN_TTL", "ROUND_TTLS", "TABLES", "build", "listen"]

@@ -1,10 +1,9 @@
 """Builds the nftables rules with which a master distributes its clients over several nodes.
 
-The master is the node that has a virtual IP, and so receives all its packets. The rules hash each
-client to a *slot*, and forward its packets to the node that owns the slot (``forward/slots.py``).
-The owner receives a packet with unchanged addresses, so its kube-proxy, its NetworkPolicies and its
-firewall treat the packet as if that node were master. The owner answers the client directly.
-nftables forwards a packet by sending a copy to the owner and dropping the original.
+The owner of a slot receives a packet with unchanged addresses, so its kube-proxy, its
+NetworkPolicies and its firewall treat the packet as if that node were master. The owner answers the
+client directly. nftables forwards a packet by sending a copy to the owner and dropping the
+original.
 
 Every member of the CARP group has the rules, but they take effect only on the master: they match
 only if the destination address is assigned to the device on which the packet arrives. A failover
@@ -15,20 +14,14 @@ The rules run after conntrack. Fragments have therefore been reassembled, so eve
 port, and a connection that the master already tracks stays on the master.
 
 After a slot has moved, its new owner receives packets of connections that it does not know. The
-rules in ``ring_rules.py`` then pass such a packet from node to node (around the *ring*) until one
-node recognizes it. ICMP errors find their node in the same way. Packets that are forwarded between
-nodes have reserved TTLs, so a second master never forwards them back.
+rules in ``ring_rules.py`` then pass such a packet around the ring until one node recognizes it.
+ICMP errors find their node in the same way. Packets that are forwarded between nodes have reserved
+TTLs, so a second master never forwards them back.
 
 All addresses with the same owners share a chain. The chain has a map from slots to nodes, without
 the slots of this node. A kernel without the ``dup`` expression copies packets with the iptables
 target ``TEE``, whose destination is fixed in the rule. There the map leads to one *gateway chain*
 for each owner instead.
-
-This module only builds netlink messages.
-
-A *frontend* is the address, protocol and port of a Service. The *lease* is a timeout that switches
-the rules off unless this process renews it. The parameter ``size`` and the keys of ``TABLES`` and
-``LEASES`` select IPv4 or IPv6 by the length of an address in bytes, 4 or 16.
 """
 
 __all__ = [

@@ -1,17 +1,8 @@
-"""Decides which node serves which clients of a *spread* address, one that several nodes serve.
-
-The master, the node that has the address, receives all packets. Its kernel hashes each client to
-one of 512 *slots*, and forwards the packet to the node that owns that slot
-(``forward/slot_rules.py``).
+"""Decides which node serves which clients of a spread address.
 
 The owners are chosen by rendezvous hashing: each node has a pseudo-random score for each slot,
 which depends only on the node's name, and the highest score wins. All nodes therefore compute the
 same table without communicating, and a node that joins or leaves moves only its own slots.
-
-The *view* lists the cluster's nodes and Services. A *frontend* is one port at one address of a
-Service. The *detour* is this program, which runs on every node, and the nodes on which it forwards
-packets form the *ring*. A *path probe* tests whether packets with a client's source address reach a
-node.
 """
 
 __all__ = [

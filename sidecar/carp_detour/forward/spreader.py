@@ -1,12 +1,7 @@
 """The part of the detour that lets several nodes serve one virtual IP, which is called *spread*.
 
-The detour is the program on each node that steers the connections of Services. Its *view* lists the
-cluster's nodes and Services, and ``verdicts`` is its snapshot of which hosts answer pings.
-
-The master (the node that has the address) divides the clients into *slots* by a hash, and forwards
-each packet to the node that owns its slot. ``forward/slots.py`` assigns the slots, and
-``forward/slot_rules.py`` builds the rules. While no address is spread, the part has no rules in the
-kernel.
+``slots.py`` assigns the slots, and ``slot_rules.py`` builds the rules. While no
+address is spread, the part has no rules in the kernel.
 """
 
 __all__ = ["Spreader"]

@@ -1,8 +1,4 @@
-"""The detour's nftables rules and sockets, built with the standard library alone.
+"""What the parts of the detour share in the kernel: leases, and facts about this node.
 
-The detour is the program on each node that keeps the connections of Services working.
-
-A comment that begins with ``nft:`` shows the next rule as ``nft list`` prints it for IPv4. Words in
-capitals stand for values. A parameter named ``size`` selects the address family by the length of
-its addresses in bytes, 4 or 16.
+Read ``leases.py`` first. The rules of each feature are in the package of that feature.
 """

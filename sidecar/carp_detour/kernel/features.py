@@ -1,8 +1,7 @@
 """Finds out which optional nftables features this kernel has.
 
-The rules of the detour, the program that redirects the connections of Services, need these
-features. The kernel refuses a whole transaction with one error code, whichever feature is missing.
-Each feature is therefore tested alone, in a table that the same transaction removes again. An error
+The kernel refuses a whole transaction with one error code, whichever feature is missing. Each
+feature is therefore tested alone, in a table that the same transaction removes again. An error
 message can then name exactly what is missing.
 """
 

@@ -1,8 +1,7 @@
 """Leases, which switch the detour's nftables rules off if the process hangs or is killed.
 
-The detour is the program on each node that redirects the connections of Services. A lease is a set
-element with a timeout. A rule that depends on the lease looks the element up, and stops matching
-when it has expired.
+A lease is a set element with a timeout. A rule that depends on the lease looks the element up, and
+stops matching when it has expired.
 
 An nftables transaction could renew the element. But iptables-nft restarts reading the ruleset after
 every transaction of any program, so in a large cluster kube-proxy would never finish reading its

@@ -1,8 +1,7 @@
 """Checks whether kube-proxy runs on this node in a mode that the detour supports.
 
-The detour is the program that routes the connections of Services around dead hosts. All its rules
-rely on Services being translated by NAT with conntrack, which kube-proxy does in its modes
-``nftables`` and ``iptables``.
+All rules of the detour rely on Services being translated by NAT with conntrack, which kube-proxy
+does in its modes ``nftables`` and ``iptables``.
 """
 
 __all__ = ["unsupported_reason"]

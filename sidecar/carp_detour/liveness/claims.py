@@ -1,14 +1,9 @@
 """Encodes a node's *claims*: the Service addresses for which it wants to get forwarded packets.
 
-After a virtual IP has moved, its new master (the node that now has it) forwards the packets of
-older connections to the nodes that claim the address. A node claims an address while it has open
-connections at that address. The nodes ping each other, and each reports its claims in its replies.
-A reply has no room for a list, so each address is represented by one of 512 bits. The addresses of
-a pool are consecutive, and therefore get different bits. If two addresses do share a bit, a packet
-may visit a node needlessly, and no node counts as the master of either address.
-
-The suffix ``_untrusted`` marks a function that parses input from outside the process. In this
-module, malformed input causes no exception.
+Each node reports its claims in its replies to pings. A reply has no room for a list, so each
+address is represented by one of 512 bits. The addresses of a pool are consecutive, and therefore
+get different bits. If two addresses do share a bit, a packet may visit a node needlessly, and no
+node counts as the master of either address.
 """
 
 __all__ = [

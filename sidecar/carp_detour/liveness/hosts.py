@@ -3,20 +3,17 @@
 This module does no input or output. ``prober.py`` sends the probes that it requests, and passes in
 the replies. The kernel of a host answers pings, so a host whose kubelet or kubecarp pod has died
 still counts as alive. The module reuses the failure detector of the CARP election, and feeds it
-each reply as if the reply were an advert (the heartbeat of a CARP master). When a reply is missing,
-the detector requests four more pings in quick succession.
+each reply as if the reply were an advert. When a reply is missing, the detector requests four more
+pings in quick succession.
 
 A host is declared dead in two steps. It becomes SILENT at once, and new connections then avoid its
 pods, which does no harm if the host is in fact alive. It becomes DEAD, and its connections are
-reset, only if it stays silent for the setting ``resetAfter`` and also ignores a *neighbor probe*.
-That is an ARP request or a similar packet that firewalls let through (``liveness/probes.py``). A
+reset, only if it stays silent for the setting ``resetAfter`` and also ignores a neighbor probe. A
 group can set another ``resetAfter`` for its addresses, and ``gone_for_s`` reports which of those
 have passed.
 
 If most hosts fall silent together, the fault is probably on this node, so they become
 ``OUT_OF_REACH`` instead. A host that answers again is ``RETURNING`` until its pods can be trusted.
-The *view* is the list of the cluster's nodes and pods, and the *detour* is this program, which runs
-on every node.
 """
 
 __all__ = ["RESET_AFTER_S", "DueProbes", "HostMonitor"]

@@ -1,14 +1,7 @@
 """Builds the nftables rules that send and answer the detour's probes.
 
-The detour is the program on each node that forwards the packets of open connections to the node
-that knows them. A probe is a ping with extra data. The ordinary type, the *ring probe*, asks
-whether a node takes part in that forwarding. The node's rules acknowledge the probe by rewriting
-its data before the kernel echoes it, and add the node's *claims*: the addresses at which it has
-connections.
-
 The probe rules are in the same table as those that forward packets between nodes
-(``ring_rules.py``), so an acknowledged probe proves that the forwarding is in place. This module
-only builds netlink messages.
+(``ring_rules.py``), so an acknowledged probe proves that the forwarding is in place.
 
 The data of a probe is at these byte offsets from the start of the ICMP header:
 
@@ -16,17 +9,16 @@ The data of a probe is at these byte offsets from the start of the ICMP header:
     24  the probe type, which the rules of the receiver replace with PROBE_ACK
     28  a random token
     36  a tag: BOTH_WAYS in a path probe, HAS_CLAIMS in a reply with claims
-    40  room for the claims (``liveness/claims.py``)
+    40  room for the claims (``claims.py``)
 
 A probe of version 0.2.0 ends before the tag. ``nft`` counts in bits, so it shows the offsets as
 ``@th,64``, ``@th,192``, ``@th,288`` and ``@th,320``.
 
-A *path probe* tests whether the network delivers packets that have a client's source address. It
-leaves this node with a foreign source address, and carries the real one in its data. The receiver
-restores the real source before conntrack sees the packet. Both firewalls therefore see an ordinary
-ping, and only the network in between sees what it will see of a client. The reply is treated in the
-same way. The reply travels through the clients' network, because the probe's real source is this
-node's address in that network.
+A path probe leaves this node with a foreign source address, and carries the real one in its data.
+The receiver restores the real source before conntrack sees the packet. Both firewalls therefore see
+an ordinary ping, and only the network in between sees what it will see of a client. The reply is
+treated in the same way. The reply travels through the clients' network, because the probe's real
+source is this node's address in that network.
 
 A path probe does not test the firewall of this node, which may drop forwarded packets. Once a
 second, the node therefore passes a TCP segment that looks like a forwarded packet through its own

@@ -1,23 +1,12 @@
 """Tracks to which hosts this node can forward the packets of clients.
 
-The *detour*, which runs on every node, forwards the packets of open connections after their virtual
-IP has moved. Each ping of the detour carries a four-byte probe type. If the receiving host runs a
-detour, its nftables rules replace the type with ``PROBE_ACK`` before the kernel replies
-(``liveness/probe_rules.py``). An acknowledged reply therefore proves that the forwarding rules are
+Each ping of the detour carries a four-byte probe type. If the receiving host runs a detour, its
+nftables rules replace the type with ``PROBE_ACK`` before the kernel replies
+(``probe_rules.py``). An acknowledged reply therefore proves that the forwarding rules are
 in place. A host that has just booted, or runs no detour, returns the type unchanged.
 
-There are two types of probe:
-
-- A *ring probe* asks whether the host takes part in the forwarding between nodes (the *ring*, see
-  ``ring.py``), and which addresses it *claims*, meaning that it has open connections there.
-  Every ordinary ping is a ring probe.
-- A *path probe* tests whether a packet with a client's source address reaches the host, and whether
-  the host can reply in the network of the clients. It goes only to hosts that may get such packets.
-
-This module only decides which probes to send, and evaluates the replies.
-
-The *view* is the list of the cluster's nodes and Services. A *spread* address is served by several
-nodes, each of which gets a share of the clients (its *slots*).
+This module only decides which probes to send, and evaluates the replies. A path probe goes only to
+hosts that may get the packets of clients.
 """
 
 __all__ = ["PATH_PROBE", "PROBE_ACK", "RING_PROBE", "Probe", "ProbeTracker"]

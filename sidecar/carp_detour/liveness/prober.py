@@ -1,12 +1,11 @@
 """The thread that pings the other hosts and publishes their state as a ``HostSnapshot``.
 
-It connects the sockets in ``liveness/probes.py`` to the logic in ``liveness/hosts.py`` and
-``liveness/probe_tracker.py``. It is separate from the main loop because a change of nftables rules
+It connects the sockets in ``probes.py`` to the logic in ``hosts.py`` and
+``probe_tracker.py``. It is separate from the main loop because a change of nftables rules
 may be blocked by a transaction of kube-proxy, and pings must not be delayed.
 
-The *view* is the list of the cluster's nodes and Services. ``HostMonitor`` decides which hosts are
-dead, and ``ProbeTracker`` decides to which hosts packets can be forwarded. Each of them requests
-probes of its own.
+``HostMonitor`` decides which hosts are dead, and ``ProbeTracker`` decides to which hosts packets
+can be forwarded. Each of them requests probes of its own.
 """
 
 __all__ = ["HostProber"]

@@ -1,20 +1,7 @@
 """The sockets with which the detour probes other hosts. No call in this module blocks.
 
-The detour is the program on each node that routes connections around dead hosts, and forwards open
-connections to the node that knows them. Its pings serve both purposes. Any reply shows that the
-host is alive. If the host runs a detour too, its nftables rules also rewrite the data of the ping
-before the kernel echoes it: they *acknowledge* the probe, and add the host's *claims*, the virtual
-IPs at which it has connections.
-
-There are two probe types. ``RING_PROBE`` is the ordinary ping. ``PATH_PROBE`` leaves with a foreign
-source address, to test whether the network would deliver a client's forwarded packet. Its tag
-``BOTH_WAYS`` asks for the same test on the way back.
-
-``Pings`` sends both types. ``NeighborProbes`` checks by other means whether a host that
-ignores pings is still alive.
-
-Functions whose names end in ``_untrusted`` parse bytes from the network, and skip malformed
-packets.
+``Pings`` sends ring probes and path probes. ``NeighborProbes`` checks by other means whether a host
+that ignores pings is still alive.
 """
 
 __all__ = ["NeighborProbes", "Pings", "Reply"]

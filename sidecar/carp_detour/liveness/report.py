@@ -1,8 +1,6 @@
 """Turns changes in the state of the other hosts into log messages and status fields.
 
-The detour, the program that this module belongs to, pings the other hosts and *avoids* those that
-fail: it sends no new connections to their pods. Its status appears in the CarpNode resource of this
-node.
+The status appears in the CarpNode resource of this node.
 """
 
 __all__ = ["HostReport"]

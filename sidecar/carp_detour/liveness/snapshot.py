@@ -1,11 +1,8 @@
 """The snapshot of what this node knows about the other hosts of the cluster.
 
 The prober thread pings all hosts and publishes a ``HostSnapshot`` whenever something changes. The
-snapshot has one ``HostStatus`` for each host. The detour, the program that routes the connections
-of Services around dead hosts, makes all its decisions from the snapshot, such as which pods to
-avoid.
-
-``resetAfter`` is the setting for how long a host may be silent before it counts as dead.
+snapshot has one ``HostStatus`` for each host. The detour makes all its decisions from the snapshot,
+such as which pods to avoid.
 """
 
 __all__ = ["HostSnapshot", "HostState", "HostStatus", "PathResults", "ProbeResults", "Silence"]

@@ -1,7 +1,4 @@
-"""Makes silent TCP clients send a packet, so that those whose connection is lost get a reset.
-
-It sends them tickles (``carp_common.kernel.segments``), and ``waiting_rules.py`` resets the reply.
-"""
+"""Makes silent TCP clients send a packet, so that those whose connection is lost get a reset."""
 
 __all__ = ["REFUSED", "elements", "for_connections", "waiting_clients", "wake"]
 

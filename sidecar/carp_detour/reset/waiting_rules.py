@@ -17,8 +17,7 @@ has only the two ports.
 
 In the comments below, CLIENT stands for ``ip saddr . tcp sport . ip daddr . tcp dport``.
 REMEMBER(TIME) stands for ``update @unanswered { CLIENT timeout TIME }`` and the same update of both
-maps. The parameter ``size`` and the keys of ``TABLES`` and ``LEASES`` select IPv4 or IPv6 by the
-length of an address in bytes, 4 or 16. This module only builds netlink messages.
+maps.
 """
 
 __all__ = [

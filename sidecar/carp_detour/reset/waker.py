@@ -1,6 +1,6 @@
 """The part of the detour that wakes all clients of this node's addresses when a node is lost.
 
-``reset/waking.py`` decides when. The sidecar sends the tickles, because its client list has every
+``waking.py`` decides when. The sidecar sends the tickles, because its client list has every
 connection with current sequence numbers, even those that have been silent since before the address
 came here. Where the sidecar has no list, the detour tickles the clients that it has seen lately.
 """

@@ -1,16 +1,11 @@
 """Chooses the interface of a CARP group, and prepares the requests that add its addresses there.
 
 A takeover has to be fast, so the netlink requests are encoded long before they are needed. An
-``AddressPlan`` holds them. A group with a virtual MAC (a MAC that moves with the addresses) puts
-its addresses on a macvlan on top of its interface. Any other group puts them on the interface
-itself.
+``AddressPlan`` holds them. A group with a virtual MAC puts its addresses on a macvlan on top of its
+interface. Any other group puts them on the interface itself.
 
-This module also finds what a killed sidecar (the CARP daemon) has left in the kernel. It does no
-I/O, but works on a ``Links`` snapshot of the host's interfaces and addresses.
-
-Terms: the "fence" is the set of nftables rules that blocks the addresses of a master whose sidecar
-hangs. Addresses are "parked" if a sidecar leaves them in service on purpose while it restarts. An
-"advert" is the periodic CARP packet of a master.
+This module also finds what a killed sidecar has left in the kernel. It does no I/O, but works on a
+``Links`` snapshot of the host's interfaces and addresses.
 """
 
 __all__ = [

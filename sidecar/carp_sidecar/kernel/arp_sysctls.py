@@ -3,10 +3,10 @@
 A CARP group with a virtual MAC keeps its addresses on a macvlan. The interface below must not
 answer ARP for them, which these two sysctls prevent.
 
-Several sidecars (CARP daemons) may use one interface, and any of them may be killed. So the changed
-settings are tied to the macvlans, not to a process. The sidecar that creates the first macvlan
-changes them, and the sidecar that removes the last one restores them. The alias (the free-text
-description) of each macvlan records the original values.
+Several sidecars may use one interface, and any of them may be killed. So the changed settings are
+tied to the macvlans, not to a process. The sidecar that creates the first macvlan changes them, and
+the sidecar that removes the last one restores them. The alias (the free-text description) of each
+macvlan records the original values.
 """
 
 __all__ = ["ArpSysctls"]

@@ -1,9 +1,9 @@
 """Names, creates and removes the macvlan device that carries a CARP group's virtual MAC.
 
 Each macvlan is tagged with an interface alias, the kernel's free-text description of a device (see
-``DeviceAlias``). The alias says which sidecar (CARP daemon) created the device, for which group,
-and which ARP settings the lower interface had before. The alias lasts as long as the device,
-whatever happens to the process, and every sidecar of the host can read it.
+``DeviceAlias``). The alias says which sidecar created the device, for which group, and which ARP
+settings the lower interface had before. The alias lasts as long as the device, whatever happens to
+the process, and every sidecar of the host can read it.
 
 The functions that take ``routes``, a pyroute2 socket, block. They run in the netlink thread.
 """

@@ -1,7 +1,7 @@
 """Keeps the hostPorts of pods away from the virtual IPs of groups that close their host ports.
 
-A group is a set of virtual IPs that fail over together. If it "closes its host ports", the programs
-of the host and the hostPorts of pods must be unreachable at those IPs.
+If a group closes its host ports, the programs of the host and the hostPorts of pods must be
+unreachable at its virtual IPs.
 
 The CNI plugin portmap translates a hostPort at every local address, and a virtual IP is local on
 the host that serves it. The nat chains of portmap have the same priority as those of kube-proxy. So

@@ -1,8 +1,5 @@
 """Encodes the routes and policy rules that a group's master adds, before they are needed.
 
-A group is a set of virtual IPs that fail over together, and its master is the host that serves
-them.
-
 Our routes never replace or remove those of the host. A route of a group takes precedence over the
 host's route to the same network, and the host's route applies again when ours is removed. Ours have
 the protocol 112, so ``ip route show table all proto 112`` lists them.

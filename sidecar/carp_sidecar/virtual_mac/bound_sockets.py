@@ -1,7 +1,6 @@
 """Lists the server sockets of this host that are bound to an interface (SO_BINDTODEVICE).
 
-Such a server misses the traffic for a virtual IP if that IP is on a macvlan device, as it is when a
-CARP group uses a virtual MAC. /proc/net does not show the binding, so we use sock_diag(7).
+/proc/net does not show the binding, so we use sock_diag(7).
 """
 
 __all__ = ["BoundSocket", "bound_sockets"]

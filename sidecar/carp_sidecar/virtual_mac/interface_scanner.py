@@ -1,8 +1,5 @@
 """Scans in the background for the sockets and firewall rules that are tied to an interface.
 
-If a CARP group uses a virtual MAC, its traffic arrives on a macvlan instead of the interface, so
-these sockets and rules miss it.
-
 A scan can take a second on a Kubernetes node. It runs in its own thread, so that it blocks neither
 the event loop nor the netlink thread, both of which a failover needs.
 """

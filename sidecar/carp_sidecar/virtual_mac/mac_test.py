@@ -1,12 +1,11 @@
 """Tests whether the network carries virtual MACs, so that a group can choose its MAC automatically.
 
-A virtual MAC moves from host to host together with the virtual IPs of a CARP group. Many
-hypervisors and switches drop frames whose MAC is not the one that they know for the port.
+Many hypervisors and switches drop frames whose MAC is not the one that they know for the port.
 
-We first look for another member (a host that runs kubecarp), with a broadcast datagram that the
-kubecarp daemons on the segment answer. Then we send that member an ARP probe from a random MAC. If
-the reply arrives, the network carries frames from and to such a MAC. An ARP probe claims no address
-(RFC 5227), and no group uses the MAC, so the test disturbs no other host.
+We first look for another member, with a broadcast datagram that the kubecarp daemons on the segment
+answer. Then we send that member an ARP probe from a random MAC. If the reply arrives, the network
+carries frames from and to such a MAC. An ARP probe claims no address (RFC 5227), and no group uses
+the MAC, so the test disturbs no other host.
 
 Both members may be guests of one hypervisor that filters only at its uplink. So we also probe the
 default gateway. Some routers ignore ARP probes, so a missing reply from the gateway fails the test

@@ -1,9 +1,5 @@
 """Finds which interfaces the policy routing rules and the firewalls of this host refer to.
 
-If a CARP group uses a virtual MAC, its traffic arrives on a macvlan instead of the interface
-itself, so a rule that names the interface no longer matches that traffic. The daemon uses this
-module to detect such rules.
-
 All functions that read from the kernel block, and raise OSError.
 """
 

@@ -2,8 +2,7 @@
 
 If there are any, a group with ``mac_address = "Auto"`` keeps the MAC of its interface.
 
-The cause is that a request to a virtual MAC arrives on a macvlan device, and not on the interface
-itself. Most TCP servers are not affected, but the following are:
+Most TCP servers are not affected, but the following are:
 
 - A UDP server that listens on all addresses asks the kernel for the interface of each request.
   OpenVPN then replies through the macvlan, which has no route to a router. WireGuard replies from
