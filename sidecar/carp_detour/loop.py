@@ -65,10 +65,6 @@ _PROXY_CHECK_S = 5.0
 
 With iptables-legacy, each check copies all its rules.
 """
-_MAX_PROBLEMS = 8
-_MAX_MESSAGE_LENGTH = 1024
-"""The limits for the status in the schema of CarpNode, the resource to which the agent copies it.
-"""
 _NO_VIEW = "the agent has not listed the Services; if this lasts, look at its log"
 
 
@@ -272,10 +268,9 @@ class DetourLoop:
             status |= part.status()
             problems += status.pop("problems", ())
         if reason:
-            status["reason"] = reason[:_MAX_MESSAGE_LENGTH]
+            status["reason"] = reason
         if any(problems):
-            distinct = [problem for problem in dict.fromkeys(problems) if problem][:_MAX_PROBLEMS]
-            status["problems"] = [problem[:_MAX_MESSAGE_LENGTH] for problem in distinct]
+            status["problems"] = [problem for problem in dict.fromkeys(problems) if problem]
         replace_file(
             self._folder / STATUS_FILE, json.dumps(status).encode(), mode=0o644, durable=False
         )

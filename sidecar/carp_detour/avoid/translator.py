@@ -1,7 +1,7 @@
 """The part of the detour that routes new connections to living pods.
 
-``translation.py`` decides what to translate, and ``translation_rules.py`` builds the
-rules. While all hosts answer, the part has no rules in the kernel.
+``translation.py`` decides what to translate, and ``translation_rules.py`` builds the rules. While
+all hosts answer, the part has no rules in the kernel.
 """
 
 __all__ = ["Translator", "connections_to", "target_of"]
@@ -22,7 +22,6 @@ from carp_detour.kernel.forward_mark import forward_mark
 from carp_detour.kernel.leases import fingerprint
 from carp_detour.liveness.snapshot import HostSnapshot
 
-_MAX_REPORTED_SKIPPED = 16
 _NO_FIB = (
     "connections to ClusterIPs do not avoid dead hosts, because the kernel refuses the rules; "
     "use one that has CONFIG_NFT_FIB_INET"
@@ -94,7 +93,7 @@ class Translator:
 
     def status(self) -> dict[str, Any]:
         """Return how many Services are translated, and which ones cannot be."""
-        skipped = list(dict(self._applied.skipped).items())[:_MAX_REPORTED_SKIPPED]
+        skipped = dict(self._applied.skipped).items()
         status: dict[str, Any] = {
             "translatedServices": len({frontend.service for frontend in self._in_kernel or ()}),
             "skippedServices": [{"name": name, "reason": reason.value} for name, reason in skipped],

@@ -1,14 +1,13 @@
 """Decides to which nodes this node forwards a packet whose connection it does not know.
 
-Each address family has its own ring. This module computes the ring, and ``ring_rules.py``
-turns it into nftables rules.
+Each address family has its own ring. This module computes the ring, and ``ring_rules.py`` turns it
+into nftables rules.
 
 Claims and bits
 ---------------
 
-Each detour reports its *claims* in its replies to pings (``claims.py``). A reply has no room for a
-list of addresses, so the claims are two masks of 512 bits. ``bit_of(address)`` derives the bit of a
-Service address from its last two bytes.
+The claims of a node are two masks of 512 bits, with one bit for each address
+(``liveness/claims.py``).
 
 - ``connections`` has the bits of the addresses at which the node has open connections or accepts
   new ones. We say that the node *claims* these addresses.

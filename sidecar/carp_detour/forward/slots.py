@@ -1,8 +1,9 @@
 """Decides which node serves which clients of a spread address.
 
-The owners are chosen by rendezvous hashing: each node has a pseudo-random score for each slot,
-which depends only on the node's name, and the highest score wins. All nodes therefore compute the
-same table without communicating, and a node that joins or leaves moves only its own slots.
+The owners of the slots are chosen by rendezvous hashing: each node has a pseudo-random score for
+each slot, which depends only on the node's name, and the highest score wins. All nodes therefore
+compute the same table without communicating, and a node that joins or leaves moves only its own
+slots.
 """
 
 __all__ = [

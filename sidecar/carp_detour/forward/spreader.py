@@ -1,7 +1,7 @@
 """The part of the detour that lets several nodes serve one virtual IP, which is called *spread*.
 
-``slots.py`` assigns the slots, and ``slot_rules.py`` builds the rules. While no
-address is spread, the part has no rules in the kernel.
+``slots.py`` assigns the slots, and ``slot_rules.py`` builds the rules. While no address is spread,
+the part has no rules in the kernel.
 """
 
 __all__ = ["Spreader"]
@@ -29,9 +29,7 @@ from carp_detour.kernel.uplink import find_uplink, local_addresses
 from carp_detour.liveness.snapshot import HostSnapshot
 
 _MAX_REPORTS = 256
-_MAX_ADDRESSES = 1024
-"""The limits for the status in the schema of CarpNode, the resource that shows this node's status.
-"""
+"""A CarpNode shows no more, and each report needs the owners of all slots."""
 
 _BRIDGE_ERROR = (
     "the master has its InternalIP on a bridge, where the rules cannot tell clients from pods; "
@@ -154,7 +152,7 @@ def _reports(assignments: dict[str, SlotAssignment]) -> list[dict[str, Any]]:
             for name, reason in assignment.left_out
         ]
         reports.append(
-            {"addresses": addresses[:_MAX_ADDRESSES], "nodes": nodes}
+            {"addresses": addresses, "nodes": nodes}
             | ({"problem": assignment.problem} if assignment.problem else {})
         )
     return reports

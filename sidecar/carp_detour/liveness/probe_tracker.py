@@ -1,9 +1,9 @@
 """Tracks to which hosts this node can forward the packets of clients.
 
 Each ping of the detour carries a four-byte probe type. If the receiving host runs a detour, its
-nftables rules replace the type with ``PROBE_ACK`` before the kernel replies
-(``probe_rules.py``). An acknowledged reply therefore proves that the forwarding rules are
-in place. A host that has just booted, or runs no detour, returns the type unchanged.
+nftables rules replace the type with ``PROBE_ACK`` before the kernel replies (``probe_rules.py``).
+An acknowledged reply therefore proves that the forwarding rules are in place. A host that has just
+booted, or runs no detour, returns the type unchanged.
 
 This module only decides which probes to send, and evaluates the replies. A path probe goes only to
 hosts that may get the packets of clients.

@@ -1,8 +1,8 @@
 """The thread that pings the other hosts and publishes their state as a ``HostSnapshot``.
 
-It connects the sockets in ``probes.py`` to the logic in ``hosts.py`` and
-``probe_tracker.py``. It is separate from the main loop because a change of nftables rules
-may be blocked by a transaction of kube-proxy, and pings must not be delayed.
+It connects the sockets in ``probes.py`` to the logic in ``hosts.py`` and ``probe_tracker.py``. It
+is separate from the main loop because a change of nftables rules may be blocked by a transaction of
+kube-proxy, and pings must not be delayed.
 
 ``HostMonitor`` decides which hosts are dead, and ``ProbeTracker`` decides to which hosts packets
 can be forwarded. Each of them requests probes of its own.

@@ -9,8 +9,6 @@ from typing import Any
 
 from carp_detour.liveness.snapshot import HostSnapshot, HostState
 
-_MAX_HOSTS = 64
-"""The longest list that the schema of CarpNode allows."""
 _MESSAGES = {
     HostState.SILENT: "{} does not answer, so new connections avoid its pods",
     HostState.DEAD: "{} is dead, so the connections that depend on it are reset as resetAfter says",
@@ -76,9 +74,5 @@ class HostReport:
             for name, since in self._avoided_since.items()
         ]
         unknown = sorted(snapshot.hosts_in(HostState.UNKNOWN, HostState.OUT_OF_REACH))
-        fields = {
-            "avoidedHosts": avoided[:_MAX_HOSTS],
-            "unknownHosts": unknown[:_MAX_HOSTS],
-            "isolated": snapshot.isolated,
-        }
+        fields = {"avoidedHosts": avoided, "unknownHosts": unknown, "isolated": snapshot.isolated}
         return {name: value for name, value in fields.items() if value}

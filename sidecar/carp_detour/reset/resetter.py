@@ -1,9 +1,9 @@
 """The part of the detour that resets the TCP connections which this node has sent to a dead pod.
 
-Conntrack lists these connections. Each is marked in ``waiting_rules.py``, so that the
-client's next packet gets a reset, and a tickle (``tickles.py``) provokes that packet. A mark
-lasts only while the host is gone. If the whole network was down and no client could be reached,
-the connections therefore continue.
+Conntrack lists these connections. Each is marked in ``waiting_rules.py``, so that the client's next
+packet gets a reset, and a tickle (``tickles.py``) provokes that packet. A mark lasts only while the
+host is gone. If the whole network was down and no client could be reached, the connections
+therefore continue.
 """
 
 __all__ = ["Resetter"]

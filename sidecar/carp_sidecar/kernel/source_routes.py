@@ -65,6 +65,7 @@ def choose_source(links: Links, parent: int, address: _IP) -> _IP | None:
     """
     on_parent = [own for own in links.host_addresses(parent) if own.family == address.version]
     if len(on_parent) > 1:
+        # False sorts first, so the best is a primary address in the subnet of the virtual IP.
         on_parent.sort(
             key=lambda own: (int(address) not in own.subnet, own.is_single, own.secondary)
         )

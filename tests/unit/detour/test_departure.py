@@ -57,7 +57,7 @@ def test_an_upgrade_that_switches_the_detour_off_still_replaces_the_sidecar(tmp_
     assert (beside_configuration / "departure").read_text() == report
 
 
-def test_the_announcement_is_repeated_until_the_sidecar_has_shared_its_folder(tmp_path):
+def test_the_departure_is_announced_again_until_the_sidecar_has_shared_its_folder(tmp_path):
     folder = tmp_path / "agent"
     departure = Departure("", "system/agent", lambda: Api(404), Log("error"), sidecar_folder=str(folder))
     departure.withdraw()

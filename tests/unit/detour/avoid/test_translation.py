@@ -62,7 +62,7 @@ def translated(plan):
         ([pod | {"hints": {"forNodes": [{"name": pod["nodeName"]}]}} for pod in (A, B)], None),
     ],
 )
-def test_we_choose_what_kube_proxy_will_choose_without_the_dead_pods(pods, hosts):
+def test_the_translation_uses_the_pods_that_kube_proxy_will_use_without_the_dead_ones(pods, hosts):
     plan = Planner().plan(view(*pods), SILENT, 0)
     assert (translated(plan).get(VIP), plan.skipped) == (hosts, ())
 
@@ -86,7 +86,7 @@ def test_a_service_that_is_left_to_kube_proxy_still_has_its_dead_connections_res
     assert reset(plan) == (set() if reason == "TooLarge" else {VIP, CLUSTER_IP})
 
 
-def test_ports_go_by_name_and_pods_and_ranges_by_family():
+def test_a_frontend_matches_ports_by_name_and_pods_and_source_ranges_by_family():
     more = (
         endpoint_slice("web", C, port=9090),
         endpoint_slice("web", B, port_name="admin"),
@@ -100,7 +100,7 @@ def test_ports_go_by_name_and_pods_and_ranges_by_family():
     assert [list(map(str, frontend.sources)) for frontend in listed] == [[], [], ["10.0.0.0/8"], []]
 
 
-def test_what_only_looks_like_another_type_of_address_opens_nothing():
+def test_the_view_reads_an_ipv4_mapped_source_range_as_ipv4_and_refuses_endpoints_with_names():
     assert list(map(str, view(A, loadBalancerSourceRanges=["::ffff:10.0.0.0/104"]).frontends[1].sources)) == [
         "10.0.0.0/8"
     ]
@@ -207,7 +207,7 @@ def test_a_living_pod_that_inherits_the_address_is_not_reset():
     assert not planner.plan(view(A, B | {"nodeName": "c"}), DEAD, 1).reset
 
 
-def test_only_changed_lines_are_parsed_and_kept():
+def test_only_changed_lines_of_the_view_are_parsed_and_cached():
     known = {}
     before = decode_untrusted(encode(view(A)), known)
     after = decode_untrusted(encode(view(A, externalTrafficPolicy="Local")), known)
@@ -219,6 +219,6 @@ def test_only_changed_lines_are_parsed_and_kept():
     "good, bad, message",
     [(b"8080", b"80800", "not a port"), (b"10.0.0.1", b"fd00::1", "fd00::1"), (b"sources", b"x", "sources")],
 )
-def test_a_damaged_file_is_refused(good, bad, message):
+def test_a_damaged_view_file_is_refused(good, bad, message):
     with pytest.raises(ValueError, match=message):
         decode_untrusted(encode(view(A)).replace(good, bad))

@@ -33,7 +33,7 @@ def test_a_node_that_comes_or_goes_moves_only_its_own_slots(count):
         assert {before for before, after in zip(whole, rest, strict=True) if before != after} == {gone}
 
 
-def test_every_version_computes_the_same_table():
+def test_every_version_computes_the_same_owners_of_slots():
     """Otherwise each failover during an upgrade would move most slots."""
     assert crc32(owners(("node-1", "node-2", "node-3"))) == 596557943
 

@@ -145,7 +145,7 @@ def test_hosts_that_die_one_after_the_other_are_all_avoided():
     assert network.run(1, off="bc") == {"b": "Dead", "c": "Silent"}
 
 
-def test_a_pause_of_this_process_proves_nothing():
+def test_a_pause_of_the_detour_does_not_count_as_silence_of_other_hosts():
     network = Network()
     network.run(1, off="b")
     network.now += 100

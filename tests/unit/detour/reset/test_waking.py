@@ -57,5 +57,5 @@ def test_no_client_is_woken_while_another_node_with_connections_may_return(ring)
     assert rounds({"b": DEAD}, ring=ring, ring_until=2) == [2, 5]
 
 
-def test_a_node_that_becomes_master_sends_the_remaining_round():
+def test_a_node_that_becomes_master_sends_the_remaining_round_of_tickles():
     assert rounds({"b": DEAD}, master_from=2) == [4]

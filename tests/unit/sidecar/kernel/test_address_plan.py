@@ -80,7 +80,7 @@ def test_a_plan_has_no_requests_until_its_device_exists() -> None:
     assert plan.take == plan.renew == plan.drop == plan.down == ()
 
 
-def test_with_its_device_a_plan_takes_renews_and_releases() -> None:
+def test_a_plan_with_a_device_has_requests_to_add_renew_and_remove_addresses() -> None:
     plan = address_plan.plan_addresses(group(), ETH0, snapshot(ETH0, macvlan()), MARK)
     assert plan.device == plan.macvlan == 5
     assert plan.take == (requests.encode_link_up(5), *plan.renew)
@@ -204,7 +204,7 @@ def test_the_interfaces_of_the_status_are_those_with_a_subnet_and_then_the_other
     ]
 
 
-def test_an_interface_that_is_missing_is_named() -> None:
+def test_the_error_names_a_missing_interface() -> None:
     links = snapshot(ETH0, address("10.0.0.9/24", 2, ours=True), address("10.0.0.9/32", 2))
     found = address_plan.choose_interface(links, group(interface=None))
     assert isinstance(found, address_plan.NoInterface)

@@ -35,7 +35,7 @@ NEEDED = request(1, 2)
 OF_ANOTHER = macvlan(DeviceAlias("/other", "web", ArpSettings(0, 1)).alias)
 
 
-def test_groups_share_the_settings_and_the_last_one_restores_them() -> None:
+def test_groups_share_the_arp_settings_and_the_last_one_restores_them() -> None:
     settings = ArpSysctls(snapshot(parent()))
     assert settings.claim(parent(), "one") == (NEEDED,)
     assert settings.claim(parent(1, 2), "two") == ()
@@ -101,7 +101,7 @@ def test_settings_of_a_killed_sidecar_are_restored_unless_they_are_needed_again(
     assert settings.put_back() == (request(0, 1),)
 
 
-def test_a_removed_interface_is_forgotten() -> None:
+def test_the_arp_settings_of_a_removed_interface_are_forgotten() -> None:
     settings = ArpSysctls(snapshot(parent()))
     settings.claim(parent(), "one")
     assert settings.changed(2, None) == ()

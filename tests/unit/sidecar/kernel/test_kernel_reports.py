@@ -41,7 +41,7 @@ def learn(*datagrams):
     return netlink, [change.kind for change in changes]
 
 
-async def test_a_wifi_scan_changes_nothing():
+async def test_a_wifi_scan_does_not_change_the_snapshot():
     netlink, changes = learn(LINK, about_link({11: struct.pack("=HH12x", 16, 0x8B19)}))
     assert (netlink.snapshot.get(2), changes, netlink.unreadable) == (ETH0, [ChangeKind.LINK_NEW], 0)
 
@@ -66,8 +66,8 @@ async def test_a_complete_dump_repairs_the_snapshot_after_damaged_messages():
     assert netlink.snapshot.links_with_subnet_of([ip_address("10.0.0.9")]) == []
 
 
-def test_a_kernel_without_ipv6_is_not_asked_for_such_a_socket(monkeypatch):
-    monkeypatch.setattr(sockets, "_families", lambda: [4])
+def test_a_kernel_without_ipv6_is_not_asked_for_an_ipv6_socket(monkeypatch, tmp_path):
+    monkeypatch.setattr(sockets, "Path", lambda path: tmp_path / path.lstrip("/"))  # /proc is empty.
     assert sockets.join_solicited_nodes("eth0", 2, ["10.0.0.9", "fd00::9"]) is None
 
 

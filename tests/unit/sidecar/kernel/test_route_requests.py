@@ -30,7 +30,7 @@ def plan(
     return plan_routes(group, MACVLAN, ETH1, links, [ip_network(text) for text in own])
 
 
-def test_an_address_brings_its_subnet_unless_the_host_has_an_address_there() -> None:
+def test_a_virtual_ip_gets_a_route_to_its_subnet_unless_the_host_has_an_address_there() -> None:
     subnets = ("198.51.100.10/29", "198.51.100.11/29", "2001:db8::10/64")
     route4, route6 = (
         "route 198.51.100.8/29 src 198.51.100.10 metric 1024",

@@ -60,7 +60,7 @@ def claim(claimed: str, to: bytes = OTHER_MAC) -> bytes:
 
 
 @pytest.mark.parametrize("ipv4, ipv6", [(0, 0), (1, 1), (_MAX_ADDRESSES, 0), (0, _MAX_ADDRESSES), (20, 8), (12, 20)])
-def test_adverts_replies_and_claims_of_watched_addresses_pass(ipv4: int, ipv6: int) -> None:
+def test_the_socket_filter_passes_adverts_replies_and_claims_of_watched_addresses(ipv4: int, ipv6: int) -> None:
     watched = addresses(ipv4, ipv6)
     adverts, claims = [advert(source) for source in OTHER_HOSTS], [claim(address) for address in watched]
     noise = [claim(address) for address in OTHER_HOSTS] + [advert(source, protocol=17) for source in OTHER_HOSTS]

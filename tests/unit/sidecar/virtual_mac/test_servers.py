@@ -1,5 +1,6 @@
 """The servers of a host that keep mac_address Auto from choosing the virtual MAC."""
 
+import io
 import struct
 from dataclasses import replace
 from ipaddress import ip_address, ip_interface
@@ -18,9 +19,18 @@ from unit.sidecar.kernel.test_address_plan import ETH0, address, group, link, sn
 WIREGUARD = replace(link(3, "wg0", kind="wireguard"), mac="")
 
 
+def show_in_proc(monkeypatch, files):
+    """Let the files of these names have this text, and all others none."""
+
+    def open_file(path, _mode):
+        return io.BytesIO(files.get(path.rpartition("/")[2], "").encode())
+
+    monkeypatch.setattr(servers, "open", open_file, raising=False)
+
+
 @pytest.fixture(autouse=True)
 def _no_sockets(monkeypatch):
-    monkeypatch.setattr(servers, "_read", lambda _: "")
+    show_in_proc(monkeypatch, {})
     monkeypatch.setattr(servers, "read_sysctl", lambda _: 0)
 
 
@@ -33,7 +43,7 @@ def mac_error(inspector, *items, now=0.0, answers_for_all=True, **fields):
     return inspector.obstacle(replace(group(), **fields), links, ETH0, now, answers_for_all=answers_for_all)
 
 
-def test_only_servers_on_all_addresses_count():
+def test_udp_ports_lists_only_servers_on_all_addresses():
     sockets = ["00000000:0035", "0100007F:0143", "00000000:0044", "00000000:C001", "0" * 32 + ":04AA"]
     table = "heading\n" + "".join(f" 7: {one} 00000000:0000 07\n" for one in sockets) + " 8: 000"
     assert [*udp_ports(table)] == [53, 1194]
@@ -49,7 +59,7 @@ def host_with_udp_socket(monkeypatch, own, port, *, peer_port=0, client_ports="3
         "ip_local_port_range": client_ports,
         "ip_local_reserved_ports": reserved,
     }
-    monkeypatch.setattr(servers, "_read", lambda path: files.get(path.rpartition("/")[2], ""))
+    show_in_proc(monkeypatch, files)
     return inspector_with()
 
 
@@ -82,7 +92,9 @@ def test_the_port_range_of_the_host_tells_clients_from_servers(monkeypatch, port
         pytest.param("2001:db8::1", 53, 0, False, id="another address family"),
     ],
 )
-def test_a_udp_server_counts_that_may_follow_the_addresses_of_the_interface(monkeypatch, own, port, peer_port, counts):
+def test_a_udp_server_that_may_follow_the_addresses_of_the_interface_rules_out_the_virtual_mac(
+    monkeypatch, own, port, peer_port, counts
+):
     inspector = host_with_udp_socket(monkeypatch, own, port, peer_port=peer_port)
     group_fields = {"addresses": (ip_address("10.0.0.100"),)}
     reason = mac_error(inspector, address("2001:db8::1/64"), **group_fields)
@@ -90,7 +102,7 @@ def test_a_udp_server_counts_that_may_follow_the_addresses_of_the_interface(monk
     assert mac_error(inspector, host_ports=HostPorts.CLOSED, **group_fields) == ""
 
 
-def test_a_vpn_counts_for_some_minutes_after_it_has_gone_unless_the_ports_of_the_host_are_closed():
+def test_a_vpn_rules_out_the_virtual_mac_for_minutes_after_it_has_gone_unless_host_ports_are_closed():
     inspector = inspector_with()
     assert "the VPN of wg0" in mac_error(inspector, WIREGUARD)
     assert mac_error(inspector, WIREGUARD, host_ports=HostPorts.CLOSED) == ""
@@ -109,7 +121,9 @@ def test_a_vpn_counts_for_some_minutes_after_it_has_gone_unless_the_ports_of_the
         ("kube-ipvs0", "10.0.0.51/32", True, False),
     ],
 )
-def test_an_address_counts_for_which_the_interface_answers(name, own, answers_for_all, counts):
+def test_another_address_for_which_the_interface_answers_arp_rules_out_the_virtual_mac(
+    name, own, answers_for_all, counts
+):
     assert (
         bool(mac_error(inspector_with(), link(3, name, kind="dummy"), address(own, 3), answers_for_all=answers_for_all))
         is counts
@@ -127,7 +141,9 @@ def test_an_address_counts_for_which_the_interface_answers(name, own, answers_fo
         (9, "TCP", "0.0.0.0", 80, False),
     ],
 )
-def test_a_server_counts_that_is_bound_to_the_interface_and_would_get_requests(index, protocol, own, port, counts):
+def test_a_server_bound_to_the_interface_rules_out_the_virtual_mac_if_it_would_get_requests(
+    index, protocol, own, port, counts
+):
     inspector = inspector_with([BoundSocket(index, protocol, ip_address(own), port)])
     assert bool(mac_error(inspector)) is counts
     assert mac_error(inspector, host_ports=HostPorts.CLOSED) == ""
@@ -144,18 +160,20 @@ def test_a_server_counts_that_is_bound_to_the_interface_and_would_get_requests(i
         ((4,), {b"", b"eth\0", b"eth01\0", b"cali", b"cni0\0", 9}, False),
     ],
 )
-def test_rules_count_that_match_the_interface_and_not_the_device(versions, incoming, counts):
+def test_a_firewall_that_matches_the_interface_and_not_the_macvlan_rules_out_the_virtual_mac(
+    versions, incoming, counts
+):
     inspector = inspector_with(rule_sets=[RuleSet("the wall", versions, incoming)])
     assert bool(mac_error(inspector, addresses=(ip_address("10.0.0.100"),))) is counts
 
 
-def test_rules_for_the_way_out_count_only_if_the_group_has_routes():
+def test_a_match_on_the_output_interface_rules_out_the_virtual_mac_only_if_the_group_has_routes():
     inspector = inspector_with(rule_sets=[RuleSet("the wall", (4,), outgoing={b"eth0\0"})])
     assert mac_error(inspector) == mac_error(inspector, subnets=(ip_interface("10.0.0.100/24"),)) == ""
     assert "the wall names eth0" in mac_error(inspector, subnets=(ip_interface("10.9.0.100/24"),))
 
 
-def test_a_rule_of_the_group_counts_before_a_master_has_added_it():
+def test_a_policy_rule_of_the_group_rules_out_the_virtual_mac_before_a_master_has_added_it():
     assert "one of the group's rules names eth0" in mac_error(
         inspector_with(), rules=(Rule(table=7, interface="eth0"),)
     )
@@ -170,7 +188,7 @@ def test_a_firewall_that_restarts_does_not_move_the_mac():
     assert mac_error(inspector, now=700) == ""
 
 
-def test_a_source_rests_after_an_expensive_look_and_keeps_its_result_after_an_error(monkeypatch):
+def test_the_scanner_pauses_after_an_expensive_scan_and_keeps_its_result_after_an_error(monkeypatch):
     clock = SimpleNamespace(now=0.0, worked=0.0)
     monkeypatch.setattr(
         interface_scanner, "time", SimpleNamespace(monotonic=lambda: clock.now, thread_time=lambda: clock.worked)
