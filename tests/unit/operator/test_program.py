@@ -114,7 +114,7 @@ async def begun() -> Watches:
 
 
 @pytest.mark.usefixtures("leading")
-async def test_who_waits_for_the_first_lists_keeps_the_lease_and_is_not_ready(
+async def test_a_leader_keeps_the_lease_and_is_not_ready_until_the_first_lists_arrive(
     api: HalfApi, leader: program._Leader
 ) -> None:
     assert await asyncio.to_thread(api.renewed.wait, DEADLINE_S)
@@ -151,7 +151,7 @@ async def test_a_term_ends_when_the_lease_goes_while_it_waits(api: HalfApi, lead
 
 @pytest.mark.usefixtures("leading")
 @pytest.mark.parametrize("busy", [False, True])
-async def test_what_was_deleted_while_a_watch_was_broken_is_forgotten(
+async def test_objects_deleted_during_a_broken_watch_leave_the_cache(
     api: HalfApi, leader: program._Leader, busy: bool
 ) -> None:
     """kopf lists once more, but it does not say what is not there any more."""

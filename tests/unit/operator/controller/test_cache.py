@@ -73,7 +73,7 @@ def told(cache: Cache, kind: Kind, *bodies: Json) -> Changes:
 # ---- what is believed -------------------------------------------------------------------------------------------
 
 
-def test_everything_is_a_change_at_first() -> None:
+def test_every_new_object_is_recorded_as_a_change() -> None:
     cache = Cache()
     cache.put(Kind.GROUP, a_group())
     cache.put(Kind.NODE, a_node())
@@ -84,37 +84,37 @@ def test_everything_is_a_change_at_first() -> None:
 
 
 @pytest.mark.parametrize("version", [0, 1, 4])
-def test_an_older_version_never_overwrites(cache: Cache, version: int) -> None:
+def test_an_older_resource_version_does_not_overwrite_a_newer_one(cache: Cache, version: int) -> None:
     cache.put(Kind.GROUP, a_group(version=5, status={"vhid": 7}))
     cache.put(Kind.GROUP, a_group(version=version, status={"vhid": 1}))
     assert cache.world.groups["web"].status.vhid == 7
 
 
-def test_the_same_version_may_come_twice(cache: Cache) -> None:
+def test_the_cache_accepts_the_same_resource_version_twice(cache: Cache) -> None:
     cache.put(Kind.GROUP, a_group(version=5))
     cache.take_changes()
     assert not told(cache, Kind.GROUP, a_group(version=5))
 
 
-def test_versions_are_numbers(cache: Cache) -> None:
+def test_resource_versions_are_compared_as_numbers(cache: Cache) -> None:
     cache.put(Kind.GROUP, a_group(version=99, status={"vhid": 1}))
     cache.put(Kind.GROUP, a_group(version=100, status={"vhid": 7}))
     assert cache.world.groups["web"].status.vhid == 7
 
 
-def test_an_answer_to_a_write_that_comes_after_the_event_of_a_deletion_brings_nothing_back(cache: Cache) -> None:
+def test_a_late_response_to_a_write_does_not_restore_a_deleted_object(cache: Cache) -> None:
     cache.drop(Kind.GROUP, a_group())
     assert told(cache, Kind.GROUP, a_group(version=9, status={"vhid": 7})) == Changes(groups={"web"}, reports=set())
     assert "web" not in cache.world.groups
 
 
-def test_a_new_object_of_the_name_is_another_one(cache: Cache) -> None:
+def test_a_recreated_object_is_cached_as_a_new_one(cache: Cache) -> None:
     cache.drop(Kind.GROUP, a_group())
     cache.put(Kind.GROUP, a_group(version=10, uid="uid-new"))
     assert cache.world.groups["web"].uid == "uid-new"
 
 
-def test_the_event_of_a_deletion_that_comes_late_leaves_the_next_object_of_the_name(cache: Cache) -> None:
+def test_a_late_deletion_event_does_not_remove_a_recreated_object(cache: Cache) -> None:
     """The operator has made a CarpNode again before it heard that the one before was deleted."""
     cache.put(Kind.CARP_NODE, a_carp_node(version=10) | body("a", 10, uid="uid-new"))
     cache.take_changes()
@@ -125,14 +125,14 @@ def test_the_event_of_a_deletion_that_comes_late_leaves_the_next_object_of_the_n
     assert cache.world.carp_nodes["a"].roll_call == 1
 
 
-def test_what_is_being_deleted_is_gone(cache: Cache) -> None:
+def test_a_terminating_group_counts_as_deleted(cache: Cache) -> None:
     going = a_group(version=2, deletionTimestamp="2026-11-25T12:00:00Z")
     assert told(cache, Kind.GROUP, going) == Changes(groups={"web"})
     assert cache.world.groups == {}
     assert not told(cache, Kind.GROUP, going | {"metadata": going["metadata"] | {"resourceVersion": "3"}})
 
 
-def test_a_list_drops_what_is_gone_but_not_what_came_later(cache: Cache) -> None:
+def test_a_list_removes_missing_objects_unless_they_are_newer(cache: Cache) -> None:
     cache.put(Kind.GROUP, a_group("kept", version=8))
     cache.put(Kind.GROUP, a_group("later", version=21))
     cache.take_changes()
@@ -142,7 +142,7 @@ def test_a_list_drops_what_is_gone_but_not_what_came_later(cache: Cache) -> None
     assert sorted(cache.world.nodes) == ["a"], "a list of one kind says nothing of another"
 
 
-def test_a_list_that_is_older_than_what_is_known_takes_nothing_back(cache: Cache) -> None:
+def test_an_outdated_list_does_not_revert_the_cache(cache: Cache) -> None:
     cache.put(Kind.GROUP, a_group(version=30, status={"vhid": 7}))
     cache.replace_all(Kind.GROUP, [a_group(version=5)], version=20)
     assert cache.world.groups["web"].status.vhid == 7
@@ -169,7 +169,7 @@ def test_a_later_list_shows_a_restore_of_etcd(
     assert seen.is_undone_by(bodies, version) is is_restored
 
 
-def test_a_group_that_cannot_be_read_is_there_all_the_same(cache: Cache) -> None:
+def test_an_unreadable_group_stays_in_the_cache(cache: Cache) -> None:
     changed = a_group(version=9, status={"vhid": 7, "addresses": ["10.0.0.1"]}) | {"spec": {"addresses": ["nonsense"]}}
     assert told(cache, Kind.GROUP, changed) == Changes(groups={"web"})
     group = cache.world.groups["web"]
@@ -186,7 +186,7 @@ def test_a_carp_node_that_cannot_be_read_is_marked_until_it_can(cache: Cache, ca
     assert cache.world.unreadable_nodes == set()
 
 
-def test_what_could_not_be_acted_upon_comes_again(cache: Cache) -> None:
+def test_changes_that_are_given_back_are_taken_again(cache: Cache) -> None:
     first = told(cache, Kind.GROUP, a_group(version=2, generation=2))
     cache.put(Kind.NODE, a_node("b"))
     cache.give_back(first)
@@ -194,7 +194,7 @@ def test_what_could_not_be_acted_upon_comes_again(cache: Cache) -> None:
 
 
 @pytest.mark.parametrize("kind, name", [(Kind.GROUP, "x"), (Kind.NODE, "x"), (Kind.CARP_NODE, "x"), (Kind.SECRET, "x")])
-def test_dropping_what_was_never_known_is_no_change(cache: Cache, kind: Kind, name: str) -> None:
+def test_dropping_an_unknown_object_is_no_change(cache: Cache, kind: Kind, name: str) -> None:
     cache.drop(kind, body(name))
     assert not cache.take_changes()
 
@@ -231,7 +231,7 @@ def test_deleted_objects_are_not_remembered_for_ever(cache: Cache, monkeypatch: 
         pytest.param(a_group(version=2, status={"vhid": 7}), Changes(statuses={"web"}), id="its status"),
     ],
 )
-def test_a_group(cache: Cache, after: Json, expected: Changes) -> None:
+def test_an_update_of_a_group_records_only_the_relevant_changes(cache: Cache, after: Json, expected: Changes) -> None:
     assert told(cache, Kind.GROUP, after) == expected
 
 
@@ -254,7 +254,7 @@ def test_a_group(cache: Cache, after: Json, expected: Changes) -> None:
         ),
     ],
 )
-def test_a_node(cache: Cache, after: Json, expected: Changes) -> None:
+def test_an_update_of_a_node_records_only_the_relevant_changes(cache: Cache, after: Json, expected: Changes) -> None:
     assert told(cache, Kind.NODE, after) == expected
 
 
@@ -300,11 +300,13 @@ BEFORE = {"web": "Backup", "db": "Backup"}
         ),
     ],
 )
-def test_a_carp_node(cache: Cache, after: Json, expected: Changes) -> None:
+def test_an_update_of_a_carp_node_records_only_the_relevant_changes(
+    cache: Cache, after: Json, expected: Changes
+) -> None:
     assert told(cache, Kind.CARP_NODE, after) == expected
 
 
-def test_carrier_comes_and_goes_without_anybody_being_told(cache: Cache) -> None:
+def test_a_lost_carrier_is_not_recorded_as_a_change(cache: Cache) -> None:
     def with_state(version: int, state: str) -> Json:
         return a_carp_node(
             version=version,
@@ -324,14 +326,14 @@ def test_an_answer_to_a_roll_call_is_recorded_for_every_group(cache: Cache) -> N
     assert told(cache, Kind.CARP_NODE, answer) == Changes(reports={"web", "db", "new"})
 
 
-def test_a_node_and_a_carp_node_that_go(cache: Cache) -> None:
+def test_deleting_a_node_or_carp_node_affects_all_its_groups(cache: Cache) -> None:
     cache.drop(Kind.NODE, a_node())
     assert cache.take_changes() == Changes(nodes={"a"}, reports={"web", "db", "new"})
     cache.drop(Kind.CARP_NODE, a_carp_node())
     assert cache.take_changes() == Changes(nodes={"a"}, reports={"web", "db", "new"})
 
 
-def test_a_secret_is_recorded_to_those_that_name_it(cache: Cache) -> None:
+def test_a_changed_secret_affects_the_groups_that_name_it(cache: Cache) -> None:
     for name in ("web", "db"):
         named = a_group(name, version=3, generation=3)
         named["spec"]["authentication"] = {"secretRef": {"name": "mine"}}
@@ -344,14 +346,14 @@ def test_a_secret_is_recorded_to_those_that_name_it(cache: Cache) -> None:
     assert cache.take_changes() == Changes(groups={"web", "db"})
 
 
-def test_of_a_users_secret_only_what_could_be_a_key_is_kept(cache: Cache) -> None:
+def test_only_the_key_fields_of_a_users_secret_are_cached(cache: Cache) -> None:
     cache.put(Kind.SECRET, a_secret("tls", version=5, **{"tls.key": "eA==", "key": "eQ=="}))
     assert cache.world.secrets["tls"] == {"key": b"y"}
     cache.put(Kind.SECRET, a_secret("token", version=5, token="eA=="))
     assert cache.world.secrets["token"] == {}, "there, and without a key: another mistake than not being there"
 
 
-def test_a_ring_is_recorded_when_it_is_another_one(cache: Cache) -> None:
+def test_a_key_ring_is_a_change_only_if_it_differs(cache: Cache) -> None:
     assert not told(cache, Kind.SECRET, a_ring(version=2))
     assert cache.ring_versions["web"] == "2"
     assert told(cache, Kind.SECRET, a_ring(version=3, key=b"y")) == Changes(reports={"web"})
@@ -360,7 +362,7 @@ def test_a_ring_is_recorded_when_it_is_another_one(cache: Cache) -> None:
     assert (cache.world.rings, cache.ring_versions) == ({}, {})
 
 
-def test_a_secret_that_only_looks_like_a_ring_is_none(cache: Cache) -> None:
+def test_a_secret_that_only_looks_like_a_key_ring_is_not_cached_as_one(cache: Cache) -> None:
     impostor = a_ring("db")
     impostor["metadata"]["labels"] = {"kubecarp.io/group": "web"}
     cache.put(Kind.GROUP, a_group("db"))
@@ -370,7 +372,7 @@ def test_a_secret_that_only_looks_like_a_ring_is_none(cache: Cache) -> None:
     assert cache.world.secrets["kubecarp-key-db"] == {}
 
 
-def test_what_becomes_a_ring_is_no_foreign_secret_any_more(cache: Cache) -> None:
+def test_a_secret_that_becomes_a_key_ring_is_no_longer_foreign(cache: Cache) -> None:
     foreign = a_ring("db")
     del foreign["metadata"]["labels"]
     cache.put(Kind.SECRET, foreign)

@@ -36,7 +36,7 @@ def upgrade(cluster, control_plane):
 
 
 @pytest.mark.parametrize("control_plane", [PUBLISHED, CERTIFIED])
-def test_a_new_service_does_not_get_it(cluster, control_plane):
+def test_a_new_service_does_not_get_the_control_plane_address(cluster, control_plane):
     cluster.cache.world.control_plane = control_plane
     cluster.service("any")
     cluster.service("asks", annotations=ASKS, ports=[{"port": 6443}])
@@ -46,7 +46,7 @@ def test_a_new_service_does_not_get_it(cluster, control_plane):
 
 
 @pytest.mark.parametrize("nodes_are_ready", [True, False], ids=["ready nodes", "kubelets cut off"])
-def test_a_service_that_has_it_gets_another_and_is_told_once(cluster, nodes_are_ready):
+def test_a_service_with_the_control_plane_address_gets_another_and_one_event(cluster, nodes_are_ready):
     cluster.service("shop")
     upgrade(cluster, PUBLISHED)
     cluster.pool("lan", ADDRESS, OTHER)
@@ -62,7 +62,7 @@ def test_a_service_that_has_it_gets_another_and_is_told_once(cluster, nodes_are_
         assert cluster.addresses("shop") == [OTHER]
 
 
-def test_the_other_addresses_of_its_group_stay(cluster):
+def test_withdrawing_the_control_plane_address_keeps_the_rest_of_its_group(cluster):
     cluster.pool("lan", f"{ADDRESS}-10.77.0.205")
     names = "abcdef"
     for name in names:
@@ -76,7 +76,7 @@ def test_the_other_addresses_of_its_group_stay(cluster):
         assert address == ADDRESS or cluster.serving(address)
 
 
-def test_a_service_loses_it_although_it_asks_for_it(cluster):
+def test_a_service_loses_the_control_plane_address_although_it_requests_it(cluster):
     cluster.service("shop", annotations=ASKS)
     upgrade(cluster, PUBLISHED)
     cluster.rest()
@@ -100,7 +100,7 @@ def test_an_address_of_the_certificate_stays_until_a_user_moves_the_service(clus
 
 
 @pytest.mark.parametrize("control_plane", [PUBLISHED, CERTIFIED])
-def test_a_service_that_leads_to_the_api_keeps_it(cluster, control_plane):
+def test_a_service_for_the_api_server_keeps_the_control_plane_address(cluster, control_plane):
     cluster.service("api", ports=[{"port": 6443}])
     upgrade(cluster, control_plane)
     cluster.rest()
@@ -120,7 +120,7 @@ def test_an_administrator_can_create_a_service_for_the_api(cluster):
     [({}, {"loadBalancerClass": "kube-vip.io/kube-vip-class"}, []), (ASKS, {}, ["kube-system/api"])],
     ids=["another load balancer serves the API", "an older Service asks for the address too"],
 )
-def test_the_request_of_an_administrator_frees_it_for_no_other_service(cluster, shop, api, receivers):
+def test_an_administrators_request_frees_the_control_plane_address_for_no_other_service(cluster, shop, api, receivers):
     cluster.cache.world.control_plane = PUBLISHED
     cluster.service("shop", annotations=shop)
     cluster.rest()
@@ -170,14 +170,14 @@ def names(monkeypatch):
         (Api("https://[broken:port"), ControlPlane()),
     ],
 )
-async def test_where_the_operator_finds_it(names, api, found):
+async def test_the_operator_finds_the_control_plane_address_in_each_source(names, api, found):
     cache = Cache()
     await refresh_api_servers(api, cache)
     assert cache.world.control_plane == found
     assert cache.take_changes().services == (found != ControlPlane())
 
 
-async def test_it_stays_reserved_while_the_name_server_is_down(names):
+async def test_the_control_plane_address_stays_reserved_while_dns_is_down(names):
     cache = Cache()
     for _ in range(2):
         await refresh_api_servers(Api("https://api.example.org:6443"), cache)

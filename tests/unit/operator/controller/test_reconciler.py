@@ -122,7 +122,7 @@ def names_in(api: PickyApi, node_name: str) -> set[str]:
     return {entry["name"] for entry in body["spec"]["groups"]}
 
 
-async def test_a_node_that_cannot_be_written_holds_up_neither_the_others_nor_what_comes_later() -> None:
+async def test_an_unwritable_carp_node_blocks_neither_other_nodes_nor_later_changes() -> None:
     api = PickyApi()
     cache, reconciler = small_world(api)
     broken = "/apis/kubecarp.io/v1alpha1/carpnodes/b"

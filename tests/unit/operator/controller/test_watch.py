@@ -175,7 +175,9 @@ async def test_lists_and_watches_use_the_proxy_of_the_kubeconfig(server: Server)
         assert await response.json() == DISCOVERY["/apis"]
 
 
-async def test_a_kind_that_discovery_does_not_name_yet(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_kind_that_is_missing_from_discovery_fails_the_list_and_the_watch(
+    server: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """kopf reads the discovery once. So the first list waits for it, and if it still lags, kopf is restarted."""
     server.groups_are_known = False
     with pytest.raises(ApiError, match="install the CustomResourceDefinitions"):

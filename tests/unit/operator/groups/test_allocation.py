@@ -73,7 +73,7 @@ def test_a_vhid_of_a_foreign_router_is_neither_allocated_nor_taken_from_a_runnin
     assert [cluster.status(name)["vhid"] for name in ("web", "named", "late")] == [2, 3, 1]
 
 
-def test_the_first_free_vhid() -> None:
+def test_a_group_gets_the_first_free_vhid() -> None:
     given_by_user = claim(group("b", "10.77.0.2", vhid=1))
     outcome = run(
         claim(group("a", "10.77.0.1")),
@@ -97,7 +97,7 @@ def test_the_vhid_range_limits_only_automatic_allocation() -> None:
     assert outcome == {"a": 100, "b": 7}
 
 
-def test_two_that_share_one_network_of_several_conflict_there() -> None:
+def test_vhids_conflict_if_two_groups_share_one_of_their_networks() -> None:
     outcome = run(
         claim(group("a", "10.77.0.1", created=OLD, vhid=7), NET, "fd77::/64"),
         claim(group("b", "10.78.0.1", created=NEW, vhid=7), OTHER, "fd77::/64"),
@@ -110,7 +110,7 @@ def test_two_that_share_one_network_of_several_conflict_there() -> None:
     )
 
 
-def test_of_two_new_groups_the_older_gets_it() -> None:
+def test_the_older_of_two_new_groups_wins_a_conflict() -> None:
     older, newer = group("z", created=OLD, vhid=7), group("a", created=NEW, vhid=7)
     outcome = run(claim(newer), claim(older))
     assert outcome["z"] == 7
@@ -152,7 +152,7 @@ def test_addresses_are_compared_by_value() -> None:
     )
 
 
-def test_an_address_of_a_node_is_no_virtual_one() -> None:
+def test_the_address_of_a_node_is_refused_as_a_virtual_ip() -> None:
     assert run(claim(group("a", "10.77.0.1")), own={"10.77.0.1": "node-1"})["a"] == Refusal(
         Reason.NODE_ADDRESS,
         "10.77.0.1 is the own address of node node-1; a virtual address must be one that no host has",
@@ -179,7 +179,7 @@ def test_a_group_cannot_move_to_a_network_where_its_vhid_is_taken() -> None:
     assert outcome["c"] == 2, "where b goes on running its VHID is taken"
 
 
-def test_what_a_refused_group_runs_with_stays_its_own() -> None:
+def test_a_refused_group_keeps_its_running_vhid_and_addresses() -> None:
     no = Refusal(Reason.SECRET_NOT_FOUND, "no")
     running = claim(group("a", "10.77.0.9", created=OLD), vhid=1, addresses=("10.77.0.1",), where=(NET,))
     outcome = run(
@@ -204,13 +204,13 @@ def test_a_group_that_no_node_can_run_just_now_keeps_its_vhid() -> None:
     }
 
 
-def test_a_vhid_that_was_only_reserved_gives_way_where_another_runs_with_it() -> None:
+def test_a_reserved_vhid_goes_to_the_group_that_runs_with_it() -> None:
     running = claim(group("a", "10.77.0.1", created=NEW), vhid=2, addresses=("10.77.0.1",), where=(NET,))
     resting = claim(group("b", "10.77.0.2", created=OLD), "interface of 10.77.0.2", NET, vhid=2)
     assert run(running, resting) == {"a": 2, "b": 1}
 
 
-def test_two_that_came_to_share_a_network_both_go_on_and_a_third_collides_with_both() -> None:
+def test_running_groups_keep_their_vhid_when_their_networks_merge_and_a_third_is_refused() -> None:
     """A node got an address in a second subnet: what was apart is one network now."""
     first = claim(
         group("a", "10.77.0.1", created=OLD), NET, OTHER, vhid=1, addresses=("10.77.0.1",), where=(NET, OTHER)
@@ -299,7 +299,7 @@ def test_allocation_is_consistent_for_arbitrary_groups(claims: list[Claim], dice
 
 @given(cluster())
 @pytest.mark.slow
-def test_what_was_allocated_is_allocated_again(claims: list[Claim]) -> None:
+def test_a_repeated_allocation_has_the_same_result(claims: list[Claim]) -> None:
     """As if an operator that knows nothing took over, after everything was written."""
     outcome = run(*claims)
     written = []

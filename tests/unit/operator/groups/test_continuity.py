@@ -210,7 +210,7 @@ def test_a_copy_of_a_generated_group_belongs_to_its_author(name, mark):
     assert cluster.serving(*cluster.addresses("t"))
 
 
-def test_groups_of_09c477a_stay_the_operators():
+def test_groups_generated_by_09c477a_still_belong_to_the_operator():
     """One is from a backup. The Service of the other one is deleted during the upgrade."""
     cluster = start("st")
     for group in cluster.objects[Kind.GROUP].values():

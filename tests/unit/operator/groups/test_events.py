@@ -51,7 +51,7 @@ def ask_handover(cluster: Cluster, to: str) -> None:
     )
 
 
-def test_a_new_group() -> None:
+def test_events_report_a_new_group() -> None:
     cluster = Cluster()
     cluster.settle()
     cluster.apply_group("web", "10.77.0.100", "fd77::9", priorities=RANKED)
@@ -66,7 +66,7 @@ def test_a_new_group() -> None:
     ]
 
 
-def test_a_new_group_with_the_key_of_its_user() -> None:
+def test_events_report_a_new_group_with_a_users_key() -> None:
     cluster = Cluster()
     cluster.settle()
     cluster.apply_secret("mine", key=KEY)
@@ -78,7 +78,7 @@ def test_a_new_group_with_the_key_of_its_user() -> None:
     assert reported(cluster)[0] == ("KeyCreated", note, False, "")
 
 
-def test_a_group_is_refused_and_then_corrected(cluster: Cluster) -> None:
+def test_events_report_a_refusal_and_its_correction(cluster: Cluster) -> None:
     cluster.apply_group("web", "10.77.0.1", priorities=RANKED)
     note = (
         "NodeAddress: 10.77.0.1 is the own address of node a; a virtual address must be one that no host has; "
@@ -89,7 +89,7 @@ def test_a_group_is_refused_and_then_corrected(cluster: Cluster) -> None:
     assert reported(cluster) == [("Accepted", "runs with VHID 253 on a, b and c", False, "")]
 
 
-def test_another_reason_is_another_event(cluster: Cluster) -> None:
+def test_a_new_reason_for_a_refusal_gets_a_new_event(cluster: Cluster) -> None:
     for address, reason in (
         ("10.77.0.1", "NodeAddress"),
         ("198.51.100.1", "InterfaceNotFound"),
@@ -106,7 +106,7 @@ def test_a_refusal_that_comes_back_is_another_event(cluster: Cluster) -> None:
     assert len({event.name for event in cluster.events}) == len(cluster.events) == 6
 
 
-def test_a_host_that_dies(cluster: Cluster) -> None:
+def test_an_event_reports_the_takeover_from_a_dead_host(cluster: Cluster) -> None:
     cluster.agents["a"].up = cluster.agents["a"].reporting = False
     cluster.agents["b"].set_state("web", "Master", "master-host-dead")
     cluster.agents["b"].report()
@@ -125,13 +125,13 @@ def test_a_host_that_dies(cluster: Cluster) -> None:
         ("preempted-worse-master", "it is better than the previous master"),
     ],
 )
-def test_a_handover(cluster: Cluster, why: str, words: str) -> None:
+def test_an_event_reports_a_handover(cluster: Cluster, why: str, words: str) -> None:
     cluster.agents["a"].set_state("web", "Backup", "successor-heard")
     cluster.agents["b"].set_state("web", "Master", why)
     assert reported(cluster) == [("Handover", f"b has 10.77.0.100, after a: {words}", False, "b")]
 
 
-def test_a_master_without_a_successor(cluster: Cluster) -> None:
+def test_an_event_reports_a_lost_master_without_a_successor(cluster: Cluster) -> None:
     for agent in cluster.agents.values():
         agent.up = False
     cluster.now += 5
@@ -142,7 +142,7 @@ def test_a_master_without_a_successor(cluster: Cluster) -> None:
     assert reported(cluster) == [("MasterElected", "a has 10.77.0.100: nobody else answered", False, "a")]
 
 
-def test_a_member_outside_of_the_cluster_takes_over(cluster: Cluster) -> None:
+def test_an_event_reports_a_master_outside_of_the_cluster(cluster: Cluster) -> None:
     for agent in cluster.agents.values():
         agent.seen["web"] = {"state": "Backup", "master": {"source": "10.77.0.250", "local": False}}
     note = "10.77.0.250, a member outside the cluster, has 10.77.0.100, after a"
@@ -158,7 +158,7 @@ def test_a_master_without_an_address_is_an_outsider_only_if_no_node_reports(clus
     assert "a member outside the cluster" in str(reported(cluster))
 
 
-def test_a_split_brain_and_its_end(cluster: Cluster) -> None:
+def test_events_report_a_split_brain_and_its_end(cluster: Cluster) -> None:
     cluster.agents["b"].set_state("web", "Master", "master-timed-out")
     cluster.agents["b"].report()
     cluster.reconcile()
@@ -184,7 +184,7 @@ def test_a_split_brain_and_its_end(cluster: Cluster) -> None:
     assert reported(cluster)[0] == ("SplitBrainHealed", "b is the only master", False, "")
 
 
-def test_warnings_of_members(cluster: Cluster) -> None:
+def test_events_report_the_warnings_of_members(cluster: Cluster) -> None:
     cluster.reconcile()
     seen(
         cluster, "c", authenticationFailed=True, healthChecks=[{"name": "web", "passing": False, "message": "refused"}]
@@ -228,7 +228,7 @@ def test_a_warning_that_comes_back_is_reported_again(cluster: Cluster) -> None:
     assert len(names) == 2
 
 
-def test_a_key_that_was_replaced(cluster: Cluster) -> None:
+def test_an_event_reports_a_replaced_key(cluster: Cluster) -> None:
     cluster.apply_group("web", priorities=RANKED, annotations={"kubecarp.io/rotate-key": "now"})
     note = (
         "every member signs with key-2 of Secret kubecarp-key-web in the operator's namespace; key-1 is not accepted "
@@ -237,7 +237,7 @@ def test_a_key_that_was_replaced(cluster: Cluster) -> None:
     assert reported(cluster) == [("KeyRotated", note, False, "")]
 
 
-def test_a_handover_that_the_master_refuses(cluster: Cluster) -> None:
+def test_an_event_reports_a_handover_that_the_master_refuses(cluster: Cluster) -> None:
     ask_handover(cluster, "b")
     cluster.reconcile()
     seen(cluster, "a", handover={"id": cluster.time, "result": "Refused", "message": "nobody else is ready"})
@@ -245,7 +245,7 @@ def test_a_handover_that_the_master_refuses(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("to, why", [("z", "z is not a member of the group"), ("a", "a has the addresses already")])
-def test_a_handover_to_an_invalid_successor(cluster: Cluster, to: str, why: str) -> None:
+def test_an_event_reports_a_handover_to_an_invalid_successor(cluster: Cluster, to: str, why: str) -> None:
     cluster.reconcile()
     ask_handover(cluster, to)
     assert reported(cluster) == [("HandoverRefused", f"a did not hand over: {why}", True, "a")]

@@ -62,7 +62,7 @@ def test_a_member_is_named_by_the_address_that_its_adverts_come_from(cluster: Cl
     assert passed_on(cluster)[master]["to"] == "fe80::7"
 
 
-def test_in_compatible_mode_nobody_can_be_named() -> None:
+def test_a_handover_cannot_name_a_successor_in_compatible_mode() -> None:
     cluster = Cluster()
     compatible = {"mode": "Compatible"}
     cluster.apply_group("web", authentication=compatible)
@@ -77,7 +77,7 @@ def test_in_compatible_mode_nobody_can_be_named() -> None:
     assert list(passed_on(cluster)) == [master]
 
 
-def test_a_handover_to_the_best(cluster: Cluster) -> None:
+def test_a_handover_without_a_successor_is_forwarded_without_an_address(cluster: Cluster) -> None:
     ask(cluster)
     cluster.reconcile()
     assert list(passed_on(cluster).values()) == [{"id": cluster.time, "requestedAt": cluster.time}]
@@ -176,7 +176,7 @@ def test_the_request_is_not_forwarded_to_the_successor_if_the_old_master_reports
     assert passed_on(cluster) == {}
 
 
-def test_force_reaches_the_master(cluster):
+def test_a_forced_handover_reaches_the_master(cluster):
     cluster.apply_group(
         "web", annotations={"kubecarp.io/handover": cluster.time, "kubecarp.io/handover-force": cluster.time}
     )

@@ -47,7 +47,7 @@ def step(
 # ---- the key of a user ------------------------------------------------------------------------------------------
 
 
-def test_without_a_secret_of_the_user_there_is_no_source() -> None:
+def test_a_group_without_a_users_secret_has_no_source_key() -> None:
     assert source_key(group(), {"mine": {"key": ONE}}) is None
 
 
@@ -67,7 +67,9 @@ def test_without_a_secret_of_the_user_there_is_no_source() -> None:
         pytest.param(STRICT, {"key": ONE.decode().encode("utf-16")}, ONE, id="saved by PowerShell"),
     ],
 )
-def test_accepted_key_formats(authentication: dict[str, object], entries: dict[str, bytes], key: bytes) -> None:
+def test_a_users_key_is_accepted_in_each_format(
+    authentication: dict[str, object], entries: dict[str, bytes], key: bytes
+) -> None:
     assert source_key(group(authentication=authentication), {"mine": entries}) == key
 
 
@@ -137,7 +139,7 @@ def test_accepted_key_formats(authentication: dict[str, object], entries: dict[s
         ),
     ],
 )
-def test_invalid_keys(
+def test_an_invalid_key_is_refused(
     authentication: dict[str, object], secrets: dict[str, dict[str, bytes]], reason: Reason, message: str
 ) -> None:
     assert source_key(group(authentication=authentication), secrets) == Refusal(reason, message)
@@ -197,7 +199,7 @@ def test_a_secret_that_is_not_named_any_more_leaves_its_key() -> None:
 
 
 @pytest.mark.parametrize("known", [(), ("key-1",), ("key-3", "key-12")])
-def test_no_name_ever_stands_for_two_keys(known: tuple[str, ...]) -> None:
+def test_a_key_name_is_never_reused(known: tuple[str, ...]) -> None:
     number = 1 + max([0, *(int(name.removeprefix("key-")) for name in known)])
     assert step(None, known=known) == KeyRing(sign=f"key-{number}", keys={f"key-{number}": THREE}, owner="uid-web")
 
@@ -220,7 +222,7 @@ def test_an_empty_ring_is_replaced() -> None:
     assert step(ring(sign="")) == ring("key-1", key_1=THREE)
 
 
-def test_keys_are_numbered_not_sorted() -> None:
+def test_key_names_are_ordered_by_their_number() -> None:
     accept = ring("key-9", key_9=ONE, key_10=TWO)
     assert accept.newest == "key-10"
     send = step(accept)
@@ -228,7 +230,7 @@ def test_keys_are_numbered_not_sorted() -> None:
     assert send.sign == "key-10"
 
 
-def test_a_name_that_somebody_else_gave_is_the_oldest() -> None:
+def test_a_key_with_a_foreign_name_counts_as_the_oldest() -> None:
     assert ring("key-1", mine=ONE, key_1=TWO).newest == "key-1"
     assert step(ring(sign="mine", mine=ONE), TWO) == ring("mine", mine=ONE, key_1=TWO)
 

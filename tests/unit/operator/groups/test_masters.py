@@ -104,14 +104,14 @@ def test_adverts_of_another_node_confirm_no_claim() -> None:
 
 
 @pytest.mark.parametrize("source", ["fe80::1", "fe80::1%eth0"])
-def test_ipv6_adverts_come_from_addresses_that_nobody_lists(source: str) -> None:
+def test_link_local_adverts_confirm_a_claim(source: str) -> None:
     assert Scene().says("a").not_ready("a").hears("b", source).look() == MasterStatus(node="a")
     assert Scene().says("a").not_ready("a").says("b").hears("c", source).look() == MasterStatus(node="b"), (
         "a living claim is better"
     )
 
 
-def test_a_master_outside_of_the_cluster() -> None:
+def test_adverts_from_a_foreign_address_show_an_external_master() -> None:
     assert Scene().says("a", "Backup").hears("b", "10.77.0.200").look() == MasterStatus(external="10.77.0.200")
     assert Scene().says("a").hears("b", "10.77.0.200").look() == MasterStatus(node="a"), "a claim of a node is better"
     assert Scene().hears("b", "10.77.0.1").look() == MasterStatus(), "a node that does not say so yet is none"
@@ -153,7 +153,7 @@ def test_a_claimant_that_does_not_answer_is_unresponsive(scene: Scene) -> None:
     )
 
 
-def test_two_that_answer_are_a_split_brain(scene: Scene) -> None:
+def test_two_claimants_that_answer_are_a_split_brain(scene: Scene) -> None:
     scene.called(scene.look(T + 1)).answers("a", "b")
     assert scene.look(T + 1.5) == MasterStatus(node="b", rivals=("a",))
     scene.carp_nodes["a"] = replace(scene.carp_nodes["a"], generation=99)
@@ -161,14 +161,14 @@ def test_two_that_answer_are_a_split_brain(scene: Scene) -> None:
     assert scene.says("a", "Backup", at=T + 10).look(T + 11) == MasterStatus(node="b")
 
 
-def test_the_newest_is_believed_while_it_has_time_to_answer_and_not_longer(scene: Scene) -> None:
+def test_the_newest_claimant_is_master_only_until_its_roll_call_times_out(scene: Scene) -> None:
     """It died right after it said so, and the one before goes on: that is no split brain."""
     scene.called(scene.look(T + 1)).answers("a")
     assert scene.look(T + 1 + ROLL_CALL_TIMEOUT_S - 0.1).node == "b"
     assert scene.look(T + 1 + ROLL_CALL_TIMEOUT_S) == MasterStatus(node="a", unresponsive=("b",))
 
 
-def test_if_nobody_answers_the_newest_is_still_the_best_guess(scene: Scene) -> None:
+def test_the_newest_claimant_is_master_if_none_answers(scene: Scene) -> None:
     scene.called(scene.look(T + 1))
     assert scene.look(T + 1 + ROLL_CALL_TIMEOUT_S) == MasterStatus(node="b", unresponsive=("a",))
 
@@ -203,14 +203,14 @@ def test_another_operator_knows_a_split_brain_from_the_status() -> None:
     assert scene.look(T + 10) == MasterStatus(node="b", rivals=("a",))
 
 
-def test_claims_that_are_all_new_are_ordered_by_what_the_nodes_say() -> None:
+def test_simultaneous_claims_are_ordered_by_their_timestamps() -> None:
     assert Scene().says("a").says("b").look(T).node == Scene().says("b").says("a").look(T).node == "a"
     scene = Scene().says("b", at=T)
     scene.reports["a"] = pieces.report(state="Master", since="yesterday")
     assert scene.look(T + 0.5).node == "b", "a time that nobody can read is the oldest"
 
 
-def test_a_claim_that_cannot_be_asked_is_not_waited_for(scene: Scene) -> None:
+def test_a_claimant_that_cannot_get_a_roll_call_is_not_awaited(scene: Scene) -> None:
     """A node that was removed from the cluster and is still heard."""
     scene.hears("c", "192.0.2.2")
     del scene.nodes["b"]
@@ -220,12 +220,12 @@ def test_a_claim_that_cannot_be_asked_is_not_waited_for(scene: Scene) -> None:
 
 
 @pytest.mark.parametrize("source", ["", "nonsense", "%", "fe80"])
-def test_no_report_stops_the_operator(source: str) -> None:
+def test_find_masters_accepts_arbitrary_reports(source: str) -> None:
     assert Scene().hears("a", source).look().node == ""
 
 
 @pytest.mark.parametrize("clock_s", [0.0, -3600.0, 3600.0])
-def test_while_one_has_just_stepped_down_the_report_of_the_next_is_on_its_way(clock_s: float) -> None:
+def test_a_successor_is_awaited_after_the_master_steps_down(clock_s: float) -> None:
     """The old one has reported that it is not master any more; the new one may report once a second."""
     scene = Scene().says("a")
     scene.look(T)
@@ -243,7 +243,7 @@ def test_a_successor_of_a_stopped_sidecar_is_awaited_only_if_there_is_a_backup(s
     assert scene.says("a", "Init").look(T + 10).changing == waits
 
 
-def test_a_master_that_is_gone_keeps_nobody_waiting() -> None:
+def test_no_successor_is_awaited_after_the_masters_node_is_gone() -> None:
     scene = Scene().says("a").says("b", "Backup")
     scene.look(T)
     assert scene.not_ready("a").look(T + 0.25) == MasterStatus()

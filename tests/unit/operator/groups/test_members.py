@@ -103,7 +103,7 @@ def test_a_failing_node_stays_a_member(cluster: Cluster, failure: str, restart: 
     assert accepted(cluster) == ("True", "Accepted")
 
 
-def test_a_dead_master_is_no_member_in_reserve_long_before_kubernetes_notices(cluster: Cluster) -> None:
+def test_a_dead_master_is_not_counted_as_a_backup_before_kubernetes_notices(cluster: Cluster) -> None:
     """Its last report says master, its Node is called ready for most of a minute, and another one has taken over."""
     dead = cluster.status("web")["master"]["node"]
     other = next(name for name in NODES if name != dead)
@@ -144,7 +144,7 @@ def test_a_failing_node_stays_in_the_lists_of_peers(restart: bool) -> None:
     assert set(before["b"]["peers"]["addresses"]) <= set(cluster.entries("web")["b"]["peers"]["addresses"])
 
 
-def test_nodes_come_and_go(cluster: Cluster) -> None:
+def test_membership_follows_added_and_deleted_nodes(cluster: Cluster) -> None:
     cluster.add_node("d", "10.77.0.4")
     cluster.settle()
     assert sorted(cluster.entries("web")) == ["a", "b", "c", "d"]
@@ -191,7 +191,7 @@ def test_a_group_that_is_half_way_to_another_network_keeps_its_vhid_on_both() ->
     assert cluster.status("db")["vhid"] == 252
 
 
-def test_what_is_left_of_a_node_that_is_gone_counts_for_nothing(cluster: Cluster) -> None:
+def test_the_carp_node_of_a_deleted_node_is_ignored(cluster: Cluster) -> None:
     """Until the garbage collector comes."""
     left = cluster.objects[Kind.CARP_NODE]["a"]
     cluster.delete(Kind.NODE, "a")
@@ -202,7 +202,7 @@ def test_what_is_left_of_a_node_that_is_gone_counts_for_nothing(cluster: Cluster
     assert cluster.status("web")["summary"]["members"] == "2/2"
 
 
-def test_where_a_group_would_be_is_known_of_nodes_that_are_not_selected(cluster: Cluster) -> None:
+def test_a_group_without_members_reserves_its_vhid_on_the_networks_of_unselected_nodes(cluster: Cluster) -> None:
     """Its VHID is reserved there, whoever asks first."""
     cluster.apply_group("web", nodeSelector=SELECT)
     cluster.settle()

@@ -87,7 +87,7 @@ def test_another_notation_of_the_address_is_not_another_network() -> None:
     assert not runs_here(group("web", "fd77::1"), None)
 
 
-def test_what_an_earlier_group_of_the_name_left_makes_no_member() -> None:
+def test_an_entry_of_a_deleted_group_of_the_same_name_makes_no_member() -> None:
     members = select_members(group(), seen(group(), (node("a"), carp_node("a", entries=[RUNS])), uid="uid-of-another"))
     assert members.nodes == {}
 

@@ -30,13 +30,13 @@ ALL = (ENS3, ETH0, ETH1)
         ),
     ],
 )
-def test_by_the_subnet_of_the_first_address(
+def test_the_interface_is_found_by_the_subnet_of_the_first_address(
     address: str, interfaces: tuple[Interface, ...], expected: Interface | None
 ) -> None:
     assert find_interface(placement_of(group("web", address, "192.0.2.7")), interfaces) == expected
 
 
-def test_by_name_whatever_its_subnets_are() -> None:
+def test_the_interface_is_found_by_name_whatever_its_subnets_are() -> None:
     assert find_interface(placement_of(group("web", "198.51.100.1", interface={"name": "eth1"})), ALL) == ETH1
     assert find_interface(placement_of(group("web", "10.77.0.9", interface={"name": "eth7"})), ALL) is None
 
@@ -51,7 +51,7 @@ def test_by_name_whatever_its_subnets_are() -> None:
         pytest.param("(eth", "10.77.0.9", None, id="not a regular expression"),
     ],
 )
-def test_by_pattern(pattern: str, address: str, expected: Interface | None) -> None:
+def test_the_interface_is_found_by_pattern(pattern: str, address: str, expected: Interface | None) -> None:
     assert find_interface(placement_of(group("web", address, interface={"pattern": pattern})), ALL) == expected
 
 
@@ -73,7 +73,7 @@ def test_networks_are_those_of_the_interfaces() -> None:
         pytest.param(("10.77.0.9", "10.77.0.8"), None, {"interface of 10.77.0.9"}, id="its first address"),
     ],
 )
-def test_networks_before_any_member_has_reported(
+def test_a_group_has_networks_before_any_member_has_reported(
     addresses: tuple[str, ...], interface_name: str | None, expected: set[str]
 ) -> None:
     spec: dict[str, Any] = {"interface": {"name": interface_name}} if interface_name else {}

@@ -47,7 +47,7 @@ def test_every_node_has_its_carp_node_before_there_is_a_group() -> None:
     assert cluster.objects[Kind.CARP_NODE]["a"]["spec"] == {"groups": []}
 
 
-def test_addresses_alone_are_enough(cluster: Cluster) -> None:
+def test_a_group_needs_only_addresses_to_run(cluster: Cluster) -> None:
     assert sorted(cluster.entries("web")) == list(NODES)
     assert accepted(cluster) == ("True", "Accepted")
     assert cluster.condition("web", "Ready")[:2] == ("True", "MasterElected")
@@ -73,7 +73,7 @@ def test_the_best_member_is_written_first_so_that_it_becomes_master() -> None:
     assert [name for kind, name in cluster.writes if kind is Kind.CARP_NODE] == ["b", "c", "a"]
 
 
-def test_the_best_of_any_group_comes_before_those_that_only_wait() -> None:
+def test_the_best_members_of_all_groups_are_written_before_the_backups() -> None:
     cluster = Cluster()
     cluster.settle()
     for number, order in enumerate(("abc", "cba")):
@@ -83,12 +83,12 @@ def test_the_best_of_any_group_comes_before_those_that_only_wait() -> None:
     assert [name for kind, name in cluster.writes if kind is Kind.CARP_NODE] == ["a", "c", "b"]
 
 
-def test_what_is_written_once_is_not_written_again(cluster: Cluster) -> None:
+def test_a_successful_write_is_not_repeated(cluster: Cluster) -> None:
     plan = cluster.plan()
     assert (plan.rings, plan.carp_nodes, plan.statuses, plan.events, plan.again_in_s) == ((), (), (), (), None)
 
 
-def test_another_operator_finds_nothing_to_do(cluster: Cluster) -> None:
+def test_a_restarted_operator_writes_nothing(cluster: Cluster) -> None:
     cluster.apply_group("db", "10.77.0.101", authentication={"mode": "Compatible"}, peers={"mode": "Unicast"})
     cluster.apply_group("no", "10.77.0.101")
     cluster.settle()
@@ -136,7 +136,7 @@ def test_a_lost_write_is_repeated(cluster: Cluster, kind: Kind, name: str) -> No
 
 
 @pytest.mark.parametrize("kind", [Kind.SECRET, Kind.CARP_NODE, Kind.GROUP])
-def test_an_operator_that_dies_between_two_writes_is_followed_by_one_that_goes_on(cluster: Cluster, kind: Kind) -> None:
+def test_a_new_operator_completes_a_half_written_plan(cluster: Cluster, kind: Kind) -> None:
     cluster.apply_group("db", "10.77.0.101")
     cluster.reconcile(lambda one, _: one is kind)
     cluster.apply_group("old", "10.77.0.102")
@@ -148,7 +148,7 @@ def test_an_operator_that_dies_between_two_writes_is_followed_by_one_that_goes_o
     assert {cluster.status(name)["vhid"] for name in ("web", "db", "old")} == {253, 252, 251}
 
 
-def test_what_somebody_changes_by_hand_is_changed_back(cluster: Cluster) -> None:
+def test_a_manual_edit_is_reverted(cluster: Cluster) -> None:
     before = cluster.objects[Kind.CARP_NODE]["a"]["spec"]
     body = json.loads(json.dumps(cluster.objects[Kind.CARP_NODE]["a"]))
     body["spec"]["groups"][0]["advskew"] = 254
@@ -204,7 +204,7 @@ def test_a_recreated_group_is_a_new_group(cluster: Cluster, restart: bool) -> No
     assert {entry["vhid"] for entry in cluster.entries("web").values()} == {9}
 
 
-def test_what_an_earlier_group_of_the_name_left_does_not_run_on_for_one_that_is_refused(cluster: Cluster) -> None:
+def test_a_refused_group_does_not_inherit_the_entries_of_a_deleted_namesake(cluster: Cluster) -> None:
     cluster.delete(Kind.GROUP, "web")
     cluster.apply_group("web", authentication={"secretRef": {"name": "missing"}})
     cluster.restart()
@@ -226,7 +226,7 @@ def test_a_secret_that_comes_later_lets_the_group_run() -> None:
     assert cluster.secret("kubecarp-key-web") == {"sign": "key-1", "key-1": KEY}
 
 
-def test_a_secret_that_goes_leaves_its_copy_working(cluster: Cluster) -> None:
+def test_a_group_keeps_its_key_when_the_users_secret_is_deleted(cluster: Cluster) -> None:
     cluster.apply_secret("mine", key=KEY)
     cluster.apply_group("web", authentication={"secretRef": {"name": "mine"}})
     cluster.settle()
@@ -274,7 +274,7 @@ def test_a_split_brain_is_found_by_a_roll_call_and_shown_until_it_ends(cluster: 
     assert cluster.condition("web", "SplitBrain")[0] == "False"
 
 
-def test_a_host_that_died_is_asked_once_and_then_forgotten(cluster: Cluster) -> None:
+def test_a_dead_master_gets_only_one_roll_call(cluster: Cluster) -> None:
     master = cluster.status("web")["master"]["node"]
     successor = cluster.status("web")["successor"]
     cluster.agents[master].reporting = False

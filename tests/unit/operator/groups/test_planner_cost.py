@@ -67,7 +67,9 @@ def timed(cluster: Cluster, happens: Callable[[], object]) -> tuple[float, Plan]
 
 
 @pytest.mark.parametrize("what", LIMITS_MS)
-def test_the_cost_of_a_plan(costs: dict[str, float], what: str, record_property: Callable[[str, object], None]) -> None:
+def test_a_plan_stays_within_its_processor_time(
+    costs: dict[str, float], what: str, record_property: Callable[[str, object], None]
+) -> None:
     print(f"{GROUPS} groups on {NODES} nodes: {what}: {costs[what]:.1f} ms")
     record_property(f"plan of {what}, ms", round(costs[what], 1))
     assert costs[what] < LIMITS_MS[what]

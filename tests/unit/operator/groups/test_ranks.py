@@ -18,7 +18,7 @@ def distances(ranks: dict[str, int]) -> list[int]:
 
 
 @given(NAMES, st.dictionaries(st.integers(0, 400).map("node-{}".format), st.integers(0, 255), max_size=64))
-def test_ranks_are_distinct_and_named_ones_as_given(nodes: set[str], wished: dict[str, int]) -> None:
+def test_ranks_are_distinct_and_follow_the_priorities(nodes: set[str], wished: dict[str, int]) -> None:
     priorities = {
         node: priority
         for node, priority in wished.items()
@@ -37,21 +37,21 @@ def test_ranks_are_distinct_and_named_ones_as_given(nodes: set[str], wished: dic
 
 
 @given(NAMES, st.randoms())
-def test_the_order_of_the_nodes_does_not_matter(nodes: set[str], random: object) -> None:
+def test_ranks_do_not_depend_on_the_order_of_the_nodes(nodes: set[str], random: object) -> None:
     shuffled = sorted(nodes)
     random.shuffle(shuffled)  # type: ignore[attr-defined]
     assert rank_members("web", shuffled, {}) == rank_members("web", nodes, {})
 
 
 @pytest.mark.parametrize("count", [2, 3, 16])
-def test_up_to_sixteen_are_a_full_step_apart(count: int) -> None:
+def test_up_to_sixteen_ranks_are_a_full_step_apart(count: int) -> None:
     ranks = rank_members("web", [f"node-{number}" for number in range(count)], {})
     assert set(distances(ranks)) == {WIDEST_STEP}
     assert min(ranks.values()) == 0
 
 
 @pytest.mark.parametrize("count, wide", [(17, 15), (50, 13), (100, 10), (128, 8), (255, 0)])
-def test_of_more_the_best_are_a_full_step_apart(count: int, wide: int) -> None:
+def test_the_best_ranks_of_a_large_group_are_a_full_step_apart(count: int, wide: int) -> None:
     """One of the best takes over: with half of a hundred nodes dead, one of the first ten in all but a thousandth of
     the groups.
     """
@@ -76,7 +76,7 @@ def test_ranks_of_nodes_without_a_priority(priorities: dict[str, int], count: in
     assert list(ranks.values()) == expected
 
 
-def test_no_step_is_wider_than_needed() -> None:
+def test_no_step_between_ranks_is_wider_than_needed() -> None:
     assert max(distances(rank_members("web", ["x", "a", "b"], {"x": 255}))) == WIDEST_STEP
 
 
@@ -96,7 +96,7 @@ def test_successors_spread_over_the_nodes_too() -> None:
 
 
 @given(st.integers(0, 40))
-def test_a_node_that_goes_moves_nobody_past_another(gone: int) -> None:
+def test_removing_a_node_keeps_the_order_of_the_other_ranks(gone: int) -> None:
     nodes = [f"node-{number}" for number in range(40)]
     before = list(rank_members("web", nodes, {}))
     rest = [node for node in nodes if node != f"node-{gone}"]

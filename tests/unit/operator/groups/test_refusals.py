@@ -48,7 +48,7 @@ def crowded(cluster: Cluster) -> Cluster:
 
 @pytest.mark.parametrize("title", REFUSED)
 @pytest.mark.parametrize("restart", [False, True], ids=["", "and the operator is another one"])
-def test_a_change_that_is_refused_leaves_what_runs_running(crowded: Cluster, title: str, restart: bool) -> None:
+def test_a_refused_change_keeps_the_previous_version_running(crowded: Cluster, title: str, restart: bool) -> None:
     spec, reason = REFUSED[title]
     before, status = crowded.entries("web"), crowded.status("web")
     crowded.apply_group(
@@ -76,7 +76,7 @@ def test_a_change_that_is_refused_leaves_what_runs_running(crowded: Cluster, tit
 
 
 @pytest.mark.parametrize("title", REFUSED)
-def test_maintenance_reaches_what_goes_on_running(crowded: Cluster, title: str) -> None:
+def test_maintenance_reaches_the_running_version_of_a_refused_group(crowded: Cluster, title: str) -> None:
     spec, _ = REFUSED[title]
     crowded.apply_group(
         "web", *spec.get("addresses", ()), **{key: value for key, value in spec.items() if key != "addresses"}
@@ -119,7 +119,7 @@ def test_a_refused_change_of_a_group_whose_status_was_never_written_claims_nothi
     assert accepted(cluster, "db") == ("True", "Accepted")
 
 
-def test_a_selector_is_part_of_a_change_that_is_refused(cluster: Cluster) -> None:
+def test_the_selector_of_a_refused_change_is_not_applied(cluster: Cluster) -> None:
     """Half of what somebody wrote is nothing that anybody wanted."""
     before = cluster.entries("web")
     selector = {"matchLabels": {"zone": "moon"}}
@@ -163,7 +163,7 @@ def test_a_secret_that_has_the_name_of_the_ring_is_not_overwritten_and_holds_nob
     assert accepted(cluster, "web") == ("True", "Accepted")
 
 
-def test_a_ring_that_somebody_replaces_by_another_secret_is_not_fought_for(cluster: Cluster) -> None:
+def test_a_secret_that_replaces_a_key_ring_is_not_overwritten(cluster: Cluster) -> None:
     before = cluster.entries("web")
     cluster.delete(Kind.SECRET, "kubecarp-key-web")
     cluster.apply_secret("kubecarp-key-web", key="mine")

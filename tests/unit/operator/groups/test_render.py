@@ -136,7 +136,7 @@ def test_every_delay_that_the_schema_takes_fits_into_an_entry(delay: str) -> Non
     )
 
 
-def test_keys_are_named_never_written() -> None:
+def test_an_entry_names_its_keys_and_does_not_contain_them() -> None:
     ring = KeyRing(sign="key-2", keys={"key-1": b"1" * 64, "key-2": b"2" * 64, "key-10": b"3" * 64})
     assert entries(group("web"), ring)["a"]["authentication"] == {
         "mode": "Strict",
@@ -158,14 +158,14 @@ def test_members_find_each_other_by_the_addresses_they_send_from() -> None:
     assert all("peers" not in entry for entry in entries(group("web")).values())
 
 
-def test_a_lone_member_has_nobody_to_send_to() -> None:
+def test_a_lone_member_has_no_unicast_peers() -> None:
     """The sidecar refuses Unicast without peers, and with it everything else that the node should run."""
     alone = entries(group("web", peers={"mode": "Unicast"}), members={"a": MEMBERS["a"]})
     assert "peers" not in alone["a"]
     as_read(alone["a"], "Strict")
 
 
-def test_nobody_forgets_a_peer_that_tells_no_address_just_now() -> None:
+def test_a_peer_stays_listed_while_it_reports_no_address() -> None:
     one = group("web", "fd77::100", peers={"mode": "Unicast"})
     before = entries(one)
     silent = MEMBERS | {"b": Member(node="b", advskew=16)}
@@ -192,12 +192,12 @@ def test_a_peer_that_left_is_forgotten() -> None:
         ("fd77::100", interface("eth0", "10.77.0.5/24"), "fd77::1"),
     ],
 )
-def test_the_address_a_member_sends_from(address: str, own: Any, expected: str) -> None:
+def test_the_source_address_of_a_member_is_chosen_from_its_addresses(address: str, own: Any, expected: str) -> None:
     assert source_address(group("web", address), own, NODES["a"]) == expected
     assert source_address(group("web", address), None, None) == ""
 
 
-def test_whatever_changes_changes_the_version_and_nothing_else_does() -> None:
+def test_the_version_of_an_entry_changes_exactly_when_its_content_does() -> None:
     one = group("web")
     same = entries(one)["a"]["version"]
     assert same == entries(group("web"))["a"]["version"]
@@ -216,13 +216,13 @@ def test_whatever_changes_changes_the_version_and_nothing_else_does() -> None:
 
 
 @pytest.mark.parametrize("title", GROUPS)
-def test_an_entry_that_carries_on_is_the_same_entry(title: str) -> None:
+def test_refreshing_an_unchanged_entry_keeps_it(title: str) -> None:
     for entry in entries(GROUPS[title]).values():
         stored = json.loads(json.dumps(entry, sort_keys=True))
         assert refresh_entry(stored, 0, "uid-web", RING) == entry
 
 
-def test_an_entry_of_the_previous_version_names_its_keys_when_it_carries_on() -> None:
+def test_a_refreshed_entry_of_the_previous_release_names_its_keys() -> None:
     entry = entries(group("web"))["a"]
     old = entry | {
         "authentication": {key: value for key, value in entry["authentication"].items() if key != "owner"}
@@ -232,7 +232,7 @@ def test_an_entry_of_the_previous_version_names_its_keys_when_it_carries_on() ->
     assert (refreshed["owner"], refreshed["accept"]) == ("uid-web", []), "and no key that is gone"
 
 
-def test_maintenance_reaches_an_entry_that_carries_on() -> None:
+def test_maintenance_reaches_a_refreshed_entry() -> None:
     entry = entries(group("web"))["a"]
     demoted = refresh_entry(entry, 200, "uid-web", RING)
     assert demoted == entry | {"demotion": 200, "version": demoted["version"]}
@@ -245,7 +245,7 @@ def test_maintenance_reaches_an_entry_that_carries_on() -> None:
 WHEN = "2026-11-25T13:00:00+01:00"
 
 
-def test_a_handover_is_not_another_version() -> None:
+def test_a_handover_does_not_change_the_version_of_an_entry() -> None:
     one = group("web", annotations={"kubecarp.io/handover": WHEN})
     assert one.handover is not None
     entry = entries(one)["a"]
@@ -273,7 +273,7 @@ def test_a_handover_is_not_another_version() -> None:
         ({"labels": {EXCLUDE_LABEL: ""}}, "HandOver", 0),
     ],
 )
-def test_standing_demotions(state: dict[str, bool], on_cordon: str, demotion: int) -> None:
+def test_the_demotion_follows_cordon_and_maintenance(state: dict[str, bool], on_cordon: str, demotion: int) -> None:
     assert demotion_of(group("web", onCordon=on_cordon), node("a", **state)) == demotion
 
 
@@ -288,7 +288,7 @@ def test_a_node_that_is_gone_is_not_demoted() -> None:
 
 
 @pytest.mark.parametrize("title", GROUPS)
-def test_what_a_sidecar_would_run_is_not_refused(title: str) -> None:
+def test_a_group_that_the_sidecar_accepts_is_not_refused(title: str) -> None:
     if title != "delays that are no whole number of anything":
         assert refuse_invalid(GROUPS[title]) is None
 
@@ -316,7 +316,7 @@ def test_what_a_sidecar_would_run_is_not_refused(title: str) -> None:
         ),
     ],
 )
-def test_what_a_sidecar_would_refuse_is_refused_with_its_words(spec: dict[str, Any], message: str) -> None:
+def test_a_group_that_the_sidecar_rejects_is_refused_with_its_message(spec: dict[str, Any], message: str) -> None:
     assert refuse_invalid(group("web", **spec)) == Refusal(Reason.INVALID, message)
 
 

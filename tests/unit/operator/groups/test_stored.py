@@ -41,7 +41,7 @@ def test_a_dropped_field_is_reported_and_not_written_again(cluster: Cluster, cap
     ]
 
 
-def test_it_is_tried_again_with_every_list_and_the_condition_stays_until_it_is_stored(cluster: Cluster) -> None:
+def test_a_dropped_field_is_retried_after_every_list_and_reported_until_it_is_stored(cluster: Cluster) -> None:
     before = cluster.status("web")
     relist(cluster)
     cluster.reconcile()
@@ -56,7 +56,7 @@ def test_it_is_tried_again_with_every_list_and_the_condition_stays_until_it_is_s
     assert {entry["fence"] for entry in cluster.entries("web").values()} == {"Lifetime"}
 
 
-def test_what_somebody_changes_by_hand_is_undone_all_the_same(cluster: Cluster) -> None:
+def test_a_manual_edit_is_reverted_although_a_field_is_dropped(cluster: Cluster) -> None:
     before = cluster.entries("web")
     cluster.put(Kind.CARP_NODE, {"metadata": {"name": "a"}, "spec": {"groups": [before["a"] | {"vhid": 9}]}})
     cluster.reconcile()

@@ -160,7 +160,7 @@ def test_the_operator_plans_again_without_a_further_report():
     assert 0 < world.plan().again_in_s <= 5
 
 
-def test_a_new_operator_does_not_take_the_condition_back():
+def test_a_new_operator_keeps_the_unserved_condition():
     world = serving(**LOCAL)
     pods_on(world, "")
     wait(world)
@@ -189,7 +189,7 @@ def test_a_new_operator_does_not_take_the_condition_back():
         ),
     ],
 )
-def test_the_reason_follows_the_reports(report, reason, part):
+def test_the_reason_of_an_outage_follows_the_reports(report, reason, part):
     world = serving(**LOCAL)
     pods_on(world, "", **report)
     wait(world, 30)

@@ -43,7 +43,7 @@ def apply(world, address=ADDRESS, **spec):
         ({"network": {"subnets": ["198.51.100.8"]}}, "is not a subnet"),
     ],
 )
-def test_a_group_that_no_client_would_reach_says_why_and_what_ran_runs_on(world, spec, message):
+def test_an_unreachable_version_of_a_group_is_refused_and_the_previous_one_runs_on(world, spec, message):
     assert message in apply(world, **spec)[2]
     assert world.condition("web", "Ready")[0] == "False"
     apply(world, network=NETWORK)

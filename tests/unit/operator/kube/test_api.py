@@ -106,7 +106,7 @@ def answering(tmp_path: Path, asked) -> Iterator[Answering]:
         (500, "Internal Server Error", b"[1]", f"{PATH}: [1]"),
     ],
 )
-def test_a_refusal_keeps_its_status_whatever_it_is_written_in(
+def test_an_api_error_keeps_its_http_status_whatever_the_body_is(
     answering: Answering, status: int, reason: str, body: bytes, message: str
 ) -> None:
     api = answering(status, reason, body)
@@ -116,7 +116,7 @@ def test_a_refusal_keeps_its_status_whatever_it_is_written_in(
 
 
 @pytest.mark.parametrize("body", [b"<html>welcome</html>", b"[1]", b"\xff"])
-def test_an_answer_that_is_no_object_comes_from_no_api_server(answering: Answering, body: bytes) -> None:
+def test_a_response_that_is_no_json_object_is_an_error(answering: Answering, body: bytes) -> None:
     api = answering(200, "OK", body)
     with pytest.raises(ApiError, match="is not an API server") as refused:
         api.get("/api/v1/nodes")
@@ -124,7 +124,7 @@ def test_an_answer_that_is_no_object_comes_from_no_api_server(answering: Answeri
 
 
 @pytest.mark.filterwarnings("ignore:SOCKS")
-def test_a_proxy_that_cannot_be_used_is_a_message(answering: Answering, tmp_path: Path) -> None:
+def test_an_unusable_proxy_gives_an_error_message(answering: Answering, tmp_path: Path) -> None:
     answering(200, "OK", b"{}")
     config = yaml.safe_load((tmp_path / "kubeconfig").read_text())
     config["clusters"][0]["cluster"]["proxy-url"] = "socks5://127.0.0.1:1080"
@@ -133,7 +133,9 @@ def test_a_proxy_that_cannot_be_used_is_a_message(answering: Answering, tmp_path
         Api(str(tmp_path / "kubeconfig"))
 
 
-def test_a_cluster_without_kubecarp_is_told_so(answering: Answering, capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_error_says_when_kubecarp_is_not_installed(
+    answering: Answering, capsys: pytest.CaptureFixture[str]
+) -> None:
     """An API server answers in plain text if it does not know a kind."""
     api = answering(404, "Not Found", b"404 page not found\n")
     assert main(["status"], Session(connected=Cluster(api, "kubecarp-system"))) == 1
@@ -175,7 +177,7 @@ def test_the_clock_of_the_server_is_read_from_its_answer(answering):
     assert api.ahead_s == pytest.approx(-3600, abs=60)
 
 
-def test_a_log_that_comes_too_late_blames_neither_node_nor_network(answering, monkeypatch):
+def test_the_timeout_of_a_log_request_blames_neither_node_nor_network(answering, monkeypatch):
     monkeypatch.setattr("carp_operator.kube.api._TEXT_TIMEOUT_S", (5.0, 0.1))
     api = answering(200, "OK", b"")
     with socket.create_server(("127.0.0.1", 0)) as silent:

@@ -49,18 +49,18 @@ def test_a_carp_node_belongs_to_its_node() -> None:
     admit(node_crd()["spec"]["versions"][0]["schema"]["openAPIV3Schema"], body)
 
 
-def test_without_a_roll_call_there_is_none() -> None:
+def test_a_carp_node_body_omits_an_unused_roll_call() -> None:
     assert carp_node_body(CarpNodeWrite(name="a", owner_uid="1", groups=()))["spec"] == {"groups": []}
 
 
-def test_a_status_is_wrapped() -> None:
+def test_a_status_body_wraps_the_status_of_its_group() -> None:
     body = status_body("web", {"transitions": 1})
     assert (body["metadata"], body["status"]) == ({"name": "web"}, {"transitions": 1})
     schema = group_crd()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
     assert body.keys() - {"status"} == {"apiVersion", "kind", "metadata"} <= schema["properties"].keys()
 
 
-def test_a_ring_comes_back_as_it_was() -> None:
+def test_a_key_ring_survives_writing_and_reading() -> None:
     body = ring_body(group(), RING, "kubecarp-system")
     assert (body["type"], body["metadata"]["namespace"]) == ("kubecarp.io/key-ring", "kubecarp-system")
     assert body["metadata"]["ownerReferences"] == [
@@ -87,11 +87,11 @@ def test_keys_are_never_printed() -> None:
         pytest.param({"metadata": {}}, id="nothing"),
     ],
 )
-def test_what_is_no_ring_of_ours(change: dict[str, Any]) -> None:
+def test_a_foreign_secret_is_not_read_as_a_key_ring(change: dict[str, Any]) -> None:
     assert read_ring(ring_body(group(), RING, "ns") | change) is None
 
 
-def test_a_ring_that_somebody_broke_is_read_as_far_as_it_goes() -> None:
+def test_the_readable_part_of_a_damaged_key_ring_is_kept() -> None:
     body = ring_body(group(), RING, "ns")
     del body["metadata"]["ownerReferences"]
     body["data"] = {"sign": "!", "key-1": base64.b64encode(b"1").decode()}
@@ -122,13 +122,13 @@ def test_an_event_is_about_the_group_and_related_to_a_node() -> None:
     }
 
 
-def test_a_warning_without_a_node_and_with_much_to_say() -> None:
+def test_a_long_event_note_is_truncated_and_needs_no_related_node() -> None:
     body = event_body(replace(EVENT, warning=True, node="", note="x" * 2000), "default", "me", 0.0)
     assert (body["type"], len(body["note"]), body["note"][-4:]) == ("Warning", 1024, "x...")
     assert "related" not in body
 
 
-def test_a_time_without_a_fraction_has_one_all_the_same() -> None:
+def test_the_time_of_an_event_always_has_a_fraction() -> None:
     assert event_body(EVENT, "default", "me", 0.0)["eventTime"] == "1970-01-01T00:00:00.000000Z", (
         "MicroTime is read by its length"
     )

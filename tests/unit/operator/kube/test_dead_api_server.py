@@ -52,22 +52,22 @@ async def api(tmp_path):
     await asyncio.sleep(0)
 
 
-async def test_a_request_of_the_leader(api):
+async def test_a_request_of_the_leader_gets_past_a_dead_api_server(api):
     assert await asyncio.to_thread(api.list, "/api/v1/nodes") == ([], 0)
     assert api.certified_hosts == ("127.0.0.1", "api.example.org")
 
 
-async def test_a_list_for_marks(api):
+async def test_a_list_for_marks_gets_past_a_dead_api_server(api):
     with open_async_api(api) as quick:
         assert [page["items"] async for page in quick.pages("/api/v1/nodes")] == [[]]
 
 
-async def test_a_request_through_the_session_of_the_watches(api):
+async def test_the_session_of_the_watches_gets_past_a_dead_api_server(api):
     async with open_quick_api(api) as quick:
         assert [page["items"] async for page in quick.pages("/api/v1/nodes")] == [[]]
 
 
-async def test_the_attempts_end_if_no_server_listens(tmp_path, unused_tcp_port):
+async def test_connection_attempts_end_if_no_server_listens(tmp_path, unused_tcp_port):
     path = kubeconfig(
         tmp_path / "config", f"https://127.0.0.1:{unused_tcp_port}", Authority(tmp_path).certificate, {"token": "x"}
     )

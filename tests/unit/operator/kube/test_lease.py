@@ -93,7 +93,7 @@ async def test_writes_that_occupy_every_thread_do_not_cost_the_lease(api: SlowAp
     await writing
 
 
-async def test_who_finds_another_holder_stops_at_once(api: SlowApi) -> None:
+async def test_a_leader_stops_at_once_if_another_replica_has_the_lease(api: SlowApi) -> None:
     """As after a pause of the whole process: both would give the same free VHID to new groups."""
     lease = of(api)
     await lease.acquire()

@@ -66,7 +66,7 @@ class Cluster:
         ("abc", {"ab": "x"}, ""),
     ],
 )
-def test_most_other_nodes_have_to_agree_and_most_nodes_have_to_answer(nodes, reports, marked):
+def test_marking_needs_a_majority_of_votes_and_of_answering_nodes(nodes, reports, marked):
     cluster = Cluster(nodes)
     for voters, hosts in reports.items():
         cluster.report(voters, hosts)
@@ -104,7 +104,7 @@ def test_old_reports_mark_nothing():
     assert cluster.marked_after(1) == ""
 
 
-def test_after_a_broken_watch_the_nodes_have_a_new_second():
+def test_the_delay_before_marking_restarts_after_a_broken_watch():
     cluster = Cluster("abc")
     cluster.report("ab", "c")
     assert cluster.marked_after(0.75) == ""
@@ -156,7 +156,7 @@ def test_a_host_that_most_nodes_still_avoid_after_its_boot_does_not_count_as_liv
     assert cluster.living() == "abd"
 
 
-def test_a_new_replica_leaves_the_silence_that_it_finds():
+def test_a_new_replica_ignores_the_votes_that_exist_at_its_start():
     cluster = Cluster("abc")
     cluster.report("ab", "c")
     cluster.restart()
@@ -232,7 +232,7 @@ DB_0 = {"hostname": "db-0"}
         pytest.param(endpoints(entry("former", "silent"), THERE), "left", id="the slice has a former pod"),
     ],
 )
-def test_a_pod_is_marked_if_each_of_its_services_has_another(known, outcome):
+def test_a_pod_is_marked_if_each_of_its_services_has_another_pod(known, outcome):
     here = pod("here")
     expected = {"marked": ([here], []), "needed": ([], [here]), "left": ([], [])}
     assert choose_pods([here], known, {"living"}, ()) == expected[outcome]
@@ -246,7 +246,7 @@ def test_a_pod_is_marked_if_each_of_its_services_has_another(known, outcome):
         pod("here", **{"app.kubernetes.io/part-of": "kubecarp"}),
     ],
 )
-def test_pods_that_are_not_ready_that_opt_out_or_that_are_ours_are_left(here):
+def test_unready_opted_out_and_kubecarps_own_pods_are_not_marked(here):
     assert choose_pods([here], endpoints(HERE, THERE), {"living"}, ()) == ([], [])
 
 
@@ -329,7 +329,7 @@ async def test_two_false_alarms_in_a_row_leave_each_client_its_last_pod(monkeypa
     assert api.marked == marked
 
 
-def test_without_the_option_nothing_runs():
+def test_disabled_marking_starts_no_task():
     async def tasks():
         async with marker.marking(None, Metrics(), enabled=False):
             return len(asyncio.all_tasks())

@@ -97,13 +97,13 @@ def test_a_name_leads_to_the_same_address_in_a_larger_pool_or_to_a_new_one() -> 
     assert not any(after.addresses[0] in small[0] for after in moved)
 
 
-def test_a_request_for_dhcp_is_called_by_its_name() -> None:
+def test_a_request_for_dhcp_gets_a_message_that_names_dhcp() -> None:
     reason, message = why(run(service(loadBalancerIP="0.0.0.0")))
     assert reason == "InvalidRequest"
     assert "kubecarp has no DHCP client; remove the request" in message
 
 
-def test_four_services_and_two_addresses() -> None:
+def test_an_exhausted_pool_leaves_further_services_waiting() -> None:
     two = (pool("lan", "10.77.0.200-10.77.0.201"),)
     all_four = [service(name, created=f"2026-02-0{day}T00:00:00Z") for day, name in enumerate("abcd", 1)]
     found = run(*all_four, pools=two)
@@ -117,7 +117,7 @@ def test_four_services_and_two_addresses() -> None:
     assert addresses(run(*again, pools=two)) == had
 
 
-def test_the_older_of_two_with_one_address_keeps_it() -> None:
+def test_the_older_of_two_services_with_one_address_keeps_it() -> None:
     old, new = service("old", "10.77.0.200", created="2026-01-01T00:00:00Z"), service("new", "10.77.0.200")
     found = addresses(run(new, old))
     assert found["old"] == ["10.77.0.200"]
@@ -175,13 +175,13 @@ def test_a_service_of_another_load_balancer_is_left_alone(ingress: list[dict[str
         ({"ipFamilies": ["IPv6"]}, "NoPool", "CarpPool lan has no IPv6 addresses; add some to it"),
     ],
 )
-def test_a_request_that_cannot_be_met(fields: dict[str, Any], reason: str, message: str) -> None:
+def test_an_impossible_address_request_gets_a_reason(fields: dict[str, Any], reason: str, message: str) -> None:
     found = run(service(**fields))
     assert addresses(found) == {"web": []}
     assert why(found) == (reason, message)
 
 
-def test_a_requested_address() -> None:
+def test_a_pool_without_auto_assign_serves_only_requests() -> None:
     off = pool("lan", autoAssign=False)
     assert addresses(run(service(addresses="10.77.0.202"), pools=(off,))) == {"web": ["10.77.0.202"]}
     assert addresses(run(service(loadBalancerIP="10.77.0.202"), pools=(off,))) == {"web": ["10.77.0.202"]}
@@ -201,7 +201,7 @@ def test_a_living_service_that_asks_for_another_address_keeps_its_own_until_it_c
     assert why(held)[0] == ServiceReason.ADDRESS_TAKEN
 
 
-def test_who_may_use_a_pool() -> None:
+def test_selectors_decide_which_services_may_use_a_pool() -> None:
     tenants = (pool("lan", namespaceSelector={"matchLabels": {"team": "red"}}),)
     assert addresses(run(service(), pools=tenants, default={"team": "red"}))["web"]
     refused = run(service(addresses="10.77.0.200"), pools=tenants, default={"team": "blue"})
@@ -215,13 +215,13 @@ def test_who_may_use_a_pool() -> None:
     )
 
 
-def test_the_highest_priority_is_tried_first() -> None:
+def test_the_pool_with_the_highest_priority_is_tried_first() -> None:
     many = (pool("first", "10.77.0.100"), pool("second", "10.77.0.101", priority=5))
     old, new = service("old", created="2026-01-01T00:00:00Z"), service("new")
     assert addresses(run(old, new, pools=many)) == {"old": ["10.77.0.101"], "new": ["10.77.0.100"]}
 
 
-def test_services_that_share() -> None:
+def test_services_with_one_sharing_key_share_an_address() -> None:
     one, other = service("one", share="x"), service("other", share="x", ports=[{"port": 81}])
     found = addresses(run(one, other))
     assert found["one"] == found["other"] != []
@@ -245,7 +245,7 @@ def test_services_that_share_may_use_one_port_with_tcp_and_udp() -> None:
     [{"share": "y"}, {"ports": [{"port": 80}]}, {"externalTrafficPolicy": "Local", "healthCheckNodePort": 30000}],
     ids=str,
 )
-def test_two_that_can_no_longer_share_are_separated_only_if_they_are_in_different_namespaces(
+def test_services_that_can_no_longer_share_are_separated_only_across_namespaces(
     change: dict[str, Any],
 ) -> None:
     old = service("old", "10.77.0.200", share="x", created="2026-01-01T00:00:00Z")
@@ -273,7 +273,7 @@ def test_two_that_can_no_longer_share_are_separated_only_if_they_are_in_differen
         ("fd77::/64", 2**64),
     ],
 )
-def test_what_a_pool_may_contain(written: str, size: int) -> None:
+def test_a_pool_accepts_each_notation_of_addresses(written: str, size: int) -> None:
     assert sum(one.size for one in pool("lan", written).ranges) == size
     versions = ["IPv6"] if ":" in written else ["IPv4"]
     assert addresses(run(service(ipFamilies=versions), pools=(pool("lan", written),)))["web"]
@@ -323,7 +323,7 @@ def test_a_missing_address_of_a_merely_preferred_family_is_no_error() -> None:
     assert run(prefers)["default/web"].waiting is None
 
 
-def test_both_ip_versions() -> None:
+def test_a_dual_stack_service_follows_its_ip_family_policy() -> None:
     both: dict[str, Any] = {"ipFamilies": ["IPv6", "IPv4"]}
     two = (pool(), pool("six", "fd77::200-fd77::20f"))
     require, prefer = (
@@ -342,7 +342,7 @@ def test_both_ip_versions() -> None:
     assert addresses(single) == {"web": ["10.77.0.203"]}
 
 
-def test_addresses_of_others_are_never_given() -> None:
+def test_reserved_addresses_are_never_assigned() -> None:
     whole = (pool("lan", "10.77.0.0/30"),)
     found = run(*(service(name) for name in "abc"), pools=whole)
     assert sorted(chain(*addresses(found).values())) == ["10.77.0.3"]
@@ -354,7 +354,7 @@ def test_addresses_of_others_are_never_given() -> None:
     assert "is the default gateway of node a" in why(run(service(addresses="10.77.0.254"), pools=wide))[1]
 
 
-def test_a_pool_in_no_subnet() -> None:
+def test_a_pool_outside_of_all_subnets_needs_an_interface() -> None:
     far = (pool("far", "192.0.2.0/24"),)
     message = "no node has an interface in the subnet of CarpPool far; correct its addresses"
     message += ", or name the interface in spec.group.interface of the pool"
@@ -378,7 +378,7 @@ def test_an_address_of_two_pools_belongs_to_the_older() -> None:
 
 
 @given(st.data())
-def test_nobody_loses_an_address_and_none_is_given_twice(data: st.DataObject) -> None:
+def test_no_service_loses_its_address_and_none_is_assigned_twice(data: st.DataObject) -> None:
     """Whatever Services come and go, and however the pool changes."""
     had: dict[str, list[str]] = {}
     for _ in range(4):

@@ -260,7 +260,7 @@ def test_external_ips_take_no_address_away(cluster):
     assert cluster.said("gateway") == ("", "")
 
 
-def test_a_node_gets_the_address_of_a_service(cluster):
+def test_a_service_is_warned_when_a_node_gets_its_address(cluster):
     cluster.service("web", FIRST)
     cluster.rest()
     cluster.agents["b"].interfaces = [{"name": "eth0", "state": "Up", "addresses": [f"{FIRST}/24"]}]

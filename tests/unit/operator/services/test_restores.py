@@ -48,7 +48,7 @@ def restored(backup):
 
 
 @pytest.mark.parametrize("order", list(permutations(KINDS)), ids="-".join)
-def test_each_service_has_its_former_address(original, order):
+def test_each_restored_service_gets_its_former_address(original, order):
     backup = original.backup(*order)
     backup.sort(key=lambda item: (order.index(item[0]), item[1]["metadata"]["name"] not in ("waits", "envious")))
     cluster = restored(backup)

@@ -49,7 +49,7 @@ def backup(cluster):
         ("Nodes", "true", False),
     ],
 )
-def test_the_annotation_overrides_the_pool(of_pool, of_service, is_spread):
+def test_the_spread_annotation_overrides_the_pool(of_pool, of_service, is_spread):
     cluster = ServiceWorld()
     cluster.pool("lan", ADDRESS, **({"spread": of_pool} if of_pool else {}))
     cluster.service("web", annotations={SPREAD_ANNOTATION: of_service} if of_service else {})
@@ -61,7 +61,7 @@ def test_the_annotation_overrides_the_pool(of_pool, of_service, is_spread):
 
 
 @pytest.mark.parametrize("peers, members", [("Multicast", 12), ("Unicast", 8)])
-def test_switching_changes_nothing_for_running_members(peers, members):
+def test_switching_spread_changes_nothing_for_running_members(peers, members):
     cluster = ServiceWorld(nodes="abcdefghijkl")
     cluster.pool("lan", ADDRESS, group={"peers": {"mode": peers}})
     cluster.service("web")
@@ -144,7 +144,7 @@ def test_the_internal_ip_has_to_be_on_the_interface_of_the_group():
     assert nodes(cluster) == []
 
 
-def test_a_group_with_a_network_of_its_own_has_no_nodes():
+def test_a_group_with_its_own_network_has_no_spread_nodes():
     assert nodes(spreading(interface={"name": "eth0"}, network={"subnets": ["10.77.0.0/24"]})) == []
 
 

@@ -191,7 +191,7 @@ def test_of_two_addresses_the_one_that_is_not_spread_is_named(cluster):
 @pytest.mark.parametrize(
     "change", [{"annotations": {SPREAD_ANNOTATION: "None"}}, {"type": "ClusterIP"}, {"loadBalancerClass": "other"}]
 )
-def test_the_condition_is_removed(cluster, change):
+def test_the_spread_condition_is_removed(cluster, change):
     cluster.service("web", **change)
     cluster.rest()
     assert said(cluster) == ("", "")

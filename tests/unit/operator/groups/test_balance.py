@@ -34,7 +34,7 @@ def create(cluster: Cluster, numbers: Iterable[int], **spec: Any) -> None:
     cluster.settle()
 
 
-def test_thirty_groups_on_three_nodes() -> None:
+def test_thirty_groups_are_balanced_over_three_nodes() -> None:
     cluster = Cluster(checked=False)
     create(cluster, range(30))
     assert shares(cluster) == [10, 10, 10]
@@ -61,7 +61,7 @@ def test_a_node_that_is_away_for_a_while_keeps_its_share(state: dict[str, Any]) 
     assert shares(cluster) == [10, 10, 10]
 
 
-def test_groups_that_are_there_before_the_agents() -> None:
+def test_groups_created_before_the_agents_report_are_balanced() -> None:
     """Somebody applies the chart and the groups together, and the agents report one after the other."""
     cluster = Cluster(checked=False)
     for agent in cluster.agents.values():
@@ -97,7 +97,7 @@ def test_a_machine_that_replaces_another_takes_its_ranks() -> None:
     assert shares(cluster) == [10, 10, 10]
 
 
-def test_groups_for_some_nodes_and_groups_with_priorities_count_too() -> None:
+def test_balancing_counts_groups_with_selectors_and_priorities() -> None:
     cluster = Cluster(checked=False)
     create(cluster, range(4), priorities=[{"node": "a", "priority": 200}])
     cluster.add_node("b", labels={"edge": "yes"})
