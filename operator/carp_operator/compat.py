@@ -1,17 +1,12 @@
-"""Adapters for three names that release 0.3.0 exported. The operator itself does not use them.
+"""Adapters for names that earlier releases exported. The operator itself does not use them.
 
-``carp_compat.old_imports`` makes them importable from their old modules. Their successors are
-``kube.async_api.AsyncApi`` and ``controller.quorum.QuorumWatch``. An alias is not enough, because
-``QuickApi`` sends its requests through an aiohttp session that the caller provides.
-
-A quorum ("jury" in that release) is a snapshot of the ready nodes and their votes. Each vote is one
-node's report that a host has stopped answering pings.
-
-The suffix ``_untrusted`` marks a function that parses input from outside the process. In this
-module, malformed input causes no exception.
+``carp_compat.old_imports`` makes them importable from their old modules. The successors of
+``QuickApi`` and ``JuryWatch`` are ``kube.async_api.AsyncApi`` and
+``marks.quorum.QuorumWatch``. An alias is not enough, because ``QuickApi`` sends its requests
+through an aiohttp session that the caller provides.
 """
 
-__all__ = ["JuryWatch", "QuickApi", "open_quick_api"]
+__all__ = ["CachedGroup", "JuryWatch", "QuickApi", "open_quick_api"]
 
 import asyncio
 import contextlib
@@ -20,14 +15,18 @@ import logging
 import random
 import time
 from collections.abc import AsyncIterator, Callable, Mapping
+from dataclasses import dataclass, field
 from functools import partial
 from http import HTTPStatus
+from typing import Any
 
 from aiohttp import ClientError, ClientResponse, ClientSession, ClientTimeout
 from yarl import URL
 
 from carp_operator.api.names import FIELD_MANAGER
 from carp_operator.controller.cache import Kind
+from carp_operator.groups import planner_cache
+from carp_operator.groups.unserved import OutageDebouncer
 from carp_operator.kube import paths
 from carp_operator.kube.api import (
     PAGE_SIZE,
@@ -225,3 +224,28 @@ class JuryWatch:
                     self._cache.drop(kind, body)
                 elif change != "BOOKMARK":
                     self._cache.put(kind, body)
+
+
+@dataclass(slots=True)
+class CachedGroup:
+    """The planner's record of a group up to 0.4.0, before ``GroupHistory`` was split off."""
+
+    membership: Any
+    claim: Any
+    invalid: Any
+    objection: Any = None
+    outcome: Any = None
+    decision: Any = None
+    entries: dict[str, Any] = field(default_factory=dict)
+    status: Any = None
+    unconfirmed: bool = False
+    has_next_key_step: bool = False
+    masters: Any = None
+    has_deadline: bool = False
+    complaints: Any = None
+    refusals: Any = None
+    asked: tuple[str, float] = ("", 0.0)
+    asked_master: str = ""
+    patience: OutageDebouncer = field(default_factory=OutageDebouncer)
+
+    depends_on_health = planner_cache.CachedGroup.depends_on_health

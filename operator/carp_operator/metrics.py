@@ -1,9 +1,4 @@
-"""The operator's metrics for Prometheus. docs/reference/metrics.md describes them.
-
-A group is a set of virtual IPs that move together between its member nodes, and the master is the
-member that holds them. To mark a pod is to set it to not ready because its host has stopped
-answering pings.
-"""
+"""The operator's metrics for Prometheus. docs/reference/metrics.md describes them."""
 
 __all__ = ["Metrics"]
 

@@ -485,7 +485,8 @@ MOVED_NAMES = {
         "Balance": "carp_operator.groups.ranks:RankBalancer",
     },
     "carp_operator.groups.rollout": {
-        "pool_obstacle": "carp_operator.groups.rollout:pool_rollout_condition",
+        "pool_obstacle": "carp_operator.services.pool_status:pool_rollout_condition",
+        "pool_rollout_condition": "carp_operator.services.pool_status:pool_rollout_condition",
         "with_obstacle": "carp_operator.groups.rollout:with_rollout_condition",
     },
     "carp_operator.groups.shares": {
@@ -515,8 +516,12 @@ MOVED_NAMES = {
         "tell_marks": "carp_operator.marks.pods:pods_marked_event",
     },
     "carp_operator.plan.memory": {
-        "GroupMemory": "carp_operator.groups.planner_cache:CachedGroup",
+        "CachedGroup": "carp_operator.compat:CachedGroup",
+        "GroupMemory": "carp_operator.compat:CachedGroup",
         "Memory": "carp_operator.groups.planner_cache:PlannerCache",
+    },
+    "carp_operator.plan.planner_cache": {
+        "CachedGroup": "carp_operator.compat:CachedGroup",
     },
     "carp_operator.plan.service_register": {
         "Register": "carp_operator.services.allocator:AddressAllocator",

@@ -6,12 +6,6 @@ planned again. That keeps a large cluster cheap: a node's report about one group
 group, and the heartbeat of a kubelet affects nothing.
 
 This module does no IO, and does not depend on kopf, the operator framework.
-
-Terms: A CarpNode is the object that holds the configuration of one node in its spec, and the node's
-report in its status. An entry is the configuration of one group in the spec of a CarpNode. The
-agent is the program on each node that passes configuration and status between the API server and
-the CARP daemon. A key ring is the Secret in which the operator keeps the keys of a group. A roll
-call is the operator's request that a node confirm its report.
 """
 
 __all__ = ["Cache", "Kind", "SeenVersions", "VersionedCache"]

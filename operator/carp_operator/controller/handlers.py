@@ -2,8 +2,8 @@
 
 Each handler only passes the object to the cache. The reconciler (``reconciler.py``) then makes one
 plan for the whole cluster. We do not use kopf's handlers for create, update and delete, because
-they treat each object alone, while the VHID (a group's ID on its network) and the order of members
-of one group depend on all other groups. As a result, kopf writes no finalizer and no annotation.
+they treat each object alone, while the VHID and the order of members of one group depend on all
+other groups. As a result, kopf writes no finalizer and no annotation.
 
 ``watch.py`` starts kopf with one of the registries below.
 """

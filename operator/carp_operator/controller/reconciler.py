@@ -1,16 +1,9 @@
 """The reconcile loop: it plans what has to change in the cluster, and writes that.
 
-Theory of operation
--------------------
-
-A CarpGroup describes virtual IPs that fail over between nodes. A CarpNode tells one node what to
-run, with one entry for each of its groups.
-
-There is one loop for all objects, because the VHID (the ID on the network) and the members of one
-group depend on all other groups. A change in the cache wakes the loop. Each round takes the
-accumulated changes, passes them to the planners in ``carp_operator.plan``, which do no IO, and
-carries out their plans. The response to each write goes straight into the cache, so the next round
-does not have to wait for the watch.
+There is one loop for all objects, because the VHID and the members of one group depend on all other
+groups. A change in the cache wakes the loop. Each round takes the accumulated changes, passes them
+to the planners of groups and Services, which do no IO, and carries out their plans. The response to
+each write goes straight into the cache, so the next round does not have to wait for the watch.
 
 An object that cannot be written blocks no other object. The changes of a failed round are planned
 again after a backoff, and newer changes do not wait for that.
@@ -32,7 +25,7 @@ import contextlib
 import logging
 import re
 import time
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from functools import partial
 from typing import Any, TypeVar
@@ -313,62 +306,43 @@ class Reconciler:
 
     async def _write_group(self, write: GroupWrite) -> None:
         assert self._services is not None
+        body = group_body(write)
         if write.version:
-            stored = await self._write(
-                Kind.GROUP,
-                partial(self._api.replace_group, version=write.version),
-                paths.carp_group(write.name),
-                group_body(write),
-            )
+            method = partial(self._api.replace_group, version=write.version)
+            stored = await self._write(Kind.GROUP, method, paths.carp_group(write.name), body)
         else:
-            stored = await self._write(
-                Kind.GROUP, self._api.create, paths.carp_groups(), group_body(write)
-            )
+            stored = await self._write(Kind.GROUP, self._api.create, paths.carp_groups(), body)
         self._services.note(write, stored["spec"])
         self._cache.put(Kind.GROUP, stored)
 
     async def _delete_group(self, group: CarpGroup) -> None:
         assert group.made is not None
         body = {"metadata": {"name": group.name, "uid": group.uid}}
-        try:
+        with _unless_deleted():
             await self._request(
                 partial(
                     self._api.delete, paths.carp_group(group.name), group.uid, group.made.version
                 )
             )
-        except ApiError as error:
-            if not error.is_missing:
-                raise
         self._cache.drop(Kind.GROUP, body)
 
     async def _write_service(self, write: StatusWrite, patch: Json) -> None:
         assert self._services is not None
         service = write.service
         path = f"{paths.service(service.namespace, service.name)}/status"
-        try:
+        with _unless_deleted():
             stored = await self._write(Kind.SERVICE, self._api.merge_strategic, path, patch)
-        except ApiError as error:
-            if error.is_missing:
-                return
-            raise
-        self._cache.put(Kind.SERVICE, stored)
-        if undone_event := self._services.note_status(write, time.time()):
-            await self._write_event(undone_event)
+            self._cache.put(Kind.SERVICE, stored)
+            if undone_event := self._services.note_status(write, time.time()):
+                await self._write_event(undone_event)
 
     async def _write_pool_status(self, item: tuple[str, Json]) -> None:
         name, status = item
-        try:
-            stored = await self._write(
-                Kind.POOL,
-                self._api.store_status,
-                paths.carp_pool(name),
-                pool_status_body(name, status),
-            )
-        except ApiError as error:
-            if error.is_missing:
-                return
-            raise
-        self._cache.put(Kind.POOL, stored)
+        path = paths.carp_pool(name)
+        body = pool_status_body(name, status)
+        with _unless_deleted():
+            stored = await self._write(Kind.POOL, self._api.store_status, path, body)
+            self._cache.put(Kind.POOL, stored)
 
     async def _write_ring(self, item: tuple[CarpGroup, KeyRing]) -> None:
         group, ring = item
@@ -449,16 +423,11 @@ class Reconciler:
 
     async def _write_status(self, item: tuple[str, Json]) -> None:
         name, status = item
+        path = paths.carp_group(name)
         body = status_body(name, status)
-        try:
-            applied = await self._write(
-                Kind.GROUP, self._api.store_status, paths.carp_group(name), body
-            )
-        except ApiError as error:
-            if error.is_missing:
-                return  # The group has been deleted.
-            raise
-        self._cache.put_answer(Kind.GROUP, body, applied)
+        with _unless_deleted():
+            stored = await self._write(Kind.GROUP, self._api.store_status, path, body)
+            self._cache.put_answer(Kind.GROUP, body, stored)
 
     async def _write_event(self, event: Event) -> None:
         namespace = event.namespace or _EVENTS_NAMESPACE
@@ -498,6 +467,16 @@ class Reconciler:
             raise
         finally:
             self.last_step_s = time.monotonic()
+
+
+@contextlib.contextmanager
+def _unless_deleted() -> Iterator[None]:
+    """End the block without an error if the object that it writes no longer exists."""
+    try:
+        yield
+    except ApiError as error:
+        if not error.is_missing:
+            raise
 
 
 def _writes_anything(plan: Plan) -> bool:

@@ -1,9 +1,8 @@
 """Allocates VHIDs and addresses to CarpGroups, and resolves conflicts between groups.
 
-A VHID (virtual host ID) identifies a CARP group, and must be unique on its network. A group always
-keeps the VHID and the addresses that it already runs with. If several groups newly ask for the same
-one, the oldest group gets it (by creation time, then by UID). The result therefore depends only on
-the objects in the cluster, and two operators reach the same result.
+A group always keeps the VHID and the addresses that it already runs with. If several groups newly
+ask for the same one, the oldest group gets it (by creation time, then by UID). The result therefore
+depends only on the objects in the cluster, and two operators reach the same result.
 """
 
 __all__ = ["Claim", "CurrentAllocation", "VhidCandidates", "allocate", "vhid_candidates"]

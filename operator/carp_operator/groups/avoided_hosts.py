@@ -1,9 +1,7 @@
 """Reports, as Events on a Node, that other nodes avoid it because it does not answer.
 
-Each node can run the *detour*, a component that probes the other hosts and steers new connections
-away from the pods of a host that has stopped answering. A *host* is a node as the target of those
-probes. Its Node object gets one Event when the first node begins to avoid it, and one when the last
-node has stopped.
+The Node gets one Event when the first node begins to avoid it, and one when the last node has
+stopped.
 """
 
 __all__ = ["Avoidance", "avoidance_events", "find_avoided"]

@@ -2,11 +2,8 @@
 
 The rule is that an address leaves the nodes that serve it only if the user has removed it, or if
 its next nodes can serve it. This module defines what "can serve" means. The planner checks the rule
-before a group moves to other nodes. ``service_groups`` checks the rule before a group gets new
+before a group moves to other nodes. ``services.groups`` checks the rule before a group gets new
 settings, and before an address moves to another group.
-
-An *entry* is the configuration of one group in the spec of a CarpNode. The *sidecar* is the CARP
-daemon that runs the entries on a node.
 """
 
 __all__ = [

@@ -1,15 +1,8 @@
 """Decides what one group should run: on which nodes, with which ranks and with which keys.
 
-The result is one *entry* for each member: the configuration of the group in the spec of that node's
-CarpNode. A member's *rank* is its CARP advskew, and the lowest one wins the election.
-
-A *version* of a group is a revision of its spec. (The field ``version`` of an entry is something
-else: a digest of that entry.) The operator *refuses* a version that it cannot run, and the entries
-of the previous version then stay in place. The members of that version are not chosen anew, so if
-they fail, further nodes are added as *substitutes*.
-
-A *key ring* holds the keys with which a group signs its adverts. A *demotion* is a penalty in the
-election. The ``World`` is a snapshot of all objects that the operator watches.
+If the newest version of a group is refused, the entries of the previous version stay in place. The
+members of that version are not chosen anew, so if they fail, further nodes are added as
+*substitutes*.
 """
 
 __all__ = ["Decision", "decide", "keep_running_version"]

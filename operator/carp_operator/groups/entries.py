@@ -1,14 +1,9 @@
 """Builds the entries of a group: its configuration for each member.
 
-The spec of a CarpNode has one entry for each group that the node should run. The *agent* on the
-node passes the entries to the *sidecar*, the CARP daemon, whose configuration format is defined in
-``carp_protocol.config``.
+The agent passes the entries to the sidecar, whose format ``carp_protocol.config`` defines.
 
 Each entry has a ``version``, which is a digest of its content. The node reports the version that it
 runs, so the operator can tell when a change has arrived.
-
-A *key ring* holds the keys with which a group signs its adverts. A *handover* is a user's request
-that the master pass the addresses to another member.
 """
 
 __all__ = [

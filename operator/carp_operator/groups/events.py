@@ -2,9 +2,6 @@
 
 The name of an Event is derived from its content. So a restarted operator, or a second one, writes
 the same object again and creates no duplicate.
-
-A *key ring* holds the keys with which a group signs its adverts. A *report* is the state of one
-group in the status of a CarpNode.
 """
 
 __all__ = ["Event", "handover_events", "key_events", "transition_events", "warning_events"]

@@ -1,7 +1,6 @@
 """Creates the keys with which a group signs its adverts, and rotates them without downtime.
 
-The keys of a group form its *key ring*, which is stored in a Secret. A rotation has three steps,
-and each begins only when every member has applied the previous step:
+A rotation has three steps, and each begins only when every member has applied the previous step:
 
     accept   all members sign with the old key and accept both
     send     all members sign with the new key and accept both

@@ -4,9 +4,6 @@ A node joins when the group's selector matches its labels and the node has repor
 interface. It leaves when the selector no longer matches, or when the group moves to another
 network. An interface or a report that is missing for a while changes nothing, because the CARP
 daemon on the node knows its interfaces better than the operator's cache does.
-
-An *entry* is the configuration of one group in the spec of a CarpNode. A group is *unreadable* if
-the operator cannot parse its spec.
 """
 
 __all__ = ["Membership", "runs_here", "select_members"]

@@ -1,7 +1,6 @@
 """Works out on which interface of a node, and on which networks, a group sends its adverts.
 
-The networks matter because a VHID, the number that identifies a CARP group, has to be unique on
-each network, but not across networks.
+The networks matter because a VHID has to be unique on each network, but not across networks.
 """
 
 __all__ = [

@@ -1,67 +1,46 @@
 """Computes what the operator has to write so that every CarpGroup runs as its spec says.
 
-Theory of operation
-===================
-
-A CarpGroup is a set of virtual IP addresses that one node, the master, serves at a time. The nodes
-elect the master among themselves with CARP, so the operator takes no part in a failover. The
-operator's job is to configure the nodes and to summarize their reports. Both go through the
-CarpNode object of each node. The CarpNode's spec has one *entry*, a complete configuration, for
-each group that the node should run. Its status has one *report* for each group that the node does
-run.
-
 ``Planner.plan`` takes a snapshot of the cluster (``World``) and returns the writes that would bring
-the cluster to the desired state (``Plan``). It does no IO; the controller applies the plan. One
-plan covers all groups, because groups compete for addresses and for VHIDs, the numbers that
-identify CARP groups on a network. A plan has five steps:
+the cluster to the desired state (``Plan``). One plan covers all groups, because groups compete for
+addresses and VHIDs. A plan has five steps:
 
 1. Find the nodes that can run each group, and the networks that it uses (``membership``).
 2. Give each group its VHID and its addresses, or refuse it (``allocation``).
 3. Choose the members, their ranks and their keys, and build their entries (``decision``). If the
    newest version of a group is refused, the previous version keeps running.
-4. Derive the status and the Events of each group from the reports (``masters``, ``status``).
+4. Derive the status and the Events of each group from the reports (``masters``, ``status``), and
+   forward a requested handover to the master (``handover``).
 5. Compare the desired entries with the CarpNodes, and list the CarpNodes that differ.
 
-All persistent state is stored in the cluster's objects, so a restarted operator continues
-where the previous one stopped. The planner also caches its last results (``planner_cache``), so
-that it recomputes only the groups that a change can affect. It never assumes that a write has
-succeeded: whatever one plan wrote is compared again in the next.
-
-A member's *rank* is its CARP advskew, and the lowest rank wins the election. A *key ring* holds the
-keys with which a group signs its adverts. In a *roll call*, the operator raises a counter in a
-CarpNode to make the node send a fresh report. A *claim* is a group's request for a VHID and
-addresses. In ``masters``, the same word means a node's report that it is master.
+VHIDs, ranks and keys are stored in the cluster's objects, so a restarted operator continues where
+the previous one stopped. ``history`` lists the little that it loses. The planner also caches its
+last results (``planner_cache``), so that it recomputes only the groups that a change can affect. It
+never assumes that a write has succeeded: whatever one plan wrote is compared again in the next.
 """
 
 __all__ = ["CarpNodeWrite", "Plan", "Planner"]
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
-from carp_operator.api.group import (
-    HANDOVER_TTL_S,
-    CarpGroup,
-    HandoverRequest,
-    format_time,
-    read_addresses,
-)
-from carp_operator.api.node import GroupReport
+from carp_operator.api.group import CarpGroup, format_time, read_addresses
 from carp_protocol.config import Mode
 
 from .allocation import Claim, CurrentAllocation, allocate, vhid_candidates
-from .avoided_hosts import Avoidance, avoidance_events, find_avoided
+from .avoided_hosts import avoidance_events, find_avoided
 from .continuity import refuse_placement, working_nodes
-from .decision import Decision, decide, keep_running_version
-from .entries import Entry, entries_for_agent, refuse_invalid, source_address, with_handover
-from .events import Event, handover_events, key_events, transition_events, warning_events
+from .decision import decide, keep_running_version
+from .entries import Entry, entries_for_agent, refuse_invalid
+from .events import Event, key_events, transition_events, warning_events
+from .handover import plan_handover
+from .history import History
 from .keys import keys_for, source_key
 from .masters import claims_from_status, find_masters
 from .membership import Membership, runs_here, select_members
 from .networks import find_interface, networks_of, placement_of, placement_of_entry
 from .planner_cache import CachedGroup, PlannerCache, lacks_status
-from .ranks import RankBalancer
 from .status import StatusInput, build_status, member_warnings, outages_of
 from .world import Changes, KeyRing, Refusal, World
 
@@ -115,26 +94,26 @@ class _Draft:
         self.again_in_s = delay_s if self.again_in_s is None else min(delay_s, self.again_in_s)
 
 
-class _InvalidHandover(Exception):
-    """A handover request names a node that cannot be the successor."""
-
-
 class Planner:
     """Plans all CarpGroups. Call ``plan`` whenever something in the cluster has changed.
 
     ``make_key`` returns a new random key for an authentication mode, in the format of a key ring.
     If ``balanced`` is true, new groups are ranked so that their masters are distributed evenly over
     the nodes. Otherwise the ranks depend only on the names of the group and the nodes.
+    ``history`` continues the work of another planner.
     """
 
-    def __init__(self, make_key: Callable[[Mode], bytes], *, balanced: bool = True) -> None:
+    def __init__(
+        self,
+        make_key: Callable[[Mode], bytes],
+        *,
+        balanced: bool = True,
+        history: History | None = None,
+    ) -> None:
+        self.history = history or History()
         self._make_key = make_key
-        self._balancer = RankBalancer() if balanced else None
+        self._balancer = self.history.balancer if balanced else None
         self._cache = PlannerCache()
-        self._avoided: dict[str, Avoidance] = {}
-        """The hosts that other nodes avoided at the last plan. It starts empty, because the
-        previous operator may have run on such a host, and died before it wrote the Event. If it did
-        write the Event, our Event has the same name, so no duplicate arises."""
 
     def plan(self, world: World, changes: Changes, now: float) -> Plan:
         """Return the writes that bring ``world`` to the desired state.
@@ -147,8 +126,8 @@ class Planner:
         for name in deleted:
             self._mark_entries_dirty(world, name, draft)
             cache.forget(name)
-            if self._balancer:
-                self._balancer.forget(name)
+        for name in self.history.groups.keys() - world.groups.keys():
+            self.history.forget(name)
 
         # 1. Find the nodes that can run each group, and the networks that it uses.
         updated = self._update_claims(world, changes)
@@ -179,8 +158,8 @@ class Planner:
         for name in sorted(undecided | stale_statuses):
             self._update_status(world, name, draft)
         avoided = find_avoided(world.nodes, world.carp_nodes)
-        draft.events.extend(avoidance_events(world.nodes, self._avoided, avoided))
-        self._avoided = avoided
+        draft.events.extend(avoidance_events(world.nodes, self.history.avoided, avoided))
+        self.history.avoided = avoided
 
         # 5. List the CarpNodes that differ from the desired state. The CarpNodes that the last plan
         # wrote are compared again, because a write may have failed.
@@ -219,6 +198,8 @@ class Planner:
         for name in cache.groups.keys() - updated:
             cached = cache.groups[name]
             is_affected = cached.membership.judge(world.groups[name], world, changes.nodes)
+            # Besides its eligible nodes, a group can depend on which nodes work, on the networks of
+            # all nodes while it has no member, and on the nodes that run its previous version.
             if (
                 is_affected
                 or cached.depends_on_health
@@ -287,13 +268,14 @@ class Planner:
         """Build the desired entries of one group, and add any change of its keys to the draft."""
         group = world.groups[name]
         cached = self._cache.groups[name]
+        history = self.history.groups[name]
         if isinstance(cached.outcome, int):
             decision = decide(
                 world,
                 group,
                 cached.outcome,
                 cached.membership,
-                cached.decision,
+                history.decision,
                 self._make_key,
                 self._balancer,
                 self._cache.leader_of(group),
@@ -301,7 +283,7 @@ class Planner:
         else:
             assert cached.outcome is not None
             decision = keep_running_version(
-                world, group, cached.outcome, cached.membership, cached.decision, self._balancer
+                world, group, cached.outcome, cached.membership, history.decision, self._balancer
             )
         stored_ring = world.rings.get(name)
         cached.has_next_key_step = stored_ring is not None and decision.ring not in (
@@ -312,6 +294,7 @@ class Planner:
             draft.rings.append((group, decision.ring))
             draft.events += key_events(group, stored_ring, decision.ring)
         self._mark_entries_dirty(world, name, draft)
+        history.decision = decision
         cached.decision = decision
         self._cache.set_entries(name, decision.entries)
 
@@ -332,6 +315,7 @@ class Planner:
         """
         group = world.groups[name]
         cached = self._cache.groups[name]
+        history = self.history.groups[name]
         assert cached.decision is not None
         time = format_time(draft.now)
         reports = {
@@ -340,9 +324,9 @@ class Planner:
             if name in carp_node.groups
         }
         # An operator that has just started can learn the previous masters only from the status.
-        previous_claims = cached.masters or claims_from_status(group.status)
+        previous_claims = history.masters or claims_from_status(group.status)
         masters = find_masters(reports, world.nodes, world.carp_nodes, draft.now, previous_claims)
-        cached.masters = masters.claims
+        history.masters = masters.claims
         inputs = StatusInput(
             group=group,
             decision=cached.decision,
@@ -356,7 +340,7 @@ class Planner:
                 if name in altered
             },
         )
-        lasting_outages = cached.patience.lasting(outages_of(inputs), group, draft.now)
+        lasting_outages = history.outages.lasting(outages_of(inputs), group, draft.now)
         status = build_status(inputs, time, lasting_outages)
         cached.status = status
         # The write may fail, so the next plan checks that the API server has this status.
@@ -373,81 +357,21 @@ class Planner:
         warnings = member_warnings(inputs)
         # In the first plan no warning counts as new. Otherwise every restart of the operator would
         # repeat the Events.
-        previous_warnings = warnings if cached.complaints is None else cached.complaints
+        previous_warnings = warnings if history.warnings is None else history.warnings
         draft.events += warning_events(group, previous_warnings, warnings, time)
-        cached.complaints = warnings
+        history.warnings = warnings
 
         for node, roll_call in masters.roll_calls.items():
             draft.roll_calls[node] = max(roll_call, draft.roll_calls.get(node, 0))
-        expires_in_s = self._forward_handover(world, group, reports, masters.node, draft)
-        timers = (masters.again_in_s, expires_in_s, cached.patience.again_in_s(draft.now))
+        handover = plan_handover(inputs, history, draft.now)
+        draft.events += handover.events
+        if handover.entry:
+            self._cache.set_entries(name, {**cached.decision.entries, masters.node: handover.entry})
+        timers = (masters.again_in_s, handover.expires_in_s, history.outages.again_in_s(draft.now))
         delays_s = [delay_s for delay_s in timers if delay_s is not None]
         cached.has_deadline = bool(delays_s)
         if delays_s:
             draft.plan_again_in(min(delays_s))
-
-    def _forward_handover(
-        self,
-        world: World,
-        group: CarpGroup,
-        reports: Mapping[str, GroupReport],
-        master: str,
-        draft: _Draft,
-    ) -> float | None:
-        """Put the user's handover request, if there is one, into the entry of the master.
-
-        Return the seconds until the request expires, or None if no request is pending.
-        """
-        request = group.handover
-        cached = self._cache.groups[group.name]
-        decision = cached.decision
-        if request is None or decision is None:
-            cached.refusals = {}
-            return None
-        is_first_plan = cached.refusals is None
-        last_request_id, requested_at = cached.asked
-        if last_request_id != request.id:
-            # The user's clock may differ from ours, so a request that arrives while the operator
-            # runs gets the current time. The exception is a request whose timestamp was already old
-            # when the user wrote it, as in a manifest that is applied again.
-            saw_it_arrive = request.was_new and not is_first_plan
-            requested_at = draft.now if saw_it_arrive else request.at
-            cached.asked = (request.id, requested_at)
-            cached.asked_master = ""
-        # A request that is dated too far in the future is ignored, like an old one.
-        remaining_s = HANDOVER_TTL_S - abs(draft.now - requested_at)
-        responses = {
-            node: report for node, report in reports.items() if report.handover_id == request.id
-        }
-        # The successor may report before the old master does. If the successor got the request too,
-        # it would hand the addresses back.
-        master_has_changed = cached.asked_master not in ("", master)
-        is_pending = remaining_s > 0 and not responses and not master_has_changed
-
-        errors = {
-            node: report.handover_refusal
-            for node, report in responses.items()
-            if report.handover_refusal
-        }
-        if is_pending:
-            try:
-                _check_successor(request, master, decision, group.mode)
-            except _InvalidHandover as error:
-                errors[master] = str(error)
-                is_pending = False
-        # In the first plan no error counts as new. Otherwise every restart of the operator would
-        # repeat the Events.
-        previous_errors = errors if cached.refusals is None else cached.refusals
-        draft.events += handover_events(group, previous_errors, errors)
-        cached.refusals = errors
-        if not is_pending or master not in decision.entries:
-            return None
-
-        successor_address = _advert_source(world, group, decision, reports, request.to)
-        entry = with_handover(decision.entries[master], request, successor_address or "")
-        self._cache.set_entries(group.name, {**decision.entries, master: entry})
-        cached.asked_master = master
-        return remaining_s
 
     # ---- step 5: the CarpNodes to write ----------------------------------------------------------
 
@@ -540,35 +464,3 @@ def _current_allocation(
     texts = {text for address_list in address_lists for text in address_list}
     in_entries = set(map(str, read_addresses(texts)))
     return CurrentAllocation(vhid, group.status.addresses | in_entries, occupied)
-
-
-def _advert_source(
-    world: World,
-    group: CarpGroup,
-    decision: Decision,
-    reports: Mapping[str, GroupReport],
-    node: str,
-) -> str | None:
-    """Return the source address of a member's adverts, which identifies it to the master."""
-    # The member's own report is preferred, because IPv6 adverts come from a link-local address,
-    # which the node's list of interfaces does not contain.
-    report = reports.get(node)
-    if report and report.source:
-        return report.source
-    member = decision.members.get(node)
-    return source_address(group, member.interface, world.nodes.get(node)) if member else None
-
-
-def _check_successor(request: HandoverRequest, master: str, decision: Decision, mode: Mode) -> None:
-    """Raise _InvalidHandover if the master cannot hand over to the node that the user named."""
-    if not master or not request.to:
-        return
-    if mode is Mode.COMPATIBLE:
-        raise _InvalidHandover(
-            "in Compatible mode no member can be named; leave the node out, and the best of the "
-            "others takes over"
-        )
-    if request.to not in decision.members:
-        raise _InvalidHandover(f"{request.to} is not a member of the group")
-    if request.to == master:
-        raise _InvalidHandover(f"{request.to} has the addresses already")

@@ -1,12 +1,8 @@
 """Caches the planner's last results, and finds the groups that a change can affect.
 
 Planning 1000 groups on 100 nodes from scratch takes 1.3 s, but a typical report from a node affects
-only one group. Without the cache, a plan takes longer and has the same result, because all
-persistent state is stored in the cluster's objects.
-
-An *entry* is the configuration of one group in the spec of a CarpNode. A member's *rank* is its
-CARP advskew. A *key ring* holds the keys with which a group signs its adverts. The groups of a
-*sync group* fail over together, and the oldest accepted one is their *leader*.
+only one group. Without the cache, a plan takes longer and has the same result. Anything that would
+change the result belongs into ``history``.
 """
 
 __all__ = ["CachedGroup", "PlannerCache", "lacks_status"]
@@ -22,10 +18,7 @@ from .allocation import Claim
 from .continuity import desired_member_count
 from .decision import Decision
 from .entries import Entry
-from .masters import MasterClaims
 from .membership import Membership
-from .status import WarningKey
-from .unserved import OutageDebouncer
 from .world import Changes, Refusal, World
 
 
@@ -52,20 +45,8 @@ class CachedGroup:
     """True until the API server shows the status and the key ring that the last plan computed."""
     has_next_key_step: bool = False
     """True if the key ring was just changed, so that its rotation may be able to continue."""
-    masters: MasterClaims | None = None
-    """Which members have reported that they are master."""
     has_deadline: bool = False
     """True if a timer may change the status without any new report."""
-    complaints: Mapping[WarningKey, str] | None = None
-    """The warnings that Events have already reported. None before the first plan."""
-    refusals: Mapping[str, str] | None = None
-    """The error of each node that refused the requested handover. None before the first plan."""
-    asked: tuple[str, float] = ("", 0.0)
-    """The ID of the last handover request, and its time by the operator's clock."""
-    asked_master: str = ""
-    """The node to which that request was forwarded. Empty if it has not been forwarded."""
-    patience: OutageDebouncer = field(default_factory=OutageDebouncer)
-    """Holds back the report of each outage of the group until it has lasted long enough."""
 
     @property
     def depends_on_health(self) -> bool:

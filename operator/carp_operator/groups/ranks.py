@@ -1,8 +1,7 @@
 """Assigns a rank to every member of a group.
 
-A rank is a CARP advskew from 0 to 255. The member with the lowest number is the best, and wins the
-election. A node with an explicit priority has the rank 255 minus that priority, and all other nodes
-get worse ranks.
+A node with an explicit priority has the rank 255 minus that priority, and all other nodes get worse
+ranks.
 
 A group keeps the ranks that are stored in its CarpNodes, so no address moves when another group or
 node comes or goes. A new member takes a rank that a former member has freed, or else one that is

@@ -6,22 +6,13 @@ condition ``Reconciling`` is true and fails if ``Stalled`` is true. We write bot
 ``Ready`` can stay true as long as the addresses work.
 """
 
-__all__ = [
-    "has_rolled_out",
-    "pool_rollout_condition",
-    "reconciling",
-    "stalled",
-    "with_rollout_condition",
-]
+__all__ = ["has_rolled_out", "reconciling", "stalled", "with_rollout_condition"]
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from carp_operator.api.conditions import Condition, find_condition, merge_conditions
-from carp_operator.api.group import CarpGroup
-from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import ConditionType, PoolReason, Reason
-from carp_operator.services.feasibility import FeasibilityCheck
 
 _ROLLOUT_CONDITIONS = (ConditionType.STALLED, ConditionType.RECONCILING)
 
@@ -69,47 +60,3 @@ def with_rollout_condition(
         if condition["type"] == ConditionType.READY and condition["status"] == "True":
             condition["observedGeneration"] = max(0, min(last_ready_generation, generation - 1))
     return merged
-
-
-def pool_rollout_condition(
-    pool: CarpPool,
-    ready: Condition,
-    groups: Iterable[CarpGroup],
-    unwritten: Iterable[str],
-    trial: FeasibilityCheck,
-) -> Condition | None:
-    """Return the Stalled or Reconciling condition of a pool, or None if it is rolled out.
-
-    A pool is rolled out when all ``groups`` that are generated from it are rolled out.
-    ``unwritten`` lists the groups that still have to be created or updated. ``trial`` predicts
-    whether a group with the pool's settings could run.
-    """
-    # If nodes have not reported yet or are down, the refusal can end without any user action. A
-    # deployment tool should then wait instead of failing.
-    if ready.reason is PoolReason.GROUP_REFUSED and not trial.waits_for_nodes(pool.group):
-        return stalled(ready.reason, ready.message)
-    if not ready.status:
-        # kubecarp's pods may still be starting.
-        return reconciling(ready.reason, ready.message)
-    waiting = set(unwritten)
-    for group in sorted(groups, key=lambda group: group.name):
-        status = group.status.raw
-        is_status_outdated = (
-            group.name in waiting or status.get("observedGeneration") != group.generation
-        )
-        if is_status_outdated:
-            waiting.add(group.name)  # A refusal in its status applies to an earlier version.
-        elif refusal := find_condition(status, ConditionType.STALLED):
-            return stalled(
-                PoolReason.GROUP_REFUSED, f"CarpGroup {group.name}: {refusal.get('message')}"
-            )
-        elif (
-            find_condition(status, ConditionType.RECONCILING)
-            or find_condition(status, ConditionType.READY).get("status") != "True"
-        ):
-            waiting.add(group.name)
-    if not waiting or has_rolled_out(pool.status, pool.generation):
-        return None
-    return reconciling(
-        PoolReason.PENDING, f"waiting for CarpGroup {min(waiting)} to run the newest version"
-    )

@@ -1,9 +1,6 @@
 """Explains how the traffic of a spread address is divided among the nodes.
 
-Normally the master of a group serves all clients of an address. If the address is *spread*, the
-master's *detour*, the component that redirects Service traffic, forwards a share of the clients to
-other nodes. It divides the clients into *slots* and reports how many slots each node has. A
-*demotion* is a penalty in the election of the master.
+The master's detour divides the clients into slots, and reports how many slots each node has.
 
 This module turns that report into percentages, and gives a reason for each node that has no share.
 Both the operator and ``kubectl carp`` use it.

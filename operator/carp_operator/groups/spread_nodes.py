@@ -1,8 +1,7 @@
 """Determines which members of a group may serve a share of its spread addresses.
 
-A *spread* address is served by several nodes: the master forwards some of its clients to the
-others. The operator lists the eligible nodes in the group's status. The master then chooses among
-those nodes, because it knows where the Service's pods are.
+The operator lists the eligible nodes in the group's status. The master then chooses among those
+nodes, because it knows where the Service's pods are.
 """
 
 __all__ = ["spread_status"]

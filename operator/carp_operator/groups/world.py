@@ -1,9 +1,6 @@
 """The input of the planners: a snapshot of the cluster, and what has changed in it.
 
 The module also defines the small value types that the other modules of this package share.
-
-An *entry* is the configuration of one group in the spec of a CarpNode. A VHID is the number that
-identifies a CARP group on its network.
 """
 
 __all__ = ["Changes", "KeyRing", "Member", "Refusal", "World", "key_number"]

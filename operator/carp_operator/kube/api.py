@@ -4,8 +4,6 @@
 ``paths.py``) and exchanges objects as plain dicts. Every failure is an ``ApiError``.
 
 All requests block. In a coroutine, call them in a worker thread, or use ``async_api.py``.
-
-Functions whose names end in ``_untrusted`` parse data from the network, which may be malformed.
 """
 
 __all__ = [

@@ -1,11 +1,7 @@
 """Builds the request bodies for the planner's writes, and reads keys from Secrets. No IO.
 
-A key ring is the Secret in which the operator keeps the keys of one group. It has two keys during a
-rotation, and its entry ``sign`` names the key that signs the group's CARP packets.
-
-The planner computes from the cached objects what the operator has to write. A CarpNode is the
-object that holds the configuration of one node in its spec, and the node's report in its status. A
-spread address is one that several nodes serve at once.
+The Secret of a key ring has two keys during a rotation, and its entry ``sign`` names the key that
+signs the group's CARP packets.
 """
 
 __all__ = [
@@ -62,6 +58,10 @@ _API_VERSION = f"{GROUP}/{VERSION}"
 Json = dict[str, Any]
 
 
+def _object(kind: str, metadata: Json, **parts: Json) -> Json:
+    return {"apiVersion": _API_VERSION, "kind": kind, "metadata": metadata, **parts}
+
+
 def carp_node_body(write: CarpNodeWrite, keys: SealedKeys = NO_KEYS) -> Json:
     """Build a CarpNode. Its Node owns it, so both are deleted together."""
     owner = {"apiVersion": "v1", "kind": "Node", "name": write.name, "uid": write.owner_uid}
@@ -71,17 +71,12 @@ def carp_node_body(write: CarpNodeWrite, keys: SealedKeys = NO_KEYS) -> Json:
     if keys.version:
         spec["keys"] = keys._asdict()
     metadata = {"name": write.name, "labels": MANAGED_BY, "ownerReferences": [owner]}
-    return {"apiVersion": _API_VERSION, "kind": "CarpNode", "metadata": metadata, "spec": spec}
+    return _object("CarpNode", metadata, spec=spec)
 
 
 def status_body(name: str, status: Mapping[str, Any]) -> Json:
     """Build a CarpGroup that has only a status, for a server-side apply."""
-    return {
-        "apiVersion": _API_VERSION,
-        "kind": "CarpGroup",
-        "metadata": {"name": name},
-        "status": dict(status),
-    }
+    return _object("CarpGroup", {"name": name}, status=dict(status))
 
 
 def group_body(write: GroupWrite) -> Json:
@@ -96,22 +91,12 @@ def group_body(write: GroupWrite) -> Json:
     if "resetAfter" in write.spec:
         labels[RESET_AFTER_LABEL] = "true"
     metadata = {"name": write.name, "labels": labels, "annotations": annotations}
-    return {
-        "apiVersion": _API_VERSION,
-        "kind": "CarpGroup",
-        "metadata": metadata,
-        "spec": write.spec,
-    }
+    return _object("CarpGroup", metadata, spec=write.spec)
 
 
 def pool_status_body(name: str, status: Mapping[str, Any]) -> Json:
     """Build a CarpPool that has only a status, for a server-side apply."""
-    return {
-        "apiVersion": _API_VERSION,
-        "kind": "CarpPool",
-        "metadata": {"name": name},
-        "status": dict(status),
-    }
+    return _object("CarpPool", {"name": name}, status=dict(status))
 
 
 def service_status_patch(write: ServiceWrite) -> Json:

@@ -1,8 +1,8 @@
 """Leader election among the replicas of the operator, with a Kubernetes Lease.
 
 Two replicas that act at the same time would compute the same plan, with one exception: they could
-give the same free VHID (the ID of a CARP group on its network) to two new groups. The Lease
-prevents that. The failover of virtual IPs never depends on it.
+give the same free VHID to two new groups. The Lease prevents that. The failover of virtual IPs
+never depends on it.
 """
 
 __all__ = ["Lease"]

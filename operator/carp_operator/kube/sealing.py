@@ -3,9 +3,6 @@
 The keys authenticate CARP packets. They travel in the node's CarpNode object, which all nodes may
 read. So they are sealed (encrypted with HPKE, RFC 9180) for the public key that the node's agent
 has reported there. ``carp_common.sealed_keys`` describes the format.
-
-The suffix ``_untrusted`` marks a function that parses input from outside the process. In this
-module, malformed input causes no exception.
 """
 
 __all__ = ["seal"]

@@ -1,10 +1,5 @@
 """Marks the pods of a silent host: sets them to not ready, as Kubernetes would a minute later.
 
-A host is the machine of a node. It is silent if it does not answer the pings of most other nodes.
-Each node reports the hosts that it cannot reach, and the quorum is a snapshot of these reports (see
-``quorum.py``). Once a host's pods are marked, every proxy and ingress controller stops sending
-requests to them. Only a kubelet sets a pod to ready again.
-
 Every replica of the operator marks pods, without holding the Lease for leader election, because the
 leader may run on the silent host. Each write carries the uid and the resourceVersion that were
 read. So the write fails if another replica was faster, if the kubelet has updated the pod since, or

@@ -1,8 +1,4 @@
-"""Chooses which pods of an unresponsive host to mark, and builds the Event about them.
-
-To *mark* a pod is to set its Ready condition to False. That takes the pod out of its Services long
-before Kubernetes notices that the host is gone. ``silent_hosts`` decides when to do so.
-"""
+"""Chooses which pods of an unresponsive host to mark, and builds the Event about them."""
 
 __all__ = ["PodSelection", "choose_pods", "pods_marked_event"]
 

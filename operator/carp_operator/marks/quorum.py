@@ -1,10 +1,5 @@
 """Tracks which nodes are ready, and which hosts each node reports as silent.
 
-A host is the machine of a node, and is silent if it does not answer pings. The pings come from the
-detour, a program on each node, whose results appear under ``status.detour`` in the node's CarpNode
-object. Each report of a silent host is a vote. If a majority of the nodes votes against a host,
-``marker.py`` marks its pods as not ready, so that proxies stop sending requests to them.
-
 Every replica of the operator needs the votes, but only the leader has the full cache. So this
 module runs watches of its own, with a cache that keeps only a few fields of each node.
 """

@@ -1,10 +1,7 @@
 """Decides when a host has stopped answering for long enough to mark its pods as not ready.
 
-Each node can run the *detour*, a component that probes the other hosts and lists those that do not
-answer in ``avoidedHosts`` of its CarpNode. Each such entry is a *vote*, and a *host* is a node as
-the target of those probes. The pods of a host are *marked* when a majority of the other nodes has
-voted against the host for a second, and the votes are recent. Marking sets a pod's ``Ready``
-condition to false, which takes the pod out of its Services.
+The pods of a host are marked when a majority of the other nodes has voted against the host for a
+second, and the votes are recent.
 
 A vote is used for only one decision. So the pods are marked once per outage, and the operator does
 not fight with a live kubelet that sets them to ready again. The votes that exist when an operator

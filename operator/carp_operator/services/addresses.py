@@ -9,11 +9,8 @@ computed from scratch in every plan, in three steps:
 3. Each Service gets the addresses that it still lacks. Services that request a specific address
    choose first, and otherwise older Services choose before newer ones.
 
-This module defines the order of the steps. ``service_allocator`` has the rules that all steps obey.
-Services with the same *sharing key* (the annotation ``kubecarp.io/share``) may share an address. A
-user *reassigns* a Service to ask for its address to be chosen again. Addresses are *recorded* in an
-annotation of the Service and in the CarpGroup that serves them. A ``version`` is an IP version, 4
-or 6.
+This module defines the order of the steps. ``allocator`` has the rules that all steps obey.
+A ``version`` is an IP version, 4 or 6.
 """
 
 __all__ = ["Address", "AddressProblem", "Assignment", "Pools", "assign"]

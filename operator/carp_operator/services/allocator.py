@@ -1,8 +1,6 @@
 """Tracks which Service has which address during one plan, and decides who may have an address.
 
-``service_addresses`` uses these rules to assign addresses to LoadBalancer Services. Services in one
-namespace with the same *sharing key* (the annotation ``kubecarp.io/share``) may share an address. A
-user *reassigns* a Service to ask for its address to be chosen again.
+``addresses`` uses these rules to assign addresses to LoadBalancer Services.
 """
 
 __all__ = ["AddressAllocator"]

@@ -1,12 +1,8 @@
 """Checks whether a CarpGroup generated for Services can serve an address.
 
-The operator generates such groups from the settings of a CarpPool. The check simulates a group
-against the current nodes, which works even before the group exists. For a group that does exist, it
-also reads the group's status. This keeps an address from moving to a group that would not run.
-
-A ``Refusal`` is a reason code and a message that say why a group cannot run. The methods
-``objection`` (for proposed settings) and ``refusal`` (for an existing group) return only the
-message. A node is *working* if it is ready and its CARP daemon runs.
+The check simulates a group against the current nodes, which works even before the group exists. For
+a group that does exist, it also reads the group's status. This keeps an address from moving to a
+group that would not run.
 """
 
 __all__ = ["FeasibilityCheck", "accepted_condition", "settings_of"]

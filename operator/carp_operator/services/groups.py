@@ -11,10 +11,6 @@ be a master, and more groups are created when these are full.
 An address moves to another group in two steps. First it is added to the target group. When that
 group has a VHID and a working node, the former group releases the address. Both steps are visible
 in the objects, so the operator may restart between them.
-
-A VHID is the number that identifies a CARP group on its network, and VHIDs can run out. A node is
-*working* if it is ready and its CARP daemon runs. A group is *refused* if it cannot run as its spec
-says. ``CarpGroup.made`` is set for every generated group.
 """
 
 __all__ = [

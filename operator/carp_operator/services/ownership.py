@@ -1,8 +1,7 @@
 """Determines which CarpGroups and addresses the operator manages for Services.
 
-The operator generates CarpGroups to serve the addresses of LoadBalancer Services. It must never
-change or delete a group that a user wrote, even if that group is a copy of a generated one and has
-the same labels.
+The operator must never change or delete a group that a user wrote, even if that group is a copy of
+a generated one and has the same labels.
 """
 
 __all__ = ["own_addresses", "own_groups"]

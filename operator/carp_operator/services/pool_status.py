@@ -4,18 +4,23 @@ The status says how full the pool is, whether its addresses can be served, and w
 have an address that was removed from the pool.
 """
 
-__all__ = ["pool_statuses"]
+__all__ = ["pool_rollout_condition", "pool_statuses"]
 
 from collections import defaultdict
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from ipaddress import IPv4Address, IPv6Address
 from typing import Any
 
-from carp_operator.api.conditions import Condition
+from carp_operator.api.conditions import Condition, find_condition
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import ConditionType, PoolReason
-from carp_operator.groups.rollout import pool_rollout_condition, with_rollout_condition
+from carp_operator.groups.rollout import (
+    has_rolled_out,
+    reconciling,
+    stalled,
+    with_rollout_condition,
+)
 
 from .addresses import Address, Assignment, Pools
 from .feasibility import FeasibilityCheck
@@ -37,10 +42,9 @@ def pool_statuses(
 ) -> dict[str, dict[str, Any]]:
     """Return the complete status of each pool by name.
 
-    The operator generates CarpGroups to serve the addresses of Services. ``layout`` holds the
-    desired groups, and ``stored`` the existing ones. ``unwritten`` lists the groups that still have
-    to be created or updated. ``trial`` predicts whether a group could serve an address. ``time`` is
-    the current time in RFC 3339 format.
+    ``layout`` holds the desired groups, and ``stored`` the existing ones. ``unwritten`` lists the
+    groups that still have to be created or updated. ``trial`` predicts whether a group could serve
+    an address. ``time`` is the current time in RFC 3339 format.
     """
     assigned: defaultdict[str, set[Address]] = defaultdict(set)
     outside: defaultdict[str, set[str]] = defaultdict(set)
@@ -140,4 +144,48 @@ def _ready_condition(pool: CarpPool, pools: Pools, error: str | None) -> Conditi
         return Condition(ConditionType.READY, False, PoolReason.RESERVED, message)
     return Condition(
         ConditionType.READY, True, PoolReason.SERVING, "Services can have its addresses"
+    )
+
+
+def pool_rollout_condition(
+    pool: CarpPool,
+    ready: Condition,
+    groups: Iterable[CarpGroup],
+    unwritten: Iterable[str],
+    trial: FeasibilityCheck,
+) -> Condition | None:
+    """Return the Stalled or Reconciling condition of a pool, or None if it is rolled out.
+
+    A pool is rolled out when all ``groups`` that are generated from it are rolled out.
+    ``unwritten`` lists the groups that still have to be created or updated. ``trial`` predicts
+    whether a group with the pool's settings could run.
+    """
+    # If nodes have not reported yet or are down, the refusal can end without any user action. A
+    # deployment tool should then wait instead of failing.
+    if ready.reason is PoolReason.GROUP_REFUSED and not trial.waits_for_nodes(pool.group):
+        return stalled(ready.reason, ready.message)
+    if not ready.status:
+        # kubecarp's pods may still be starting.
+        return reconciling(ready.reason, ready.message)
+    waiting = set(unwritten)
+    for group in sorted(groups, key=lambda group: group.name):
+        status = group.status.raw
+        is_status_outdated = (
+            group.name in waiting or status.get("observedGeneration") != group.generation
+        )
+        if is_status_outdated:
+            waiting.add(group.name)  # A refusal in its status applies to an earlier version.
+        elif refusal := find_condition(status, ConditionType.STALLED):
+            return stalled(
+                PoolReason.GROUP_REFUSED, f"CarpGroup {group.name}: {refusal.get('message')}"
+            )
+        elif (
+            find_condition(status, ConditionType.RECONCILING)
+            or find_condition(status, ConditionType.READY).get("status") != "True"
+        ):
+            waiting.add(group.name)
+    if not waiting or has_rolled_out(pool.status, pool.generation):
+        return None
+    return reconciling(
+        PoolReason.PENDING, f"waiting for CarpGroup {min(waiting)} to run the newest version"
     )

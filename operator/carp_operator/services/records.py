@@ -8,8 +8,6 @@ are restored. The annotation of a CarpGroup lists the Services that use its addr
 addresses can be reserved for Services that are restored or reinstalled later. This module handles
 the group's annotation. That annotation includes the UID of the group, so a group with a different
 UID must come from a backup.
-
-Services with the same *sharing key* (the annotation ``kubecarp.io/share``) may share an address.
 """
 
 __all__ = ["AddressRecord", "AddressRecords", "record_text"]

@@ -1,7 +1,7 @@
 """Decides whether two LoadBalancer Services can have the same address.
 
-They need the same namespace, the same *sharing key* (the annotation ``kubecarp.io/share``),
-different ports, and the same externalTrafficPolicy.
+They need the same namespace, the same sharing key, different ports, and the same
+externalTrafficPolicy.
 """
 
 __all__ = ["can_share", "common_port", "may_stay_together", "why_not_shared"]

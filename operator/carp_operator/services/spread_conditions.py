@@ -1,8 +1,6 @@
 """Computes the condition ``kubecarp.io/Spread`` of Services.
 
-A Service can ask for its address to be *spread*, which means that several nodes serve it instead of
-the master alone. The condition says whether the address is spread, and if not, why. A *handover* is
-a planned change of the master.
+The condition says whether the address is spread, and if not, why.
 """
 
 __all__ = ["SpreadConditions", "SpreadWrite"]

@@ -1,7 +1,7 @@
 """Computes the condition ``kubecarp.io/Unserved`` of Services.
 
 A Service has this condition while the status of its CarpGroup lists an outage that affects the
-Service. An *outage* is a reason why clients get no answer.
+Service.
 """
 
 __all__ = ["UnservedWrite", "plan_unserved"]

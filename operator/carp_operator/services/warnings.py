@@ -1,7 +1,7 @@
 """Finds problems of a LoadBalancer Service that already has its addresses.
 
 The operator only warns about them. The remedy may be a different address, and only a user can
-decide on that. A *sharing key* is the value of the annotation ``kubecarp.io/share``.
+decide on that.
 """
 
 __all__ = ["find_warning"]

@@ -1,0 +1,180 @@
+"""Builds the Events of Services: warnings about addresses, reminders, and changes of the master."""
+
+__all__ = ["ServiceEvents", "warning_events"]
+
+from collections.abc import Container, Iterable, Iterator, Mapping
+
+from carp_operator.api.group import CarpGroup, MasterRecord, format_time
+from carp_operator.api.names import LOAD_BALANCER_CLASS
+from carp_operator.api.reasons import EventReason, ServiceReason
+from carp_operator.api.service import Service
+from carp_operator.groups.events import Event
+from carp_operator.groups.node_ports import exposure_warning, has_closed_node_ports
+from carp_operator.groups.world import World
+
+from .addresses import Address, Pools
+from .statuses import ServiceWrite
+
+_ACTIONS = {
+    EventReason.ADDRESS_NOT_ASSIGNED: "AssignAddress",
+    EventReason.ADDRESS_SERVED: "Elect",
+    EventReason.NODE_PORT_EXPOSED: "Serve",
+}
+_REMINDER_INTERVAL_S = 1800.0
+"""How often a reminder is repeated. The API server deletes an Event after an hour."""
+
+
+class ServiceEvents:
+    """Builds the Events that depend on the last plan. ``classes`` are our loadBalancerClasses."""
+
+    def __init__(self, classes: Container[str]) -> None:
+        self._classes = classes
+        self._masters: dict[tuple[str, Address], MasterRecord] | None = None
+        """The master of each address of each Service at the last plan. None before the first
+        plan."""
+        self._reminded: set[Event] = set()
+        """The reminders of the last plan."""
+
+    def again_in_s(self, now: float) -> float | None:
+        """Return the delay until the reminders are due again, or None if there are none."""
+        return _last_reminder_time(now) + _REMINDER_INTERVAL_S - now if self._reminded else None
+
+    def reminders(self, world: World, unmanaged: Iterable[Service], now: float) -> list[Event]:
+        """Return the Events about persistent problems that are new, or due to be repeated.
+
+        They concern Services that may expect an address but belong to another load balancer, and
+        Services whose NodePorts bypass their source ranges.
+        """
+        when = format_time(_last_reminder_time(now))
+        # Without a pool, no user can expect an address from us.
+        events = [
+            _service_event(service, EventReason.ADDRESS_NOT_ASSIGNED, note, when)
+            for service in unmanaged
+            if world.pools and (note := _why_unmanaged(service, self._classes))
+        ]
+        events += _exposure_events(world, when)
+        before = self._reminded
+        self._reminded = set(events)
+        return [event for event in events if event not in before]
+
+    def master_events(
+        self,
+        running: Mapping[Address, CarpGroup],
+        services: Iterable[Service],
+        writes: Iterable[ServiceWrite],
+    ) -> list[Event]:
+        """Return an Event for each address of a Service that is new or has a new master."""
+        written = {write.service.key: write.addresses for write in writes}
+        before = self._masters
+        self._masters = {}
+        events = []
+        for service in services:
+            for address in written.get(service.key, service.addresses):
+                if address not in running or (master := running[address].status.master) is None:
+                    continue
+                self._masters[service.key, address] = master
+                # In the first plan we do not know which Events the previous operator wrote, so a
+                # Service gets an Event only if this plan also writes its status.
+                if before is None:
+                    is_known = service.key not in written
+                else:
+                    is_known = before.get((service.key, address)) == master
+                if not is_known:
+                    note = f"node {master.node} serves {address}"
+                    events.append(
+                        _service_event(service, EventReason.ADDRESS_SERVED, note, master.since)
+                    )
+        return events
+
+
+def _last_reminder_time(now: float) -> float:
+    """Round down to the reminder interval, so that all operators give an Event the same name."""
+    return now - now % _REMINDER_INTERVAL_S
+
+
+def _exposure_events(world: World, when: str) -> Iterator[Event]:
+    """Yield a warning for each Service whose NodePorts bypass its source ranges."""
+    open_groups = [
+        (group.name, group.made.pool if group.made else "")
+        for group in world.groups.values()
+        if group.status.addresses and not has_closed_node_ports(group)
+    ]
+    for service in world.services.values():
+        if warning := exposure_warning(service, open_groups):
+            yield _service_event(service, EventReason.NODE_PORT_EXPOSED, warning, when)
+
+
+def _why_unmanaged(service: Service, classes: Container[str]) -> str | None:
+    """Explain why the Service gets no address, or return None if its user expects none from us."""
+    command = f"run `kubectl carp reassign {service.key}` to give it an address of a CarpPool"
+    if service.load_balancer_class in classes:
+        foreign = _join(service.addresses) or "a host name"
+        return (
+            f"its status has {foreign} from another load balancer, such as ServiceLB of k3s; "
+            f"switch that off, and {command}"
+        )
+    if not service.names_kubecarp:
+        return None
+    if service.load_balancer_class:
+        return (
+            "its annotations of kubecarp have no effect; create it again with the "
+            f"loadBalancerClass {LOAD_BALANCER_CLASS}"
+        )
+    return (
+        f"kubecarp serves only the loadBalancerClass {LOAD_BALANCER_CLASS} here; create the "
+        f"Service again with it, or {command}"
+    )
+
+
+def _join(addresses: Iterable[object]) -> str:
+    return " and ".join(map(str, addresses))
+
+
+def warning_events(writes: Iterable[ServiceWrite], pools: Pools) -> list[Event]:
+    """Return a warning for each write that takes an address away or reports a new problem."""
+    return [
+        _service_event(
+            write.service,
+            EventReason.ADDRESS_NOT_ASSIGNED,
+            note,
+            write.condition["lastTransitionTime"],
+        )
+        for write in writes
+        if write.condition and (note := _warning_note(write, write.condition, pools))
+    ]
+
+
+def _warning_note(write: ServiceWrite, condition: Mapping[str, str], pools: Pools) -> str | None:
+    """Describe the most serious consequence of a write, or return None if it needs no warning."""
+    service = write.service
+    message = condition["message"]
+    remedy = "update its clients and DNS records"
+    if withdrawn := [address for address in service.addresses if address in pools.withdrawn]:
+        note = f"it loses {_join(withdrawn)}, which is the address of the control plane"
+        if write.addresses:
+            return f"{note}, and has {_join(write.addresses)} now; {remedy}"
+        return f"{note}; {message}"
+    if condition["reason"] != ServiceReason.ASSIGNED and message != service.condition.get(
+        "message"
+    ):
+        return message
+    # A restored Service has no status, so only its annotation shows which address it had.
+    lost = [address for address in service.last_addresses if address not in write.addresses]
+    if lost and write.addresses and not service.addresses:
+        assigned = _join(write.addresses)
+        return f"it gets {assigned} in place of its former address {_join(lost)}; {remedy}"
+    return None
+
+
+def _service_event(service: Service, reason: EventReason, note: str, when: str) -> Event:
+    return Event(
+        kind="Service",
+        namespace=service.namespace,
+        group=service.name,
+        uid=service.uid,
+        reason=reason,
+        action=_ACTIONS[reason],
+        note=note,
+        warning=reason is not EventReason.ADDRESS_SERVED,
+        when=when,
+    )

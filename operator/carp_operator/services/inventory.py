@@ -1,0 +1,103 @@
+"""Collects the pools, and the addresses in them that hosts, groups or the control plane use."""
+
+__all__ = ["collect_pools"]
+
+from collections.abc import Container, Iterable, Mapping
+
+from carp_operator.api.group import CarpGroup, read_addresses
+from carp_operator.groups.world import World
+from carp_protocol.config import HostPorts
+
+from .addresses import Address, Pools
+from .control_plane import closed_addresses, requests_for_api
+from .ownership import own_addresses
+from .records import AddressRecords
+from .subnets import Subnets
+
+
+def collect_pools(
+    world: World,
+    generated: Mapping[str, CarpGroup],
+    subnets: Subnets,
+    records: AddressRecords,
+    former: Mapping[str, tuple[Address, ...]],
+) -> Pools:
+    """Collect the pools, and all addresses that are reserved or already assigned.
+
+    ``former`` holds the last addresses of each Service, including deleted Services.
+    """
+    in_use = _infrastructure_addresses(world, subnets)
+    closed = closed_addresses(world.control_plane, world.services.values())
+    withdrawn = closed - world.control_plane.likely
+    certified = dict.fromkeys(closed, "in the certificate or a DNS name of the API server")
+    published = dict.fromkeys(withdrawn, "the address of the control plane")
+    return Pools(
+        pools=list(world.pools.values()),
+        networks=subnets.ranges,
+        reserved=certified | published | _addresses_of_user_groups(world, generated) | in_use,
+        made=own_addresses(world, generated, in_use),
+        former=former,
+        has_reports=any(node.interfaces for node in world.carp_nodes.values()),
+        of_hosts=subnets.reserved,
+        records=records,
+        host_ports=_open_host_ports(world, generated.values()),
+        control_plane=closed,
+        withdrawn=withdrawn,
+        for_api=requests_for_api(world.control_plane, world.services.values()),
+    )
+
+
+def _addresses_of_user_groups(world: World, generated: Container[str]) -> dict[Address, str]:
+    """Describe the addresses that users' groups ask for or run with.
+
+    The requested and the running addresses differ after a refused change. If two groups list an
+    address, the description mentions the group that runs with it.
+    """
+    others = [group for name, group in world.groups.items() if name not in generated]
+    requested = {address: group.name for group in others for address in group.addresses}
+    running = {
+        address: group.name
+        for group in others
+        for address in read_addresses(group.status.addresses)
+    }
+    return {
+        address: f"an address of CarpGroup {name}"
+        for address, name in (requested | running).items()
+    }
+
+
+def _open_host_ports(
+    world: World, groups: Iterable[CarpGroup]
+) -> dict[Address, dict[tuple[str, int], str]]:
+    """Return the hostPorts that answer at each address of a group with ``hostPorts: Open``.
+
+    Every member is included, because any of them may become the master. For groups with
+    ``hostPorts: Closed``, the group's own status reports ports that cannot be closed.
+    """
+    host_ports: dict[Address, dict[tuple[str, int], str]] = {}
+    for group in groups:
+        if group.config.host_ports is HostPorts.OPEN:
+            members = [
+                node
+                for _, node in sorted(world.carp_nodes.items())
+                if group.name in node.spec_groups
+            ]
+            ports = {port: node.name for node in members for port in node.host_ports}
+            host_ports |= dict.fromkeys(group.addresses, ports)
+    return host_ports
+
+
+def _infrastructure_addresses(world: World, subnets: Subnets) -> dict[Address, str]:
+    """Describe the addresses that belong to hosts, routers and networks."""
+    nodes = {
+        address: f"an address of node {node.name}"
+        for node in world.nodes.values()
+        for address in read_addresses(node.addresses)
+    }
+    api_servers = dict.fromkeys(read_addresses(world.api_servers), "the address of an API server")
+    of_pools = {
+        address: description
+        for pool in world.pools.values()
+        for address, description in pool.reserved.items()
+    }
+    return of_pools | nodes | subnets.reserved | api_servers
