@@ -3,17 +3,56 @@
 In particular, ``lastTransitionTime`` changes only when the condition's status does.
 """
 
-__all__ = ["Condition", "find_condition", "merge_conditions", "storable_text"]
+__all__ = [
+    "CONDITION",
+    "CONDITION_LIST",
+    "Condition",
+    "find_condition",
+    "merge_conditions",
+    "storable_text",
+]
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
+
+from carp_common.status.fields import (
+    ListOf,
+    Number,
+    Record,
+    Text,
+    Time,
+)
 
 from .reasons import ConditionType, PoolReason, Reason
 
 _MAX_MESSAGE_BYTES = 1024
 """The limit for a condition's message. Messages are also used in Events, and events.k8s.io/v1
 rejects longer ones."""
+
+CONDITION = Record(
+    "A standard Kubernetes condition (metav1.Condition).",
+    type=Text(
+        "The type of the condition.",
+        longest=316,
+        pattern=(
+            r"^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?"
+            r"(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$"
+        ),
+    ),
+    status=Text("True, False or Unknown.", longest=7, enum=["True", "False", "Unknown"]),
+    observedGeneration=Number("The generation of the object that the condition describes."),
+    lastTransitionTime=Time("When the status of the condition last changed."),
+    reason=Text(
+        "A machine-readable reason code.",
+        longest=1024,
+        minLength=1,
+        pattern="^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$",
+    ),
+    message=Text("A human-readable message.", longest=32768),
+    required=("type", "status", "lastTransitionTime", "reason", "message"),
+)
+CONDITION_LIST = ListOf("The current conditions of the object.", CONDITION, keys=("type",), most=16)
 
 
 @dataclass(frozen=True, slots=True)

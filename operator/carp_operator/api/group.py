@@ -29,11 +29,14 @@ from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Any
 
+from carp_common.status.fields import PARSE_ERRORS
+from carp_common.status.reader import Reader
 from carp_common.times import read_time, write_time
 from carp_protocol.config import GroupConfig, Mode, PeerMode
 
 from .conditions import storable_text
 from .errors import BadObject
+from .group_status import GROUP_STATUS
 from .names import (
     ENDPOINT_CHECK,
     FIELD_MANAGER,
@@ -219,7 +222,7 @@ def read_group(body: Mapping[str, Any]) -> CarpGroup:
             status=_read_status(body.get("status") or {}),
             made=_read_service_group_info(metadata, spec),
         )
-    except (KeyError, TypeError, ValueError, AttributeError, OverflowError) as error:
+    except PARSE_ERRORS as error:
         # Any field may be missing or have the wrong type. The caller gets a single exception type,
         # so that one bad group does not stop the others.
         name = metadata.get("name", "without a name")
@@ -343,21 +346,25 @@ def _written_at(managers: Iterable[Mapping[str, Any]]) -> float | None:
     return None
 
 
+def _read_master(master: object) -> MasterRecord | None:
+    if isinstance(master, Mapping) and master.get("node"):
+        return MasterRecord(node=master["node"], since=master.get("since", ""))
+    return None
+
+
+_STATUS_READER = Reader(
+    GroupStatus,
+    GROUP_STATUS,
+    vhid=("vhid", lambda vhid: vhid if isinstance(vhid, int) else None),
+    transitions=("transitions", lambda count: count if isinstance(count, int) else 0),
+    addresses=("addresses", lambda texts: frozenset(map(str, read_addresses(texts)))),
+    master=("master", _read_master),
+)
+
+
 def _read_status(status: Mapping[str, Any]) -> GroupStatus:
     """Parse a status. Invalid fields are skipped, because the operator will write them again."""
-    vhid = status.get("vhid")
-    transitions = status.get("transitions")
-    master = status.get("master")
-    master_record = None
-    if isinstance(master, Mapping) and master.get("node"):
-        master_record = MasterRecord(node=master["node"], since=master.get("since", ""))
-    return GroupStatus(
-        vhid=vhid if isinstance(vhid, int) else None,
-        addresses=frozenset(map(str, read_addresses(status.get("addresses") or ()))),
-        master=master_record,
-        transitions=transitions if isinstance(transitions, int) else 0,
-        raw=status,
-    )
+    return _STATUS_READER.read(status, raw=status)
 
 
 def parse_time(text: str) -> float | None:

@@ -13,30 +13,24 @@ __all__ = ["CONDITIONS", "FENCE_RULE", "GROUP_FIELDS", "group_crd"]
 from carp_protocol.config_kinds import Scope
 from carp_protocol.config_table import GROUP
 
+from .conditions import CONDITION_LIST
+from .group_status import GROUP_STATUS
 from .names import ENDPOINT_CHECK, KUBE_PROXY_CHECK
-from .outages import MAX_OUTAGES
 from .schema import (
     IS_ADDRESS,
     LABEL_SELECTOR,
     MAX_CIDR_LENGTH,
     RULES,
     Schema,
-    atomic_list,
-    boolean,
     definition,
     integer,
-    items,
     map_list,
     record,
     rule,
+    status_schema,
     text,
-    time,
 )
 from .settings_schema import fields_of, old_field
-
-MAX_LISTED_MEMBERS = 64
-"""How many members the status lists. Further members are only counted, so that a large group stays
-a small object."""
 
 _IP = "(isIP({0}) ? ip({0}) : cidr({0}).ip())".format
 """Builds a CEL expression for the address in a string that may have a prefix length."""
@@ -262,155 +256,7 @@ GROUP_FIELDS["healthChecks"] = GROUP_FIELDS["healthChecks"] | {
     ],
 }
 
-_MEMBER = record(
-    "The state of one member, as its node reports it.",
-    {
-        "node": text("Name of the Node."),
-        "state": text(
-            "Master, Backup, Handover (stepping down, but still answering), Init, or Unknown (the "
-            "node does not report).",
-            longest=8,
-        ),
-        "ready": boolean("Whether the member could take the addresses now."),
-        "priority": integer("The member's priority. The highest one wins.", 0, 255),
-        "advskew": integer(old_field("priority (255 - advskew)"), 0, 255),
-        "fitness": text(
-            "`Failing` if its health checks fail, `Unreachable` if clients cannot reach its host, "
-            "or `Recovering`. Absent if the member is healthy.",
-            longest=16,
-        ),
-        "demotion": integer(
-            "The member's penalty in the election. Among equally healthy members, the lowest "
-            "demotion wins, and the priority decides only a tie.",
-            0,
-            65535,
-        ),
-        "interface": text("The interface that the group uses on this node.", longest=15),
-        "interfaceMac": boolean(
-            "True if the member answers from the MAC address of the interface. Absent if it uses "
-            "a virtual MAC."
-        ),
-        "since": time("When the member entered its state."),
-        "reason": text(
-            "A reason code that says why the member is in this state, or why it is not ready.",
-            longest=64,
-        ),
-        "message": text("The details, as a human-readable message.", longest=512),
-    },
-    required=("node", "state"),
-)
-_CONDITION = record(
-    "A standard Kubernetes condition (metav1.Condition).",
-    {
-        "type": text(
-            "The type of the condition.",
-            longest=316,
-            pattern=(
-                r"^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?"
-                r"(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$"
-            ),
-        ),
-        "status": text("True, False or Unknown.", longest=7, enum=["True", "False", "Unknown"]),
-        "observedGeneration": integer(
-            "The generation of the object that the condition describes.", 0, 2**53
-        ),
-        "lastTransitionTime": time("When the status of the condition last changed."),
-        "reason": text(
-            "A machine-readable reason code.",
-            longest=1024,
-            minLength=1,
-            pattern="^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$",
-        ),
-        "message": text("A human-readable message.", longest=32768),
-    },
-    required=("type", "status", "lastTransitionTime", "reason", "message"),
-)
-CONDITIONS = map_list("The current conditions of the object.", _CONDITION, keys=("type",), most=16)
-_OUTAGE = record(
-    "One reason why clients get no answer.",
-    {
-        "service": text(
-            "The affected Service, as namespace/name. Absent if all addresses of the group are "
-            "affected."
-        ),
-        "reason": text("NoLocalPod, NoReadyPod, MasterCannotServe or NoMaster.", longest=64),
-        "message": text("What is wrong, and what to do.", longest=1024),
-    },
-    required=("reason", "message"),
-)
-_STATUS = record(
-    "The observed state, as the nodes report it.",
-    {
-        "observedGeneration": integer("The newest generation the operator has seen.", 0, 2**53),
-        "vhid": integer(
-            "The VHID that the group uses. It stays reserved while no node can run the group.",
-            1,
-            255,
-        ),
-        "advertisementInterval": text(
-            "The interval between two adverts that is in effect.", longest=32
-        ),
-        "interval": text(old_field("advertisementInterval"), longest=32),
-        "addresses": items(
-            "The addresses that are in effect, which are those of the last accepted version.",
-            text("An address.", longest=MAX_CIDR_LENGTH),
-            most=32,
-        ),
-        "master": record(
-            "The node that has the addresses.",
-            {
-                "node": text("Name of the Node."),
-                "since": time("When the node became master."),
-                "interface": text("The interface that has the addresses.", longest=15),
-            },
-            required=("node",),
-        ),
-        "successor": text("The member that would take over if the master failed now."),
-        "next": text(old_field("successor")),
-        "transitions": integer("How often the master has changed.", 0, 2**53),
-        "memberCount": integer("The number of members.", 0, 65535),
-        "readyCount": integer("The number of members that could take the addresses now.", 0, 65535),
-        "summary": record(
-            "Short texts for the columns of kubectl get.",
-            {
-                "addresses": text(
-                    "The first address, and the number of further ones.", longest=128
-                ),
-                "members": text(
-                    "The numbers of ready members and of all members, such as 2/3.", longest=16
-                ),
-            },
-        ),
-        "members": atomic_list(
-            "The members, highest priority first. At most 64 are listed.",
-            _MEMBER,
-            most=MAX_LISTED_MEMBERS,
-        ),
-        "spread": record(
-            "Present while several nodes should serve an address of a Service, as requested by "
-            "its CarpPool or its annotation.",
-            {
-                "addresses": items(
-                    "The addresses that several nodes should serve.",
-                    text("An address.", longest=MAX_CIDR_LENGTH),
-                    most=32,
-                ),
-                "nodes": items(
-                    "The members that may get a share of the clients. They are ready, have the "
-                    "lowest demotion, and have their InternalIP on the group's interface.",
-                    text("Name of a Node."),
-                    most=255,
-                ),
-            },
-        ),
-        "unserved": atomic_list(
-            "The reasons why clients get no answer. Absent if none is known.",
-            _OUTAGE,
-            most=MAX_OUTAGES,
-        ),
-        "conditions": CONDITIONS,
-    },
-)
+CONDITIONS = status_schema(CONDITION_LIST)
 
 
 def _ready(field: str) -> str:
@@ -511,7 +357,7 @@ def group_crd() -> Schema:
         "required": ["spec"],
         "properties": {
             "spec": _SPEC,
-            "status": _STATUS,
+            "status": status_schema(GROUP_STATUS),
         },
         "x-kubernetes-validations": [
             rule(

@@ -3,16 +3,32 @@
 They are stored in ``status.unserved`` of a CarpGroup, and as a condition of each affected Service.
 """
 
-__all__ = ["MAX_OUTAGES", "Outage", "outage_of", "read_outages", "read_unserved"]
+__all__ = ["MAX_OUTAGES", "OUTAGE", "Outage", "outage_of", "read_outages", "read_unserved"]
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from typing import Any
 
+from carp_common.status.fields import (
+    Record,
+    Text,
+)
 from carp_common.status.group_report import MAX_OUTAGES
+from carp_common.status.reader import Reader
 
 from .conditions import storable_text
 from .names import UNSERVED_CONDITION
+
+OUTAGE = Record(
+    "One reason why clients get no answer.",
+    service=Text(
+        "The affected Service, as namespace/name. Absent if all addresses of the group are "
+        "affected."
+    ),
+    reason=Text("NoLocalPod, NoReadyPod, MasterCannotServe or NoMaster.", longest=64),
+    message=Text("What is wrong, and what to do.", longest=1024),
+    required=("reason", "message"),
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,24 +37,19 @@ class Outage:
 
     reason: str
     message: str
-    """What is wrong, and how to fix it."""
     service: str = ""
-    """The affected Service as namespace/name. Empty if all addresses of the group are affected."""
 
     def entry(self) -> dict[str, str]:
         """Serialize the outage for ``status.unserved``."""
-        entry = {"reason": str(self.reason), "message": storable_text(self.message)}
-        if self.service:
-            entry["service"] = self.service
-        return entry
+        return OUTAGE.write(asdict(self) | {"message": storable_text(self.message)})
+
+
+_READER = Reader(Outage, OUTAGE)
 
 
 def read_outages(status: Mapping[str, Any]) -> list[Outage]:
     """Return the outages in the status of a group."""
-    return [
-        Outage(entry.get("reason", ""), entry.get("message", ""), entry.get("service", ""))
-        for entry in status.get("unserved") or ()
-    ]
+    return [_READER.read(entry, reason="", message="") for entry in status.get("unserved") or ()]
 
 
 def outage_of(service: str, outages: Iterable[Outage]) -> Outage | None:

@@ -3,7 +3,7 @@
 A pool lists the addresses that LoadBalancer Services may get, and says which Services may use them.
 """
 
-__all__ = ["AddressRange", "CarpPool", "read_pool", "read_range"]
+__all__ = ["POOL_STATUS", "AddressRange", "CarpPool", "PoolUsage", "read_pool", "read_range"]
 
 import contextlib
 from collections.abc import Iterable, Mapping
@@ -11,11 +11,51 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from typing import Any, Self
 
+from carp_common.status.fields import (
+    PARSE_ERRORS,
+    ListOf,
+    Number,
+    Record,
+    Text,
+)
+from carp_common.status.reader import Reader
 from carp_protocol.routes import parse_reply_route, parse_subnet
 
+from .conditions import CONDITION_LIST
 from .errors import BadObject
 from .names import SPREAD_ON
 from .selector import Selector
+
+POOL_STATUS = Record(
+    "The observed state of the pool.",
+    observedGeneration=Number("The newest generation the operator has seen."),
+    total=Number("The number of addresses in the pool."),
+    assigned=Number("The number of addresses that are assigned to Services."),
+    summary=Text("The assigned and the total addresses, as kubectl get shows them.", longest=40),
+    outside=ListOf(
+        "The Services that keep an address which was removed from the pool. At most 32 are listed.",
+        Text("A Service, as namespace/name.", longest=317),
+        most=32,
+        atomic=True,
+        keep_empty=True,
+    ),
+    outsideCount=Number(
+        "The number of Services that keep an address which was removed from the pool.", 0, 2**31 - 1
+    ),
+    conditions=CONDITION_LIST,
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PoolUsage:
+    """What the stored status of a pool says about its addresses. ``POOL_STATUS`` describes it."""
+
+    total: int = 0
+    assigned: int = 0
+    outside: tuple[str, ...] = ()
+
+
+_USAGE_READER = Reader(PoolUsage, POOL_STATUS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +115,10 @@ class CarpPool:
         return any(address in span for span in self.ranges)
 
     @property
+    def usage(self) -> PoolUsage:
+        return _USAGE_READER.read(self.status)
+
+    @property
     def reserved(self) -> dict[IPv4Address | IPv6Address, str]:
         """The addresses of the pool's network that no Service may get, each with a description.
 
@@ -114,7 +158,7 @@ def read_pool(body: Mapping[str, Any]) -> CarpPool:
             group=spec.get("group") or {},
             status=body.get("status") or {},
         )
-    except (KeyError, TypeError, ValueError, AttributeError) as error:
+    except PARSE_ERRORS as error:
         raise BadObject(
             f"CarpPool {metadata.get('name', 'without a name')} cannot be read: {error}"
         ) from error

@@ -2,18 +2,19 @@
 
 __all__ = ["pool_crd"]
 
-from .group_schema import CONDITIONS, FENCE_RULE, GROUP_FIELDS
+from .group_schema import FENCE_RULE, GROUP_FIELDS
 from .names import SPREAD_OFF, SPREAD_ON
+from .pool import POOL_STATUS
 from .schema import (
     LABEL_SELECTOR,
     Schema,
-    atomic_list,
     boolean,
     definition,
     integer,
     items,
     record,
     rule,
+    status_schema,
     text,
 )
 
@@ -103,29 +104,6 @@ _SPEC = record(
     },
     required=("addresses",),
 )
-_STATUS = record(
-    "The observed state of the pool.",
-    {
-        "observedGeneration": integer("The newest generation the operator has seen.", 0, 2**53),
-        "total": integer("The number of addresses in the pool.", 0, 2**53),
-        "assigned": integer("The number of addresses that are assigned to Services.", 0, 2**53),
-        "summary": text(
-            "The assigned and the total addresses, as kubectl get shows them.", longest=40
-        ),
-        "outside": atomic_list(
-            "The Services that keep an address which was removed from the pool. At most 32 are "
-            "listed.",
-            text("A Service, as namespace/name.", longest=317),
-            most=32,
-        ),
-        "outsideCount": integer(
-            "The number of Services that keep an address which was removed from the pool.",
-            0,
-            2**31 - 1,
-        ),
-        "conditions": CONDITIONS,
-    },
-)
 _COLUMNS: list[Schema] = [
     {
         "name": "Assigned",
@@ -161,7 +139,7 @@ def pool_crd() -> Schema:
         "type": "object",
         "description": "A pool of addresses for Services of type LoadBalancer.",
         "required": ["spec"],
-        "properties": {"spec": _SPEC, "status": _STATUS},
+        "properties": {"spec": _SPEC, "status": status_schema(POOL_STATUS)},
         "x-kubernetes-validations": [
             rule(
                 "self.metadata.name.size() <= 50",

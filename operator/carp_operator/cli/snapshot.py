@@ -33,9 +33,13 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
+from carp_common.status.fields import PARSE_ERRORS
+from carp_common.status.reader import Reader
+from carp_operator.api.conditions import CONDITION
 from carp_operator.api.control_plane import ApiEndpoint
 from carp_operator.api.errors import BadObject
 from carp_operator.api.group import parse_time
+from carp_operator.api.group_status import GROUP_STATUS, MemberSnapshot, read_members
 from carp_operator.api.names import ENDPOINT_CHECK, MARKS_PODS_ANNOTATION, POOL_LABEL
 from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.old_spellings import upgrade_spec, without_prefix
@@ -58,28 +62,10 @@ class ConditionSnapshot:
     """One condition in the status of a group."""
 
     type: str
-    status: str
-    reason: str
-    message: str
-    since: str
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class MemberSnapshot:
-    """One member of a group, as the group's status lists it."""
-
-    node: str
-    state: str
-    ready: bool
-    priority: int
-    demotion: int
-    interface: str
-    since: str
-    reason: str
-    message: str
-    fitness: Fitness = Fitness.ABLE
-    interface_mac: bool = False
-    """Whether the member uses the MAC of its NIC instead of the group's virtual MAC."""
+    status: str = "Unknown"
+    reason: str = ""
+    message: str = ""
+    since: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -316,7 +302,7 @@ def read_group_snapshot(body: Mapping[str, Any]) -> GroupSnapshot:
     """Parse a CarpGroup object. Raises BadObject."""
     try:
         return _read_group(body)
-    except (KeyError, TypeError, ValueError, AttributeError, OverflowError) as error:
+    except PARSE_ERRORS as error:
         raise BadObject(f"a CarpGroup cannot be read: {type(error).__name__}: {error}") from error
 
 
@@ -332,25 +318,18 @@ def _read_group(body: Mapping[str, Any]) -> GroupSnapshot:
         **status,
     }
     authentication = spec.get("authentication") or {}
-    master = status.get("master") or {}
-    members = tuple(_read_member(entry) for entry in status.get("members") or ())
     mode = _enum_field(authentication, "mode", Mode.STRICT)
     checks = spec.get("healthChecks") or ()
-    # The status says what runs. We fall back to the spec until the operator has written one.
-    addresses = status.get("addresses") or spec.get("addresses") or ()
-    vhid = status.get("vhid", spec.get("vhid"))
     default_interval = format_duration_s(DEFAULT_INTERVAL_S[mode])
-    interval = _text_field(status, "advertisementInterval") or _text_field(
-        spec, "advertisementInterval", default_interval
-    )
-    return GroupSnapshot(
+    return _GROUP_READER.read(
+        status,
         name=metadata["name"],
         created=_text_field(metadata, "creationTimestamp"),
         generation=int(metadata.get("generation") or 0),
-        observed_generation=int(status.get("observedGeneration") or 0),
-        addresses=tuple(map(without_prefix, addresses)),
-        vhid=vhid,
-        interval=interval,
+        # The status says what runs. These three count only until the operator has written one.
+        addresses=_without_prefixes(spec.get("addresses") or ()),
+        vhid=spec.get("vhid"),
+        interval=_text_field(spec, "advertisementInterval", default_interval),
         mode=mode,
         dialect=_enum_field(authentication, "dialect", Dialect.COMMON),
         mac_address=_enum_field(spec, "macAddress", MacAddress.AUTO),
@@ -365,45 +344,30 @@ def _read_group(body: Mapping[str, Any]) -> GroupSnapshot:
         closes_node_ports=spec.get("nodePorts") == "Closed",
         closes_host_ports=spec.get("hostPorts") == "Closed",
         pool=_text_field(metadata.get("labels") or {}, POOL_LABEL),
-        master=_text_field(master, "node"),
-        since=_text_field(master, "since"),
-        interface=_text_field(master, "interface"),
-        successor=_text_field(status, "successor"),
-        transitions=int(status.get("transitions") or 0),
-        member_count=int(status.get("memberCount") or 0),
-        ready_count=int(status.get("readyCount") or 0),
-        members=members,
-        conditions={
-            str(entry["type"]): _read_condition(entry) for entry in status.get("conditions") or ()
-        },
         status=status,
     )
 
 
-def _read_condition(entry: Mapping[str, Any]) -> ConditionSnapshot:
-    return ConditionSnapshot(
-        type=str(entry["type"]),
-        status=_text_field(entry, "status", "Unknown"),
-        reason=_text_field(entry, "reason"),
-        message=_text_field(entry, "message"),
-        since=_text_field(entry, "lastTransitionTime"),
-    )
+def _without_prefixes(addresses: Iterable[str]) -> tuple[str, ...]:
+    return tuple(map(without_prefix, addresses))
 
 
-def _read_member(entry: Mapping[str, Any]) -> MemberSnapshot:
-    return MemberSnapshot(
-        node=str(entry["node"]),
-        state=_text_field(entry, "state", "Unknown"),
-        ready=bool(entry.get("ready")),
-        priority=int(entry.get("priority") or 0),
-        demotion=int(entry.get("demotion") or 0),
-        fitness=Fitness.named(entry.get("fitness")),
-        interface=_text_field(entry, "interface"),
-        interface_mac=bool(entry.get("interfaceMac")),
-        since=_text_field(entry, "since"),
-        reason=_text_field(entry, "reason"),
-        message=_text_field(entry, "message"),
-    )
+def _read_conditions(entries: Iterable[Mapping[str, Any]]) -> dict[str, ConditionSnapshot]:
+    return {condition.type: condition for condition in map(_CONDITION_READER.read, entries)}
+
+
+_CONDITION_READER = Reader(ConditionSnapshot, CONDITION, since="lastTransitionTime")
+_GROUP_READER = Reader(
+    GroupSnapshot,
+    GROUP_STATUS,
+    addresses=("addresses", _without_prefixes),
+    interval="advertisementInterval",
+    master="master.node",
+    since="master.since",
+    interface="master.interface",
+    members=("members", read_members),
+    conditions=("conditions", _read_conditions),
+)
 
 
 def read_event(body: Mapping[str, Any]) -> EventSnapshot:

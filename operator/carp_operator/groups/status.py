@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 
 from carp_operator.api.conditions import Condition, find_condition
 from carp_operator.api.group import CarpGroup
-from carp_operator.api.group_schema import MAX_LISTED_MEMBERS
+from carp_operator.api.group_status import GROUP_STATUS, reported_fields
 from carp_operator.api.names import ENDPOINT_CHECK
 from carp_operator.api.node import CarpNode, GroupReport, Node
 from carp_operator.api.outages import Outage
@@ -103,13 +103,13 @@ def build_status(given: StatusInput, time: str, outages: Sequence[Outage] = ()) 
         "transitions": before.transitions + has_new_master,
         "memberCount": len(given.members),
         "readyCount": len(ready),
-        "members": [
-            _member_status(given, name) for name in list(given.members)[:MAX_LISTED_MEMBERS]
-        ],
+        # With a generator, only those members are computed that the status has room for.
+        "members": (_member_status(given, name) for name in given.members),
         **_running_settings(given),
     }
     if master:
-        status["master"] = _master_status(given, master)
+        report = given.reports[master]
+        status["master"] = {"node": master, "since": report.since, "interface": report.interface}
     if best := _successor(given, ready):
         status["successor"] = best
         status["next"] = best  # The former name of the field.
@@ -134,10 +134,10 @@ def build_status(given: StatusInput, time: str, outages: Sequence[Outage] = ()) 
         status["unserved"] = [outage.entry() for outage in outages]
         conditions.append(unserved_condition(outages))
     rollout = _rollout_condition(given, accepted, programmed)
-    status["conditions"] = with_rollout_condition(
+    merged = with_rollout_condition(
         before.raw, conditions, rollout, generation=group.generation, time=time
     )
-    return status
+    return GROUP_STATUS.write(status) | {"conditions": merged}
 
 
 def _running_settings(inputs: StatusInput) -> dict[str, Any]:
@@ -183,15 +183,6 @@ def _summarize_addresses(addresses: Sequence[str]) -> str:
     return f"{addresses[0]} +{len(addresses) - 1}" if len(addresses) > 1 else "".join(addresses)
 
 
-def _master_status(inputs: StatusInput, node: str) -> dict[str, Any]:
-    report = inputs.reports[node]
-    return _without_empty({"node": node, "since": report.since, "interface": report.interface})
-
-
-def _without_empty(fields: Mapping[str, Any]) -> dict[str, Any]:
-    return {name: value for name, value in fields.items() if value}
-
-
 def _successor(inputs: StatusInput, ready: list[str]) -> str:
     """Return the ready backup that would take over, or "" if there is none."""
     backups = {
@@ -206,7 +197,7 @@ def _successor(inputs: StatusInput, ready: list[str]) -> str:
 
 
 def _member_status(inputs: StatusInput, name: str) -> dict[str, Any]:
-    """Build one item of ``status.members``."""
+    """Return the values for one item of ``status.members``."""
     member = inputs.members[name]
     status: dict[str, Any] = {
         "node": name,
@@ -216,24 +207,18 @@ def _member_status(inputs: StatusInput, name: str) -> dict[str, Any]:
         "advskew": member.advskew,
         "demotion": member.demotion,
     }
-    reason = message = ""
     if report := inputs.reports.get(name):
-        status["demotion"] = report.demotion
-        status |= _without_empty(
-            {"interface": report.interface, "interfaceMac": report.interface_mac}
-        )
-        if (fitness := fitness_of(inputs.group, report)).level:
-            status["fitness"] = fitness.name.capitalize()
-        if _is_alive(inputs, name):  # The last report of a dead node may still call it the master.
-            status["state"] = report.state
-            status |= _without_empty({"since": report.since})
-        reason = report.reason
-        message = "; ".join(_notes(inputs, report))
+        status |= reported_fields(report)
+        fitness = fitness_of(inputs.group, report)
+        status["fitness"] = fitness.name.capitalize() if fitness.level else None
+        status["message"] = "; ".join(_notes(inputs, report))
+        if not _is_alive(inputs, name):  # Its last report may still call it the master.
+            status |= {"state": "Unknown", "since": None}
     # The reason why a member is not ready matters more to a user than anything that the member
     # reports.
     if name in inputs.unready:
-        reason, message = inputs.unready[name]
-    return status | _without_empty({"reason": reason, "message": message[:512]})
+        status["reason"], status["message"] = inputs.unready[name]
+    return status
 
 
 def _notes(inputs: StatusInput, report: GroupReport) -> list[str]:
