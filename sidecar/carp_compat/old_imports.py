@@ -9,6 +9,7 @@ __all__ = ["MOVED_MODULES", "MOVED_NAMES", "REMOVED_PACKAGES"]
 
 REMOVED_PACKAGES = {
     "carp_detour.plan",
+    "carp_operator.cli.static.schema_rules": "carp_operator.api.rules",
     "carp_operator.plan",
     "carp_sidecar.bsd",
     "carp_sidecar.keepalived",

@@ -2,9 +2,7 @@
 
 Users read its descriptions in ``kubectl explain`` and in the generated reference. Fields that also
 exist in the configuration file of the CARP daemon come from ``carp_protocol.config_table``.
-
-A VHID is the number that identifies a CARP group on its network. Validation rules are written in
-CEL, the expression language of Kubernetes.
+The validation rules are in ``rules.py``, and the status is in ``group_status.py``.
 """
 
 __all__ = ["CONDITIONS", "FENCE_RULE", "GROUP_FIELDS", "group_crd"]
@@ -13,11 +11,11 @@ __all__ = ["CONDITIONS", "FENCE_RULE", "GROUP_FIELDS", "group_crd"]
 from carp_protocol.config_kinds import Scope
 from carp_protocol.config_table import GROUP
 
+from . import rules
 from .conditions import CONDITION_LIST
 from .group_status import GROUP_STATUS
 from .names import ENDPOINT_CHECK, KUBE_PROXY_CHECK
 from .schema import (
-    IS_ADDRESS,
     LABEL_SELECTOR,
     MAX_CIDR_LENGTH,
     RULES,
@@ -32,26 +30,11 @@ from .schema import (
 )
 from .settings_schema import fields_of, old_field
 
-_IP = "(isIP({0}) ? ip({0}) : cidr({0}).ip())".format
-"""Builds a CEL expression for the address in a string that may have a prefix length."""
 _ADDRESS = text(
     "An IPv4 or IPv6 address. A prefix length is still accepted, but has no effect; use "
     "network.subnets instead.",
     longest=MAX_CIDR_LENGTH,
-    rules=[
-        IS_ADDRESS,
-        rule(
-            f"!(isIP(self) || isCIDR(self)) || {_IP('self')}.isGlobalUnicast() || "
-            f"{_IP('self')}.isLinkLocalUnicast()",
-            "a multicast, loopback, broadcast or unspecified address cannot be a virtual address",
-        ),
-    ],
-)
-# Kubernetes 1.31 cannot estimate the cost of == between addresses, so the rule compares with `in`.
-_ADDRESSES_DIFFER = rule(
-    f"!self.all(a, isIP(a) || isCIDR(a)) || self.all(a, self.exists_one(b, {_IP('a')} in "
-    f"[{_IP('b')}]))",
-    "an address is listed twice; remove one",
+    rules=[rules.IS_ADDRESS, rules.CAN_BE_VIRTUAL],
 )
 _ENTRY_FIELDS = fields_of(GROUP, Scope.CARP_NODE)
 _INTERFACE = record(
@@ -61,7 +44,7 @@ _INTERFACE = record(
         "name": _ENTRY_FIELDS["interface"] | {"pattern": r"^[^\s/]{1,15}$"},
         "pattern": _ENTRY_FIELDS["interfacePattern"] | {"minLength": 1},
     },
-    rules=[rule("has(self.name) != has(self.pattern)", "give exactly one of name and pattern")],
+    rules=[rules.NAME_OR_PATTERN],
 )
 _PRIORITIES = map_list(
     "The priorities of individual nodes. The highest one wins the election, and a node with 0 "
@@ -80,13 +63,7 @@ _PRIORITIES = map_list(
     ),
     keys=("node",),
     most=64,
-    rules=[
-        rule(
-            "self.all(a, a.priority == 0 || self.exists_one(b, b.priority == a.priority))",
-            "two nodes have the same priority; give each its own, so that they never take over at "
-            "the same moment",
-        )
-    ],
+    rules=[rules.PRIORITIES_DIFFER],
 )
 
 
@@ -95,7 +72,7 @@ def _settings() -> dict[str, Schema]:
     fields = fields_of(GROUP, Scope.CARP_GROUP)
     fields["addresses"] |= {
         "items": _ADDRESS,
-        RULES: [_ADDRESSES_DIFFER],
+        RULES: [rules.ADDRESSES_DIFFER],
         "x-kubernetes-list-type": "atomic",
     }
     fields["vhid"]["description"] += (
@@ -113,27 +90,13 @@ def _settings() -> dict[str, Schema]:
 
 
 def _complete_network(fields: dict[str, Schema]) -> None:
-    destination = "self.split(' via ')[0]"
-    via = "self.split(' via ')[1]"
-    fields["subnets"]["items"][RULES] = [
-        rule("isCIDR(self)", "not a subnet; write it with its prefix length, as 198.51.100.0/24")
-    ]
-    fields["routes"]["items"][RULES] = [
-        rule(
-            f"self.split(' via ').size() == 2 && (self.startsWith('default via ') || "
-            f"isCIDR({destination}) || isIP({destination})) && isIP({via})",
-            "not a route; write default via 198.51.100.1, or 10.9.0.0/16 via 198.51.100.1",
-        )
-    ]
+    fields["subnets"]["items"][RULES] = [rules.IS_SUBNET]
+    fields["routes"]["items"][RULES] = [rules.IS_ROUTE]
 
 
 def _complete_authentication(authentication: Schema) -> None:
     fields = authentication["properties"]
-    message = (
-        "mode cannot change while the group runs, its members would not understand each other; "
-        "delete the group and create it again"
-    )
-    fields["mode"][RULES] = [rule("self == oldSelf", message)]
+    fields["mode"][RULES] = [rules.MODE_STAYS]
     fields["secretRef"] = record(
         "A Secret in the operator's namespace that contains the key. In Strict mode, its entry "
         "`key` has 32 bytes, as 64 hexadecimal digits or in base64. In Compatible mode, its entry "
@@ -142,29 +105,18 @@ def _complete_authentication(authentication: Schema) -> None:
         {"name": text("Name of the Secret.", minLength=1)},
         required=("name",),
     )
-    authentication[RULES] = [
-        rule(
-            "!has(self.dialect) || self.mode == 'Compatible'",
-            "only Compatible mode has dialects; remove dialect or set mode: Compatible",
-        )
-    ]
+    authentication[RULES] = [rules.DIALECT_FITS_MODE]
 
 
 def _complete_health_check(check: Schema) -> None:
     fields = check["properties"]
     request = fields["httpGet"]["properties"]
     request["httpHeaders"] = request.pop("headers")
+    # Each field gets a copy of its rule, or the YAML file would have an alias.
     for name in ("period", "timeout"):
-        fields[name][RULES] = [
-            rule(
-                "duration(self) >= duration('10ms') && duration(self) <= duration('1h')",
-                "give a duration from 10ms to 1h",
-            )
-        ]
+        fields[name][RULES] = [dict(rules.IS_PERIOD)]
     for name in ("initialDelay", "restartGrace"):
-        fields[name][RULES] = [
-            rule("duration(self) <= duration('1h')", "give a duration of at most 1h")
-        ]
+        fields[name][RULES] = [dict(rules.IS_DELAY)]
     fields["onFailure"] = text(
         "What happens when the check fails. With `Demote`, any healthy member takes over, and if "
         "none is healthy, the best one keeps the addresses. With `Exclude`, the member leaves the "
@@ -173,22 +125,10 @@ def _complete_health_check(check: Schema) -> None:
         enum=["Demote", "Exclude"],
         default="Demote",
     )
-    check[RULES] = [
-        rule(
-            "[has(self.httpGet), has(self.tcpSocket), has(self.ping), has(self.link), "
-            "has(self.exec)].exists_one(given, given)",
-            "give exactly one of httpGet, tcpSocket, ping, link and exec",
-        )
-    ]
+    check[RULES] = [rules.ONE_ACTION]
 
 
-# The *fence* is a set of nftables rules that silences a master whose CARP daemon hangs. This rule
-# applies to both CarpGroup and CarpPool.
-FENCE_RULE = rule(
-    "self.fence != 'Required' || !has(self.advertisementInterval) || "
-    "duration(self.advertisementInterval) >= duration('50ms')",
-    "fence: Required needs an advertisementInterval of at least 50ms; lengthen it, or write Auto",
-)
+FENCE_RULE = rules.INTERVAL_FITS_FENCE
 _SPEC = record(
     "The desired state. Only `addresses` is required.",
     {
@@ -211,28 +151,10 @@ _SPEC = record(
     required=("addresses",),
     rules=[
         FENCE_RULE,
-        rule(
-            "!has(self.requiredChecks) || (has(self.healthChecks) && self.requiredChecks <= "
-            "self.healthChecks.size())",
-            "requiredChecks is more than there are healthChecks; leave it out if all have to pass",
-        ),
-        rule(
-            "!has(oldSelf.vhid) || (has(self.vhid) && self.vhid == oldSelf.vhid)",
-            "vhid cannot change once it is set; delete the group and create it again",
-        ),
-        rule(
-            "self.authentication.mode != 'Strict' || !has(self.advertisementInterval) || "
-            "(duration(self.advertisementInterval) >= duration('10ms') && "
-            "duration(self.advertisementInterval) <= duration('60s'))",
-            "advertisementInterval is outside 10ms to 60s, the range of Strict mode",
-        ),
-        rule(
-            "self.authentication.mode != 'Compatible' || !has(self.advertisementInterval) || "
-            "(duration(self.advertisementInterval).getMilliseconds() % 1000 == 0 && "
-            "duration(self.advertisementInterval) >= duration('1s') && "
-            "duration(self.advertisementInterval) <= duration('254s'))",
-            "Compatible mode knows whole seconds from 1s to 254s only; use Strict mode for others",
-        ),
+        rules.ENOUGH_CHECKS,
+        rules.VHID_STAYS,
+        rules.INTERVAL_FITS_STRICT,
+        rules.INTERVAL_FITS_COMPATIBLE,
     ],
 )
 
@@ -359,17 +281,6 @@ def group_crd() -> Schema:
             "spec": _SPEC,
             "status": status_schema(GROUP_STATUS),
         },
-        "x-kubernetes-validations": [
-            rule(
-                "self.metadata.name.size() <= 63",
-                "the name has more than 63 characters; choose a shorter one",
-            ),
-            rule(
-                "!has(self.spec.vhid) || !has(self.status) || !has(self.status.vhid) || "
-                "self.spec.vhid == self.status.vhid",
-                "the group already runs with another VHID (status.vhid), which cannot change; "
-                "delete the group and create it again",
-            ),
-        ],
+        "x-kubernetes-validations": [rules.NAME_FITS, rules.VHID_FITS_STATUS],
     }
     return definition("CarpGroup", "carp", schema, _COLUMNS)

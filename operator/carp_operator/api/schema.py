@@ -30,6 +30,7 @@ from typing import Any
 from carp_common.status.fields import MAX_CIDR_LENGTH, Field, Flag, ListOf, Number, Record, Text
 
 from .names import CATEGORY, GROUP, VERSION
+from .rules import IS_ADDRESS, VALUES_FIT_OPERATOR
 
 Schema = dict[str, Any]
 
@@ -178,9 +179,6 @@ def definition(kind: str, short: str | None, schema: Schema, columns: list[Schem
     }
 
 
-IS_ADDRESS = rule(
-    "isIP(self) || isCIDR(self)", "not an IP address; write it as 192.0.2.10 or 2001:db8::10"
-)
 _EXPRESSION = record(
     "A requirement on one label.",
     {
@@ -195,13 +193,7 @@ _EXPRESSION = record(
         ),
     },
     required=("key", "operator"),
-    rules=[
-        rule(
-            "self.operator in ['In', 'NotIn'] ? has(self.values) && self.values.size() > 0 : "
-            "!has(self.values) || self.values.size() == 0",
-            "In and NotIn need values; Exists and DoesNotExist take none",
-        )
-    ],
+    rules=[VALUES_FIT_OPERATOR],
 )
 LABEL_SELECTOR: dict[str, Schema] = {
     "matchLabels": {

@@ -1,7 +1,7 @@
 """Validates a value against an OpenAPI schema and fills in defaults, as an API server would.
 
 It supports only the keywords that our own schemas use. It reports all problems, each with the path
-of its field. The CEL rules of the schemas are in ``schema_rules.py``. No IO.
+of its field. The CEL rules of the schemas are in ``api/rules.py``. No IO.
 """
 
 __all__ = ["check", "with_defaults"]
@@ -12,9 +12,8 @@ from collections.abc import Iterator, Mapping
 from datetime import date
 from typing import Any
 
+from carp_operator.api.rules import RULES
 from carp_protocol.errors import Problem
-
-from .schema_rules import RULES
 
 _TYPES: Mapping[str, tuple[tuple[type, ...], str]] = {
     "object": ((dict,), "a table of fields"),
