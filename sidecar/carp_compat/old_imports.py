@@ -9,7 +9,6 @@ __all__ = ["MOVED_MODULES", "MOVED_NAMES", "REMOVED_PACKAGES"]
 
 REMOVED_PACKAGES = {
     "carp_detour.plan",
-    "carp_operator.cli.static.schema_rules": "carp_operator.api.rules",
     "carp_operator.plan",
     "carp_sidecar.bsd",
     "carp_sidecar.keepalived",
@@ -70,6 +69,7 @@ MOVED_MODULES = {
     "carp_operator.cli.maintenance": "carp_operator.cli.moves.maintenance",
     "carp_operator.cli.protections": "carp_operator.cli.show.protections",
     "carp_operator.cli.render": "carp_operator.cli.static.render",
+    "carp_operator.cli.static.schema_rules": "carp_operator.api.rules",
     "carp_operator.cli.static_pod": "carp_operator.cli.static.static_pod",
     "carp_operator.cli.status": "carp_operator.cli.show.status",
     "carp_operator.cli.timeline": "carp_operator.cli.show.timeline",
