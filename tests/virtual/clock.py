@@ -3,6 +3,7 @@
 __all__ = ["Clock", "Loop"]
 
 import asyncio
+import contextlib
 import heapq
 from collections import deque
 from itertools import count
@@ -66,6 +67,7 @@ class Loop(asyncio.AbstractEventLoop):
         self._due = []
         self._readers = {}
         self._tasks = set()
+        self._blocked_calls = {}
         self._has_turn = False
         self._is_in_turn = False
         self._is_closed = False
@@ -84,6 +86,14 @@ class Loop(asyncio.AbstractEventLoop):
         asyncio._set_running_loop(None)
         self._clock.run(seconds)
         asyncio._set_running_loop(self)
+
+    @contextlib.contextmanager
+    def blocked_threads(self, pool):
+        """Inside, the thread pool of this name hangs, as on a dead disk. The pool of asyncio is "default"."""
+        self._blocked_calls[pool] = []
+        yield
+        for call in self._blocked_calls.pop(pool):
+            self.call_soon(call)
 
     def call(self, function, *arguments):
         """Call a function inside the process at once, and return its result."""
@@ -183,13 +193,23 @@ class Loop(asyncio.AbstractEventLoop):
         task.add_done_callback(self._tasks.discard)
         return task
 
-    def run_in_executor(self, _executor, function, *arguments):
-        """There are no threads, so the function runs at once."""
+    def run_in_executor(self, executor, function, *arguments):
+        """There are no threads, so the function runs at once, unless its pool is blocked."""
         future = self.create_future()
-        try:
-            future.set_result(function(*arguments))
-        except Exception as error:  # noqa: BLE001 - it belongs to whoever waits for the future
-            future.set_exception(error)
+
+        def run():
+            if future.cancelled():
+                return
+            try:
+                future.set_result(function(*arguments))
+            except Exception as error:  # noqa: BLE001 - it belongs to whoever waits for the future
+                future.set_exception(error)
+
+        pool = executor._thread_name_prefix if executor else "default"
+        if pool in self._blocked_calls:
+            self._blocked_calls[pool].append(run)
+        else:
+            run()
         return future
 
     def call_exception_handler(self, context):
