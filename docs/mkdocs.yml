@@ -56,6 +56,7 @@ nav:
       - docs/reference/import.md
       - docs/reference/control-socket.md
       - docs/reference/protocol.md
+      - docs/reference/library.md
       - docs/reference/compatibility.md
       - docs/reference/older-releases.md
   - Explanation:
