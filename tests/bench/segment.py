@@ -196,7 +196,7 @@ class Segment:
         self._spend(host)
         if kind == _EVIDENCE:
             for member in host.members:
-                detector = member.engine._detector
+                detector = member.engine._follower.detector
                 if detector and detector.source == other:
                     member.engine.receive_probe_answer(one, other, self.now)
                     self._after(member)

@@ -28,4 +28,4 @@ class PreviousEngine(Engine):
 
     def __init__(self, config: GroupConfig, identity: Identity, random_bits: Callable[[int], int]) -> None:
         super().__init__(config, identity, random_bits)
-        self.strict = self._codec = _PreviousCodec(config, identity, random_bits, self._identity_changed)
+        self.strict = self._member.codec = _PreviousCodec(config, identity, random_bits, self._member.identity_changed)

@@ -143,7 +143,6 @@ def test_a_simulated_host_takes_its_input_by_the_old_keyword():
 @pytest.mark.parametrize(
     "module, name, old, new",
     [
-        ("carp_protocol.engine", "Engine", "restraint", "hold_off"),
         ("carp_sidecar.group", "GroupRunner", "wire", "sender"),
     ],
 )

@@ -107,7 +107,7 @@ RECEPTION = [
 
 
 @pytest.mark.parametrize("state, dialect, preempt, advskew, demotion, his, after, reason", RECEPTION)
-def test_reception(
+def test_a_compatible_member_reacts_to_an_advert_according_to_its_state(
     *,
     state: State,
     dialect: Dialect,
@@ -130,7 +130,7 @@ def test_reception(
     assert member.reasons() == ([reason] if reason else [])
 
 
-def test_in_init_nothing_is_heard() -> None:
+def test_a_member_in_init_ignores_packets() -> None:
     member = make()
     member.hear(Peer().says(1, 0))
     assert member.effects() == []
@@ -190,7 +190,7 @@ def test_a_master_that_wins_says_so_at_once() -> None:
     assert decode_untrusted(packet).advskew == 0
 
 
-def test_worse_masters_make_nobody_shout() -> None:
+def test_answers_to_worse_masters_are_rate_limited() -> None:
     """A recorded advert, sent again and again, is answered within a budget."""
     member = make().become_master()
     recorded = Peer().says(1, 50)
@@ -226,7 +226,7 @@ def test_priority_zero_never_becomes_master(dialect: Dialect) -> None:
     assert member.packets() == []
 
 
-def test_demotion_is_said_at_once() -> None:
+def test_a_master_advertises_a_demotion_at_once() -> None:
     for dialect, expected in ((COMMON, (240, 0)), (OPENBSD, (0, 254))):
         member = make(dialect=dialect).become_master()
         member.engine.set_demotion("web", 300, member.now)
@@ -246,13 +246,13 @@ def test_equal_masters_that_do_not_know_their_addresses_end_with_one_master() ->
 def talk_crossing(members: list[Member]) -> None:
     """Both speak before either listens."""
     for member in members:
-        member.engine._advertise(member.now)
+        member.engine._advertiser.advertise(member.now)
     said = [member.packets() for member in members]
     members[0].hear(said[1][-1], 2)
     members[1].hear(said[0][-1], 1)
 
 
-def test_two_members_and_a_handover() -> None:
+def test_a_compatible_master_hands_over_to_its_backup() -> None:
     one, other = make(1).start(), make(2, advskew=100).start()
     run_together([one, other], 4)
     assert (one.state(), other.state()) == (State.MASTER, State.BACKUP)
@@ -263,7 +263,7 @@ def test_two_members_and_a_handover() -> None:
     assert one.reasons()[-2:] == [Reason.REQUESTED, Reason.SUCCESSOR_HEARD]
 
 
-def test_a_late_compatible_master_is_asked_too() -> None:
+def test_a_late_compatible_master_is_probed() -> None:
     member, peer = make(advskew=100).start(), Peer()
     member.hear(peer.says(1, 0))
     assert ProbeMaster("10.0.0.9") in member.effects()
@@ -275,7 +275,7 @@ def test_a_late_compatible_master_is_asked_too() -> None:
 
 
 @pytest.mark.parametrize("source", ["0.0.0.0", "10.0.0.100"])
-def test_a_master_that_speaks_from_no_address_or_the_virtual_one_is_not_asked(source: str) -> None:
+def test_a_master_that_sends_from_no_address_or_the_virtual_one_is_not_probed(source: str) -> None:
     member = make(advskew=100).start()
     member.engine.receive_packet(Peer().says(1, 0), origin_of(9)._replace(source=source), member.now)
     assert [effect for effect in member.effects() if isinstance(effect, ProbeMaster)] == []
@@ -283,7 +283,7 @@ def test_a_master_that_speaks_from_no_address_or_the_virtual_one_is_not_asked(so
     assert member.engine.master.source == source
 
 
-def test_recorded_adverts_from_invented_hosts_do_not_make_us_probe_the_world() -> None:
+def test_probes_for_replayed_adverts_with_forged_sources_are_rate_limited() -> None:
     member, recorded = make(advskew=100).start(), Peer().says(1, 0)
     for number in range(1000):
         member.engine.receive_packet(

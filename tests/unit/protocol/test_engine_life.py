@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from carp_protocol.config import Mode, Preemption
+from carp_protocol.config import Detection, Mode, Preemption
 from carp_protocol.effects import (
     AddressConflict,
     Announce,
@@ -20,7 +20,7 @@ from carp_protocol.effects import (
 )
 from carp_protocol.messages import Kind
 from carp_protocol.packet import decode_untrusted
-from carp_protocol.preemption import Suspension
+from carp_protocol.preemption import PreemptionHoldOff, Suspension
 from carp_protocol.sync_group import APART_DEMOTION, UNABLE_DEMOTION
 from carp_protocol.timing import HANDOVER_LIMIT_S
 from simulation.members import Member, cluster, parse, run_together, talk
@@ -41,7 +41,7 @@ def pair(mode: Mode = Mode.STRICT, **fields: object) -> tuple[Member, Member]:
 
 
 @BOTH
-def test_link_down_drops_everything_at_once_and_up_listens(mode: Mode) -> None:
+def test_a_master_releases_the_addresses_at_link_down_and_returns_as_backup(mode: Mode) -> None:
     member = Member.make(mode=mode).become_master()
     member.engine.link_changed(False, member.now)
     assert member.effects() == [StateChanged(State.MASTER, State.INIT, Reason.LINK_DOWN), ReleaseAddresses()]
@@ -60,7 +60,7 @@ def test_link_down_drops_everything_at_once_and_up_listens(mode: Mode) -> None:
     assert member.state() is State.MASTER
 
 
-def test_a_master_whose_link_flapped_says_that_it_holds_nothing_any_more() -> None:
+def test_a_master_whose_link_flapped_sends_a_bow_out() -> None:
     """Its host answers probes, so without a bow-out the backups would wait for the whole dead time."""
     one, other = pair()
     one.engine.link_changed(False, one.now)
@@ -70,14 +70,14 @@ def test_a_master_whose_link_flapped_says_that_it_holds_nothing_any_more() -> No
     assert Reason.MASTER_BOWED_OUT in other.reasons()
 
 
-def test_a_link_that_flaps_on_a_backup_is_not_worth_a_word() -> None:
+def test_a_backup_whose_link_flapped_sends_no_bow_out() -> None:
     other = pair()[1]
     other.engine.link_changed(False, other.now)
     other.engine.link_changed(True, other.now)
     assert other.packets() == []
 
 
-def test_the_goodbye_after_a_flap_is_said_twice_unless_somebody_is_heard() -> None:
+def test_the_bow_out_after_a_flap_is_repeated_unless_a_master_advertises() -> None:
     one, other = pair()
     one.engine.link_changed(False, one.now)
     one.engine.link_changed(True, one.now)
@@ -92,7 +92,7 @@ def test_the_goodbye_after_a_flap_is_said_twice_unless_somebody_is_heard() -> No
 
 
 @BOTH
-def test_a_master_that_was_late_lets_go_before_it_says_anything(mode: Mode) -> None:
+def test_a_stalled_master_steps_down_before_it_sends_anything(mode: Mode) -> None:
     inputs: dict[str, Callable[[Member], object]] = {
         "timer": lambda member: member.engine.handle_timer(member.now),
         "packet": lambda member: member.hear(b"x"),
@@ -117,15 +117,15 @@ def test_a_master_that_was_late_lets_go_before_it_says_anything(mode: Mode) -> N
         assert member.engine.lease_ends_at(member.now) is None, name
 
 
-def test_a_little_late_is_punctual() -> None:
+def test_a_master_that_is_slightly_late_stays_master() -> None:
     member = Member.make().become_master()
-    member.now = member.engine._advertised_at + 2.7
-    assert member.engine.lease_ends_at(member.now) == member.engine._advertised_at + 2.5
+    member.now = member.engine._advertiser.advertised_at + 2.7
+    assert member.engine.lease_ends_at(member.now) == member.engine._advertiser.advertised_at + 2.5
     member.engine.handle_timer(member.now)
     assert len(member.packets()) == 1
 
 
-def test_a_handover_that_slept_does_not_end_as_master() -> None:
+def test_a_member_that_stalls_during_a_handover_does_not_end_as_master() -> None:
     member = Member.make().become_master()
     member.engine.handover(member.now)
     member.now += 2 * HANDOVER_LIMIT_S + 0.01
@@ -178,7 +178,7 @@ def test_an_exclusion_that_is_lifted_during_the_handover_keeps_the_master() -> N
 def test_exclusion_ends_a_takeover_that_was_planned() -> None:
     member = Member.make(advskew=100).start()
     member.advance(0.06)
-    assert member.engine._takeover is not None
+    assert member.engine._schedule.takeover is not None
     member.engine.set_demotion("web", None, member.now)
     member.advance(30)
     assert member.state() is State.BACKUP
@@ -206,7 +206,7 @@ def test_demotions_add_up_to_254() -> None:
     assert told == [(8, False), (8, True), (254, False), (8, False)]
 
 
-def test_the_same_demotion_again_says_nothing() -> None:
+def test_an_unchanged_demotion_sends_no_advert() -> None:
     member = Member.make().become_master()
     member.engine.set_demotion("a", 5, member.now)
     member.engine.set_demotion("a", 5, member.now)
@@ -273,7 +273,7 @@ def test_a_kernel_that_keeps_refusing_is_tried_less_and_less_often() -> None:
     assert waits_s == [1, 2, 4, 8, 8]
 
 
-def test_a_backup_has_nothing_that_can_fail() -> None:
+def test_a_backup_ignores_failures_of_addresses() -> None:
     member = Member.make().start()
     member.packets()
     member.engine.addresses_failed(member.now)
@@ -305,7 +305,7 @@ def test_an_answer_for_the_address_means_nothing_once_the_master_is_known() -> N
 
 
 @BOTH
-def test_closing_in_every_state(mode: Mode) -> None:
+def test_an_engine_closes_in_every_state(mode: Mode) -> None:
     never_started = Member.make(mode=mode)
     never_started.engine.close(0.0)
     assert never_started.engine.closed
@@ -373,19 +373,18 @@ def test_a_link_that_breaks_during_the_handover_ends_it() -> None:
 
 def test_reload_of_something_else_restarts_nothing() -> None:
     one, other = pair()
-    dead_at = other.engine._dead_at
+    dead_at = other.engine._schedule.dead_at
     other.engine.reconfigure(replace(other.engine.config, hook=("/bin/true",)), other.now)
-    assert other.engine._dead_at == dead_at
+    assert other.engine._schedule.dead_at == dead_at
     assert talk(one, other) == 0
     idle = Member.make()
     idle.engine.reconfigure(replace(idle.engine.config, advskew=7), 0.0)
     assert idle.effects() == []
 
 
-def test_own_lateness_is_not_the_masters() -> None:
-    one, other = pair()
+def test_a_paused_backup_does_not_time_its_master_out() -> None:
+    one, other = pair(detection=Detection.DEAD_TIME)
     other.now += 30
-    other.engine._detector = None
     other.engine.handle_timer(other.now)
     assert other.state() is State.BACKUP, "its adverts may wait unread"
     other.advance(1.0)
@@ -402,7 +401,7 @@ def test_effects_are_bounded_if_nobody_reads_them() -> None:
     assert set(effects) == {PacketRejected("short", "10.0.0.9", "1 bytes")}
 
 
-def test_announcements_are_left_to_the_shell_after_a_takeover() -> None:
+def test_the_engine_leaves_the_announcement_of_a_takeover_to_its_caller() -> None:
     member = Member.make().start()
     member.advance(0.1)
     assert Announce() not in member.effects()
@@ -416,7 +415,7 @@ def test_a_lost_bow_out_is_said_again_in_strict_mode_only() -> None:
         assert [decode_untrusted(packet).is_bow_out for packet in sent] == [True] * times
 
 
-def test_who_slept_with_everybody_else_asks_instead_of_waiting() -> None:
+def test_a_stalled_master_solicits_instead_of_waiting_for_the_dead_time() -> None:
     member = Member.make().become_master()
     member.now += 100
     member.engine.handle_timer(member.now)
@@ -466,3 +465,12 @@ def test_a_successor_that_cannot_serve_another_group_of_the_sync_group_gives_the
     one.engine.handover(one.now)
     run_together([one, other], 5)
     assert [member.number for member in (one, other) if member.state() is State.MASTER] == [master]
+
+
+def test_the_hold_off_of_an_engine_can_be_replaced_by_its_old_name():
+    member = Member.make().become_master()
+    replacement = PreemptionHoldOff()
+    member.engine.restraint = replacement
+    assert member.engine.hold_off is member.engine.restraint is replacement
+    member.engine.handover(member.now)
+    assert replacement.handed_over

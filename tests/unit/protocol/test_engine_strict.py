@@ -38,7 +38,7 @@ def test_the_first_advert_is_repeated_once_soon() -> None:
     assert all(7 / 8 <= after - before <= 1 for before, after in pairwise(sent[1:]))
 
 
-def test_who_starts_asks_and_a_master_answers_at_once() -> None:
+def test_a_starting_member_solicits_and_the_master_answers_at_once() -> None:
     (master,) = cluster(100)
     late = Member.make(2, advskew=0)
     late.now = master.now
@@ -57,7 +57,7 @@ def test_all_start_together_and_the_best_is_master() -> None:
     assert sum(isinstance(effect, TakeAddresses) for member in members for effect in member.effects()) == 1
 
 
-def test_equals_settle_by_their_ids() -> None:
+def test_sender_ids_decide_between_equal_members() -> None:
     members = [Member.make(number, advskew=16).start() for number in (1, 2)]
     run_together(members, 2)
     assert [member.state() for member in members].count(State.MASTER) == 1
@@ -73,7 +73,7 @@ def test_priority_zero_asks_nobody_and_never_becomes_master() -> None:
     assert member.state() is State.MASTER, "until it may"
 
 
-def test_news_of_a_master_is_said_twice() -> None:
+def test_a_master_advertises_a_changed_rank_twice() -> None:
     """Else a longer interval whose one advert is lost looks like a dead master."""
     one, other = cluster(0, 100, advertisement_interval_s=0.1)
     one.engine.reconfigure(replace(one.engine.config, advertisement_interval_s=10.0), one.now)
@@ -99,13 +99,13 @@ def watched() -> tuple[Member, Member]:
     return master, backup
 
 
-def test_a_new_master_is_asked_once() -> None:
+def test_a_new_master_is_probed_once() -> None:
     members = [Member.make(1).start(), Member.make(2, advskew=100).start()]
     run_together(members, 0.5)
     assert ProbeMaster("10.0.0.1") in members[1].effects()
 
 
-def test_a_dead_host() -> None:
+def test_a_backup_takes_over_from_a_dead_host() -> None:
     _, backup = watched()
     started = backup.now
     while backup.state() is State.BACKUP:
@@ -116,7 +116,7 @@ def test_a_dead_host() -> None:
     assert StateChanged(State.BACKUP, State.MASTER, Reason.MASTER_HOST_DEAD) in effects
 
 
-def test_a_dead_process() -> None:
+def test_a_backup_takes_over_from_a_dead_process() -> None:
     _, backup = watched()
     while ProbeMaster("10.0.0.1") not in backup.effects():
         backup.advance(0.005)
@@ -132,7 +132,7 @@ def test_a_false_alarm_ends_with_the_advert() -> None:
     while ProbeMaster("10.0.0.1") not in backup.effects():
         backup.advance(0.005)
     backup.advance(0.041)
-    assert backup.engine._takeover is not None
+    assert backup.engine._schedule.takeover is not None
     master.now = backup.now
     master.engine.handle_timer(master.now)
     talk(master, backup)
@@ -160,9 +160,9 @@ def test_the_death_of_a_master_is_news_for_other_groups_that_followed_it() -> No
     assert (dead.source, dead.reason) == ("10.0.0.1", Reason.MASTER_HOST_DEAD)
     _, other_group = watched()
     other_group.engine.learn_of_death(replace(dead, source="10.0.0.7"), other_group.now)
-    assert other_group.engine._takeover is None
+    assert other_group.engine._schedule.takeover is None
     other_group.engine.learn_of_death(replace(dead, silent_since=other_group.now - 60), other_group.now)
-    assert other_group.engine._takeover is None, "heard since"
+    assert other_group.engine._schedule.takeover is None, "heard since"
     other_group.engine.learn_of_death(dead, other_group.now)
     other_group.advance(0.06)
     assert other_group.state() is State.MASTER
@@ -173,7 +173,7 @@ def test_the_death_of_a_master_is_news_for_other_groups_that_followed_it() -> No
 
 def test_a_takeover_says_when_its_cause_was_noticed() -> None:
     _, backup = watched()
-    while backup.engine._takeover is None:
+    while backup.engine._schedule.takeover is None:
         backup.advance(0.001)
     noticed_at = backup.now
     backup.advance(0.5)
@@ -182,7 +182,7 @@ def test_a_takeover_says_when_its_cause_was_noticed() -> None:
     assert backup.engine.since > backup.engine.noticed_at, "the ranks had their turn"
 
 
-def test_evidence_is_for_backups() -> None:
+def test_only_a_backup_acts_on_probe_answers() -> None:
     master, _ = cluster(0, 100)
     master.engine.receive_probe_answer(REFUSED, "10.0.0.2", master.now)
     assert master.effects() == []
@@ -197,13 +197,15 @@ def test_after_a_bow_out_the_ranks_act_one_after_the_other() -> None:
     (bow_out,) = members[0].packets()
     for member in members[1:]:
         member.hear(bow_out, 1)
-    delays = [member.engine._takeover.at - member.now for member in members[1:] if member.engine._takeover]
+    delays = [
+        member.engine._schedule.takeover.at - member.now for member in members[1:] if member.engine._schedule.takeover
+    ]
     assert delays == pytest.approx([100 * 0.128 / 256, 16 * 0.128 / 256, 200 * 0.128 / 256])
     run_together(members, 0.1)
     assert [member.state() for member in members] == [State.BACKUP, State.BACKUP, State.MASTER, State.BACKUP]
 
 
-def test_the_demoted_succeed_last() -> None:
+def test_a_demoted_backup_has_the_last_turn() -> None:
     members = cluster(0, 16, 200)
     members[1].engine.set_demotion("web", 1, members[1].now)
     members[0].engine.handover(members[0].now)
@@ -212,7 +214,7 @@ def test_the_demoted_succeed_last() -> None:
     assert [member.reasons() for member in members[1:]] == [[], [Reason.MASTER_BOWED_OUT]]
 
 
-def test_a_handover_to_somebody_named() -> None:
+def test_a_handover_goes_to_the_named_successor() -> None:
     members = cluster(0, 16, 200)
     assert members[0].engine.handover(members[0].now, successor_id=3)
     run_together(members, 0.2)
@@ -236,13 +238,13 @@ def test_addresses_are_held_until_the_successor_speaks() -> None:
     other.advance(0.06)
     assert other.state() is State.MASTER
     assert one.state() is State.HANDOVER
-    other.engine._advertise(other.now)
+    other.engine._advertiser.advertise(other.now)
     one.now = other.now
     talk(one, other)
     assert one.state() is State.BACKUP
 
 
-def test_the_goodbye_of_somebody_who_is_not_master_does_not_matter() -> None:
+def test_the_bow_out_of_a_member_that_is_not_master_is_ignored() -> None:
     members = cluster(0, 100, 200)
     for leaves, follows in ((0, 3), (2, 1)):
         members[leaves].engine.handover(members[leaves].now, successor_id=follows)
@@ -257,7 +259,7 @@ def test_the_goodbye_of_somebody_who_is_not_master_does_not_matter() -> None:
     assert [member.state() for member in members] == [State.MASTER, State.BACKUP, State.BACKUP]
 
 
-def test_the_farewell_that_outlives_a_process_is_a_bow_out() -> None:
+def test_a_presigned_bow_out_makes_the_backup_take_over() -> None:
     one, other = cluster(0, 100)
     presigned_bow_out = one.engine.presigned_bow_out()
     talk(one, other)
@@ -282,7 +284,7 @@ def test_preemption_takes_from_a_worse_master_after_its_delay() -> None:
     assert better.reasons()[-1] is Reason.PREEMPTED_WORSE
 
 
-def test_who_handed_over_does_not_take_back_until_allowed() -> None:
+def test_a_member_that_handed_over_does_not_preempt_until_allowed() -> None:
     one, other = cluster(0, 100, preemption=Preemption(enabled=True))
     one.engine.handover(one.now)
     run_together([one, other], 20)
@@ -309,7 +311,7 @@ def test_a_takeover_that_became_needless_is_called_off() -> None:
     one, other = cluster(0, 100)
     one.engine.set_demotion("web", 1, one.now)
     other.hear(one.packets()[0], 1)
-    assert other.engine._takeover is not None
+    assert other.engine._schedule.takeover is not None
     one.engine.set_demotion("web", 0, one.now)
     other.hear(one.packets()[0], 1)
-    assert other.engine._takeover is None
+    assert other.engine._schedule.takeover is None

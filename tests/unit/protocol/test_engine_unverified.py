@@ -52,7 +52,7 @@ def test_a_race_is_not_called_a_split_brain() -> None:
         member.advance(0.15)
         assert member.state() is State.MASTER
         member.effects()
-        member.engine._advertise(member.now)
+        member.engine._advertiser.advertise(member.now)
     run_together(members, 0.1)
     assert [member.state() for member in members] == [State.MASTER, State.BACKUP]
     assert not [
@@ -90,10 +90,10 @@ def test_a_replay_is_challenged_within_a_budget_and_changes_nothing() -> None:
     for packet in recorded:
         other.hear(packet, 1)
     other.effects()
-    dead_at, master, peers = other.engine._dead_at, other.engine.master, dict(other.engine.strict.peers)
+    dead_at, master, peers = other.engine._schedule.dead_at, other.engine.master, dict(other.engine.strict.peers)
     for _ in range(200):
         other.hear(recorded[0], 1)
-    assert (other.engine._dead_at, other.engine.master) == (dead_at, master)
+    assert (other.engine._schedule.dead_at, other.engine.master) == (dead_at, master)
     assert dict(other.engine.strict.peers) == peers  # type: ignore[union-attr]
     assert len(other.packets()) <= 5
     assert set(other.rejections()) == {"replay"}
@@ -136,8 +136,8 @@ def test_an_unverified_advert_postpones_a_takeover_once_and_keeps_the_ranks_apar
         member.hear(bow_out, 1)
         for _ in range(5):
             member.hear(recorded[0], 1)
-        assert member.engine._takeover is not None
-        plans.append(member.engine._takeover.at - member.now)
+        assert member.engine._schedule.takeover is not None
+        plans.append(member.engine._schedule.takeover.at - member.now)
     assert plans == pytest.approx([0.02 + 16 * 0.128 / 256, 0.02 + 32 * 0.128 / 256])
 
 
@@ -156,7 +156,7 @@ def test_an_unverified_advert_postpones_the_dead_time_once_and_by_little() -> No
     assert other.state() is State.MASTER
 
 
-def test_whoever_lost_its_state_catches_up_and_tells_the_shell() -> None:
+def test_a_member_that_lost_its_state_catches_up_and_reports_its_new_epoch() -> None:
     one, other = cluster(0, 100)
     one.engine.strict.counter.jump_past(5 << 32)  # type: ignore[union-attr]
     run_together([one, other], 3)
@@ -222,7 +222,7 @@ def test_a_ttl_below_255_is_from_elsewhere_unless_peers_are_named() -> None:
 # ---- changes while it runs ------------------------------------------------------------------------------------
 
 
-def test_keys_rotate_while_it_runs() -> None:
+def test_keys_rotate_on_running_engines() -> None:
     one, other = cluster(0, 100)
     new = bytes(32)
     for step in (
@@ -237,11 +237,10 @@ def test_keys_rotate_while_it_runs() -> None:
             assert member.rejections() == []
 
 
-def test_a_backup_waits_as_long_as_the_master_says() -> None:
-    one, other = cluster(0, 0)
+def test_the_dead_time_of_a_backup_follows_the_advertised_interval() -> None:
+    one, other = cluster(0, 0, detection=Detection.DEAD_TIME)
     one.engine.reconfigure(replace(one.engine.config, advertisement_interval_s=10.0), one.now)
     talk(one, other)
-    other.engine._detector = None
     other.advance(31.2)
     assert other.state() is State.BACKUP
     other.advance(0.1)

@@ -1,0 +1,215 @@
+"""Follows the master as a backup, and decides whether to replace it.
+
+The master is replaced if it bows out, fails its probes, or is worse than this member.
+``schedule.py`` then decides when.
+"""
+
+__all__ = ["Follower"]
+
+from collections.abc import Callable
+
+from carp_protocol.effects import MasterDead, ProbeMaster, Reason, State
+from carp_protocol.election import Rank, step_down_reason
+from carp_protocol.engine_parts.advertiser import Advertiser
+from carp_protocol.engine_parts.member import Member, sender_of_advert
+from carp_protocol.engine_parts.schedule import TakeoverSchedule
+from carp_protocol.failure_detector import FailureDetector, ProbeAnswer
+from carp_protocol.fitness import is_fitter
+from carp_protocol.messages import MasterSeen, Message, Origin
+from carp_protocol.preemption import PROVISIONAL_S
+from carp_protocol.rate_limit import TokenBucket
+from carp_protocol.timing import widest_rank_delay_s
+from carp_protocol.turns import Bidding
+
+_REASONS_WITHOUT_PREEMPTION = (Reason.MASTER_BOWED_OUT, Reason.MASTER_DEMOTED)
+"""For these reasons a backup takes over even if preemption is switched off."""
+_MISSED_TIMER_S = 0.01
+"""A timer that fires more than this late shows that the process was paused."""
+
+
+class Follower:
+    """Handles the adverts that a backup receives, and probes a master whose advert is late."""
+
+    def __init__(
+        self,
+        member: Member,
+        schedule: TakeoverSchedule,
+        advertiser: Advertiser,
+        engine_timer: Callable[[], float | None],
+    ) -> None:
+        """``engine_timer`` returns the earliest timer of all parts."""
+        self._member = member
+        self._schedule = schedule
+        self._advertiser = advertiser
+        self._engine_timer = engine_timer
+        self._probe_limit = TokenBucket(rate_per_s=20, burst=20)
+        self.detector: FailureDetector | None = None
+
+    def reset(self) -> None:
+        """Stop probing the master."""
+        self.detector = None
+
+    def receive_advert(self, message: Message, origin: Origin, now: float) -> None:
+        """Handle an advert as a backup: wait for the next one, or plan a takeover."""
+        member = self._member
+        if message.rank.is_bow_out:
+            self._receive_bow_out(message, origin, now)
+            return
+        if member.strict and member.master is None and member.reason is Reason.LINK_UP:
+            # The other backups verify a member when it asks for the master. Until then they would
+            # ignore its bids.
+            member.packets.append(member.strict.question(member.rank, now))
+        was_overtaken = self._schedule.review_vacancy(message, now)
+        self.note_missed_timer(now)
+        master = sender_of_advert(member.master, message, origin, now)
+        self._track_master(master, message.interval_s, now)
+        member.hold_off.master_advertised(master.source, master.rank, now)
+        member.hold_off.damping.observe(message.rank, now, is_own=False)
+        if message.rank.claim:
+            member.claim.follow(message.rank.claim, now)
+        # A successor of this master would stay provisional for the same time. Adverts round that
+        # time down, and a backup that is cut off must not be established before its master.
+        provisional_s = min(message.rank.provisional_s or 0, PROVISIONAL_S)
+        member.provisional_until = now + provisional_s + 1 if provisional_s else now
+        self._consider_takeover(message, now, was_overtaken=was_overtaken)
+
+    def _consider_takeover(self, message: Message, now: float, *, was_overtaken: bool) -> None:
+        """Plan a takeover from the sender of this advert, or cancel one that has no reason left."""
+        member = self._member
+        healthy_s = 0.0 if member.demotions.total else now - member.since
+        # Only a higher priority displaces a provisional master. The sender IDs that break ties are
+        # no reason to move an address.
+        is_displaceable = (
+            bool(message.rank.provisional_s) and member.rank.advskew < message.rank.advskew
+        )
+        preempt = member.hold_off.may_preempt(
+            member.config.preemption, is_displaceable, healthy_s, now
+        )
+        reason = member.reason_to_take_over(message.rank, now, preempt=preempt or was_overtaken)
+        is_damped = member.hold_off.damping.delays_takeover(
+            message.rank, message.master_for_s or 0.0, now
+        )
+        if reason and not is_damped:
+            # After a handover, a demoted BSD host may have taken over before a healthy backup
+            # could. The member that handed over waits longer than usual, so that the healthy backup
+            # can go first.
+            is_last_resort = member.hold_off.handed_over and member.strict is None
+            delay_s = 2 * widest_rank_delay_s(member.timing.interval_s) if is_last_resort else None
+            self._schedule.plan(reason, now, delay_s)
+        elif not self._was_overtaken_by_bsd(message.rank):
+            self._schedule.cancel()
+
+    def note_missed_timer(self, now: float) -> None:
+        """Record a vacancy if this process was paused, as it may have missed an election.
+
+        Adverts that were lost on the network create no vacancy, because one of them may have been a
+        bow-out that named the successor.
+        """
+        if self._member.master is None or self._schedule.vacancy:
+            return
+        due = self._engine_timer()
+        if due is not None and now - due > _MISSED_TIMER_S:
+            self._schedule.note_vacancy(now)
+
+    def _was_overtaken_by_bsd(self, master: Rank) -> bool:
+        """Return whether a worse Compatible member took over while this one waited for its turn.
+
+        The BSDs take over without waiting, whatever their advskew is.
+        """
+        member = self._member
+        if member.strict or member.hold_off.handed_over:
+            return False
+        if not self._schedule.is_planned_for(*_REASONS_WITHOUT_PREEMPTION):
+            return False
+        authentication = member.config.authentication
+        return (
+            step_down_reason(member.rank, master, authentication.mode, authentication.dialect)
+            is None
+        )
+
+    def _receive_bow_out(self, message: Message, origin: Origin, now: float) -> None:
+        """Plan a takeover, because the master is leaving.
+
+        The successor that the master has named goes first, and the other backups follow by rank.
+        The bow-out of any member but the current master is ignored.
+        """
+        member = self._member
+        if member.master and not member.master.sends_from(origin.source):
+            return
+        self._schedule.note_vacancy(now, message.peer_id)
+        member.master = None
+        self.detector = None
+        # The master leaves on purpose, so its successor is not provisional.
+        member.provisional_until = now
+        if member.strict and message.peer_id == member.strict.sender_id:
+            self._schedule.bidding = Bidding(is_pending=False)
+            delay_s = 0.0
+        else:
+            delay_s = member.timing.rank_delay_s(member.rank)
+            if message.peer_id:
+                delay_s += widest_rank_delay_s(member.timing.interval_s)
+        self._schedule.plan(Reason.MASTER_BOWED_OUT, now, delay_s)
+
+    def compare_with_pausing(self, master: MasterSeen, now: float) -> None:
+        """Plan a takeover if the master is pausing, and this member has become fitter.
+
+        A master announces a long pause before its process is replaced. No advert will arrive to
+        trigger the comparison, so it is made here.
+        """
+        member = self._member
+        is_late = now - master.seen_at > member.timing.interval_s
+        is_pausing = is_late or master.rank.advbase > member.rank.advbase
+        if not (is_pausing and is_fitter(member.rank.fitness, master.rank.fitness)):
+            return
+        if reason := member.reason_to_take_over(master.rank, now, preempt=False):
+            self._schedule.plan(reason, now)
+
+    def _track_master(self, master: MasterSeen, interval_s: float, now: float) -> None:
+        """Restart the dead time and the failure detector after an advert of ``master``."""
+        member = self._member
+        member.master = master
+        self._advertiser.reset()  # A bow-out of this member needs no repetition any more.
+        self._schedule.start_dead_time(
+            interval_s if member.strict else member.timing.interval_s, now
+        )
+        if (
+            not (member.uses_detector and member.may_be_master)
+            or master.source in member.unprobeable_sources
+        ):
+            self.detector = None
+            return
+        if self.detector is None or self.detector.source != master.source:
+            self.detector = FailureDetector(master.source)
+        due_s = member.timing.advert_interval_s(master.rank.advskew, interval_s)
+        if self.detector.receive_advert(due_s, now) and self._probe_limit.take(now):
+            member.effects.append(ProbeMaster(master.source))
+
+    def handle_timer(self, now: float) -> None:
+        """Probe the master if its advert is late."""
+        member = self._member
+        detector = self.detector
+        if detector is None or (due := detector.next_timer()) is None or now < due:
+            return
+        should_probe, failure = detector.handle_timer(now)
+        if should_probe and detector.process_answered and member.strict and member.master:
+            # The master's process is alive, so request an advert instead of probing again.
+            member.packets.append(member.strict.question(member.rank, now, member.master))
+        elif should_probe:
+            member.effects.append(ProbeMaster(detector.source))
+        self._act_on_detection(detector, failure, now)
+
+    def receive_probe_answer(self, answer: ProbeAnswer, source: str, now: float) -> None:
+        """Pass an answer of the master to the failure detector."""
+        if self.detector and self.detector.source == source and self._member.state is State.BACKUP:
+            self._act_on_detection(self.detector, self.detector.receive_probe_answer(answer), now)
+
+    def _act_on_detection(
+        self, detector: FailureDetector, failure: Reason | None, now: float
+    ) -> None:
+        if failure and detector.silent_since is not None:
+            if not self._schedule.is_planned_for(failure):
+                # Tell the other groups on this host, but only once.
+                self._member.effects.append(
+                    MasterDead(detector.source, failure, detector.silent_since)
+                )
+            self._schedule.plan(failure, now)

@@ -1,0 +1,73 @@
+"""Finds out whether the group has a master, or another host answers for its addresses."""
+
+__all__ = ["MasterSearch"]
+
+
+from carp_protocol.effects import ProbeAddress, Reason
+from carp_protocol.engine_parts.member import Member
+from carp_protocol.engine_parts.schedule import TakeoverSchedule
+from carp_protocol.timing import PARKED_S, SOLICIT_COUNT, SOLICIT_SPACING_S
+from carp_protocol.turns import Bidding
+
+
+class MasterSearch:
+    """The search of a backup that knows no master, for example at its start."""
+
+    def __init__(self, member: Member, schedule: TakeoverSchedule) -> None:
+        self._member = member
+        self._schedule = schedule
+        self.due_at: float | None = None
+        self._solicits_left = 0
+        self.foreign_mac: str | None = None
+        """The MAC of a host that answers for a virtual address although it sends no adverts."""
+
+    def reset(self) -> None:
+        """Cancel the next request."""
+        self.due_at = None
+
+    def start(self, now: float) -> None:
+        """Ask whether there is a master, and start the dead time in case the answers are lost."""
+        member = self._member
+        self._schedule.start_dead_time(member.timing.interval_s, now)
+        self._schedule.bidding = Bidding()
+        if member.strict and member.may_be_master:
+            self._solicits_left = SOLICIT_COUNT
+            self.solicit(now)
+            member.effects.append(ProbeAddress())
+
+    def solicit(self, now: float) -> None:
+        """Send the next request for a master, or plan the takeover if no master has answered."""
+        member = self._member
+        # If this process was paused, answers may be waiting to be read. The attempt therefore does
+        # not count towards ``SOLICIT_COUNT``.
+        is_late = self.due_at is not None and now - self.due_at > SOLICIT_SPACING_S
+        if member.strict and (self._solicits_left or is_late):
+            if not is_late:
+                self._solicits_left -= 1
+            member.packets.append(member.strict.question(member.rank, now))
+            self.due_at = now + SOLICIT_SPACING_S
+        else:
+            self.due_at = None
+            self._schedule.plan(Reason.NOBODY_THERE, now)
+
+    def stop(self) -> None:
+        """End the search, because another host has answered."""
+        self.due_at = None
+        if self._schedule.is_planned_for(Reason.NOBODY_THERE):
+            self._schedule.takeover = None
+
+    def address_answered(self, owner: str) -> None:
+        """End a running search, because the host with the MAC ``owner`` has an address."""
+        if self.due_at is not None or self._schedule.is_planned_for(Reason.NOBODY_THERE):
+            self.foreign_mac = owner
+            self.stop()
+
+    def leaves_parked_addresses(self, now: float) -> bool:
+        """Return whether this member should leave the addresses with a host that sends no adverts.
+
+        That host may have *parked* them: it keeps serving while its CARP process is replaced. A
+        member that cannot serve would only do harm by taking over.
+        """
+        if not (self.foreign_mac and self._member.strict):
+            return False
+        return now - self._member.since < PARKED_S and self._member.demotions.fitness.is_unable
