@@ -6,9 +6,6 @@ See CARP.md 1.4, 2 and 7. As in carp(4), there is no protection against replays,
 The digest covers the list of virtual addresses, so members with different lists reject each other.
 To let the list be changed on one member after another, the codec keeps sending and accepting the
 digests of the former lists for a while.
-
-The suffix ``_untrusted`` marks a function that parses input from outside the process. The only
-exception that malformed input can cause is ``BadPacket``.
 """
 
 __all__ = ["ROLLOUT_S", "CompatibleCodec"]

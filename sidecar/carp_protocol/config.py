@@ -8,10 +8,6 @@ Durations are in seconds, and their names end in ``_s``. Keys never appear in ``
 
 Each field of a group has a row in ``config_table.py``. Before you add one, read
 ``config_agent.py``, which explains how to stay compatible with older and newer releases.
-
-Terms: The *members* of a group are its hosts. The *master* has the virtual addresses and sends
-periodic *adverts*, and the others are *backups*. A *demotion* is a penalty in the election that is
-compared before the priority. A *hook* is a program that runs at each change of state.
 """
 
 __all__ = [

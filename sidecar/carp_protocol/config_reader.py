@@ -3,11 +3,6 @@
 All errors are collected, each with its place in the document. ``config_table.py`` describes the
 individual settings, and this module adds the rules that involve several of them. It reads no files:
 the caller supplies the content of key files through ``load_key``.
-
-Terms: *Strict* mode is kubecarp's own variant of CARP, and *Compatible* mode is that of the BSDs. A
-*demotion* is a penalty in the election, and the *advskew* is 255 minus the priority. The groups of
-a *sync group* stay on one host. The *fence* is an nftables rule that blocks the addresses of a
-master that hangs.
 """
 
 __all__ = [

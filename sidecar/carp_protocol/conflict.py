@@ -1,10 +1,10 @@
 """Detects hosts outside the group that claim one of its virtual addresses (RFC 5227, 2.4).
 
 A host *claims* an address when it announces it, or answers for it, by ARP or neighbor discovery. A
-member that takes over claims the addresses too, a moment before its first advert (CARP packet)
-arrives, and the election then settles which master stays. A claim is therefore evaluated only after
-its sender has had time to advertise. If this member is still master by then and has seen no other
-master, the sender is not a member of the group.
+member that takes over claims the addresses too, a moment before its first advert arrives, and the
+election then settles which master stays. A claim is therefore evaluated only after its sender has
+had time to advertise. If this member is still master by then and has seen no other master, the
+sender is not a member of the group.
 """
 
 __all__ = ["DEFEND_INTERVAL_S", "ConflictDetector"]

@@ -1,10 +1,9 @@
 """The sender ID and the packet counter of Strict mode, which protect against replayed packets.
 
-Strict mode is kubecarp's own variant of CARP. A counter has 64 bits: an *epoch*, which grows with
-every start of the process, and a sequence number within the epoch. Counters therefore keep growing
-across restarts, whatever the clock does. The sender ID and the epoch together are the member's
-*identity*. The caller writes the identity to disk once per start, before the first packet, so
-sending a packet never waits for the disk.
+A counter has 64 bits: an *epoch*, which grows with every start of the process, and a sequence
+number within the epoch. Counters therefore keep growing across restarts, whatever the clock does.
+The sender ID and the epoch together are the member's *identity*. The caller writes the identity to
+disk once per start, before the first packet, so sending a packet never waits for the disk.
 """
 
 __all__ = ["Counter", "Identity", "is_same_host"]

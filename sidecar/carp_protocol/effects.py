@@ -5,11 +5,6 @@ them out in order. Packets are not effects, but come from ``Engine.packets_to_se
 
 ``TakeAddresses`` and ``ReleaseAddresses`` are decisions of the election. ``ownership.py`` turns
 them into requests to the kernel, such as ``AddAddresses``.
-
-Terms: The *master* is the member of a CARP group that has the virtual addresses and sends periodic
-*adverts*. Its *successor* is the member that takes over in a planned handover. A *demotion* is a
-penalty in the election. The *sender ID* is a random number that identifies a member. The ``Engine``
-is the state machine of one member's election.
 """
 
 __all__ = [

@@ -8,9 +8,7 @@ Theory of operation
 
 A member is BACKUP as long as a master advertises. A MASTER has the virtual addresses and sends
 adverts. Members never negotiate. Each one compares the rank in an advert with its own rank by the
-same rule, so two masters come to the same conclusion: the worse one steps down. A *demotion* is a
-penalty, for example for a failing health check, and the *sender ID* is a random number that
-identifies a member.
+same rule, so two masters come to the same conclusion: the worse one steps down.
 
 In Strict mode, which is kubecarp's own, ranks have a total order: first fitness (whether the member
 can serve), then demotion, then advskew (CARP's inverted priority), and then the sender ID.

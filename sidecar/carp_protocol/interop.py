@@ -2,10 +2,6 @@
 
 This concerns only Compatible mode, in which kubecarp speaks the CARP of the BSDs. Each warning
 states the cause and the remedy.
-
-The *advbase* is the advertisement interval in seconds, and the *advskew* is 255 minus the priority.
-Together they are a member's *rank* in the election. A *demotion* is a penalty for a host that has a
-fault.
 """
 
 __all__ = ["interop_warnings", "rank_warnings"]

@@ -2,11 +2,6 @@
 
 Both codecs (``strict.py`` and ``compatible.py``) produce these types, so the election engine need
 not know the wire formats.
-
-*Strict* mode is kubecarp's own variant of CARP, and *Compatible* mode is that of the BSDs. An
-*advert* is the periodic packet of a master, and its *rank* says how good a candidate the sender is.
-A *challenge* is a random number that a member has to send back, to prove that its packets are not
-replays.
 """
 
 __all__ = ["Kind", "MasterSeen", "Message", "Origin", "Trust"]

@@ -1,15 +1,8 @@
 """Diagnoses why another host and this member reject each other's adverts.
 
-An advert (CARP packet) has a digest over the password and the group's addresses. A digest cannot be
-reversed, but it can be recomputed with guessed settings. If our password yields the received digest
-for a different list of addresses, then the password is right, and that list shows what has to be
-changed.
-
-*Compatible* mode is the CARP of the BSDs, and *Strict* mode is kubecarp's own variant. The VHID is
-the number of a group.
-
-The suffix ``_untrusted`` marks a function that parses input from outside the process. In this
-module, malformed input causes no exception.
+An advert has a digest over the password and the group's addresses. A digest cannot be reversed, but
+it can be recomputed with guessed settings. If our password yields the received digest for a
+different list of addresses, then the password is right, and that list shows what has to be changed.
 """
 
 __all__ = ["has_two_digests", "search_untrusted"]

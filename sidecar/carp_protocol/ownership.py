@@ -24,11 +24,6 @@ has a deadline:
 A previous master that is still serving stops when it receives the first advert of its successor.
 The successor therefore holds back its adverts until its own kernel answers for the addresses.
 Otherwise no host would answer clients for a moment.
-
-Terms: An *advert* is the periodic packet of a master. A *demotion* is a penalty in the election,
-and one without an amount excludes the member. The fence has a *lease*: it blocks the addresses by
-itself if the master has not advertised for a while. An *effect* is an action that the caller has to
-carry out.
 """
 
 __all__ = ["KERNEL_DEMOTION_NAME", "TRANSITIONS", "AddressState", "Ownership"]

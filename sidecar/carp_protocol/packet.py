@@ -1,13 +1,6 @@
 """Encodes and decodes the 36-byte CARP header (CARP.md 1.1).
 
-The VHID is the number of the group. ``advbase`` is the advertisement interval in seconds,
-``advskew`` the inverted priority, and ``demotion`` a penalty in the election. *Strict* mode is
-kubecarp's own variant, which appends an extension to the header.
-
 This module knows nothing about keys, clocks or states. ``auth.py`` computes the digest.
-
-The suffix ``_untrusted`` marks a function that parses input from outside the process. The only
-exception that malformed input can cause is ``BadPacket``.
 """
 
 __all__ = [

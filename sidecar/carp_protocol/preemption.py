@@ -2,11 +2,6 @@
 
 ``election.py`` decides whether the backup is the better member. This module tracks the reasons why
 a better member should still wait, such as a handover that the user has just requested.
-
-Terms: In a *handover*, the master passes the addresses to a *successor* on request. A *demotion* is
-a penalty in the election, and the *advskew* is the inverted priority. The *fitness* says whether a
-member can serve at all. The groups of a *sync group* have to stay on one host, and follow the first
-of them. "carp(4)" stands for the CARP of the BSDs.
 """
 
 __all__ = ["FORCED_S", "PROVISIONAL_S", "PreemptionHoldOff", "Suspension"]

@@ -3,12 +3,6 @@
 They are functions of the advertisement interval and the advskew, which is 255 minus the priority
 (CARP.md 3.2). Strict mode is kubecarp's own protocol, and Compatible mode follows carp(4) of the
 BSDs. This module reads no clock.
-
-Terms: The *advbase* is the interval in whole seconds. The *dead time* is how long a backup waits
-without an advert. Once it knows that the master is gone, it waits for its *rank delay*, so that
-better backups go first. A *demotion* is a penalty in the election, and the *fitness level* says
-whether a member can serve at all. The *lease* is the time after which a firewall rule, the *fence*,
-blocks the addresses of a master that has stopped advertising.
 """
 
 __all__ = [

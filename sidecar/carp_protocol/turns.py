@@ -22,10 +22,6 @@ backup when the master left records no vacancy, and so does not preempt.
 
 Both mechanisms are optimizations. If a bid is lost, or a member runs version 0.3 and sends none,
 two backups take over and the worse one steps down again.
-
-Terms: *Strict* mode is kubecarp's own variant of CARP. An *advert* is the periodic packet of a
-master. A member's *rank* consists mainly of its *demotion* (a penalty) and its *advskew* (255 minus
-the priority), and lower values win. To *preempt* is to replace a working master.
 """
 
 __all__ = ["Bidding", "Vacancy", "bid_lead_s", "is_close", "may_collide"]
