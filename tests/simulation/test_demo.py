@@ -71,7 +71,7 @@ def test_a_step_that_costs_too_much_is_slow_and_one_with_the_wrong_master_fails(
     )
 
 
-def test_it_needs_nothing_that_only_linux_or_a_package_has() -> None:
+def test_the_simulated_demo_needs_neither_linux_nor_a_third_party_package() -> None:
     done = subprocess.run(
         [sys.executable, "-I", "-S", "-c", AS_ON_MACOS], capture_output=True, text=True, timeout=100, check=False
     )

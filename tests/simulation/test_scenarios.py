@@ -11,13 +11,13 @@ from typing import Any
 import pytest
 
 from carp_operator.groups.ranks import rank_members
-from carp_protocol.config import Authentication, Detection, Mode, Preemption
+from carp_protocol.config import Detection, Mode, Preemption
 from carp_protocol.effects import Reason, SplitBrain, State, StateChanged
 from carp_protocol.failure_detector import ProbeAnswer
 from carp_protocol.messages import Kind
 from carp_protocol.timing import HANDOVER_LIMIT_S, SOLICIT_COUNT, SOLICIT_SPACING_S
 from carp_sidecar.demo.simulated.network import Impairments
-from simulation.members import STRICT_KEY, make_config, parse
+from simulation.members import make_config, parse
 from simulation.world import World, settle_limit_s
 
 SEEDS = range(8)
@@ -50,7 +50,7 @@ def reasons(world: World, number: int) -> list[Reason]:
 
 @pytest.mark.parametrize("seed", SEEDS)
 @BOTH
-def test_all_start_together(mode: Mode, seed: int) -> None:
+def test_members_that_start_together_elect_the_best_one(mode: Mode, seed: int) -> None:
     world = make_world(seed, 4, mode)
     world.boot()
     world.run(4)
@@ -85,7 +85,7 @@ def test_a_dead_host_is_succeeded_by_the_best_before_half_the_dead_time(interval
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_dead_process_is_succeeded_sooner(seed: int) -> None:
+def test_a_dead_process_is_replaced_sooner_than_a_dead_host(seed: int) -> None:
     world = settled(seed)
     world.crash(1, host=False)
     died_at = world.now
@@ -121,7 +121,7 @@ def test_the_successor_after_a_handover_is_the_best_that_lives(mode: Mode, seed:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_no_client_is_left_alone_during_a_handover(seed: int) -> None:
+def test_a_client_is_served_throughout_a_handover(seed: int) -> None:
     """Somebody holds the addresses at every instant: make before break."""
     world = settled(seed, 3)
     world.do(1, lambda engine, now: engine.close(now))
@@ -163,7 +163,7 @@ def test_a_partition_makes_two_masters_and_healing_one(mode: Mode, seed: int) ->
 
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("lost", [False, True])
-def test_masters_who_never_met_settle_as_well(lost: bool, seed: int) -> None:
+def test_two_masters_that_have_never_verified_each_other_end_with_one_master(lost: bool, seed: int) -> None:
     """The members do not know each other, and may start with counters from long ago."""
     world = make_world(seed, 3)
     world.network.partition({1}, {2}, {3})
@@ -176,7 +176,7 @@ def test_masters_who_never_met_settle_as_well(lost: bool, seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_everybody_back_from_an_old_backup_of_the_state(seed: int) -> None:
+def test_members_that_all_restore_an_old_state_file_elect_one_master(seed: int) -> None:
     world = settled(seed, 4)
     for number in world.hosts:
         for _ in range(3):
@@ -214,8 +214,8 @@ def claims_of(world: World, number: int, mode: Mode) -> int:
 
 
 @pytest.mark.parametrize("seed", FEW_SEEDS)
-def test_random_loss_moves_nothing_where_the_dead_time_is_patient(seed: int) -> None:
-    """A third of all packets is lost: a false failover is rare, and always repaired."""
+def test_random_loss_causes_few_failovers_and_ends_with_one_master(seed: int) -> None:
+    """A tenth of all packets is lost: a false failover is rare, and always repaired."""
     world = settled(seed, 3)
     world.set_weather(loss=0.1)
     world.run(100)
@@ -226,7 +226,7 @@ def test_random_loss_moves_nothing_where_the_dead_time_is_patient(seed: int) -> 
 
 
 @pytest.mark.parametrize("seed", FEW_SEEDS)
-def test_two_compatible_masters_of_equal_rank_part(seed: int) -> None:
+def test_one_of_two_equal_compatible_masters_steps_down(seed: int) -> None:
     """carp(4) has no tie-break (CARP.md 3.4): several rounds may pass, but it ends."""
     world = World([make_config(Mode.COMPATIBLE, advskew=7) for _ in range(3)], seed)
     world.boot()
@@ -270,7 +270,7 @@ def test_a_storm_of_replays_moves_no_election_and_keeps_nobody_out(seed: int) ->
 
 @pytest.mark.parametrize("seed", FEW_SEEDS)
 @pytest.mark.slow
-def test_a_start_amid_a_storm_of_its_own_replays(seed: int) -> None:
+def test_a_member_starts_although_its_own_packets_are_replayed_in_a_flood(seed: int) -> None:
     """The hardest of replays: the challenges that a member sent in its former run, while it sends new ones."""
     world = settled(seed, 2)
     world.crash(2)
@@ -301,7 +301,7 @@ def test_a_network_that_doubles_packets_costs_no_challenges(seed: int) -> None:
 
 @pytest.mark.parametrize("seed", FEW_SEEDS)
 @pytest.mark.parametrize("members", [2, 4, 8, 16])
-def test_getting_acquainted_is_no_storm(members: int, seed: int) -> None:
+def test_members_verify_each_other_with_few_packets(members: int, seed: int) -> None:
     """Ten packets for each pair when all start at once; a newcomer costs each member a few."""
     world = World([make_config(advskew=8 * number) for number in range(members)], seed, Impairments(jitter_s=0.0))
     world.boot()
@@ -317,7 +317,7 @@ def test_getting_acquainted_is_no_storm(members: int, seed: int) -> None:
 
 @pytest.mark.parametrize("seed", FEW_SEEDS)
 @pytest.mark.slow
-def test_a_large_group_that_starts_at_once_is_no_storm(seed: int) -> None:
+def test_a_large_group_that_starts_at_once_sends_few_packets(seed: int) -> None:
     """Beyond 16 members packets grow with the members, not with the pairs: each asks 16 others and the first eight."""
     members = 28
     ranks = rank_members("web", map(str, range(members)), {})
@@ -336,7 +336,7 @@ def test_a_large_group_that_starts_at_once_is_no_storm(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", FEW_SEEDS)
-def test_a_successor_that_nobody_knows_is_no_storm(seed: int) -> None:
+def test_an_unverified_successor_causes_few_packets(seed: int) -> None:
     """Each of the others asks it once, or twice where the answer takes long, although it hears the answers to all
     others.
     """
@@ -395,7 +395,7 @@ def test_three_lost_adverts_move_nobody_while_the_master_answers(seed: int, inte
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_one_way_link_ends_with_the_cut(seed: int) -> None:
+def test_one_master_remains_after_a_one_way_link_is_repaired(seed: int) -> None:
     world = settled(seed, 2)
     world.network.cut.add((1, 2))
     world.run(10)
@@ -417,7 +417,7 @@ def test_a_master_reports_a_backup_that_was_master_for_a_moment(seed: int) -> No
     assert SplitBrain("10.0.0.2", won=True, race=True) in [effect for _, effect in world.hosts[1].effects]
 
 
-def test_an_interval_that_changes_under_way() -> None:
+def test_changing_the_interval_of_running_members_moves_nothing() -> None:
     world = settled(1, 3)
     for interval_s in (0.1, 2.0, 1.0):
         for number in world.hosts:
@@ -427,22 +427,7 @@ def test_an_interval_that_changes_under_way() -> None:
     assert world.overlaps == []
 
 
-def test_a_key_that_changes_under_way() -> None:
-    world = settled(1, 3)
-    new = bytes(32)
-    for step in (
-        Authentication(key=STRICT_KEY, accept=(new,)),
-        Authentication(key=new, accept=(STRICT_KEY,)),
-        Authentication(key=new),
-    ):
-        for number in world.hosts:
-            world.reconfigure(number, authentication=step)
-            world.run(3.7)
-    assert world.masters() == [1]
-    assert world.overlaps == []
-
-
-def test_evidence_that_comes_late_moves_nobody() -> None:
+def test_a_late_probe_answer_causes_no_takeover() -> None:
     world = settled(2, 2)
     world.do(2, lambda engine, now: engine.receive_probe_answer(ProbeAnswer.PORT_UNREACHABLE, "10.0.0.1", now))
     world.run(HANDOVER_LIMIT_S)

@@ -34,7 +34,7 @@ def test_members_with_close_priorities_have_one_successor(priorities, leave):
 @pytest.mark.parametrize("interval_s", [0.05, 1.0])
 @pytest.mark.parametrize("detection", Detection)
 @pytest.mark.parametrize("preempts", [False, True])
-def test_other_settings_have_one_successor_too(interval_s, detection, preempts):
+def test_close_priorities_have_one_successor_with_other_settings(interval_s, detection, preempts):
     settings = {"detection": detection, "preemption": Preemption(enabled=preempts)}
     world = established((101, 100, 100, 100), advertisement_interval_s=interval_s, **settings)
     since = world.now
@@ -226,7 +226,7 @@ def test_an_advert_that_was_signed_before_a_freeze_unseats_no_successor(prioriti
 
 
 @pytest.mark.parametrize("kernel", [None, FreeBsd, OpenBsd])
-def test_a_compatible_successor_is_back_at_once_after_such_an_advert(kernel):
+def test_a_compatible_successor_is_back_at_once_after_an_advert_signed_before_a_freeze(kernel):
     world = World([config_beside(kernel, advskew=advskew) for advskew in (0, 100)])
     if kernel:
         BsdHost.replace(world, 2, kernel)

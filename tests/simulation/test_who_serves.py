@@ -20,7 +20,7 @@ def test_the_master_can_serve_if_any_member_can(seed):
 
 @pytest.mark.parametrize("seed", range(int(os.environ.get("SEEDS", "10"))))
 @pytest.mark.parametrize("kernel", [FreeBsd, OpenBsd])
-def test_the_same_holds_beside_a_bsd(kernel, seed):
+def test_the_master_can_serve_if_any_member_can_beside_a_bsd(kernel, seed):
     history = MixedHistory(seed, kernel)
     history.run(EVENTS)
     assert history.checks_made

@@ -117,7 +117,7 @@ def test_a_frozen_backup_reads_the_waiting_adverts_before_it_takes_over(world):
     assert b.takeovers() == []
 
 
-def test_a_master_stays_open_until_the_tables_know_its_new_interval(world):
+def test_a_master_is_not_fenced_until_nftables_has_its_new_interval(world):
     a, _ = world.start_group(2)
     a.kernel.nftables.is_busy = True
     a.reload(group(advertisement_interval="300ms"))
@@ -168,7 +168,7 @@ def test_a_former_master_comes_back_as_backup(world):
 
 
 @pytest.mark.parametrize("delay_s", [0, 3])
-def test_with_preemption_it_takes_the_address_back_after_the_delay(world, delay_s):
+def test_a_former_master_with_preemption_takes_the_address_back_after_the_delay(world, delay_s):
     a, _ = world.start_group(2, preemption={"enabled": True, "delay": f"{delay_s}s"})
     a.stop()
     a.start()

@@ -29,7 +29,7 @@ SPLITS = [
 
 @pytest.mark.parametrize("mode, interval, fault", SPLITS)
 @pytest.mark.parametrize("lasts_s", [0.0, 0.7, 6.0])
-def test_the_last_call_on_any_host_is_that_of_the_master(world, mode, interval, fault, lasts_s):
+def test_the_last_hook_call_on_any_host_is_that_of_the_master(world, mode, interval, fault, lasts_s):
     a, b = start_pair(world, mode, interval)
     since = world.now
     b.port().is_deaf = True

@@ -91,7 +91,7 @@ def test_with_a_backup_that_can_serve_nothing_is_parked(world):
 
 
 @pytest.mark.parametrize("case", ["sync group", "Compatible", "cannot serve", "no agent"])
-def test_these_masters_hand_over_instead_of_parking(world, case):
+def test_a_master_that_may_not_park_hands_over(world, case):
     fields = {
         "sync group": {"sync_group": "gateway"},
         "Compatible": {

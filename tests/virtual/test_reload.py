@@ -60,7 +60,7 @@ class Members:
 @MODES
 @ORDERS
 @pytest.mark.parametrize("mac", ["Virtual", "Interface"])
-def test_an_address_is_added_and_removed(world, mode, order, mac):
+def test_a_reload_adds_and_removes_an_address_without_an_outage(world, mode, order, mac):
     """In Compatible mode the addresses are part of the digest, so members accept the former list for a while."""
     members = Members(world, mode, mac_address=mac)
     with members.undisturbed():
@@ -70,7 +70,7 @@ def test_an_address_is_added_and_removed(world, mode, order, mac):
     assert not world.hosts[0].has(OTHER)
 
 
-def test_the_group_changes_its_family(world):
+def test_a_reload_changes_the_address_family_of_a_group(world):
     members = Members(world)
     with members.undisturbed():
         members.change(addresses=[VIP6, VIP4])
@@ -79,7 +79,7 @@ def test_the_group_changes_its_family(world):
 
 
 @ORDERS
-def test_the_interval_is_changed(world, order):
+def test_a_reload_changes_the_interval_without_an_outage(world, order):
     members = Members(world)
     with members.undisturbed():
         for interval in ("20ms", "1s", "200ms"):
@@ -104,7 +104,7 @@ def test_without_preemption_the_master_stays_when_the_priorities_are_reversed(wo
             world.run(5)
 
 
-def test_everything_else_is_changed(world):
+def test_a_reload_changes_minor_settings_without_an_outage(world):
     members = Members(world)
     with members.undisturbed():
         for checks in ([CHECK], [CHECK | {"timeout": "2s"}], []):

@@ -55,7 +55,7 @@ def test_one_dead_link_moves_both_addresses_to_the_best_backup(world, interface)
     assert (servers(world, began), c.takeovers()) == ([["b"], ["b"]], [])
 
 
-def test_a_handover_and_a_demotion_move_both(world):
+def test_a_handover_and_a_demotion_move_the_whole_sync_group(world):
     a, b = start_routers(world)
     began = world.now
     a.request("handover", group="wan")
@@ -101,7 +101,7 @@ def test_the_groups_move_together_when_all_their_programs_have_prepared(world, w
     assert not [call for call in b.calls if "called-off" in call.argv]
 
 
-def test_the_others_stay_when_a_group_comes_or_goes(world):
+def test_a_sync_group_stays_when_one_of_its_groups_is_added_or_removed(world):
     """The master gets a group whose health check has no result for a second. Later, this group is removed again."""
     a, b = start_routers(world)
     began = world.now
@@ -162,7 +162,7 @@ def test_all_groups_stay_with_the_successor_if_clients_have_reached_one_of_them(
     assert [world.masters("lan"), world.masters("wan")] == ["b", "b"]
 
 
-def test_groups_that_came_apart_find_together(world):
+def test_a_sync_group_that_came_apart_returns_to_one_host(world):
     """The first group is removed from its master for a moment. The hosts have different names for that group."""
     a, b = add_routers(world)
     world.start_in_order(a.configure(*gateway(100)), b.configure(*gateway(200, "zone")))

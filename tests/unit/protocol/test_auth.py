@@ -53,7 +53,7 @@ def test_every_captured_packet_verifies(capture: dict[str, Any]) -> None:
 
 
 @pytest.mark.parametrize("vector", [v for v in SYNTHETIC if "lladdr" not in v], ids=lambda vector: vector["name"])
-def test_synthetic_vectors(vector: dict[str, Any]) -> None:
+def test_the_digest_matches_the_synthetic_vectors(vector: dict[str, Any]) -> None:
     addresses = [ip_address(text) for text in [*vector["v4"], *vector["v6"]]]
     digest = CompatibleDigest(vector["password"].encode(), vector["vhid"], addresses)
     assert digest.sign(int(vector["counter"], 16)).hex() == vector["md"]
@@ -72,7 +72,9 @@ ADDRESSES = st.lists(
 
 
 @given(st.binary(max_size=25), st.integers(1, 255), st.integers(0, 2**64 - 1), ADDRESSES)
-def test_agrees_with_the_reference(password: bytes, vhid: int, counter: int, addresses: list[Any]) -> None:
+def test_the_digest_agrees_with_the_reference_implementation(
+    password: bytes, vhid: int, counter: int, addresses: list[Any]
+) -> None:
     digest = CompatibleDigest(password, vhid, addresses)
     original = reference(password, vhid, counter, addresses)
     without = reference(password, vhid, counter, addresses, nov6ll=True)
@@ -82,7 +84,7 @@ def test_agrees_with_the_reference(password: bytes, vhid: int, counter: int, add
     assert digest.verify(counter, hmac.digest(password, b"other", "sha1")) is False
 
 
-def test_order_and_duplicates_do_not_matter() -> None:
+def test_the_digest_ignores_the_order_and_duplicates_of_addresses() -> None:
     one = CompatibleDigest(b"secret", 1, [V4, IPv4Address("10.0.0.1"), GLOBAL])
     other = CompatibleDigest(b"secret", 1, [GLOBAL, IPv4Address("10.0.0.1"), V4, GLOBAL, V4])
     assert one.sign(1) == other.sign(1)

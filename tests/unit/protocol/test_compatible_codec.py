@@ -75,7 +75,7 @@ REJECTED = {
 
 
 @pytest.mark.parametrize("data", ACCEPTED.values(), ids=ACCEPTED)
-def test_accepted(data: bytes) -> None:
+def test_the_codec_accepts_valid_adverts(data: bytes) -> None:
     heard = receive(make_codec(addresses=(V1_ADDRESS,)), data)
     assert (heard.kind, heard.trust) == (Kind.ADVERT, Trust.FRESH)
     assert heard.rank == Rank(data[5], data[2], data[4])
@@ -83,7 +83,7 @@ def test_accepted(data: bytes) -> None:
 
 
 @pytest.mark.parametrize("data, reason", REJECTED.values(), ids=REJECTED)
-def test_rejected(data: bytes, reason: str) -> None:
+def test_the_codec_rejects_invalid_adverts_with_their_reason(data: bytes, reason: str) -> None:
     assert reason_of(make_codec(addresses=(V1_ADDRESS,)), data) == reason
 
 
@@ -155,14 +155,14 @@ def test_an_echo_is_known_by_the_whole_packet() -> None:
     assert receive(codec, signed(4), source="0.0.0.0").trust is Trust.FRESH, "a peer without an address of its own"
 
 
-def test_bow_outs_and_farewells() -> None:
+def test_the_codec_signs_bow_outs_also_in_advance() -> None:
     for packet in (make_codec().bow_out(MINE), make_codec().presigned_bow_out(MINE)):
         header = decode_untrusted(packet)
         assert header.is_bow_out
         assert receive(make_codec(2), packet).rank.is_bow_out
 
 
-def test_a_changed_address_list_believes_the_former_while_it_rolls_out() -> None:
+def test_the_former_address_list_is_accepted_during_a_rollout() -> None:
     old, new, newest = config_with("10.0.0.1"), config_with("10.0.0.1", "10.0.0.2"), config_with("10.0.0.3")
     codec = CompatibleCodec(old, random.Random(1).getrandbits)
     adverts = [
@@ -178,7 +178,7 @@ def test_a_changed_address_list_believes_the_former_while_it_rolls_out() -> None
     assert receive(codec, adverts[2], now=1190.0).trust is Trust.FRESH
 
 
-def test_a_changed_address_list_is_spoken_beside_the_former_while_it_rolls_out() -> None:
+def test_adverts_are_signed_for_both_address_lists_during_a_rollout() -> None:
     old, new = config_with("10.0.0.1"), config_with("10.0.0.1", "10.0.0.2")
     unchanged, changed = (CompatibleCodec(config, random.Random(2).getrandbits) for config in (old, new))
     codec = CompatibleCodec(old, random.Random(1).getrandbits)
@@ -193,7 +193,7 @@ def test_a_changed_address_list_is_spoken_beside_the_former_while_it_rolls_out()
     assert codec.repeat(600.0) == []
 
 
-def test_a_master_repeats_itself_while_a_change_rolls_out() -> None:
+def test_a_master_sends_a_copy_of_each_advert_during_a_rollout() -> None:
     member = Member.make(mode=Mode.COMPATIBLE).become_master()
     member.engine.packets_to_send()
     member.engine.reconfigure(replace(member.engine.config, addresses=(V1_ADDRESS,)), member.now)
@@ -202,7 +202,7 @@ def test_a_master_repeats_itself_while_a_change_rolls_out() -> None:
     assert [decode_untrusted(packet).is_bow_out for packet in member.engine.packets_to_send()] == [True, True]
 
 
-def test_what_was_believed_long_ago_does_not_come_back_with_the_next_change() -> None:
+def test_an_expired_address_list_is_not_accepted_again_after_the_next_change() -> None:
     lists = [config_with(f"10.0.0.{number}") for number in range(1, 7)]
     codec = CompatibleCodec(lists[0], random.Random(1).getrandbits)
     advert = codec.advert(MINE, 0, 0)
@@ -214,7 +214,7 @@ def test_what_was_believed_long_ago_does_not_come_back_with_the_next_change() ->
     assert len(codec._addresses) == 4
 
 
-def test_a_key_that_is_taken_away_is_not_believed_a_moment_longer() -> None:
+def test_a_removed_key_is_rejected_at_once() -> None:
     old, new = config_with("10.0.0.1"), config_with("10.0.0.1", key=b"fresh")
     codec = CompatibleCodec(old, random.Random(1).getrandbits)
     with_old_key = make_codec(3, addresses=old.addresses).advert(MINE, 0, 0)

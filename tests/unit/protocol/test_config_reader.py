@@ -21,7 +21,7 @@ def test_groups_whose_interface_is_found_at_run_time_may_have_one_vhid(where: di
     read({"vhid": 7, "addresses": ["10.0.0.1"]} | where, {"vhid": 7, "addresses": ["10.0.1.1"]} | where)
 
 
-def test_groups_of_a_named_interface_may_not() -> None:
+def test_groups_on_one_named_interface_may_not_share_a_vhid() -> None:
     with pytest.raises(
         ConfigError, match=r"group\[1\].vhid: VHID 7 on interface eth0 is taken by group 'g0'; give each group its own"
     ):

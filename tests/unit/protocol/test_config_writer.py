@@ -165,14 +165,14 @@ def no_files(path: str) -> bytes:
 
 @given(configurations)
 @pytest.mark.slow
-def test_what_is_written_is_read_as_the_same(config: SidecarConfig) -> None:
+def test_a_written_configuration_is_read_back_unchanged(config: SidecarConfig) -> None:
     document = json.loads(json.dumps(to_document(config, key_texts)))
     assert read_document(document, load_key=no_files) == config
 
 
 @given(configurations)
 @pytest.mark.slow
-def test_the_spelling_of_kubernetes_and_back(config: SidecarConfig) -> None:
+def test_keys_convert_to_camel_case_and_back(config: SidecarConfig) -> None:
     document = to_document(config, key_texts)
     assert snake(camel(document)) == document
     assert "_" not in "".join(keys_of(camel(document)))
@@ -189,7 +189,7 @@ def make_group(**fields: Any) -> GroupConfig:
     return GroupConfig(name="intranet", vhid=1, addresses=(ip_address("172.27.27.13"),), **fields)
 
 
-def test_a_group_without_surprises_is_short() -> None:
+def test_the_document_of_a_group_omits_defaults() -> None:
     assert group_to_document(make_group(authentication=Authentication(key=b"k" * 32))) == {
         "name": "intranet",
         "vhid": 1,

@@ -18,7 +18,7 @@ def test_counters_grow_from_the_epoch() -> None:
 
 
 @given(st.integers(0, 2**32 - 2), st.integers(0, 5))
-def test_the_farewell_beats_its_epoch_and_only_the_next_run_beats_it(epoch: int, used: int) -> None:
+def test_the_presigned_bow_out_has_the_highest_counter_of_its_epoch(epoch: int, used: int) -> None:
     counter = Counter(epoch)
     for _ in range(used):
         counter.next()
@@ -26,7 +26,7 @@ def test_the_farewell_beats_its_epoch_and_only_the_next_run_beats_it(epoch: int,
     assert counter.presigned_bow_out() == Counter(epoch).presigned_bow_out()
 
 
-def test_an_epoch_that_is_used_up_passes_over_its_farewell() -> None:
+def test_an_exhausted_epoch_skips_the_counter_of_its_presigned_bow_out() -> None:
     counter = Counter(3)
     counter._value = 4 * EPOCH - 2
     presigned_bow_out = counter.presigned_bow_out()
@@ -72,12 +72,12 @@ def test_a_bucket_gives_its_burst_and_then_its_rate() -> None:
     assert [bucket.take(99.0) for _ in range(4)] == [True, True, True, False]
 
 
-def test_what_must_be_apart_is_apart_within_a_burst_too() -> None:
+def test_a_rate_limit_keeps_its_minimum_spacing_within_a_burst() -> None:
     bucket = TokenBucket(rate_per_s=10, burst=3, gap_s=0.005)
     assert [bucket.take(at) for at in (5.0, 5.0, 5.004, 5.006, 5.008, 5.012)] == [True, False, False, True, False, True]
 
 
-def test_a_flood_in_one_name_leaves_the_others_theirs() -> None:
+def test_a_flood_from_one_sender_leaves_the_budgets_of_the_others() -> None:
     budgets = KeyedTokenBucket(rate_per_s=1, burst=2)
     assert sum(budgets.take("loud", 1.0) for _ in range(1000)) == 2
     assert budgets.take("quiet", 1.0)

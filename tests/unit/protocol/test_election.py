@@ -51,7 +51,7 @@ MASTER_DEMOTED = [
 
 
 @pytest.mark.parametrize("name, mine, his, common, openbsd", MASTER, ids=[row[0] for row in MASTER])
-def test_master_hears_master(name: str, mine: Rank, his: Rank, common: bool, openbsd: bool) -> None:
+def test_which_of_two_masters_steps_down(name: str, mine: Rank, his: Rank, common: bool, openbsd: bool) -> None:
     assert should_step_down(mine, his, Mode.COMPATIBLE, COMMON) is common
     assert should_step_down(mine, his, Mode.COMPATIBLE, OPENBSD) is openbsd
     assert step_down_reason(mine, his, Mode.COMPATIBLE, COMMON) is (Reason.BETTER_MASTER if common else None)
@@ -88,7 +88,7 @@ BACKUP = [
 
 
 @pytest.mark.parametrize("name, mine, his, preempting, patient", BACKUP, ids=[row[0] for row in BACKUP])
-def test_backup_hears_master(
+def test_when_a_backup_takes_over_from_a_master(
     name: str, mine: Rank, his: Rank, preempting: Reason | None, patient: Reason | None
 ) -> None:
     assert takeover_reason(mine, his, Mode.COMPATIBLE, preempt=True) is preempting
@@ -168,7 +168,7 @@ def test_of_two_compatible_masters_at_least_one_goes(
         (OPENBSD, 0, 1, (1, 0, 1)), (OPENBSD, 100, 254, (1, 100, 254)),
     ],
 )  # fmt: skip
-def test_what_a_compatible_member_says_when_demoted(
+def test_the_rank_that_a_demoted_compatible_member_sends(
     dialect: Dialect, advskew: int, demotion: int, sent: tuple[int, int, int]
 ) -> None:
     authentication = Authentication(mode=Mode.COMPATIBLE, key=b"k", dialect=dialect)
@@ -177,7 +177,7 @@ def test_what_a_compatible_member_says_when_demoted(
 
 
 @pytest.mark.parametrize("interval_s, advbase", [(0.01, 1), (0.2, 1), (1.0, 1), (1.6, 2), (60.0, 60)])
-def test_advbase_of_a_strict_member_is_for_those_who_read_along(interval_s: float, advbase: int) -> None:
+def test_the_advbase_of_a_strict_member_is_its_rounded_interval(interval_s: float, advbase: int) -> None:
     assert own_rank(make_config(advertisement_interval_s=interval_s), 3, 7) == Rank(advbase, 0, 3, 7)
 
 
@@ -204,5 +204,5 @@ def test_transitions_that_are_not_in_the_table_cannot_happen() -> None:
                 next_state(state, reason)
 
 
-def test_every_reason_leads_somewhere() -> None:
+def test_every_reason_has_a_transition() -> None:
     assert {reason for reasons in TRANSITIONS.values() for reason in reasons} == set(Reason)

@@ -92,7 +92,7 @@ def test_a_master_that_answers_nothing_is_asked_three_times() -> None:
     assert [detector.receive_advert(1.0, float(second)) for second in range(6)] == [True] * 3 + [False] * 3
 
 
-def test_a_false_alarm_takes_away_what_was_not_answered() -> None:
+def test_a_false_alarm_disqualifies_the_probes_that_were_not_answered() -> None:
     detector = calibrated(HOST, PROCESS)
     assert probe_until_decided(detector)[1] is Reason.MASTER_HOST_DEAD
     assert (detector.silent_since, detector.host_answers) == (1.125, True)
@@ -103,7 +103,7 @@ def test_a_false_alarm_takes_away_what_was_not_answered() -> None:
     assert detector.next_timer() is not None
 
 
-def test_an_alarm_that_was_cut_short_takes_nothing_away() -> None:
+def test_an_alarm_that_was_cut_short_disqualifies_no_probe() -> None:
     detector = calibrated(HOST, PROCESS)
     due = detector.next_timer()
     assert due is not None
@@ -146,7 +146,7 @@ def test_lateness_of_adverts_widens_the_margin_up_to_an_interval() -> None:
     assert due - now == pytest.approx(2.0)
 
 
-def test_adverts_out_of_turn_do_not_dull_it() -> None:
+def test_adverts_out_of_turn_do_not_widen_the_margin() -> None:
     detector = calibrated(HOST, PROCESS)
     now = 0.0
     for _ in range(40):

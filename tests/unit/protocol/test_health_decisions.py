@@ -30,14 +30,14 @@ P, F, R, U = HealthStatus.PASSING, HealthStatus.FAILING, HealthStatus.RECOVERING
         ("ssfffss", True),
     ],
 )
-def test_thresholds(results: str, passing: bool | None) -> None:
+def test_a_check_changes_its_result_only_at_its_thresholds(results: str, passing: bool | None) -> None:
     thresholds = Thresholds(success_threshold=2, failure_threshold=3)
     for now, result in enumerate(results):
         thresholds.observe(result == "s", now)
     assert thresholds.passing is passing
 
 
-def test_only_changes_are_changes() -> None:
+def test_thresholds_report_only_a_changed_result() -> None:
     thresholds = Thresholds(1, 2)
     results = (True, True, False, False, False, True)
     assert [thresholds.observe(passed, now) for now, passed in enumerate(results)] == [

@@ -14,7 +14,7 @@ from carp_protocol.config_reader import pattern_problem
     "pattern",
     ["^en", "0", r"^(eth|ens)\d+$", r"^(?:eth|en)[^v]", r"^en(o|p|s)\d+(s\d+)?(f\d+)?$", "[(?]", r"\(?", "[]*+?|{]+"],
 )
-def test_useful_patterns(pattern: str) -> None:
+def test_common_interface_patterns_are_accepted(pattern: str) -> None:
     assert pattern_problem(pattern) is None
 
 
@@ -33,7 +33,7 @@ def test_useful_patterns(pattern: str) -> None:
         ("a*" * 9 + "$", "has 9 repetitions and alternatives"),
     ],
 )
-def test_other_patterns_get_a_message(pattern: str, words: str) -> None:
+def test_unsafe_or_invalid_interface_patterns_get_a_message(pattern: str, words: str) -> None:
     assert words in (pattern_problem(pattern) or "")
 
 

@@ -64,7 +64,7 @@ def cause(ours, advert):
         (make_config(), compatible(), "use Compatible mode"),
     ],
 )
-def test_the_cause_is_named(ours, theirs, expected):
+def test_the_cause_of_a_rejected_advert_is_named(ours, theirs, expected):
     found = cause(ours, advert_of(theirs))
     assert found.startswith("10.0.0.9 ")
     assert expected in found

@@ -97,7 +97,7 @@ def test_every_state_that_waits_has_a_way_out() -> None:
     assert reached == set(AddressState)
 
 
-def test_from_the_election_to_the_kernel_and_back(owner: Owner) -> None:
+def test_addresses_are_added_at_a_takeover_and_removed_after_a_step_down(owner: Owner) -> None:
     assert owner.added() == [AddressesHeld]
     assert owner.ownership.state is AddressState.HELD
     owner.member.engine.link_changed(False, owner.member.now)

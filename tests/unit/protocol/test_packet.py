@@ -80,7 +80,7 @@ def test_the_signed_part_leaves_out_checksum_and_digest_only(header: Header, tra
     assert signed == signed_part(packet[:6] + b"xx" + packet[8:16] + bytes(20) + packet[36:])
 
 
-def test_bow_out() -> None:
+def test_a_header_is_recognized_as_a_bow_out() -> None:
     assert Header(1, 255, 255, 0, 1).is_bow_out
     assert not Header(1, 255, 254, 0, 1).is_bow_out
 
@@ -131,7 +131,7 @@ def test_netbsd_pseudo_header_checksum_is_accepted_over_ipv6_only() -> None:
     [(0, 0x20), (0, 0x2F), (2, 200), (3, 0), (4, 200), (5, 9)],
     ids=["type-0", "type-15", "advskew", "authlen-0", "byte-4", "advbase"],
 )
-def test_fields_that_no_receiver_checks(at: int, value: int) -> None:
+def test_the_decoder_ignores_fields_that_no_receiver_checks(at: int, value: int) -> None:
     data = bytearray(V1)
     data[at] = value
     assert decode_untrusted(with_checksum(bytes(data))).vhid == 1
@@ -142,14 +142,14 @@ def test_fields_that_no_receiver_checks(at: int, value: int) -> None:
     [(0, 0x11, "version"), (0, 0x31, "vrrp"), (0, 0x41, "version"), (1, 0, "vhid")],
     ids=["v1", "v3", "v4", "vhid-0"],
 )
-def test_fields_that_matter(at: int, value: int, reason: str) -> None:
+def test_the_decoder_rejects_invalid_header_fields(at: int, value: int, reason: str) -> None:
     data = bytearray(V1)
     data[at] = value
     assert reason_of(with_checksum(bytes(data))) == reason
 
 
 @pytest.mark.parametrize("length", range(HEADER_LENGTH))
-def test_short_packets(length: int) -> None:
+def test_the_decoder_rejects_short_packets(length: int) -> None:
     assert reason_of(V1[:length]) == "short"
 
 

@@ -47,6 +47,6 @@ def test_a_rule_is_written_as_it_was_read(text: str) -> None:
         (parse_rule, "from 10.0.0.1", "names no table; write for example from 198.51.100.10 table 100"),
     ],
 )
-def test_a_mistake_gets_a_message(parse: Callable[[str], object], text: str, message: str) -> None:
+def test_an_invalid_route_or_rule_gets_a_message(parse: Callable[[str], object], text: str, message: str) -> None:
     with pytest.raises(ValueError, match=re.escape(message)):
         parse(text)

@@ -30,7 +30,9 @@ COMMON, OPENBSD, STRICT = Dialect.COMMON, Dialect.OPENBSD, None
         (STRICT, 1, 0, 3.125), (STRICT, 1, 100, 3.516), (STRICT, 0.1, 100, 0.3516), (STRICT, 2, 100, 7.031),
     ],
 )  # fmt: skip
-def test_dead_time(dialect: Dialect | None, interval_s: float, advskew: int, dead_s: float) -> None:
+def test_the_dead_time_follows_from_the_configuration(
+    dialect: Dialect | None, interval_s: float, advskew: int, dead_s: float
+) -> None:
     assert timing_of(config(dialect, interval_s, advskew)).dead_time_s(interval_s) == pytest.approx(dead_s, abs=6e-4)
 
 
@@ -42,7 +44,7 @@ def test_dead_time(dialect: Dialect | None, interval_s: float, advskew: int, dea
         (STRICT, 1, 100, 1.0), (STRICT, 0.1, 100, 0.1), (STRICT, 10, 128, 10.0),
     ],
 )  # fmt: skip
-def test_advert_interval(
+def test_the_advert_interval_follows_from_the_configuration(
     dialect: Dialect | None, interval_s: float, sent_advskew: int, interval_of_adverts_s: float
 ) -> None:
     assert timing_of(config(dialect, interval_s, 0)).advert_interval_s(sent_advskew) == pytest.approx(
@@ -74,7 +76,7 @@ def test_a_host_with_eight_groups_is_never_silent_for_long(vhids: range) -> None
 
 
 @pytest.mark.parametrize("dialect", [COMMON, OPENBSD])
-def test_carp_4_keeps_its_own_time(dialect: Dialect) -> None:
+def test_a_compatible_master_does_not_move_to_the_phase_of_its_group(dialect: Dialect) -> None:
     assert timing_of(config(dialect, 1, 1)).next_advert_at(1, 12345.678) == pytest.approx(12345.678 + 1 + 1 / 256)
 
 

@@ -26,7 +26,7 @@ def config(tmp_path: Path) -> Path:
     return path
 
 
-def test_check_knows_patterns(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_check_validates_interface_patterns(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
     text = config.read_text()
     config.write_text(text.replace('interface = "lo"', 'interface_pattern = "^l"'))
     assert main(["check", str(config)]) == 0

@@ -17,7 +17,7 @@ from carp_sidecar.daemon import process
         (-1, -1, []),
     ],
 )
-def test_descriptors_for_hundreds_of_interfaces(
+def test_the_file_limit_is_raised_for_hundreds_of_interfaces(
     granted: int, most: int, asked: list[object], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     taken: list[object] = []

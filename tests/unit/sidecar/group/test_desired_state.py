@@ -30,7 +30,7 @@ def test_a_network_address_runs_with_a_warning():
 
 
 @pytest.mark.parametrize("own", [["10.0.0.254/31"], ["10.0.0.1/23"], ["10.0.0.1/24", "10.0.0.2/16"]])
-def test_the_same_address_is_an_ordinary_one_in_other_subnets(own):
+def test_a_broadcast_address_of_one_subnet_is_ordinary_in_another(own):
     assert evaluate(group("10.0.0.255"), ETH0, *map(address, own)).warnings == ()
 
 

@@ -32,7 +32,7 @@ def recorded(file: Path) -> list[tuple[list[str], dict[str, str]]]:
     return [tuple(json.loads(line)) for line in file.read_text().splitlines()] if file.exists() else []
 
 
-async def test_a_hook_is_told_everything(tmp_path: Path) -> None:
+async def test_a_hook_gets_all_details_of_the_transition(tmp_path: Path) -> None:
     runner, file = HookRunner(), tmp_path / "calls"
     runner.fire(recorder(file), transition() | {"master": "172.27.27.2"})
     await runner.close(grace_s=DEADLINE_S)
@@ -50,7 +50,7 @@ async def test_a_hook_is_told_everything(tmp_path: Path) -> None:
     }
 
 
-async def test_a_group_without_an_interface_yet(tmp_path: Path) -> None:
+async def test_a_hook_runs_for_a_group_that_has_no_interface_yet(tmp_path: Path) -> None:
     runner, file = HookRunner(), tmp_path / "calls"
     runner.fire(recorder(file), transition() | {"interface": None})
     await runner.close(grace_s=DEADLINE_S)
@@ -58,7 +58,7 @@ async def test_a_group_without_an_interface_yet(tmp_path: Path) -> None:
     assert arguments[2] == ""
 
 
-async def test_fire_never_waits() -> None:
+async def test_firing_a_hook_does_not_wait_for_it() -> None:
     runner = HookRunner()
     started = time.monotonic()
     runner.fire(("/bin/sleep", "300"), transition())
@@ -66,7 +66,9 @@ async def test_fire_never_waits() -> None:
     await runner.close(grace_s=0.0)
 
 
-async def test_order_is_kept_and_the_newest_is_always_told(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_hook_calls_keep_their_order_and_include_the_newest_transition(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     runner, file, gate = HookRunner(), tmp_path / "calls", tmp_path / "gate"
     os.mkfifo(gate)
     waits = ("/bin/sh", "-c", f'read x < {gate}; exec "$@"', "hook", *recorder(file))
@@ -162,7 +164,7 @@ async def test_close_kills_what_does_not_end_in_time(tmp_path: Path) -> None:
     await until(lambda: not Path(f"/proc/{pid_file.read_text().strip()}").exists())
 
 
-async def test_no_hook_is_no_work() -> None:
+async def test_a_group_without_a_hook_starts_no_program() -> None:
     runner = HookRunner()
     before = asyncio.all_tasks()
     runner.fire((), transition())
