@@ -1,8 +1,8 @@
 """Decides when the user's ``hook`` and ``prepare`` programs of a CARP group are called.
 
 The hook is called after each state transition, and in a few cases without one, so that the last
-call always reports the current state. ``prepare`` is called on the successor (the next master)
-before a planned handover. ``group/hooks.py`` runs the programs.
+call always reports the current state. ``prepare`` is called on the successor before a planned
+handover. ``group/hooks.py`` runs the programs.
 """
 
 __all__ = ["HookCalls"]

@@ -2,10 +2,6 @@
 
 It also decides what happens after an unexpected exception outside of any group: the process exits,
 and its parent, the guardian, cleans up and restarts it.
-
-Terms: A *group* is a set of virtual IPs with its own election. *Sidecar* is another name for the
-daemon, ``carp-sidecar``. The *agent* is the program in the daemon's Kubernetes pod that writes its
-configuration.
 """
 
 __all__ = ["run"]

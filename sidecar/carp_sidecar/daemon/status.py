@@ -1,15 +1,7 @@
 """Builds the parts of the status document: an entry for each CARP group and for each interface.
 
-The status document is the JSON that ``carp-sidecar status`` and the agent (the daemon's companion
-in a Kubernetes pod) read from the control socket. Its field names are a stable, public interface.
-These functions only read state.
-
-Terms: A *group* is a set of virtual IPs for which several hosts, its *members*, elect a master. A
-*runner* is the object that runs one group. A *demotion* is a named penalty that ranks a member
-lower in the election. A member's *fitness* says whether it can serve clients, and outranks
-demotions. The *fence* is a set of nftables rules that silences a master whose daemon hangs.
-*Strict* mode is kubecarp's own authenticated protocol, and *Compatible* mode is the CARP of the
-BSDs. *Parked* addresses are those that an exiting daemon leaves in the kernel for the next one.
+The status document is the JSON that ``carp-sidecar status`` and the agent read from the control
+socket. Its field names are a stable, public interface. These functions only read state.
 
 A runner's ``placement`` chooses the group's interface. Its ``link`` is the interface for the
 addresses, and its ``advert_link`` is the one for adverts. Its ``wanted`` is the desired state of

@@ -5,10 +5,6 @@ address of a router. If one of them cannot serve on this host, the others are de
 get a penalty that ranks this host lower in their elections. ``carp_protocol.sync_group`` computes
 those demotions. This module applies them, and coordinates the handovers and shutdowns of the
 groups.
-
-Terms: A *runner* is the object that runs one group. A *member* is a host of a group, and the
-*successor* is the next master. A successor *prepares* by running the user's ``prepare`` program. A
-member's *fitness* says whether it can serve clients, and outranks demotions.
 """
 
 __all__ = ["SyncGroups"]

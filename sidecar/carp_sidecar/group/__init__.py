@@ -1,13 +1,13 @@
-"""Runs one CARP group on this host.
+"""Runs one CARP group on this host. Read ``runner.py`` first.
 
 A group is a set of virtual IPs with one VHID, for which several hosts (its members) elect a master.
 ``carp_protocol`` makes the decisions. This package connects them to the network, the kernel and the
-guardian, the parent process that cleans up if the daemon is killed.
+guardian, the parent process that cleans up if the daemon is killed. A *foreign router* is a VRRP
+router or an unrelated CARP host with the group's VHID, and so with its virtual MAC.
 
 runner             receives every input, and dispatches the election's effects to the other parts
 breaker            keeps an unexpected exception from affecting other groups
 carriers           decides what the carrier of each interface means for the election
-health             runs the health checks; ``health_http`` has their HTTP code
 desired            computes the desired state of the host, or why the group cannot run (no IO)
 subnet             detects that the interface has lost the group's subnet (no IO)
 route_watch        polls for a route to the clients and for the default route

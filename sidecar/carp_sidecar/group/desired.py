@@ -14,10 +14,6 @@ A finding has one of three severities:
   served, the member's fitness (its ability to serve) is ``LIMITED``, which ranks above a member
   whose service is down.
 - A warning, in ``DesiredState.notes``: the group works, but the user should know something.
-
-Terms: A *group* is a set of virtual IPs for which several hosts, its *members*, elect a master.
-*Sidecar* is another name for the daemon, ``carp-sidecar``. With a *virtual MAC*, the addresses are
-on a macvlan device on top of the interface.
 """
 
 __all__ = [

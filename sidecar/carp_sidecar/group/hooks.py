@@ -1,7 +1,7 @@
 """Runs the user's programs: the ``hook`` after each state transition, and ``prepare``.
 
-``prepare`` runs on the successor (the next master) before a planned handover. Each group has a
-short queue, so that slow programs do not pile up.
+``prepare`` runs on the successor before a planned handover. Each group has a short queue, so that
+slow programs do not pile up.
 """
 
 __all__ = ["HOOK_TIMEOUT_S", "QUEUE_LIMIT_S", "HookRunner"]

@@ -5,7 +5,7 @@ router is a VRRP router or an unrelated CARP group with the same VHID, and there
 virtual MAC. Otherwise the group falls back to the MAC of its interface.
 
 The *network test* finds out whether the network carries virtual MACs. It looks for another member
-(a host of the group) with a broadcast, and sends that member an ARP probe from a random MAC (see
+with a broadcast, and sends that member an ARP probe from a random MAC (see
 ``virtual_mac/mac_test.py``).
 
 A group *listens* for the adverts of foreign routers before it sends anything. It cannot do that

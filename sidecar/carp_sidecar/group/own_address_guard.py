@@ -8,11 +8,10 @@ own. ARP is not signed, and a master with a hung daemon also answers ARP for the
 So the affected member stays out of the election, but keeps sending signed packets that contain its
 address. The protocol calls this an *objection*. The other members omit that address from the
 group's virtual IPs for as long as they receive the objection. This works only in the authentication
-mode ``Strict``, kubecarp's own extension of CARP.
+mode ``Strict``.
 
 Two kinds of packets carry the objection: *solicitations*, which ask whether there is a master
-(``question`` in the code), and replies to the challenges of other members. A *challenge* is a
-random number that the recipient must echo to prove that its packet is not a replay.
+(``question`` in the code), and replies to the challenges of other members.
 """
 
 __all__ = ["OwnAddressGuard"]

@@ -10,14 +10,6 @@ compares the actual state with the desired one and changes what differs, so it m
 time and any number of times. A slow step, such as testing the network or creating a device, ends by
 calling it again. So there is no order of events to get right, and the state after any history is
 the same as after a fresh start.
-
-Terms: A *group* is a set of virtual IPs for which several hosts, its *members*, elect a master.
-*Sidecar* is another name for the daemon, ``carp-sidecar``. A *demotion* is a named penalty that
-ranks a member lower in the election. The *fence* is a set of nftables rules that silences a master
-whose daemon hangs. The *guardian* is the daemon's parent process, which cleans up if the daemon is
-killed. A *bow-out* is a master's last advert, which makes a backup take over at once. With
-``mac_address = "Auto"``, the sidecar tests whether the network carries virtual MACs (see
-``mac_choice.py``).
 """
 
 __all__ = ["HOST", "Placement"]

@@ -1,4 +1,4 @@
-"""Finds the successor (the next master) for a planned handover, and waits until it is ready.
+"""Finds the successor for a planned handover, and waits until it is ready.
 
 Backups send nothing on their own. So before a handover the master solicits replies from them, which
 show which members (hosts of the group) are there and which of them can serve. If the group has a

@@ -2,8 +2,6 @@
 
 People copy their health checks from the probes of their pods. So this module follows the kubelet: a
 server that passes the kubelet's probe should pass our check.
-
-Terms: Functions that end in ``_untrusted`` accept arbitrary bytes from the network.
 """
 
 __all__ = ["StatusParser", "request", "server_name"]

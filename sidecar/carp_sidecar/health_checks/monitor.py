@@ -1,9 +1,4 @@
-"""Runs the health checks of one CARP group, and reports when their results change.
-
-A check has the same fields and thresholds as a Kubernetes probe. It runs a program, opens a TCP
-connection, sends an HTTP request or a ping, or reads the state of a link. ``carp_protocol.health``
-turns the results into demotions, which are penalties that rank this host lower in the election.
-"""
+"""Runs the health checks of one CARP group, and reports when their results change."""
 
 __all__ = ["CheckState", "HealthChecker", "OnChange"]
 
