@@ -10,14 +10,6 @@ effect even after all members have restarted, and no member has to store its pee
 
 An answer also contains the last counter that was seen from the challenger. If the challenger's
 counter has fallen behind, for example because its state file was lost, it jumps past that value.
-
-Terms: An *advert* is the periodic packet of the master, and the *rank* in it says how good a
-candidate the sender is. The rank includes the *fitness* (whether the member can serve), the
-*demotion* (a penalty) and the *advskew* (the inverted priority). A master is *provisional* if it
-found no other master at its start, and so may have been cut off.
-
-The suffix ``_untrusted`` marks a function that parses input from outside the process. The only
-exception that malformed input can cause is ``BadPacket``.
 """
 
 __all__ = ["Extension", "Peer", "StrictCodec"]
@@ -110,6 +102,7 @@ A length byte and the address follow. Earlier versions ignore the option.
 _FITNESS_OPTION = 2
 _CLAIM_OPTION = 3
 _CLAIM = struct.Struct("!x?i")
+_NOISE_OPTION = 4
 _DELAYED_INTERVALS = 1.5
 """An advert counts as delayed if it arrives this many intervals late.
 
@@ -140,6 +133,8 @@ class Extension(NamedTuple):
     """Whether the sender can serve, or None if it is not reported."""
     claim: Claim | None = None
     own_address: IPv4Address | IPv6Address | None = None
+    knows_noise: bool = False
+    """Whether the sender encrypts its client list with Noise, as all versions after 0.4 do."""
 
     def encode(self) -> bytes:
         """Return the extension as bytes."""
@@ -166,6 +161,8 @@ class Extension(NamedTuple):
             fields += _option(_FITNESS_OPTION, self.fitness.value.to_bytes(2))
         if self.claim:
             fields += _option(_CLAIM_OPTION, _CLAIM.pack(self.claim.is_busy, self.claim.term))
+        if self.knows_noise:
+            fields += _option(_NOISE_OPTION, bytes(2))
         return fields
 
     @classmethod
@@ -201,6 +198,7 @@ class Extension(NamedTuple):
             fitness=fitness,
             claim=claim,
             own_address=ip_address(address) if len(address) in (4, 16) else None,
+            knows_noise=_NOISE_OPTION in options,
         )
 
 
@@ -231,6 +229,7 @@ class Peer:
     fitness: Fitness | None = None
     last_advert: tuple[float, float] | None = None
     """The time as master that the peer's last advert reported, and when that advert arrived."""
+    knows_noise: bool = False
 
     def note_advert(self, master_for_s: float, now: float) -> float:
         """Record an advert, and return how much longer it took to arrive than the one before."""
@@ -455,13 +454,18 @@ class StrictCodec:
         return self._sign(header, extension)
 
     def _sign(self, header: Header, extension: Extension) -> bytes:
-        trailer = extension.encode()
+        trailer = extension._replace(knows_noise=True).encode()
         # Some BSDs compute the checksum over the header and others over the whole packet, before
         # they see that the VHID is not theirs. The filler makes the trailer sum to zero, so the
         # checksum is right for both, and their error counters do not rise.
         filler = checksum(trailer).to_bytes(_FILLER_LENGTH, "big")
         unsigned = header.unsigned() + trailer + filler
         return with_digest(unsigned, self._digests[0].sign(unsigned))
+
+    def lacks_noise(self, source: str) -> bool:
+        """Return whether the latest fresh packet from this address was of version 0.4 or older."""
+        senders = [peer for peer in self.peers.values() if peer.source == source]
+        return bool(senders) and not max(senders, key=lambda peer: peer.seen_at).knows_noise
 
     def has_signed(self, header: Header, data: bytes) -> bool:
         """Return whether the packet was signed with one of the group's keys."""
@@ -568,6 +572,7 @@ class StrictCodec:
         peer.seen_at = now
         peer.demotion = header.demotion
         peer.fitness = extension.fitness
+        peer.knows_noise = extension.knows_noise
         peer.generation = extension.generation
         if not header.is_bow_out:
             peer.advskew = header.advskew

@@ -1,7 +1,10 @@
 """Which cipher real sidecars use for the client list, and what they do without the library."""
 
+import socket
+
 import pytest
 
+from carp_sidecar.clients import stream
 from lab.released import unpack
 from lab.sidecar import ENVIRONMENT, STEADY, VIP4, Sidecar, group, wait_master
 from lab.silent_clients import Clients, serve, wait_copied, wait_outcome, wait_rules
@@ -24,6 +27,20 @@ def test_clients_are_woken_with_either_cipher_and_the_status_names_a_member_of_0
         assert [one.group()["client_list"].get("old_cipher") for one in (a, b)] == expected[old]
         lab.kill(a.host)
         wait_outcome(silent, "reset")
+
+
+def test_a_backup_sends_nothing_after_an_old_greeting_from_a_master_with_new_adverts(lab):
+    """The master's list is off, and the test answers at its port with a greeting that has lost the marker."""
+    wait_master(Sidecar(lab, lab["a"], [group(reset_after="Never", **STEADY)]).start())
+    with lab["a"].namespace.call(socket.create_server, ("", 9112)) as listener:
+        backup = Sidecar(lab, lab["b"], [group(advskew=50, **STEADY)]).start()
+        listener.settimeout(30)
+        with listener.accept()[0] as connection, connection.makefile("rb") as received:
+            connection.settimeout(30)
+            connection.sendall(stream.greeting(bytes(16)))
+            connection.shutdown(socket.SHUT_WR)
+            assert len(received.read()) == stream.GREETING_SIZE
+        assert "offers only the cipher of 0.4.0" in backup.group()["client_list"]["reason"]
 
 
 def test_without_cryptography_the_list_is_off_and_the_election_runs(lab, tmp_path):

@@ -56,6 +56,8 @@ class Subscription:
         self.request = request
         """The ``SUBSCRIBE`` message."""
         self.receive = receive
+        self.allows_old_cipher = True
+        """Whether the master may run 0.4.0. Its greeting is unsigned, and cannot prove that."""
         self.channel: Channel | None = None
         self.problem = ""
         """A message that describes the last failure.
@@ -140,13 +142,20 @@ class _MasterConnection:
 
     def add(self, subscription: Subscription) -> None:
         self.subscriptions[subscription] = None
-        if self._connection and not subscription.channel:
-            self._last_channel += 1
-            self._by_channel[self._last_channel] = subscription
-            subscription.channel = Channel(
-                self._connection, self._last_channel, subscription.vhid, subscription.key
+        if subscription.channel or not self._connection:
+            return
+        if self._connection.uses_old_cipher and not subscription.allows_old_cipher:
+            subscription.problem = (
+                f"{self._endpoint.address} offers only the cipher of 0.4.0, but its adverts are "
+                f"newer; find out what answers or alters TCP port {self._endpoint.port}"
             )
-            subscription.send(subscription.request)
+            return
+        self._last_channel += 1
+        self._by_channel[self._last_channel] = subscription
+        subscription.channel = Channel(
+            self._connection, self._last_channel, subscription.vhid, subscription.key
+        )
+        subscription.send(subscription.request)
 
     def remove(self, subscription: Subscription) -> None:
         del self.subscriptions[subscription]

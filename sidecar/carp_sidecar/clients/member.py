@@ -45,6 +45,8 @@ class Role(NamedTuple):
     """The addresses of two masters, while this backup hears both."""
     has_only_advert_link: bool = False
     """Whether the clients' interface has no carrier, while that of the adverts has one."""
+    lacks_noise: Callable[[str], bool] | None = None
+    """Says whether an address sends the adverts of 0.4.0. Compatible adverts do not tell."""
 
 
 class Host(Protocol):

@@ -40,6 +40,7 @@ class Upstream:
         elif self.subscription.request != request:
             self.subscription.request = request
             self.subscription.send(request)
+        self.subscription.allows_old_cipher = not role.lacks_noise or role.lacks_noise(self.master)
         member.host.subscribe(self.subscription)
 
     def unsubscribe(self) -> None:

@@ -50,6 +50,7 @@ def role_of(runner: GroupRunner | None, snapshot: Links) -> Role:
         predecessor=engine.predecessor.source if is_master and engine.predecessor else "",
         rivals=_rivals(runner),
         has_only_advert_link=_has_only_advert_link(runner),
+        lacks_noise=engine.strict.lacks_noise if engine.strict else None,
     )
 
 

@@ -78,6 +78,7 @@ CLAIMS = st.none() | st.builds(Claim, st.integers(-(2**31), 2**31 - 1), st.boole
         U64,
         PROVISIONAL,
         claim=CLAIMS,
+        knows_noise=st.booleans(),
     )
 )
 def test_extensions_come_back_as_they_were(extension: Extension) -> None:
@@ -96,9 +97,9 @@ def test_a_master_for_longer_than_fits_says_the_most_that_fits() -> None:
     assert Extension.decode_untrusted(extension.encode()).master_for_ms == 2**32 - 1
 
 
-def test_the_whole_packet_has_94_bytes_and_reads_as_carp() -> None:
+def test_the_whole_packet_has_98_bytes_and_reads_as_carp() -> None:
     packet = make_codec().advert(MINE, 0, 0)
-    assert len(packet) == 94
+    assert len(packet) == 98
     header = decode_untrusted(packet)
     assert (packet[0], packet[3], header.advskew, header.advbase) == (0x21, 7, 100, 1)
 
@@ -111,7 +112,7 @@ def test_the_checksum_is_right_for_a_bsd_that_sums_the_header_and_for_one_that_s
         assert checksum(packet[:36]) == checksum(packet) == 0
 
 
-@pytest.mark.parametrize("at", range(94))
+@pytest.mark.parametrize("at", range(98))
 def test_no_byte_can_be_altered(at: int) -> None:
     packet = make_codec(2).advert(MINE, 0, 0)
     for bits in (0x01, 0x80, 0xFF):
@@ -126,10 +127,33 @@ def test_no_byte_can_be_altered(at: int) -> None:
         assert codec.peers == {}
 
 
-@pytest.mark.parametrize("length", [0, 35, 36, 37, 91, 92, 93])
+@pytest.mark.parametrize("length", [0, 35, 36, 37, 91, 92, 93, 97])
 def test_nothing_can_be_cut_off(length: int) -> None:
     packet = make_codec(2).advert(MINE, 0, 0)
     assert reason_of(make_codec(), packet[:length]) in ("short", "checksum", "bad-digest")
+
+
+def test_only_the_latest_fresh_packet_of_an_address_shows_that_it_lacks_noise() -> None:
+    codec = make_codec()
+    master = make_codec(2)
+    source = origin_of(2).source
+
+    def old_advert() -> bytes:
+        return signed(master.advert(MINE, 0, 0)[:92] + bytes(2))
+
+    recorded = old_advert()
+    receive(codec, recorded)
+    assert not codec.lacks_noise(source), "an unknown sender"
+    acquainted(codec, master)
+    receive(codec, recorded)
+    assert not codec.lacks_noise(source), "a replay from before the upgrade"
+    receive(codec, old_advert())
+    assert codec.lacks_noise(source), "a rollback"
+    assert not codec.lacks_noise(origin_of(3).source)
+    reinstalled = make_codec(3)
+    acquainted(codec, reinstalled)
+    receive(codec, reinstalled.advert(MINE, 0, 0), now=1)
+    assert not codec.lacks_noise(source), "an upgrade with a new sender ID"
 
 
 def test_nothing_can_be_added() -> None:
