@@ -25,7 +25,7 @@ from carp_sidecar.clients.leftovers import Leftovers
 from carp_sidecar.clients.master import Master
 from carp_sidecar.clients.member import Host, Inspector, Member, Role
 from carp_sidecar.clients.stream import Kind, Message
-from carp_sidecar.clients.table import Record
+from carp_sidecar.clients.table import Record, home_at
 from carp_sidecar.clients.upstream import Upstream
 
 NO_PASSWORD = b"\0"
@@ -195,9 +195,7 @@ class GroupClients:
             # It chooses the latest, because an address that moved and came back looks the same.
             has_chosen = isinstance(self._phase, Backup) and self._phase.is_witness
             if not (has_chosen and self._upstream.master in role.rivals):
-                self._upstream.master = (
-                    role.master or heard or self._upstream.master or role.predecessor
-                )
+                self._follow(role.master or heard or self._upstream.master or role.predecessor)
             if role.is_master:
                 self._member.tasks.cancel()
                 self._upstream.subscribe(role)
@@ -206,6 +204,12 @@ class GroupClients:
             self._phase.review()
         elif isinstance(self._phase, Backup):
             self._phase.review(role)
+
+    def _follow(self, master: str) -> None:
+        """Follow this master, and warn the previous one, which may not hear the new one."""
+        if master != self._upstream.master:
+            self._upstream.send(Message(Kind.RIVAL, home=home_at(master)))
+            self._upstream.master = master
 
     def _step_down(self, master: Master, role: Role) -> None:
         member = self._member

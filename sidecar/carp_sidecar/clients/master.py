@@ -7,7 +7,7 @@ import math
 from collections.abc import Collection, Sequence
 
 from carp_sidecar.clients.audience import Subscriber
-from carp_sidecar.clients.member import Member, pause
+from carp_sidecar.clients.member import Member
 from carp_sidecar.clients.new_master import NewMaster
 from carp_sidecar.clients.stream import MAX_RECORDS, Kind, Message
 from carp_sidecar.clients.table import (
@@ -28,8 +28,6 @@ from carp_sidecar.clients.waker import Waker
 
 _GATHER_S = 0.2
 """How long we collect ``RESET`` messages, so that they share one search for sockets."""
-_RIVAL_S = 1.0
-"""For how long a ``RIVAL`` message is valid."""
 _STRANDED_S = 3600.0
 """After this time, the clients of a former master are woken although that host lives.
 
@@ -47,7 +45,6 @@ class Master:
         """The homes that a task watches."""
         self._ended: dict[bytes, bytes] = {}
         """The connections that ended at another master, for which this host may have sockets."""
-        self._has_rival_until = -math.inf
         self.postponed: set[bytes] = set()
         """The addresses for which ``wake`` has left out the clients of the predecessor."""
         self._takeover: NewMaster | None = NewMaster(member, upstream, self._waker)
@@ -89,11 +86,9 @@ class Master:
     async def wake(self, addresses: Collection[bytes]) -> None:
         """Wake all clients of these addresses.
 
-        Those of a predecessor that may still serve them wait until that is settled. While a
-        backup hears a second master, all wait, because that master would reset their replies.
+        Those of a predecessor that may still serve them wait until that is settled.
         """
-        while self._member.now() < self._has_rival_until:
-            await pause()
+        await self._waker.wait_until_sole_master()
         keys = await select(self._member.table.all_keys(), lambda key: server_of(key) in addresses)
         if takeover := self._takeover:
             self.postponed.update(addresses)
@@ -118,7 +113,7 @@ class Master:
             case Kind.DEAD:
                 self._give_up(message.records)
             case Kind.RIVAL:
-                self._has_rival_until = member.now() + _RIVAL_S
+                self._waker.note_rival()
                 if self._takeover and self._takeover.predecessor == message.home:
                     self._takeover.still_serves()
             case Kind.HELD if len(subscriber.held) < MAX_CONNECTIONS:
@@ -200,8 +195,8 @@ class Master:
                     returns_by = math.inf
                     await self._release_own_clients(home)
             is_overdue = member.now() - answered_at >= member.config.silence_limit_s
-            # A second master would reset the replies of living connections too.
-            if is_overdue and not has_answered and member.now() >= self._has_rival_until:
+            # The silent host may be the second master that a backup hears.
+            if is_overdue and not has_answered and not self._waker.has_rival:
                 return
             if member.now() - stranded_at >= max(_STRANDED_S, member.config.silence_limit_s):
                 stranded_at = member.now()

@@ -1,8 +1,13 @@
-"""Wakes the clients of a master: sends them tickles, in rounds, until they reply."""
+"""Wakes the clients of a master: sends them tickles, in rounds, until they reply.
+
+A tickle is harmless only if the reply comes to this host. A second master would get the replies of
+living connections too, and reset them. So no tickle is sent while a backup hears another master.
+"""
 
 __all__ = ["Waker"]
 
 import asyncio
+import math
 from collections.abc import Sequence
 
 from carp_sidecar.clients.member import Member, pause
@@ -29,6 +34,8 @@ _TICKLES_AT_ONCE = 16
 _DOUBT_S = 60.0
 """How long a host that reaches no other host spares its own clients."""
 _CONTACT_POLL_S = 0.1
+_LATE_ADVERT_S = 1.0
+"""How much longer than the advertisement interval the next advert of a rival may take."""
 
 
 class Waker:
@@ -41,6 +48,22 @@ class Waker:
         self._awaited: dict[bytes, object] = {}
         """For each tickled connection, the call of ``wake`` that repeats its tickle."""
         self._queue: list[bytes] = []
+        self._has_rival_until = -math.inf
+
+    @property
+    def has_rival(self) -> bool:
+        """Whether there may be a second master."""
+        return self._member.now() < self._has_rival_until
+
+    def note_rival(self) -> None:
+        """Note that a backup has heard another master. It says so again after the next advert."""
+        interval_s = self._member.config.advertisement_interval_s
+        self._has_rival_until = self._member.now() + interval_s + _LATE_ADVERT_S
+
+    async def wait_until_sole_master(self) -> None:
+        """Wait until no backup hears another master."""
+        while self.has_rival:
+            await pause()
 
     def observe(self, records: Sequence[Record]) -> None:
         """Note the kernel's reports. A client that has sent a packet needs no further tickle."""
@@ -85,6 +108,7 @@ class Waker:
         for round_number, (with_syn, reply_s) in enumerate(_ROUNDS):
             tickled: list[bytes] = []
             async for batch in in_batches(silent, _TICKLES_AT_ONCE):
+                await self.wait_until_sole_master()
                 if round_number == 0:
                     self._awaited |= dict.fromkeys(batch, call)
                 if records := self._still_silent(batch, call):

@@ -608,7 +608,7 @@ async def test_a_request_to_wake_waits_while_a_backup_hears_two_masters():
     await asyncio.sleep(10)
     assert a.tickles == []
     c.role = c.role._replace(rivals=frozenset())
-    await asyncio.sleep(1.1)
+    await asyncio.sleep(2.1)
     assert a.woken == {V4, POD}
 
 
@@ -693,7 +693,7 @@ async def test_a_former_master_that_ignores_probes_is_not_gone_while_a_backup_he
     await asyncio.sleep(10)
     assert POD not in b.woken
     c.role = c.role._replace(rivals=frozenset())
-    await asyncio.sleep(2)
+    await asyncio.sleep(3)
     assert POD in b.woken
 
 
@@ -712,3 +712,24 @@ async def test_a_postponed_request_to_wake_passes_to_the_next_master():
     await move(c, again)
     assert POD in again.woken - c.woken
     assert V6 not in again.woken
+
+
+@pytest.mark.parametrize("split_at_s, tickles_before", [(2.95, 0), (3.1, 1)])
+@on_virtual_clock
+async def test_all_tickles_pause_as_soon_as_a_backup_hears_one_advert_of_a_second_master(split_at_s, tickles_before):
+    a, b, c, d = await members(4)
+    a.is_cut_off = True
+    b.deaf = {POD}
+    b.take_over()
+    c.follow(b)
+    await asyncio.sleep(split_at_s)
+    d.take_over()
+    c.follow(d)
+    await asyncio.sleep(1.5)  # The second advert, which makes c a witness, may take this long.
+    c.role = c.role._replace(rivals=frozenset({b.address, d.address}))
+    c.follow(b)
+    await asyncio.sleep(10)
+    assert [key for key, _, _ in b.tickles].count(POD) == tickles_before
+    c.role = c.role._replace(rivals=frozenset())
+    await asyncio.sleep(60)
+    assert [key for key, _, _ in b.tickles].count(POD) == 7
