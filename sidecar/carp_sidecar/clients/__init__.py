@@ -19,10 +19,23 @@ master *wakes* it, which means making it send one:
 4. A former master closes the sockets that have lost their client (``leftovers``, ``sockets``).
 
 This package resets no client itself. The reply to a tickle is treated like any other packet of that
-client, so a connection continues if conntrackd or the detour (kubecarp's program that forwards open
-connections to their old Kubernetes node) has preserved it.
+client, so a connection continues if conntrackd or the detour has preserved it.
 
 The election never waits for this package, which only reads the state of a group. It runs in the
 event loop, in steps of about a millisecond, and a thread makes the requests that can block. An
 unexpected error ends one task (``tasks``). The daemon uses only ``service``.
+
+Read ``group.py`` first.
+
+Terms
+=====
+
+key       The client's address, the virtual IP, the client's port and the server's port.
+numbers   The sequence number and the acknowledgement number of one of the client's segments.
+record    The key of a connection with its numbers.
+home      The host on which a connection depends. That is the master, unless the connection has
+          stayed with a former master, whose packed address is then its home.
+channel   One group's encrypted stream of messages within a TCP connection between two daemons.
+rank      The sort key of a backup. The backup with the lowest rank takes over first.
+rival     A second master, which a backup hears although this master does not.
 """

@@ -1,11 +1,6 @@
 """Sends a master's list of TCP clients to the backups that have subscribed to it.
 
 Only the two backups that would take over first get a copy. The others are on standby.
-
-Terms: The *list* holds the open TCP connections to a group's virtual IPs, so that after a failover
-the new master can make idle clients notice it. A *channel* is one group's encrypted message stream
-within a TCP connection between two daemons. A backup's *rank* is a sort key: the backup with the
-lowest takes over first.
 """
 
 __all__ = ["Audience", "Subscriber"]

@@ -2,10 +2,6 @@
 
 This module installs the nftables table that ``rules.py`` defines, restores it if another program
 removes it, and reads the packet headers that the table logs through NFLOG.
-
-Terms: A *record* is a connection's key (its addresses and ports) with its *numbers* (the TCP
-sequence and acknowledgement numbers). Functions that end in ``_untrusted`` accept arbitrary bytes
-from the network.
 """
 
 __all__ = ["Batch", "Reports", "parse_batch_untrusted", "parse_reports_untrusted"]

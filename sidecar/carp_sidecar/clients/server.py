@@ -3,11 +3,6 @@
 Anyone who reaches the port can connect. A connection is unauthenticated until it has opened a
 channel with a group's key. Unauthenticated connections are limited in number, rate and lifetime, so
 a flood of them costs little.
-
-Terms: The *list* holds the open TCP connections to a group's virtual IPs, so that after a failover
-the new master can make idle clients notice it. A *channel* is one group's encrypted message stream
-within a TCP connection between two daemons. A backup's *rank* is a sort key: the backup with the
-lowest takes over first.
 """
 
 __all__ = ["Publisher", "Server"]

@@ -1,14 +1,7 @@
 """The daemon's entry point to the package that wakes silent TCP clients after a failover.
 
-To *wake* a client is to send it a *tickle*, a TCP keep-alive that makes it reply and so learn that
-its connection is gone. For this, each master keeps a *list* of its connections, which its backups
-copy.
-
 This module keeps one ``GroupClients`` for each CARP group, and connects them to what they share:
 the kernel's reports of connections, the server for backups, and the connections to masters.
-
-Terms: A *record* is a connection's key (its addresses and ports) with its *numbers* (the TCP
-sequence and acknowledgement numbers).
 """
 
 __all__ = ["SilentClients"]

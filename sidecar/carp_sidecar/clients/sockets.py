@@ -1,9 +1,7 @@
 """Finds and closes the TCP sockets that this host has at virtual addresses, as ``ss --kill`` does.
 
 A former master uses this for the connections that it can no longer serve. All functions block.
-
-Terms: A connection's *key* consists of the client's address, the virtual IP, and both ports. A
-*handle* is the interface index and the cookie by which the kernel identifies a socket.
+The kernel identifies a socket by its *handle*, which is an interface index and a cookie.
 """
 
 __all__ = ["close_sockets", "find_sockets", "listening_ports"]

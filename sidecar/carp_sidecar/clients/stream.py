@@ -3,10 +3,6 @@
 Both sides begin with a greeting that has a random nonce. Frames follow, each with one message. A
 frame belongs to a *channel*, which a backup opens for one CARP group. ``noise`` encrypts it.
 docs/reference/protocol.md specifies the format. This module does no IO.
-
-Terms: A *record* is a connection's key (its addresses and ports) with its *numbers* (the TCP
-sequence and acknowledgement numbers). To *wake* a client is to make it send a packet, so that it
-notices a failover. Functions that end in ``_untrusted`` accept arbitrary bytes from the network.
 """
 
 __all__ = [

@@ -1,15 +1,7 @@
 """The list of the TCP connections to the virtual IPs of one CARP group.
 
-After a failover, the new master uses this list to make idle clients notice it. This module does no
-IO.
-
-A connection is identified by its *key*: the client's address, the virtual address, the client's
-port and the server's port. Its *numbers* are the sequence number and the acknowledgement number of
-one of the client's segments. Keys and numbers are stored as the packet's raw bytes, because plain
-bytes take the least memory.
-
-The *home* of a connection is the host that it depends on. That is the master, unless the connection
-has stayed with a former master, whose packed address is then its home.
+Keys and numbers are stored as the packet's raw bytes, because plain bytes take the least memory.
+This module does no IO.
 """
 
 __all__ = [
