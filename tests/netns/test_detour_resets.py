@@ -4,19 +4,26 @@ import math
 import socket
 import time
 from functools import partial
+from ipaddress import ip_address
 
 import pytest
 
+from carp_common.detour_view import Endpoint, Frontend, Host, View, packed
 from carp_detour.reset.tickles import REFUSED
+from lab.detour import Detour
 from lab.detour_nodes import ADDRESSES, WAIT_S, Nodes, ask, is_acknowledged
 from lab.detour_setups import Setup, running
 from lab.namespace import wait_until
-from lab.sidecar import VIP4
+from lab.sidecar import STEADY, VIP4, VIP6, Sidecar, group
 from lab.silent_clients import wait_rules
 
 pytestmark = pytest.mark.needs("netns", "nft")
 
 STRICT_FIREWALL = "table inet strict { chain input { type filter hook input priority 0; ct state invalid drop; }; }"
+OWN_TRANSLATION = """table {family} kube-proxy {{
+    chain own {{ type nat hook output priority -100; {family} daddr {address} tcp dport 80 dnat to {pod}; }}
+    chain leaving {{ type nat hook postrouting priority 100; ct status dnat masquerade; }}
+}}"""
 
 
 def connections_to(service, pod, count):
@@ -232,3 +239,25 @@ def test_the_last_node_serves_with_its_own_pod_when_two_die_together():
         for connection in waiting:
             assert_reset(connection)
         assert not service.detours["a"].avoided(), "the operator must not take this for a vote"
+
+
+@pytest.mark.parametrize("address", [VIP4, pytest.param(VIP6, marks=pytest.mark.acceptance)])
+def test_a_client_on_the_master_whose_source_is_the_virtual_ip_is_reset_despite_closed_host_ports(lab, address):
+    master = lab["a"].namespace
+    version = ip_address(address).version
+    pod = lab["b"].address(version)
+    master.run("nft", OWN_TRANSLATION.format(family="ip" if version == 4 else "ip6", address=address, pod=pod))
+    Sidecar(lab, lab["a"], [group(addresses=[address], host_ports="Closed", **STEADY)]).start().wait_state("MASTER")
+    detour = Detour(lab, lab["a"], flags=["--reset-after=1s"])
+    hosts = tuple(Host(name, (lab[name].address(version),)) for name in "abc")
+    frontend = Frontend("default/web", packed(address), socket.IPPROTO_TCP, 80, (Endpoint(packed(pod), 80, "b"),))
+    detour.show(View("a", hosts, frontends=(frontend,), addresses=(address,)))
+    detour.wait(lambda status: "translatedServices" in status and "unknownHosts" not in status, "b has answered")
+    master.run("ping", "-c1", "-w10", address)
+    family = socket.AF_INET if version == 4 else socket.AF_INET6
+    with (
+        lab["b"].namespace.call(partial(socket.create_server, ("", 80), family=family)),
+        master.call(socket.create_connection, (address, 80), WAIT_S, (address, 0)) as client,
+    ):
+        lab.cut(lab["b"])
+        assert_reset(client)
