@@ -241,18 +241,22 @@ def test_the_last_node_serves_with_its_own_pod_when_two_die_together():
         assert not service.detours["a"].avoided(), "the operator must not take this for a vote"
 
 
+@pytest.mark.parametrize("reboots", [False, pytest.param(True, marks=pytest.mark.acceptance)], ids=["death", "reboot"])
 @pytest.mark.parametrize("address", [VIP4, pytest.param(VIP6, marks=pytest.mark.acceptance)])
-def test_a_client_on_the_master_whose_source_is_the_virtual_ip_is_reset_despite_closed_host_ports(lab, address):
+def test_a_local_client_whose_source_is_the_virtual_ip_is_reset_despite_closed_host_ports(lab, address, reboots):
     master = lab["a"].namespace
     version = ip_address(address).version
     pod = lab["b"].address(version)
-    master.run("nft", OWN_TRANSLATION.format(family="ip" if version == 4 else "ip6", address=address, pod=pod))
+    kube_proxy = OWN_TRANSLATION.format(family="ip" if version == 4 else "ip6", address=address, pod=pod)
+    for name in "ab":
+        lab[name].namespace.run("nft", kube_proxy)
     Sidecar(lab, lab["a"], [group(addresses=[address], host_ports="Closed", **STEADY)]).start().wait_state("MASTER")
-    detour = Detour(lab, lab["a"], flags=["--reset-after=1s"])
+    detours = {name: Detour(lab, lab[name], flags=["--reset-after", "1m" if reboots else "1s"]) for name in "ab"}
     hosts = tuple(Host(name, (lab[name].address(version),)) for name in "abc")
     frontend = Frontend("default/web", packed(address), socket.IPPROTO_TCP, 80, (Endpoint(packed(pod), 80, "b"),))
-    detour.show(View("a", hosts, frontends=(frontend,), addresses=(address,)))
-    detour.wait(lambda status: "translatedServices" in status and "unknownHosts" not in status, "b has answered")
+    for name, detour in detours.items():
+        detour.show(View(name, hosts, frontends=(frontend,), addresses=(address,)))
+    detours["a"].wait(lambda status: status.get("neighbors") and "unknownHosts" not in status, "b has answered")
     master.run("ping", "-c1", "-w10", address)
     family = socket.AF_INET if version == 4 else socket.AF_INET6
     with (
@@ -260,4 +264,10 @@ def test_a_client_on_the_master_whose_source_is_the_virtual_ip_is_reset_despite_
         master.call(socket.create_connection, (address, 80), WAIT_S, (address, 0)) as client,
     ):
         lab.cut(lab["b"])
+        if reboots:
+            detours["a"].wait_avoided(b="Silent")
+            time.sleep(1.5)
+            lab["b"].namespace.kill_all()
+            lab["b"].namespace.run("nft", "flush ruleset")
+            lab.heal(lab["b"])
         assert_reset(client)

@@ -239,6 +239,7 @@ class Daemon:
             close_interface=self._close_interface,
             is_used=self._is_used,
             report=self._report,
+            master_heard=self._clients.review,
             identity_changed=self._identity_changed,
             sync=self._sync_groups.changed,
             servers=ServerInspector(self._responders.keys),
@@ -512,8 +513,7 @@ class Daemon:
         log_change(_log, event)
         if group:
             self._hooks.on_event(group, event)
-            new_master = change["source"] if change["event"] == "master" else ""
-            self._clients.review(group.name, new_master)
+            self._clients.review(group.name)
         for subscriber in list(self._subscribers):
             subscriber(event)
 

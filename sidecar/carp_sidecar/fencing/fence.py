@@ -252,8 +252,9 @@ class Fence:
             problem = await self._write()
             # Remove no exemptions yet, because after a start more groups may still register.
             await self._exempt_from_host_ports(self._groups.values(), only_add=True)
-            self._last_attempted = names
             is_installed = await self._is_installed()
+            # Waiting groups start now, so no await may come between this and the new ``problem``.
+            self._last_attempted = names
             if self._is_open():  # After ``close``, the check fails for lack of the socket.
                 self._set_problem(problem if problem and not is_installed else "")
             await asyncio.sleep(min(len(self._groups) * _PAUSE_PER_GROUP_S, _LONGEST_PAUSE_S))

@@ -69,6 +69,7 @@ _ENDLESS_MS = 10 * 365 * 86_400_000
 An element that is created without a timeout could not be given one later.
 """
 _MAX_LEASES = 0xFFFF
+_TICKLE_PRIORITY = struct.pack("=I", 0xCA7B0000)
 
 _RENEWAL = struct.Struct("!BBHHHBBH4s4sI")
 """The packet that renews a lease: an IPv4 header, and the length of the lease."""
@@ -86,6 +87,8 @@ _NEWTABLE = 0
 _NEWSET = 9
 _GETELEMENT = 13
 _META_PROTOCOL = 1
+_META_PRIORITY = 2
+_META_IIFNAME = 6
 _META_OIFNAME = 7
 _CT_DIRECTION = 1
 _REPLY = b"\x01"
@@ -438,6 +441,11 @@ def _input(table: nft.Table, closed: Sequence[bytes]) -> Iterator[bytes]:
     # source, and the replies arrive here.
     # ct direction reply accept
     yield table.rule("local", _is_reply(), nft.verdict(nft.ACCEPT))
+    # So do the tickles for such a client, which connection tracking does not see.
+    is_own = nft.match(nft.meta(_META_IIFNAME), b"lo".ljust(16, b"\0"))
+    is_tickle = nft.match(nft.meta(_META_PRIORITY), _TICKLE_PRIORITY)
+    # iifname "lo" meta priority ca7b:0 accept
+    yield table.rule("local", is_own, is_tickle, nft.verdict(nft.ACCEPT))
     for protocol in (_ICMP, _ICMPV6):
         # meta l4proto icmp accept
         yield table.rule("local", _has_protocol(protocol), nft.verdict(nft.ACCEPT))

@@ -6,6 +6,7 @@ The events go to the log, to the user's hooks and to ``carp-sidecar watch``.
 __all__ = ["EventReporter"]
 
 import logging
+from functools import partial
 from typing import Any
 
 from carp_protocol.effects import (
@@ -33,6 +34,7 @@ class EventReporter:
         self._group = group
         self._measurements = group.services.measurements
         self._master_event_limit = TokenBucket(rate_per_s=0.1, burst=10)
+        self._master_heard_limit = TokenBucket(rate_per_s=4, burst=10)
 
     def note(self, effect: Effect) -> None:
         """Count and report one effect, which is an output of the election engine."""
@@ -68,6 +70,7 @@ class EventReporter:
         """Report if this backup now follows a different master.
 
         In a split brain a backup hears several masters in turn, so this event has a rate limit.
+        The client list has a higher one, because it has to learn of the next split at once.
         """
         master = self._group.engine.master
         if master is None:
@@ -76,6 +79,11 @@ class EventReporter:
         if master and master.source != self.followed:
             self.followed = master.source
             self._group.statistics.master_changes.append((master.source, master.seen_at))
+            if self._master_heard_limit.take(self._group.now()):
+                services = self._group.services
+                services.idle_queue.call(
+                    partial(services.master_heard, self._group.config.name, master.source)
+                )
             if self._master_event_limit.take(self._group.now()):
                 self._emit("master", source=master.source)
 

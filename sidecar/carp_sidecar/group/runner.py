@@ -429,6 +429,7 @@ class GroupRunner:
         A group that requires the fence is out of the election while there is none.
         """
         self._lease.renew_soon()
+        self.addresses.own_source.poll()
         lacks_fence = self.config.fence is Fence.REQUIRED and self.fence_problem
         self.demote(FENCE, None if lacks_fence else 0)
 

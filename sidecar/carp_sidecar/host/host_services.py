@@ -60,3 +60,5 @@ class HostServices:
     """Reports a change in a group of the named sync group, whose groups fail over together."""
     servers: ServerInspector = field(default_factory=ServerInspector)
     """Finds servers and firewall rules on this host that a virtual MAC would break."""
+    master_heard: Callable[[str, str], None] = lambda _name, _source: None
+    """Tells the client list of the named group that it follows the master with this address."""

@@ -112,6 +112,7 @@ class Host:
             close_interface=lambda _: None,
             is_used=lambda request: bool(self.runner.plan and request in self.runner.plan.drop),
             report=lambda *_: None,
+            master_heard=lambda *_: None,
             identity_changed=lambda *_, **__: None,
             servers=SimpleNamespace(obstacle=lambda *_, **__: ""),
         )

@@ -1,0 +1,27 @@
+"""A group that has waited for its rules starts with a working fence."""
+
+import asyncio
+from unittest.mock import Mock
+
+from carp_sidecar.fencing import fence
+from carp_sidecar.fencing.rules import FencedGroup
+
+
+async def test_the_fence_counts_as_writing_until_it_knows_that_its_rules_work(monkeypatch):
+    is_ready = asyncio.Event()
+    was_writing = []
+
+    def exchange(_requests):
+        if guarded.problem:
+            was_writing.append(guarded.is_writing("web"))
+        return 0
+
+    monkeypatch.setattr(fence, "_exchange", exchange)
+    monkeypatch.setattr(fence, "Exemptions", Mock())
+    monkeypatch.setattr(fence.socket, "socket", Mock())
+    guarded = fence.Fence(asyncio.get_running_loop(), "owner", is_ready.set)
+    guarded.guard("web", FencedGroup(number=1, addresses=(bytes([192, 0, 2, 1]),), device="eth0", lease_ms=2500))
+    guarded.start()
+    await is_ready.wait()
+    assert (set(was_writing), guarded.is_writing("web")) == ({True}, False)
+    await guarded.close()
