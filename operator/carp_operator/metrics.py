@@ -109,8 +109,8 @@ class Metrics:
         self.pools.clear()
         self.waiting.clear()
         for pool in world.pools.values():
-            self.pools.labels(pool.name, "total").set(pool.status.get("total", 0))
-            self.pools.labels(pool.name, "assigned").set(pool.status.get("assigned", 0))
+            self.pools.labels(pool.name, "total").set(pool.usage.total)
+            self.pools.labels(pool.name, "assigned").set(pool.usage.assigned)
         for service in world.services.values():
             if service.condition.get("status") == "False":
                 self.waiting.labels(service.condition["reason"]).inc()

@@ -76,9 +76,7 @@ def own_addresses(
     # If the group is gone, the Service still shows which of its addresses the operator assigned. A
     # pool's ``status.outside`` lists the Services that keep an address which was removed from the
     # pool.
-    former_pools = {
-        key: pool.name for pool in world.pools.values() for key in pool.status.get("outside") or ()
-    }
+    former_pools = {key: pool.name for pool in world.pools.values() for key in pool.usage.outside}
     for service in world.services.values():
         for address in service.addresses:
             if address not in pool_names and address not in in_use and service.was_given(address):

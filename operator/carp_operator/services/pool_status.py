@@ -11,9 +11,10 @@ from collections.abc import Collection, Iterable, Mapping
 from ipaddress import IPv4Address, IPv6Address
 from typing import Any
 
+from carp_common.status.fields import MAX_JSON_INTEGER
 from carp_operator.api.conditions import Condition, find_condition
 from carp_operator.api.group import CarpGroup
-from carp_operator.api.pool import CarpPool
+from carp_operator.api.pool import POOL_STATUS, CarpPool
 from carp_operator.api.reasons import ConditionType, PoolReason
 from carp_operator.groups.rollout import (
     has_rolled_out,
@@ -25,10 +26,6 @@ from carp_operator.groups.rollout import (
 from .addresses import Address, Assignment, Pools
 from .feasibility import FeasibilityCheck
 from .groups import Layout
-
-_MAX_LISTED_SERVICES = 32
-_MAX_JSON_INTEGER = 2**53
-"""The largest integer that every JSON parser represents exactly."""
 
 
 def pool_statuses(
@@ -112,18 +109,19 @@ def _status(
     outside: list[str],
     time: str,
 ) -> dict[str, Any]:
-    total = min(_MAX_JSON_INTEGER, sum(span.size for span in pool.ranges))
-    return {
+    total = min(MAX_JSON_INTEGER, sum(span.size for span in pool.ranges))
+    status = {
         "observedGeneration": pool.generation,
         "total": total,
         "assigned": assigned,
         "summary": f"{assigned}/{total}",
-        "outside": outside[:_MAX_LISTED_SERVICES],
+        "outside": outside,
         "outsideCount": len(outside),
         "conditions": with_rollout_condition(
             pool.status, [ready], rollout, generation=pool.generation, time=time
         ),
     }
+    return POOL_STATUS.write(status)
 
 
 def _ready_condition(pool: CarpPool, pools: Pools, error: str | None) -> Condition:
