@@ -12,9 +12,6 @@ sidecar's state up into the status of the CarpNode::
                                             ├─► main loop ┤
     follower thread   the sidecar's status ─┘             └─► reporter thread  CarpNode.status
 
-A report is one write of that status. A handover is a planned move of a group's addresses to another
-node, which the operator requests in the spec.
-
 The main loop owns all state. Everything that waits for the API server or the sidecar runs in other
 threads, which put their results into an inbox. The inbox keeps only the latest message of each
 kind, so no backlog builds up. In each iteration, the loop handles the messages and then starts the
@@ -27,14 +24,11 @@ state when the server is back. Stopping the agent does not affect the sidecar ei
 A pod may also run ``carp-detour``, which steers Service traffic away from the pods on dead nodes.
 The agent then writes the view file, from which the detour learns of nodes, Services and endpoints,
 and includes the detour's status in its reports. The same view shows which pods this node has to
-reach. If it cannot, the agent demotes their groups (see ``forwarding.py``).
+reach. If it cannot, the agent demotes their groups (see ``node_checks/``).
 
 When the pod stops, the other containers need to know whether a new pod will replace it (an upgrade)
 or whether they must clean up. ``Departure`` finds that out, and writes the answer into a file for
 each of them.
-
-Methods whose names end in ``_untrusted`` parse input from outside the agent: the CarpNode or the
-sidecar's status.
 """
 
 __all__ = ["Agent", "Options"]

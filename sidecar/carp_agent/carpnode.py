@@ -1,8 +1,7 @@
 """Parses the API server's list and watch responses for this node's CarpNode.
 
-A CarpNode is the custom resource in which the operator tells one node which CARP groups to run.
 This module validates the metadata, and leaves the content of ``spec`` to its callers. It does no
-IO. Functions whose names end in ``_untrusted`` accept arbitrary bytes from the network.
+IO.
 """
 
 __all__ = ["PATH", "CarpNode", "WatchEvent", "parse_event_untrusted", "parse_list_untrusted"]

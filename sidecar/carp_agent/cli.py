@@ -1,11 +1,7 @@
 """The command line of ``carp-agent``: its options, help texts and exit codes.
 
-The agent passes configuration and status between the Kubernetes API server and the sidecar, the
-CARP daemon of its node. ``main()`` validates the options and runs ``Agent``.
-
-A CarpNode is the object that holds the configuration of one node in its spec, and the node's report
-in its status. The detour is the program on each node that pings the other hosts and steers
-connections away from the pods of dead ones.
+The agent passes configuration and status between the Kubernetes API server and the sidecar.
+``main()`` validates the options and runs ``Agent``.
 """
 
 __all__ = ["build_parser", "main"]

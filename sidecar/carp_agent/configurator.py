@@ -1,11 +1,11 @@
-"""Applies a CarpNode to the sidecar, the CARP daemon of this node.
+"""Applies a CarpNode to the sidecar.
 
-The CarpNode is the Kubernetes object that lists the node's CARP groups. To apply it, we decrypt the
-keys of the groups, write the sidecar's configuration file, and ask the sidecar to reload it.
+To apply it, we decrypt the keys of the groups, write the sidecar's configuration file, and ask the
+sidecar to reload it.
 
 The sidecar also starts from this file, even while the API server is down. So the file must always
-hold what the sidecar last accepted. If the sidecar rejects the new entry (the settings) of a group,
-we write the previous entry back.
+hold what the sidecar last accepted. If the sidecar rejects the new entry of a group, we write the
+previous entry back.
 """
 
 __all__ = ["Configurator", "Outcome"]

@@ -1,13 +1,10 @@
 """Tells the other containers of the pod whether a new pod will replace this one.
 
-During an upgrade, the sidecar (the CARP daemon) and the detour (which steers Service traffic around
-dead nodes) leave their addresses and firewall rules for the next pod, so that connections survive.
-When kubecarp is uninstalled, they must clean up instead. SIGTERM looks the same in both cases, and
-only the agent can ask the API server. So the agent checks whether its DaemonSet still exists, and
-writes the answer, which we call the report, into a "departure file" in each container's directory.
-
-The suffix ``_untrusted`` marks a function that parses input from outside the process. In this
-module, malformed input causes no exception.
+During an upgrade, the sidecar and the detour leave their addresses and firewall rules for the next
+pod, so that connections survive. When kubecarp is uninstalled, they must clean up instead. SIGTERM
+looks the same in both cases, and only the agent can ask the API server. So the agent checks whether
+its DaemonSet still exists, and writes the answer, which we call the report, into a "departure file"
+in each container's directory.
 """
 
 __all__ = ["Departure"]

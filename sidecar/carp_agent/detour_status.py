@@ -1,7 +1,7 @@
 """Polls the status file of ``carp-detour``, and detects when that process stops writing it.
 
-The detour is the container that steers Service traffic away from the pods on dead nodes. It has no
-access to the API server, so the agent copies its status into the node's CarpNode object.
+The detour has no access to the API server, so the agent copies its status into the node's CarpNode
+object.
 """
 
 __all__ = ["DetourStatus"]

@@ -1,13 +1,9 @@
-"""Converts a CarpNode to the JSON configuration of the sidecar, the node's CARP daemon.
+"""Converts a CarpNode to the JSON configuration of the sidecar.
 
-The CarpNode is the Kubernetes object that lists the node's CARP groups. The conversion changes
-field names from camelCase to snake_case, and inserts the decrypted keys. So a new field needs no
-code here, and the sidecar does the validation. A group that cannot be converted keeps its previous
-entry (its section of the configuration), while the other groups change (see
+The conversion changes field names from camelCase to snake_case, and inserts the decrypted keys. So
+a new field needs no code here, and the sidecar does the validation. A group that cannot be
+converted keeps its previous entry, while the other groups change (see
 ``carp_protocol.config_agent``). This module does no IO.
-
-The suffix ``_untrusted`` marks a function that parses input from outside the process. The only
-exception that malformed input can cause is ``BadNode``.
 """
 
 __all__ = ["KeyName", "Settings", "encode", "keep_entries", "render_untrusted"]

@@ -1,8 +1,7 @@
 """The HTTP endpoints of ``carp-agent``: /healthz, /readyz and /metrics.
 
 None of them fails while the API server is down, because restarting the agent would not help. The
-metrics include those of the detour, the container that steers Service traffic around dead nodes,
-because the detour has no HTTP server of its own.
+metrics include those of the detour, because the detour has no HTTP server of its own.
 """
 
 __all__ = ["Endpoints", "Stats", "handle_request"]

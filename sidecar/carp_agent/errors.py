@@ -1,7 +1,6 @@
-"""The exceptions of ``carp-agent``, which talks to the API server and to the local CARP daemon.
+"""The exceptions of ``carp-agent``, which talks to the API server and to the sidecar.
 
-That daemon is called the sidecar. Messages end up in logs and in Kubernetes objects, so they never
-contain a key or a token.
+Messages end up in logs and in Kubernetes objects, so they never contain a key or a token.
 """
 
 __all__ = [

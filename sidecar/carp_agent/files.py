@@ -1,7 +1,7 @@
 """Reads and atomically replaces the files that the agent shares with other containers.
 
-The main one is the configuration of the sidecar, the node's CARP daemon. It contains keys, so only
-the owner and the group of a file can read it.
+The main one is the configuration of the sidecar. It contains keys, so only the owner and the group
+of a file can read it.
 """
 
 __all__ = ["read", "remove", "replace", "sync_folder", "written_at"]

@@ -1,8 +1,7 @@
 """Finds the gateways of this host's default routes.
 
 Gateways are in the same subnets as the nodes, so an address pool may contain one by mistake. The
-agent, which connects this node to Kubernetes, reports them, and the operator then never assigns
-them to a Service.
+agent reports them, and the operator then never assigns them to a Service.
 
 We use netlink, because nothing else shows all next hops and all routing tables. Reading it needs no
 capability, and we keep only one datagram in memory at a time.

@@ -1,12 +1,8 @@
 """Decides which handover requests in a CarpNode the agent must carry out.
 
-A handover moves a group's addresses from its master to another member on purpose. The operator
-requests one by adding it to the group's entry in the CarpNode, the Kubernetes object of this node.
-The request stays there afterwards, so we must run each one only once, and never an old one. This
-module does no IO, and the caller passes in the time.
-
-The suffix ``_untrusted`` marks a function that parses input from outside the process. In this
-module, malformed input causes no exception.
+The operator requests a handover by adding it to the group's entry in the CarpNode. The request
+stays there afterwards, so we must run each one only once, and never an old one. This module does no
+IO, and the caller passes in the time.
 """
 
 __all__ = ["HandoverRequest", "Handovers"]

@@ -1,11 +1,8 @@
 """The node's key pair, with which the agent decrypts the authentication keys of its groups.
 
-The agent, which connects the node to Kubernetes, publishes the public key in the status of the
-node's CarpNode object. The operator encrypts the keys of the node's CARP groups for that public key
-with HPKE (RFC 9180). So the agent needs no access to Secrets.
-
-The suffix ``_untrusted`` marks a function that parses input from outside the process. In this
-module, malformed input causes no exception.
+The agent publishes the public key in the status of the node's CarpNode object. The operator
+encrypts the keys of the node's CARP groups for that public key with HPKE (RFC 9180). So the agent
+needs no access to Secrets.
 """
 
 __all__ = ["open_untrusted", "private_key", "public_key"]

@@ -1,4 +1,4 @@
-"""Decides when the agent polls the sidecar, the node's CARP daemon, for its status.
+"""Decides when the agent polls the sidecar for its status.
 
 The agent polls soon after the sidecar announces a change, and rarely otherwise. This module does no
 IO.

@@ -1,19 +1,12 @@
 """Decides when to write the status of this node's CarpNode, and writes it.
 
-The status shows the operator what the sidecar, the node's CARP daemon, is doing. ``report.py``
-builds its content. We write the status whenever it differs from the stored one, and retry until
-that works.
+The status shows the operator what the sidecar is doing. ``report.py`` builds its content. We write
+the status whenever it differs from the stored one, and retry until that works.
 
 One JSON patch replaces the whole status. So stale fields disappear, and there is no conflict with
 the operator, which writes the spec. A ``test`` operation on the UID keeps a report from reaching a
 recreated object of the same name. A merge patch would keep the fields that we omit, and server-side
 apply would keep those that another manager once wrote.
-
-The detour (``carp-detour``) is the container that pings the other hosts and steers traffic away
-from dead ones. Its status is part of ours.
-
-The suffix ``_untrusted`` marks a function that parses input from outside the process. The only
-exception that malformed input can cause is ``BadResponse``.
 """
 
 __all__ = ["Report", "Reporter", "write"]

@@ -1,9 +1,8 @@
 """Decides when the agent applies which version of the CarpNode to the sidecar.
 
-The CarpNode is the Kubernetes object that lists this node's CARP groups, and the sidecar is the
-daemon that runs them. If the API server reports for some time (30 s by default) that the CarpNode
-does not exist, all groups stop. If the API server does not respond, nothing changes. This module
-does no IO, and the caller passes in the time.
+If the API server reports for some time (30 s by default) that the CarpNode does not exist, all
+groups stop. If the API server does not respond, nothing changes. This module does no IO, and the
+caller passes in the time.
 """
 
 __all__ = ["RetryTimer", "Rollout"]

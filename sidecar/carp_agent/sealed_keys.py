@@ -2,9 +2,6 @@
 
 The operator encrypts ("seals") the keys with the node's public key, and stores them in
 ``spec.keys.sealed`` of the node's CarpNode object. ``key_pair.py`` has the cryptography.
-
-The suffix ``_untrusted`` marks a function that parses input from outside the process. In this
-module, malformed input causes no exception.
 """
 
 __all__ = ["KeyChain"]

@@ -1,11 +1,8 @@
-"""The agent's client for the control socket of the sidecar, the node's CARP daemon.
+"""The agent's client for the control socket of the sidecar.
 
-It sends the commands ``reload`` and ``handover`` (a planned move of a group's addresses), and keeps
-a connection open to follow the sidecar's status. After each event it requests the whole status, so
-it does not need to interpret events. The manual describes the protocol under "The control socket".
-
-The suffix ``_untrusted`` marks a function that parses input from outside the process. The only
-exception that malformed input can cause is ``BadResponse``.
+It sends the commands ``reload`` and ``handover``, and keeps a connection open to follow the
+sidecar's status. After each event it requests the whole status, so it does not need to interpret
+events. The manual describes the protocol under "The control socket".
 """
 
 __all__ = ["ControlConnection", "StatusFollower", "handover", "reload"]

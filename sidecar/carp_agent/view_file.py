@@ -1,7 +1,6 @@
 """Writes the view file, from which the detour learns of nodes, Services and endpoints.
 
-The detour (``carp-detour``) probes the other nodes, and steers Service traffic away from the pods
-on dead ones. It has no access to the API server, so the agent watches the cluster for it.
+The detour has no access to the API server, so the agent watches the cluster for it.
 ``carp_common.detour_view`` defines the format. The work runs in separate threads, whose failure
 does not stop the rest of the agent.
 
@@ -258,6 +257,7 @@ class ViewFile:
         return merged
 
     def _report(self, problem: str) -> None:
+        # A stale view may lack pods that have started since, so it blames no Service.
         services = {} if problem else self._rendered
         unserved = tuple(
             (name, address)

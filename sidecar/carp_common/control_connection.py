@@ -1,11 +1,8 @@
-"""A blocking client for the control socket of the sidecar, which is the CARP daemon of a host.
+"""A blocking client for the control socket of the sidecar.
 
 The protocol is one JSON object per line over a Unix socket. The command line and the node agent
-(which connects the sidecar to Kubernetes) both use this client. It imports only the standard
-library, so that neither program loads the other's dependencies.
-
-The suffix ``_untrusted`` marks a function that parses input from outside the process. The only
-exception that malformed input can cause is the one from ``_bad_line``.
+both use this client. It imports only the standard library, so that neither program loads the
+other's dependencies.
 """
 
 __all__ = ["Connection"]

@@ -1,8 +1,8 @@
 """The file in which the node agent tells the other containers of its pod why the pod stops.
 
-The agent is the container that talks to the Kubernetes API. The other containers need to know
-whether another pod will replace this one on the node, as in an upgrade, or whether kubecarp is
-being removed from the node. The file contains one of the constants below.
+The other containers need to know whether another pod will replace this one on the node, as in an
+upgrade, or whether kubecarp is being removed from the node. The file contains one of the constants
+below.
 """
 
 __all__ = ["DEPARTURE_FILE", "REMOVED", "REPLACED", "RUNNING"]

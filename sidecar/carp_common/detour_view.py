@@ -1,16 +1,12 @@
 """The snapshot of the cluster (the "view") that the node agent passes to the detour in a file.
 
-The agent watches the Kubernetes API. The detour is the program that steers Service traffic away
-from the pods of unresponsive nodes, before Kubernetes has noticed the failure. It has no access to
-the API, and knows the cluster only from this file.
+The agent watches the Kubernetes API. The detour has no access to the API, and knows the cluster
+only from this file.
 
 The file is in JSON Lines format: a header line, followed by one line for each frontend (a port at
 an address of a Service). A pod that starts changes only a few lines, and both programs process only
 the changed lines. The file exists only as long as the pod in which both programs run, so the writer
 and the reader always have the same version.
-
-The suffix ``_untrusted`` marks a function that parses input from outside the process. The only
-exception that malformed input can cause is ``ValueError``.
 """
 
 __all__ = [

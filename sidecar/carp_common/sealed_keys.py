@@ -1,9 +1,8 @@
 """The format in which the operator sends encrypted CARP keys to the agent of a node.
 
-The agent is the program that connects a node's CARP daemon to Kubernetes. The operator encrypts the
-keys of all groups of a node together, with HPKE (RFC 9180) and the algorithms X25519, HKDF-SHA-256
-and ChaCha20-Poly1305. The plaintext is JSON of the form ``{"UID of the CarpGroup": {"key-1":
-"..."}}``.
+The operator encrypts the keys of all groups of a node together, with HPKE (RFC 9180) and the
+algorithms X25519, HKDF-SHA-256 and ChaCha20-Poly1305. The plaintext is JSON of the form
+``{"UID of the CarpGroup": {"key-1": "..."}}``.
 """
 
 __all__ = ["sealing_context"]

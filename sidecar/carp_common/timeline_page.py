@@ -1,6 +1,5 @@
 """Renders the timeline of a failover as an HTML page for an incident report.
 
-In a failover, another member of a CARP group becomes master and takes over the virtual addresses.
 The page is a single file without scripts. It is readable in light mode, in dark mode and in print.
 """
 

@@ -8,9 +8,6 @@ with an incomplete request is disconnected.
 The kubelet kills a container that does not answer its probes. So a server that listens on all
 addresses has a second socket for the loopback address, with limits of its own. A flood from the
 network then cannot block the kubelet's probes.
-
-The suffix ``_untrusted`` marks a function that parses input from outside the process. In this
-module, malformed input causes no exception.
 """
 
 __all__ = ["HttpResponse", "WebServer", "listen_when_possible"]

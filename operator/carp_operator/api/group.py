@@ -3,9 +3,6 @@
 A CarpGroup is a set of virtual IP addresses that one node, the master, serves at a time. Users
 write such groups, and the operator generates more of them for LoadBalancer Services. The API server
 has already validated the object against the schema. Any remaining error raises ``BadObject``.
-
-A VHID is the number that identifies a CARP group on its network. In a *handover*, the master passes
-its addresses to another node at a user's request.
 """
 
 __all__ = [

@@ -1,9 +1,8 @@
 """Translates between the field names of the first release and the current ones.
 
 Objects in the old form still work, and nodes that still run the first release must get their
-configuration in that form. ``carp_protocol.config_table`` lists the old name of each setting. An
-*entry* is the configuration of one group in the spec of a CarpNode. The *agent* is the program that
-reads the entries on a node, and the *first agent* is the agent of the first release.
+configuration in that form. ``carp_protocol.config_table`` lists the old name of each setting. The
+*first agent* is the agent of the first release.
 """
 
 __all__ = [

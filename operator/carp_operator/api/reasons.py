@@ -1,9 +1,6 @@
 """The condition types and reason codes that users see in statuses and Events.
 
 Documentation, alerts and scripts rely on these values, so they must not change.
-
-A VHID is the number that identifies a CARP group on its network. A *member* is a node that runs a
-group. A *demotion* is a penalty in the election of the master.
 """
 
 __all__ = ["ConditionType", "EventReason", "PoolReason", "Reason", "ServiceReason", "SpreadReason"]

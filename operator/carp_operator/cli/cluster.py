@@ -5,10 +5,6 @@ operator's Lease are read if the user may, and are left out otherwise. No Secret
 
 The plugin changes nothing directly. It sets an annotation or a condition, and the operator acts on
 that. Every failure is an OperatorError with a message for the user.
-
-A CarpNode is the object that holds the configuration of one node in its spec, and the node's report
-in its status. A static pod is one that the kubelet runs from a file; kubecarp uses static pods for
-the address of the control plane.
 """
 
 __all__ = ["DEFAULT_NAMESPACE", "Cluster", "Requests"]

@@ -6,9 +6,6 @@ findings.
 Many checks depend on a group's MAC address. With the virtual MAC, which moves between nodes
 together with the virtual IPs, the node gets an extra network device for them. With the interface
 MAC, the virtual IPs are added to the node's own NIC.
-
-A finding of level ``NOTE`` is informational, ``LOOK`` is a warning, and ``DOWN`` means that clients
-are affected.
 """
 
 __all__ = [

@@ -5,13 +5,6 @@ pods and the operator. ``kubectl carp status``, ``describe`` and ``drain`` all s
 
 The status of a group can be out of date, because the operator may be slow or dead. So the
 evaluation corrects it with fresher evidence: the reports of the nodes, and the pings of the detour.
-The detour is the program on each node that pings the other hosts and steers connections away from
-dead ones.
-
-Terms: A host is silent if it does not answer the pings, and avoided while the detour sends no new
-connections to its pods. The operator is silent if it has stopped renewing its Lease. The sidecar is
-the CARP daemon on each node, and the agent beside it writes the node's report into its CarpNode
-object. The successor is the member that would take over next.
 """
 
 __all__ = ["ClusterStatus", "Finding", "Level", "evaluate", "evaluate_pods", "worst"]

@@ -1,7 +1,4 @@
-"""Runs ``carp-sidecar`` inside a pod, with ``kubectl exec``.
-
-The sidecar is the daemon that holds the virtual IPs of a node.
-"""
+"""Runs ``carp-sidecar`` inside a pod, with ``kubectl exec``."""
 
 __all__ = ["error_output", "run_sidecar"]
 

@@ -4,9 +4,6 @@ Each node has a CarpNode object, whose spec has an entry for each of the node's 
 names the key that signs the group's CARP packets, and the other keys that are accepted. The
 CarpNode's status says which version of the entry the node has applied. This module sees only the
 names of keys, which are numbered in the order of their creation.
-
-Two containers on each node take part. The *sidecar* is the CARP daemon. The *agent* passes the
-entries to the sidecar, and writes the status.
 """
 
 __all__ = ["Phase", "Rotation", "read_rotation"]

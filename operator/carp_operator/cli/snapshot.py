@@ -5,15 +5,6 @@ contains the reports of the nodes, and ``findings.py`` points out where the two 
 
 The plugin may be older or newer than the operator, so the readers here tolerate missing fields and
 unknown values.
-
-Terms: A group is a set of virtual IPs that move together between its member nodes, and the master
-is the member that holds them. A CarpNode is the object that holds the configuration of one node in
-its spec, and the node's report in its status. The detour is the program on each node that pings the
-other hosts and steers connections away from the pods of dead ones. A demotion is a penalty that
-makes a member less preferred in the election, whatever its priority. A member's fitness says
-whether it could serve clients, for example whether its health checks pass. To mark a pod is to set
-it to not ready because its host has stopped answering pings. A spread address is served by several
-nodes at once, and a node's share is the fraction of the clients that it serves.
 """
 
 __all__ = [

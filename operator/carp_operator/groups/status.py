@@ -1,13 +1,7 @@
 """Computes the status of a CarpGroup from the reports of its nodes.
 
-The status says which node is master, which nodes could take over, and what is wrong. Each node has
-a *sidecar*, the CARP daemon, that runs the group's *entry* from the spec of the node's CarpNode.
-The node reports the result in the status of the same CarpNode.
-
-A member's *rank* is its CARP advskew, and the lowest wins. Its *demotion* is a penalty in the
-election, and its *fitness* says whether it can serve clients at all. A *spread* address is served
-by several nodes at once. The *fence* is a set of nftables rules that silences a master whose
-sidecar hangs. In several functions, the parameter ``given`` is the ``StatusInput``.
+The status says which node is master, which nodes could take over, and what is wrong. Its fields and
+their limits are in ``api/group_status.py``.
 """
 
 __all__ = ["StatusInput", "WarningKey", "build_status", "member_warnings", "outages_of"]

@@ -3,8 +3,6 @@
 The agent runs on every node, so it avoids large dependencies. This client reads the token for every
 request and checks the CA file for every connection, so both can be rotated at any time. Every wait
 has a timeout, and every response has a size limit.
-
-Functions whose names end in ``_untrusted`` parse data from the network, which may be malformed.
 """
 
 __all__ = ["REQUEST_TIMEOUT_S", "ApiHealth", "Connection", "Server"]

@@ -2,9 +2,6 @@
 
 It lists the objects, watches them from the resourceVersion of the list, and decides how long to
 back off after a failure.
-
-The suffix ``_untrusted`` marks a function that parses input from outside the process. The only
-exception that malformed input can cause is ``BadResponse``.
 """
 
 __all__ = ["WATCH_S", "ListWatch"]

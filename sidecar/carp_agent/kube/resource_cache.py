@@ -3,9 +3,6 @@
 It works like an informer of client-go, but stores only a small summary of each object. The agent
 runs on every node, and whole Services or EndpointSlices would need too much memory. For the same
 reason, lists are read in pages of limited size.
-
-The suffix ``_untrusted`` marks a function that parses input from outside the process. A malformed
-response makes the list or watch fail with ``BadResponse``.
 """
 
 __all__ = ["ResourceCache"]

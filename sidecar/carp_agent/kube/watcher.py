@@ -1,11 +1,8 @@
-"""Watches this node's CarpNode, the Kubernetes object that lists the node's CARP groups.
+"""Watches this node's CarpNode.
 
 The watcher reports either the current object, or that the API server says it does not exist. While
 the API server does not respond, the watcher reports nothing and keeps retrying. So an outage is
 never mistaken for a deletion.
-
-The suffix ``_untrusted`` marks a function that parses input from outside the process. The only
-exception that malformed input can cause is ``BadResponse``.
 """
 
 __all__ = ["Listener", "Watcher"]

@@ -1,1 +1,1 @@
-"""Checks whether this node can serve the clients of a Service."""
+"""Checks whether this node can serve the clients of Services. Start at ``forwarding.py``."""

@@ -1,1 +1,1 @@
-"""The commands of ``kubectl carp`` that move virtual IPs."""
+"""The commands of ``kubectl carp`` that move virtual IPs. Start reading at ``handover.py``."""

@@ -1,10 +1,6 @@
 """``kubectl carp balance``: distributes the groups evenly among the nodes.
 
 It plans which groups should get another master, and then runs one handover after the other.
-
-A group is a set of virtual IPs that move together between its member nodes, and the master is the
-member that holds them. A handover is a planned move of a group's addresses from its master to
-another member.
 """
 
 __all__ = ["Move", "command", "plan_moves"]

@@ -1,8 +1,8 @@
 """The virtual IP of the control plane, for ``kubectl carp drain``.
 
 This address has to work before the API server does. So it is not a CarpGroup: a static pod on each
-control-plane node runs the sidecar (the CARP daemon) from a configuration file. No object describes
-its state, so we query it with ``kubectl exec``.
+control-plane node runs the sidecar from a configuration file. No object describes its state, so we
+query it with ``kubectl exec``.
 """
 
 __all__ = ["StaticSidecar", "drain_note"]

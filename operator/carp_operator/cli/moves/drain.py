@@ -7,10 +7,6 @@ It does not drain the node. ``--simulate`` shows where each address would go (se
 The open connections are counted by the detour, the program on each node that keeps forwarding them
 after their address has moved. Its report calls them ``older_connections``, because they are older
 than the move.
-
-A spread address is served by several nodes at once, and a node's share is the fraction of the
-clients that it serves. The address of the control plane is held by the CARP daemon (the "sidecar")
-in a static pod.
 """
 
 __all__ = ["command"]

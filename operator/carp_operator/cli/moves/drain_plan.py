@@ -2,11 +2,6 @@
 
 The simulation uses the reported state of the members, and the order in which they take over
 (``groups/successor.py``). ``drain.py`` prints the result.
-
-A group is a set of virtual IPs that move together between its member nodes, and the master is the
-member that holds them. A demotion is a penalty that makes a member less preferred in the election,
-whatever its priority. A member's fitness says whether it could serve clients, for example whether
-its health checks pass.
 """
 
 __all__ = ["ONLY_POD", "Drain", "LostShare", "Move", "Stay", "simulate"]

@@ -1,10 +1,9 @@
 """``kubectl carp handover``: moves the virtual IPs of a group to another member.
 
 The request is an annotation on the CarpGroup, whose timestamp is also its ID. The operator copies
-the request into the CarpNode of the master. The agent, which connects that node to the API server,
-passes it to the CARP daemon. The master, the member that holds the addresses, then bows out: it
-sends a last CARP packet that tells the successor to take over at once. This command tracks these
-steps, so that a timeout can say where the request is stuck.
+the request into the CarpNode of the master. The agent passes it to the CARP daemon. The master then
+bows out: it sends a last CARP packet that tells the successor to take over at once. This command
+tracks these steps, so that a timeout can say where the request is stuck.
 """
 
 __all__ = ["TIMEOUT_S", "command", "hand_over"]

@@ -1,9 +1,8 @@
 """``kubectl carp maintenance``: moves all virtual IPs off a node, and keeps them away.
 
-The command sets an annotation on the Node. The operator then demotes the node in every group (a set
-of virtual IPs that move together). A demotion is a penalty in the election of the group's master,
-so any other healthy member wins. The command waits for that, and reports the groups that no other
-member can take over.
+The command sets an annotation on the Node. The operator then demotes the node in every group. A
+demotion is a penalty in the election of the group's master, so any other healthy member wins. The
+command waits for that, and reports the groups that no other member can take over.
 """
 
 __all__ = ["command"]

@@ -1,9 +1,6 @@
 """``kubectl carp describe``: shows everything about one group.
 
 This module reads the objects, and ``detail.py`` lays them out.
-
-A spread address is served by several nodes at once, and a node's share is the fraction of the
-clients that it serves.
 """
 
 __all__ = ["command"]

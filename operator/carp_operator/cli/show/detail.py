@@ -1,14 +1,4 @@
-"""Lays out the output of ``kubectl carp describe`` for one group. No IO.
-
-A group is a set of virtual IPs that move together between its member nodes, and the master is the
-member that holds them. A finding is one problem or note, with a level of urgency, a reason code
-(``word``) and a message (``sentence``). A spread address is served by several nodes at once, and a
-node's share is the fraction of the clients that it serves. An advert is the packet that a group's
-master sends at regular intervals.
-
-A demotion is a penalty that ranks a member lower in the election. A group is unserved while clients
-get no answer at its addresses, or from one of its Services.
-"""
+"""Lays out the output of ``kubectl carp describe`` for one group. No IO."""
 
 __all__ = ["Detail", "capture_command", "render_detail"]
 

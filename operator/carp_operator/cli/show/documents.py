@@ -2,11 +2,6 @@
 
 Scripts depend on these documents, so a field may be added, but never renamed or removed. The
 manual's reference of commands describes them.
-
-A finding is one problem or note, with a level of urgency, a reason code (``word``) and a message
-(``sentence``). A spread address is served by several nodes at once, and a node's share is the
-fraction of the clients that it serves. The protections say which kinds of connections survive a
-dead node or a moved address (see ``protections.py``).
 """
 
 __all__ = ["as_text", "event_documents", "group_document", "spread_documents", "status_document"]

@@ -2,9 +2,9 @@
 
 This is the last line of ``kubectl carp status``. Two optional features protect connections. The
 detour is a program on each node that pings the other hosts, steers new connections away from dead
-ones, and keeps open connections alive during a handover (a planned move of an address). With
-``markPods``, the operator also "marks" the pods of a dead host: it sets them to not ready, which
-every proxy and ingress controller respects.
+ones, and keeps open connections alive during a handover. With ``markPods``, the operator also
+"marks" the pods of a dead host: it sets them to not ready, which every proxy and ingress controller
+respects.
 """
 
 __all__ = ["Protection", "Protections", "State", "find_protections"]

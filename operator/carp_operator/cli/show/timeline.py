@@ -3,8 +3,7 @@
 This module fetches the logs of the members, and ``carp_common.timeline`` reconstructs the failover
 from them.
 
-To mark a pod is to set it to not ready because its host has stopped answering pings. The operator
-records that in an Event, which the timeline includes.
+The timeline includes the Events about pods that the operator has marked.
 """
 
 __all__ = ["command"]

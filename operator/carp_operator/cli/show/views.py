@@ -2,12 +2,6 @@
 
 The input is a ``Snapshot`` of the cluster, and the ``ClusterStatus`` in which ``findings.evaluate``
 lists what is wrong with it.
-
-Terms: A finding is one problem or note, with a level of urgency, a reason code (``word``) and a
-message (``sentence``). Its level is ``NOTE`` (information), ``LOOK`` (a warning) or ``DOWN``
-(clients are affected). A spread address is served by several nodes at once, and a node's share is
-the fraction of the clients that it serves. The sidecar is the CARP daemon on each node, and the
-agent is the program that reports the sidecar's state to Kubernetes.
 """
 
 __all__ = ["LEVEL_STYLES", "addresses", "differences", "group_line", "render_status"]

@@ -1,13 +1,10 @@
-"""Computes the configuration of each node's sidecar (the CARP daemon) without a cluster. No IO.
+"""Computes the configuration of each node's sidecar without a cluster. No IO.
 
 We build the objects that a cluster would have, with each node reporting the interfaces that the
-user has listed, and run the operator's own planner on them. So the VHIDs (the IDs of the groups on
-the network), the peers and the validation errors are the same as in a cluster. Only the election
-priorities of the members may differ. Here they follow from the names of the group and the nodes
-alone, because no earlier priorities are stored.
-
-Strict mode is kubecarp's own extension of CARP, and Compatible mode is classic CARP as the BSDs
-speak it. Strict mode needs a key, and Compatible mode a password.
+user has listed, and run the operator's own planner on them. So the VHIDs, the peers and the
+validation errors are the same as in a cluster. Only the election priorities of the members may
+differ. Here they follow from the names of the group and the nodes alone, because no earlier
+priorities are stored.
 """
 
 __all__ = ["Rendered", "StaticSettings", "render_static"]

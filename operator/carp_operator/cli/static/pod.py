@@ -1,4 +1,4 @@
-"""Builds the manifest of a static pod that runs the sidecar, kubecarp's CARP daemon. No IO.
+"""Builds the manifest of a static pod that runs the sidecar. No IO.
 
 It resembles the pod of the Helm chart. But it reads a configuration file and never talks to an API
 server, so it needs neither a ServiceAccount token nor the agent, the container that connects the

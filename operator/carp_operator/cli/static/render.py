@@ -1,10 +1,8 @@
 """``kubectl carp render``: turns CarpGroup manifests into configuration files, without a cluster.
 
-Each node gets a configuration for its sidecar, the daemon that speaks CARP, and optionally a static
-pod that runs it. This module has the options and the output. ``static/`` reads and checks the
-manifests, and runs the operator's own planner on them.
-
-The planner is the part of the operator that decides which node runs which group.
+Each node gets a configuration for its sidecar, and optionally a static pod that runs it. This
+module has the options and the output. The others in this package read and check the manifests, and
+run the operator's own planner on them.
 """
 
 __all__ = ["command"]

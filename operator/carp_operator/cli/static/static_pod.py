@@ -1,7 +1,7 @@
 """``kubectl carp static-pod``: gives a control plane a virtual IP, before the cluster exists.
 
-The command runs on each control-plane node. It writes a configuration for the sidecar, the daemon
-that speaks CARP, and the manifest of a static pod that runs it.
+The command runs on each control-plane node. It writes a configuration for the sidecar, and the
+manifest of a static pod that runs it.
 """
 
 __all__ = ["command"]
