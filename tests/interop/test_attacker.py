@@ -42,7 +42,7 @@ def test_ucarp_steps_down_for_a_recording_with_a_better_rank(lab: Lab) -> None:
 
 
 @pytest.mark.parametrize("mode", ["Compatible", "Strict"])
-def test_what_each_mode_makes_of_it(lab: Lab, mode: str) -> None:
+def test_a_replayed_advert_is_accepted_only_in_compatible_mode(lab: Lab, mode: str) -> None:
     master = Sidecar(lab, lab["a"], [])
     master.write_key("secret" if mode == "Compatible" else "9f" * 32)
     authentication = {"mode": mode, "key_file": str(master.key_file)}

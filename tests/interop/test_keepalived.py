@@ -30,7 +30,7 @@ KEEPALIVED_CONF, SIDECAR_TOML = code_blocks("docs/how-to/migrate-from-keepalived
 
 
 @pytest.mark.parametrize("priority", [255, pytest.param(1, marks=pytest.mark.acceptance)])
-def test_vrrp_with_the_same_number_changes_nothing(lab: Lab, priority: int) -> None:
+def test_vrrp_with_the_same_vhid_does_not_disturb_the_election(lab: Lab, priority: int) -> None:
     first, second = start_cluster(lab, vhid=SAME_NUMBER, **STEADY)
     before = [one.group()["transitions"] for one in (first, second)]
     neighbour = Keepalived(lab["c"], lab.directory, VRRP_ADDRESS, vrid=SAME_NUMBER, priority=priority, interval_s=0.1)

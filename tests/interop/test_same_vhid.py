@@ -47,7 +47,7 @@ def wait_given_way(sidecar, protocol):
 
 
 @pytest.mark.acceptance
-def test_a_gateway_with_the_same_number_loses_no_packet(lab):
+def test_a_gateway_with_the_same_vhid_loses_no_packet(lab):
     """Both members remember the MAC. When the second one starts, the adverts of the first have silenced keepalived."""
     start_gateway(lab)
     members = [

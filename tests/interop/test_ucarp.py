@@ -117,7 +117,7 @@ def test_preempting_ucarp_takes_over_from_a_worse_kubecarp(lab: Lab) -> None:
 
 
 @pytest.mark.acceptance
-def test_a_wrong_password_is_not_believed(lab: Lab) -> None:
+def test_adverts_with_a_wrong_password_are_rejected(lab: Lab) -> None:
     ours = kubecarp(lab, "a", advskew=50).start()
     ours.wait_state("MASTER", UCARP_TIMEOUT_S)
     before = ours.group()["transitions"]

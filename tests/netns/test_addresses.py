@@ -45,7 +45,7 @@ def address_entry(host: Host, address: str) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("virtual_mac", [True, False], ids=["virtual-mac", "physical-mac"])
-def test_adverts_on_the_wire(lab: Lab, virtual_mac: bool) -> None:
+def test_an_advert_has_the_macs_addresses_and_fields_of_its_group(lab: Lab, virtual_mac: bool) -> None:
     host = lab["a"]
     with Capture(lab.client.namespace, "eth0") as wire:
         Sidecar(lab, host, [group(vhid=VHID, advskew=3, virtual_mac=virtual_mac)]).start().wait_state("MASTER")
@@ -147,7 +147,7 @@ def test_a_device_that_is_set_down_by_hand_is_set_up_again(lab: Lab) -> None:
 
 
 @pytest.mark.slow
-def test_a_handover_to_somebody_named_by_the_address_of_its_adverts(lab: Lab) -> None:
+def test_a_handover_reaches_the_member_that_is_named_by_the_source_of_its_adverts(lab: Lab) -> None:
     """Of a group of IPv6 they come from a link-local one, which status tells."""
     first, second = start_cluster(lab, addresses=[VIP6], **STEADY)
     to = second.group()["source"]
@@ -157,7 +157,7 @@ def test_a_handover_to_somebody_named_by_the_address_of_its_adverts(lab: Lab) ->
 
 @pytest.mark.parametrize("virtual_mac", [True, False], ids=["virtual-mac", "physical-mac"])
 @pytest.mark.slow
-def test_attributes_of_the_addresses(lab: Lab, virtual_mac: bool) -> None:
+def test_a_virtual_ip_is_a_deprecated_host_address_with_a_short_lifetime(lab: Lab, virtual_mac: bool) -> None:
     given = [VIP4, VIP6]
     Sidecar(
         lab, lab["a"], [group(addresses=given, virtual_mac=virtual_mac, fence="Lifetime", **STEADY)]
@@ -204,7 +204,7 @@ def test_a_clean_stop_leaves_nothing(lab: Lab, virtual_mac: bool) -> None:
     assert not member.socket_path.exists()
 
 
-def test_the_next_start_sweeps_what_a_killed_one_left(lab: Lab) -> None:
+def test_the_next_start_removes_what_a_killed_sidecar_left(lab: Lab) -> None:
     host = lab["a"]
     member = Sidecar(lab, host, [group(vhid=VHID, **STEADY)]).start()
     member.wait_state("MASTER")
@@ -235,7 +235,7 @@ def test_a_kernel_that_has_ipv6_off_says_so_and_is_asked_again(lab: Lab) -> None
 
 
 @pytest.mark.acceptance
-def test_programs_that_watch_addresses_are_left_alone(lab: Lab) -> None:
+def test_a_fenced_master_causes_no_frequent_address_notifications(lab: Lab) -> None:
     """The kernel reports each renewal of a lifetime to all of them. With a fence, the lifetimes are long."""
     member = Sidecar(lab, lab["a"], [group(addresses=[f"10.77.0.{100 + n}" for n in range(10)], **STEADY)]).start()
     member.wait_long_lifetimes(*(f"10.77.0.{100 + n}" for n in range(10)))

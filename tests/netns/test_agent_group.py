@@ -65,7 +65,7 @@ def test_an_agent_feeds_a_sidecar_that_has_two_capabilities(lab: Lab) -> None:
 
 @pytest.mark.usefixtures("real_root")
 @pytest.mark.slow
-def test_a_file_that_is_gone_or_wrong_changes_nothing(lab: Lab) -> None:
+def test_a_missing_or_invalid_file_of_the_agent_changes_nothing(lab: Lab) -> None:
     member = FedSidecar(lab, lab["a"]).start()
     assert member.agent("reload", document(group(**STEADY)))["ok"]
     member.wait_state("MASTER")
@@ -99,7 +99,7 @@ def test_another_user_gets_neither_keys_nor_control(lab: Lab) -> None:
 
 @pytest.mark.usefixtures("real_root")
 @pytest.mark.slow
-def test_a_group_the_process_is_not_in_is_an_error_message(lab: Lab) -> None:
+def test_an_agent_group_that_the_sidecar_does_not_belong_to_is_reported(lab: Lab) -> None:
     member = FedSidecar(lab, lab["a"], groups=[])
     member.start(wait=False)
     assert member.reap() == 2
@@ -111,7 +111,7 @@ def test_a_group_the_process_is_not_in_is_an_error_message(lab: Lab) -> None:
 
 @pytest.mark.usefixtures("real_root")
 @pytest.mark.slow
-def test_a_folder_of_others_is_not_changed(lab: Lab) -> None:
+def test_the_sidecar_does_not_change_a_folder_of_another_user(lab: Lab) -> None:
     member = FedSidecar(lab, lab["a"])
     member.agent_folder.mkdir(mode=0o755)
     (member.agent_folder / "precious").touch()

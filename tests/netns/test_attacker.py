@@ -62,7 +62,9 @@ def strike(segment: tuple[Lab, list[Sidecar], bytes], frame: bytes, reason: str,
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mac", ["ffffffffffff", "01005e000012"])
-def test_where_a_forged_advert_is_sent_to_does_not_matter(segment: tuple[Lab, list[Sidecar], bytes], mac: str) -> None:
+def test_a_forged_advert_is_rejected_whatever_its_destination_mac(
+    segment: tuple[Lab, list[Sidecar], bytes], mac: str
+) -> None:
     (frame,) = forged(segment[2], 1)
     strike(segment, refitted(frame, {0: bytes.fromhex(mac)}), "bad-digest")
     strike(segment, refitted(frame, {0: bytes.fromhex(mac), 30: b"\xff" * 4}), "bad-digest")
@@ -86,7 +88,7 @@ def test_fragments_other_groups_and_noise_reach_nobody(segment: tuple[Lab, list[
 
 
 @pytest.mark.acceptance
-def test_refusals_that_nobody_asked_for_make_no_successor(lab: Lab) -> None:
+def test_forged_icmp_errors_cause_no_takeover(lab: Lab) -> None:
     """ICMP "port unreachable" in the master's name, for every port that the backup could have asked from."""
     first, second = members = start_cluster(lab, 2, **STEADY)
     before = [one.group()["transitions"] for one in members]
@@ -215,7 +217,7 @@ METRICS_PORT = 10112
 
 
 @pytest.mark.acceptance
-def test_a_crowd_at_the_metrics_moves_no_election_and_keeps_kubelet_out_of_nothing(lab: Lab) -> None:
+def test_many_connections_to_the_metrics_disturb_neither_the_election_nor_the_kubelet(lab: Lab) -> None:
     """Kubelet would end a sidecar that does not answer it, and the crowd could do that to all of them at once."""
     first, second = members = [
         Sidecar(lab, lab[name], [group(advskew=rank * 50, **STEADY)], metrics_address=f"0.0.0.0:{METRICS_PORT}")

@@ -250,7 +250,7 @@ def test_a_master_that_wins_again_after_a_long_blackout_closes_the_sockets_of_th
 @pytest.mark.acceptance
 @pytest.mark.parametrize("setting", ["Never", "30s"])
 @pytest.mark.parametrize("fault", ["blackout", "split brain"])
-def test_idle_connections_survive_a_short_fault_as_they_do_without_the_feature(lab, clients, fault, setting):
+def test_idle_connections_survive_a_short_fault_as_they_do_without_the_client_list(lab, clients, fault, setting):
     """The split brain lasts longer than its ``reset_after``, but the former master answers that it still serves."""
     is_split = fault == "split brain"
     a, b = start_cluster(lab, 2, **STEADY, reset_after="3s" if is_split and setting != "Never" else setting)

@@ -52,7 +52,7 @@ def environment(folder: Path) -> dict[str, str]:
 
 @pytest.mark.timeout(600)
 @pytest.mark.acceptance
-def test_every_step_passes(left: Path) -> None:
+def test_every_step_of_the_demo_passes(left: Path) -> None:
     """With plain lines when there is no terminal."""
     done = subprocess.run(DEMO, env=environment(left), capture_output=True, text=True, timeout=500, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -66,7 +66,7 @@ def test_every_step_passes(left: Path) -> None:
 
 
 @pytest.mark.slow
-def test_interrupted_it_leaves_nothing(left: Path) -> None:
+def test_an_interrupted_demo_leaves_nothing_behind(left: Path) -> None:
     """Played as for an ordinary user."""
     interfaces = socket.if_nameindex()
     command = [*WITHOUT_RIGHTS, *DEMO]
@@ -85,7 +85,7 @@ def test_interrupted_it_leaves_nothing(left: Path) -> None:
 
 
 @pytest.mark.slow
-def test_on_a_terminal_it_draws_and_gives_the_screen_back(left: Path) -> None:
+def test_the_demo_draws_on_a_terminal_and_restores_the_screen(left: Path) -> None:
     ours, theirs = pty.openpty()
     with subprocess.Popen(
         DEMO, env=environment(left) | {"TERM": "xterm"}, stdin=theirs, stdout=theirs, stderr=theirs
@@ -111,7 +111,7 @@ def read_until(terminal: int, *texts: str) -> str:
     return shown.decode(errors="replace")
 
 
-def test_without_namespaces_it_is_simulated_and_installs_nothing(left: Path) -> None:
+def test_without_namespaces_the_demo_is_simulated_and_installs_nothing(left: Path) -> None:
     command = [*NO_NAMESPACES, "tests/setup.sh", "demo", str(left / "venv")]
     with subprocess.Popen(
         command, cwd=ROOT, env=environment(left), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
@@ -155,7 +155,7 @@ def test_make_demo_gives_an_ordinary_user_the_packages_for_real_sidecars() -> No
 
 
 @pytest.mark.slow
-def test_without_ip_it_is_simulated_and_names_the_package(left):
+def test_without_ip_the_demo_is_simulated_and_names_the_package(left):
     hide_ip = 'mount --bind /dev/null "$(command -v ip)" && exec "$@"'
     command = ["unshare", "--user", "--map-root-user", "--mount", "sh", "-c", hide_ip, "sh", *DEMO]
     assert "install the package iproute2" in why_simulated(command, environment(left))
@@ -170,7 +170,7 @@ def why_simulated(command, env):
 
 
 @pytest.mark.slow
-def test_with_the_ip_of_busybox_it_names_the_package(left, tmp_path):
+def test_with_the_ip_of_busybox_the_demo_names_the_package(left, tmp_path):
     (tmp_path / "ip").write_text("#!/bin/sh\necho 'BusyBox multi-call binary.' >&2\nexit 1\n")
     (tmp_path / "ip").chmod(0o755)
     assert "install the package iproute2" in why_simulated(
@@ -179,7 +179,7 @@ def test_with_the_ip_of_busybox_it_names_the_package(left, tmp_path):
 
 
 @pytest.mark.slow
-def test_without_a_writable_folder_it_names_tmpdir():
+def test_without_a_writable_folder_the_demo_names_tmpdir():
     read_only = (
         "for d in /tmp /var/tmp; do mount --rbind $d $d && mount -o remount,bind,ro $d || exit; done; "
         'cd /tmp && exec "$@"'

@@ -75,7 +75,7 @@ def test_a_host_behind_a_router_is_dead_only_if_it_ignores_the_port_of_its_kubel
 
 
 @pytest.mark.slow
-def test_without_kube_proxy_it_only_reports_and_it_outlives_a_bad_file(lab):
+def test_the_detour_only_reports_without_kube_proxy_and_survives_a_bad_file(lab):
     node, detour = lab["a"].namespace, Detour(lab, lab["a"], flags=["--reset-after=1s"])
 
     def wait_off(words):

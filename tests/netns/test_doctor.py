@@ -31,7 +31,7 @@ def police(lab: Lab, *rules: str) -> None:
 
 
 @pytest.mark.slow
-def test_a_healthy_network_has_no_problem(lab: Lab) -> None:
+def test_doctor_finds_no_problem_in_a_healthy_network(lab: Lab) -> None:
     """A group that runs there and its clients notice nothing, and its own adverts are no problem."""
     members = start_cluster(lab, 2, **STEADY)
     with Prober(lab.client, VIP4, every_ms=10) as prober:
@@ -55,7 +55,7 @@ def test_a_healthy_network_has_no_problem(lab: Lab) -> None:
     ],
 )
 @pytest.mark.acceptance
-def test_a_filter_on_the_way_is_one_problem(lab: Lab, rule: str, problem: str) -> None:
+def test_doctor_reports_a_filter_in_the_network_as_one_problem(lab: Lab, rule: str, problem: str) -> None:
     police(lab, rule)
     (found,) = examine(lab)
     assert problem in found
@@ -78,7 +78,7 @@ def test_a_vhid_that_another_host_uses_is_a_problem(lab: Lab) -> None:
 
 
 @pytest.mark.slow
-def test_without_root_it_says_so(lab: Lab) -> None:
+def test_doctor_says_that_it_needs_root(lab: Lab) -> None:
     command = ["setpriv", "--bounding-set=-all", "--inh-caps=-all", *PROGRAM, "doctor", VIP4]
     done = subprocess.run(lab["a"].namespace.command(["env", *(f"{k}={v}" for k, v in ENVIRONMENT.items()), *command]),
                           capture_output=True, text=True, timeout=PROGRAM_TIMEOUT_S, check=False)  # fmt: skip

@@ -17,7 +17,7 @@ def wait_served_by(lab, member):
     wait_until(lambda: who_answers(lab) == member.host.name, 30, f"{member.host.name} answers the client")
 
 
-def test_three_that_start_together_elect_one(lab):
+def test_three_members_that_start_together_elect_one_master(lab):
     members = [Sidecar(lab, host, [group(**STEADY)]).start(wait=False) for host in lab.members()]
     for member in members:
         member.wait_ready().wait_for(lambda one: one["master"], "there is a master")

@@ -27,7 +27,7 @@ def test_a_split_brain_heals(lab: Lab) -> None:
 
 
 @pytest.mark.acceptance
-def test_an_echo_of_its_own_adverts_changes_nothing(lab: Lab) -> None:
+def test_a_master_ignores_an_echo_of_its_own_adverts(lab: Lab) -> None:
     first, second = start_cluster(lab, **STEADY)
     before = first.group()["transitions"]
     lab.reflect(first.host)

@@ -123,7 +123,7 @@ def test_a_stopped_master_falls_silent_in_both_families_at_once(lab: Lab, goal) 
 
 @pytest.mark.timing
 @pytest.mark.acceptance
-def test_without_the_fence_both_answer(lab: Lab) -> None:
+def test_without_the_fence_a_stopped_master_answers_beside_its_successor(lab: Lab) -> None:
     """What the tests above would see if there were none: the lifetime of an address is longer than the dead time."""
     first, second = start_cluster(lab, fence="Lifetime")
     assert first.group()["fence"] == {"wanted": "Lifetime", "active": "Lifetime", "reason": "as configured"}
@@ -278,7 +278,7 @@ def test_a_service_of_kube_proxy_is_fenced_too_and_only_while_the_master_hangs(l
 
 
 @pytest.mark.slow
-def test_a_backup_routes_and_reaches_what_another_holds(lab: Lab) -> None:
+def test_the_fence_lets_a_backup_route_to_the_virtual_ip_and_reach_it(lab: Lab) -> None:
     first, second = start_cluster(lab, **STEADY)
     fenced(first, second)
     wait_until(lambda: pings(second.host), 15, "a process of a backup reaches the address")
@@ -374,7 +374,7 @@ def test_the_fence_opens_when_no_packet_can_renew_a_lease(lab: Lab) -> None:
 
 
 @pytest.mark.slow
-def test_nothing_is_left(lab: Lab) -> None:
+def test_a_stopped_or_killed_sidecar_leaves_only_the_tables_of_other_sidecars(lab: Lab) -> None:
     """After a clean stop, and after a death; with another sidecar on the host, whose fence is its own."""
     host = lab["a"]
     host.namespace.run("nft", "add table inet others")
@@ -405,7 +405,9 @@ def test_nothing_is_left(lab: Lab) -> None:
 
 @pytest.mark.needs("netns", "libseccomp")
 @pytest.mark.slow
-def test_without_nftables_the_lifetime_has_to_do_and_who_requires_more_abstains(lab: Lab, tmp_path: Path) -> None:
+def test_without_nftables_addresses_expire_and_a_member_that_requires_the_fence_is_excluded(
+    lab: Lab, tmp_path: Path
+) -> None:
     profile = json.loads(seccomp.PROFILE.read_text())
     for rule in profile["syscalls"]:
         if rule.get("comment") == "AF_NETLINK":
@@ -438,7 +440,7 @@ def test_a_member_that_requires_a_fence_and_has_it_takes_part(lab: Lab) -> None:
 @pytest.mark.parametrize("address", [VIP4, VIP6])
 @pytest.mark.parametrize("virtual_mac, fence", [(True, "Auto"), (False, "Auto"), (True, "Lifetime")])
 @pytest.mark.acceptance
-def test_who_hands_over_answers_packets_and_leaves_it_to_the_successor_to_say_where_the_address_is(
+def test_a_master_in_a_handover_answers_packets_and_leaves_neighbor_lookups_to_its_successor(
     lab: Lab, virtual_mac: bool, fence: str, address: str, goal
 ) -> None:
     """An answer after the successor's would take switches and clients back to a host that is about to let go.
@@ -491,7 +493,7 @@ def test_a_master_that_hangs_in_a_handover_answers_packets_but_no_arp(lab: Lab) 
 
 
 @pytest.mark.slow
-def test_what_a_killed_master_left_is_not_answered_for_when_its_group_is_gone(lab: Lab) -> None:
+def test_the_address_of_a_killed_master_stays_silent_when_its_group_is_gone(lab: Lab) -> None:
     """The operator gave the group to other hosts meanwhile, or the agent has not written it yet.
 
     The addresses would live for minutes.

@@ -162,7 +162,9 @@ def kill_guardian(member: Sidecar) -> None:
 @pytest.mark.timing
 @pytest.mark.parametrize("stop", [stop_main, stop_child, stop_both, interrupt_both, kill_guardian])
 @pytest.mark.acceptance
-def test_whoever_is_told_to_stop_the_addresses_are_handed_over_once(lab: Lab, stop: Callable[[Sidecar], None]) -> None:
+def test_the_addresses_are_handed_over_once_whichever_process_is_told_to_stop(
+    lab: Lab, stop: Callable[[Sidecar], None]
+) -> None:
     """A guardian that is killed cannot clean up after its sidecar. So the sidecar does not go on without it."""
     before = left_on(lab["a"])
     first, second = pair(lab)

@@ -41,7 +41,7 @@ def announcements(frames: list[Frame], address: str) -> list[Frame]:
 
 @BOTH_MACS
 @pytest.mark.acceptance
-def test_hosts_that_check_the_way_back_answer(lab: Lab, virtual_mac: bool) -> None:
+def test_hosts_with_a_strict_rp_filter_answer_at_the_virtual_ip(lab: Lab, virtual_mac: bool) -> None:
     """Where rp_filter is strict for all interfaces, as many distributions have it; and the hosts' own addresses stay
     reachable.
     """
@@ -66,7 +66,7 @@ def test_hosts_that_check_the_way_back_answer(lab: Lab, virtual_mac: bool) -> No
 
 
 @pytest.mark.slow
-def test_hosts_without_any_ipv4_address(lab: Lab) -> None:
+def test_a_group_runs_on_hosts_without_any_ipv4_address(lab: Lab) -> None:
     for host in lab.members():
         host.namespace.ip("addr flush dev eth0 scope global", f"addr add fd77::{host.name}/64 dev eth0 nodad")
     first, second = start_cluster(lab, addresses=[VIP6], **STEADY)
@@ -76,7 +76,7 @@ def test_hosts_without_any_ipv4_address(lab: Lab) -> None:
 
 
 @pytest.mark.acceptance
-def test_the_virtual_mac_on_a_bridge(lab: Lab) -> None:
+def test_the_virtual_mac_fails_over_on_a_bridge(lab: Lab) -> None:
     """As hypervisors have it: the bridge must take frames for a MAC that none of its ports has."""
     lab["a"].namespace.ip(
         "addr flush dev eth0",
@@ -101,7 +101,7 @@ def test_the_virtual_mac_on_a_bridge(lab: Lab) -> None:
 
 
 @pytest.mark.acceptance
-def test_the_whole_segment_goes_and_comes_back(lab: Lab) -> None:
+def test_one_master_answers_after_all_hosts_have_lost_and_regained_their_carrier(lab: Lab) -> None:
     """Every host loses its carrier at once, for longer than the dead time: afterwards one of them answers, without
     anybody's help.
     """
@@ -204,7 +204,7 @@ def test_a_demotion_by_hand_outlives_a_restart(lab: Lab) -> None:
 
 
 @pytest.mark.slow
-def test_what_another_host_on_the_segment_reaches_of_a_host(lab: Lab) -> None:
+def test_the_sidecar_opens_only_the_probe_port_to_the_network(lab: Lab) -> None:
     """One port in UDP and TCP, and nothing of metrics and control."""
     (first,) = start_cluster(lab, 1, addresses=[VIP4, VIP6], **STEADY)
     wait_until(lambda: answers(first.host, "127.0.0.1"), 15, "the metrics are served on the host")
@@ -247,7 +247,7 @@ def by_subnet(**fields: Any) -> dict[str, Any]:
 
 @pytest.mark.parametrize("in_a_container", [False, True])
 @pytest.mark.acceptance
-def test_a_group_on_an_interface_that_is_a_macvlan_itself(lab: Lab, in_a_container: bool) -> None:
+def test_a_group_runs_on_an_interface_that_is_a_macvlan_itself(lab: Lab, in_a_container: bool) -> None:
     """keepalived #998 and #1215: also in a container whose network is a macvlan of its host."""
     host = lab.host("box") if in_a_container else lab["a"]
     lab["a"].namespace.ip("link add mv0 link eth0 type macvlan mode bridge")

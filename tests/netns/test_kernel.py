@@ -65,7 +65,7 @@ def is_asleep(kernel: netlink.Netlink) -> bool:
     return traceback.extract_stack(frame)[-1].line == "events.poll()"
 
 
-def test_all_of_one_turn_of_the_loop_share_one_send(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_netlink_requests_of_one_loop_iteration_share_one_send(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     sends: list[int] = []
     exchange = _Channel.exchange
 
@@ -87,7 +87,7 @@ def test_all_of_one_turn_of_the_loop_share_one_send(lab: Lab, monkeypatch: pytes
     inside(lab["a"], work)
 
 
-def test_a_refusal_in_the_middle_of_a_send_is_that_of_its_own_request(lab: Lab) -> None:
+def test_a_netlink_error_in_a_batch_is_reported_for_its_own_request(lab: Lab) -> None:
     """Only the last request of a send is acknowledged; of the others the kernel reports what it refuses."""
 
     async def work(hands: Hands) -> None:
@@ -267,7 +267,7 @@ def test_the_snapshot_follows_carrier_addresses_and_lost_notifications(lab: Lab)
     inside(host, work)
 
 
-def test_only_the_kernel_is_believed(lab: Lab) -> None:
+def test_netlink_notifications_from_other_programs_are_ignored(lab: Lab) -> None:
     async def work(hands: Hands) -> None:
         monitor = hands.netlink._monitor
         assert monitor is not None

@@ -64,13 +64,13 @@ def check(lab: Lab, key: str, mode: int, mount: str = "ro", owner: int = 0) -> s
     [('key_file = "carp"', 0o444), ('key_file = "carp"', 0o440), (f'key = "{KEY}"', 0o444)],
     ids=["file", "group", "text"],
 )
-def test_a_key_on_a_read_only_mount_is_taken_as_it_is(lab: Lab, mode: int, key: str) -> None:
+def test_a_key_file_on_a_read_only_mount_is_accepted_despite_its_mode(lab: Lab, mode: int, key: str) -> None:
     said = check(lab, key, mode)
     assert "web" in said
     assert "problem" not in said
 
 
-def test_where_the_mode_can_be_changed_it_has_to_be(lab: Lab) -> None:
+def test_a_key_file_on_a_writable_mount_needs_a_private_mode(lab: Lab) -> None:
     said = check(lab, 'key_file = "carp"', 0o444, "rw")
     assert f"can be read by others (mode 0444); run: chmod 600 {Path(lab.directory, 'secrets/carp')}" in said
 

@@ -128,7 +128,7 @@ def settings(host: Host) -> list[str]:
     ]
 
 
-def test_both_fail_over_and_neither_disturbs_the_other(nodes: Lab, goal) -> None:
+def test_the_addresses_of_the_control_plane_and_of_pods_fail_over_independently(nodes: Lab, goal) -> None:
     static: list[Sidecar] = [pod.start() for pod in static_pods(nodes)]
     wait_single_master(static)
     assert not any(one.group()["health_checks"][0]["passing"] for one in static), (

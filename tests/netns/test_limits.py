@@ -66,7 +66,9 @@ def test_255_groups_move_when_their_host_dies(lab: Lab, goal) -> None:
     goal("from the death to the last answer", (max(moved.values()) - died) * 1000, limit_ms=8000)
 
 
-def test_memory_with_ten_groups(lab: Lab, record_property: Callable[[str, object], None]) -> None:
+def test_a_sidecar_with_ten_groups_stays_within_its_memory_limit(
+    lab: Lab, record_property: Callable[[str, object], None]
+) -> None:
     groups = [group(f"g{number}", number, addresses=[f"10.77.0.{100 + number}"], **STEADY) for number in range(1, 11)]
     member = Sidecar(lab, lab["a"], groups).start()
     for number in range(1, 11):

@@ -45,7 +45,7 @@ def test_the_hook_of_a_killed_sidecar_does_not_go_on(lab: Lab) -> None:
 
 
 @pytest.mark.slow
-def test_demote_and_undemote_by_command(lab: Lab) -> None:
+def test_the_commands_demote_and_undemote_change_the_demotion(lab: Lab) -> None:
     first, second = start_cluster(lab, preemption=PREEMPT, **STEADY)
     assert first.cli("demote", "web").returncode == 0
     wait_master(second, first)
@@ -55,7 +55,7 @@ def test_demote_and_undemote_by_command(lab: Lab) -> None:
 
 
 @pytest.mark.slow
-def test_a_full_disk_is_survived_and_said(lab: Lab) -> None:
+def test_the_sidecar_survives_and_reports_a_full_disk(lab: Lab) -> None:
     member = Sidecar(lab, lab["a"], [group()])
     full = (
         f"mkdir -p {member.state_dir} && mount -t tmpfs -o size=4k none {member.state_dir} && "
@@ -67,7 +67,7 @@ def test_a_full_disk_is_survived_and_said(lab: Lab) -> None:
 
 
 @pytest.mark.slow
-def test_status_for_people_and_programs(lab: Lab) -> None:
+def test_the_command_status_prints_text_and_json(lab: Lab) -> None:
     (first,) = start_cluster(lab, 1, **STEADY)
     table = first.cli("status")
     assert table.returncode == 0
@@ -97,7 +97,7 @@ def fetch(host: Host, path: str) -> str:
 
 
 @pytest.mark.slow
-def test_metrics_and_health(lab: Lab) -> None:
+def test_the_sidecar_serves_its_metrics_and_its_health(lab: Lab) -> None:
     first, second = start_cluster(lab, **STEADY)
     page = wait_until(lambda: fetch(first.host, "/metrics"), 30, "the metrics are served")
     for line in (
@@ -129,7 +129,7 @@ def is_master(host: Host, name: str = "web") -> tuple[int, str]:
 
 
 @pytest.mark.acceptance
-def test_a_page_says_who_is_master_and_does_not_lie_after_a_pause(lab: Lab) -> None:
+def test_the_master_endpoint_names_the_master_and_is_not_stale_after_a_pause(lab: Lab) -> None:
     first, second = start_cluster(lab, **STEADY)
     wait_until(lambda: fetch(first.host, "/healthz") and fetch(second.host, "/healthz"), 30, "both serve pages")
     assert is_master(first.host) == (200, "MASTER: the master is 10.77.0.1\n")
@@ -146,7 +146,7 @@ def test_a_page_says_who_is_master_and_does_not_lie_after_a_pause(lab: Lab) -> N
 
 
 @pytest.mark.slow
-def test_a_configuration_that_cannot_run(lab: Lab) -> None:
+def test_run_and_check_explain_an_invalid_configuration_and_exit_with_2(lab: Lab) -> None:
     expected = ["group[0].colour", "group[0].vhid", "10.77.0.300"]
     member = Sidecar(lab, lab["a"], [group(colour="red", vhid=0, addresses=["10.77.0.300"])])
     member.start(wait=False)

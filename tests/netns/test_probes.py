@@ -30,7 +30,7 @@ def listening(lab: Lab) -> Iterator[None]:
         process.kill()
 
 
-def test_knocks_are_answered_while_somebody_listens_and_the_gap_is_as_long_as_he_is_away(lab: Lab) -> None:
+def test_the_prober_measures_a_gap_as_long_as_the_absence_of_the_server(lab: Lab) -> None:
     with Prober(lab.client, lab["a"].address(), every_ms=5, how=["--knock", str(PORT)]) as knocks:
         with listening(lab):
             knocks.wait_answering()

@@ -19,7 +19,7 @@ def naming_eth0(host, read):
     }
 
 
-def test_nftables(lab):
+def test_nftables_rules_that_name_an_interface_are_found(lab):
     matching = [
         "iifname eth0 accept",
         "iif eth0 accept",
@@ -59,7 +59,7 @@ def test_nftables(lab):
     assert naming_eth0(host, reader.read)[0] == expected - {"the nftables table inet yes8"}
 
 
-def test_iptables_legacy(lab):
+def test_iptables_legacy_rules_that_name_an_interface_are_found(lab):
     host = lab["a"].namespace
     assert host.call(legacy_iptables) == []
     host.run("iptables-legacy-restore", stdin="*filter\n-A INPUT -i lo -p tcp --dport 22\n-A INPUT -i eth0\nCOMMIT\n")
@@ -69,14 +69,14 @@ def test_iptables_legacy(lab):
     assert naming_eth0(host, legacy_iptables) == (incoming, {"the table mangle of iptables-legacy"})
 
 
-def test_policy_rules(lab):
+def test_policy_rules_that_name_an_interface_are_found(lab):
     host = lab["a"].namespace
     host.ip("rule add iif lo table 7", "rule add oif eth0 table 7")
     host.run("ip", "-6", "rule", "add", "iif", "eth0", "table", "7")
     assert naming_eth0(host, policy_rules) == ({"a policy rule for IPv6"}, set())
 
 
-def test_sockets_that_are_bound_and_wait_for_clients(lab):
+def test_listening_sockets_that_are_bound_to_an_interface_are_found(lab):
     host = lab["a"].namespace
     with (
         host.socket(socket.AF_INET6, socket.SOCK_STREAM) as server,

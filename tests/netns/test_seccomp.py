@@ -93,7 +93,9 @@ def members(lab: Lab) -> Iterator[tuple[Sidecar, Sidecar]]:
     assert {member.host.name: missing(member.directory / "refused") for member in pair} == {"a": set(), "b": set()}
 
 
-def test_a_whole_life_under_the_profile(lab: Lab, members: tuple[Sidecar, Sidecar]) -> None:
+def test_a_sidecar_runs_from_start_to_stop_under_the_seccomp_profile(
+    lab: Lab, members: tuple[Sidecar, Sidecar]
+) -> None:
     """Start, takeover, metrics, health checks, hook, handover, demotion, reload, a link that goes, a guardian that
     works, a clean stop.
     """
@@ -130,7 +132,7 @@ def test_a_whole_life_under_the_profile(lab: Lab, members: tuple[Sidecar, Sideca
     assert first.stop() == 0
 
 
-def test_what_no_sidecar_needs_is_refused() -> None:
+def test_the_seccomp_profile_refuses_system_calls_that_no_sidecar_needs() -> None:
     """By the kernel, with "no such call": so that a C library which knows newer calls tries the older ones."""
     done = subprocess.run(
         [*under(), sys.executable, "-IS", "-c", FORBIDDEN], capture_output=True, text=True, timeout=60, check=False
@@ -138,7 +140,7 @@ def test_what_no_sidecar_needs_is_refused() -> None:
     assert (done.stdout.split(), done.stderr, done.returncode) == ([], "", 0)
 
 
-def test_what_aarch64_does_not_have_is_allowed_by_its_newer_name() -> None:
+def test_the_seccomp_profile_allows_the_replacements_of_system_calls_that_aarch64_lacks() -> None:
     names = {name for rule in json.loads(PROFILE.read_text())["syscalls"] for name in rule["names"]}
     strange = {name for name in names if number_of(name, "aarch64") < 0} - {"arch_prctl"}
     assert strange - NEWER_NAMES.keys() == set()
@@ -146,7 +148,7 @@ def test_what_aarch64_does_not_have_is_allowed_by_its_newer_name() -> None:
     assert [name for name in names if number_of(name, "x86_64") < 0] == []
 
 
-def test_a_call_that_is_missing_is_named(tmp_path: Path) -> None:
+def test_a_system_call_that_the_seccomp_profile_lacks_is_named(tmp_path: Path) -> None:
     """So that the test of the whole life means something."""
     log = tmp_path / "refused"
     program = "import ctypes; ctypes.CDLL(None).chroot(b'/'); import socket; socket.socket(socket.AF_ALG)"

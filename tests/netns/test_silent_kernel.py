@@ -85,7 +85,7 @@ def test_an_address_that_a_reload_adds_and_the_kernel_refuses_is_noticed(lab: La
 
 
 @pytest.mark.acceptance
-def test_what_no_member_can_have_does_not_take_the_other_addresses_away(lab: Lab) -> None:
+def test_an_address_that_no_member_can_add_does_not_take_the_other_addresses_away(lab: Lab) -> None:
     for name in "ab":
         lab[name].namespace.run("sysctl", "-qw", "net.ipv6.conf.default.disable_ipv6=1")
     members = [

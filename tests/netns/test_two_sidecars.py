@@ -71,7 +71,7 @@ def answered_by_one_mac(lab: Lab, name: str) -> Iterator[None]:
 @pytest.mark.acceptance
 @pytest.mark.timing
 @pytest.mark.parametrize("order", [("one", "two"), ("two", "one")], ids=["older-stops-first", "newer-stops-first"])
-def test_the_arp_settings_stay_until_the_last_one_stops(lab: Lab, order: Sequence[str]) -> None:
+def test_the_arp_settings_stay_until_the_last_sidecar_stops(lab: Lab, order: Sequence[str]) -> None:
     host, named = sidecars(lab)
     start_all(*named.values())
     first, last = order
@@ -84,7 +84,7 @@ def test_the_arp_settings_stay_until_the_last_one_stops(lab: Lab, order: Sequenc
 
 @pytest.mark.acceptance
 @pytest.mark.timing
-def test_they_stay_when_one_is_killed_and_comes_back(lab: Lab) -> None:
+def test_the_arp_settings_stay_when_one_sidecar_is_killed_and_comes_back(lab: Lab) -> None:
     host, named = sidecars(lab)
     one, two = named["one"], named["two"]
     start_all(one, two)
@@ -99,7 +99,7 @@ def test_they_stay_when_one_is_killed_and_comes_back(lab: Lab) -> None:
 
 
 @pytest.mark.slow
-def test_one_that_starts_beside_a_dead_one_puts_back_what_was_before_that(lab: Lab) -> None:
+def test_a_sidecar_that_starts_beside_a_dead_one_restores_the_original_arp_settings(lab: Lab) -> None:
     host, named = sidecars(lab)
     one, two = named["one"], named["two"]
     start_all(one)
@@ -113,7 +113,7 @@ def test_one_that_starts_beside_a_dead_one_puts_back_what_was_before_that(lab: L
 
 
 @pytest.mark.acceptance
-def test_two_that_stop_together_leave_the_interface_as_it_was(lab: Lab) -> None:
+def test_two_sidecars_that_stop_together_leave_the_interface_as_it_was(lab: Lab) -> None:
     host, named = sidecars(lab)
     for _ in range(3):
         start_all(*named.values())
@@ -124,7 +124,7 @@ def test_two_that_stop_together_leave_the_interface_as_it_was(lab: Lab) -> None:
 
 
 @pytest.mark.acceptance
-def test_one_may_start_while_the_other_stops(lab: Lab) -> None:
+def test_one_sidecar_may_start_while_the_other_stops(lab: Lab) -> None:
     host, named = sidecars(lab)
     one, two = named["one"], named["two"]
     start_all(one)
@@ -139,7 +139,7 @@ def test_one_may_start_while_the_other_stops(lab: Lab) -> None:
 
 
 @pytest.mark.slow
-def test_what_is_written_meanwhile_is_undone_at_once_and_put_back_at_the_end(lab: Lab) -> None:
+def test_arp_settings_of_another_program_are_overridden_at_once_and_restored_at_the_end(lab: Lab) -> None:
     host, named = sidecars(lab)
     one = named["one"]
     start_all(one)
@@ -175,7 +175,7 @@ def test_a_vhid_of_another_sidecar_is_named_and_its_device_left_alone(lab: Lab) 
 
 
 @pytest.mark.slow
-def test_what_only_one_sidecar_can_have_is_refused_to_the_other(lab: Lab) -> None:
+def test_a_sidecar_refuses_the_state_directory_and_the_control_socket_of_another(lab: Lab) -> None:
     _, named = sidecars(lab)
     one, two = named["one"], named["two"]
     start_all(one)

@@ -37,7 +37,7 @@ def written(generation: int, *entries: dict[str, Any]) -> str:
     return encode(document).decode()
 
 
-def test_what_a_later_release_writes_takes_no_address_away(lab: Lab) -> None:
+def test_a_configuration_from_a_later_release_takes_no_address_away(lab: Lab) -> None:
     member = FedSidecar(lab, lab["a"]).start()
     assert member.agent("reload", written(1, entry("web", 1), entry("mail", 2), entry("old", 3)))["ok"]
     for name in ("web", "mail", "old"):
@@ -54,7 +54,7 @@ def test_what_a_later_release_writes_takes_no_address_away(lab: Lab) -> None:
     assert sorted(lab["a"].held_addresses()) == ["10.77.0.101", "10.77.0.102", "10.77.0.104", "10.77.0.112"]
 
 
-def test_a_sidecar_that_starts_from_such_a_file_runs_the_others(lab: Lab) -> None:
+def test_a_sidecar_that_starts_from_the_file_of_a_later_release_runs_the_groups_it_understands(lab: Lab) -> None:
     """A rollback, while no agent runs: the file is still that of the later release."""
     member = FedSidecar(lab, lab["a"]).start()
     unknown = {"mode": "Quantum", "owner": "uid", "sign": "key-1"}

@@ -61,7 +61,7 @@ def _readdressed(mac: bytes, frame: bytes) -> bytes:
     return mac + frame[6:]
 
 
-def test_the_filters_let_only_what_concerns_us_pass(lab: Lab) -> None:
+def test_the_socket_filters_pass_only_the_packets_of_our_groups(lab: Lab) -> None:
     async def work(one: Ear, two: Ear) -> None:
         advert = frames.AdvertHeader(two.mac, "10.77.0.2").frame(b"advert")
         tagged = advert[:12] + bytes.fromhex("81000005") + advert[12:]

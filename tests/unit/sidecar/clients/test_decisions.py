@@ -323,7 +323,7 @@ async def test_a_master_that_has_lost_its_carrier_keeps_its_sockets_for_three_se
 
 
 @on_virtual_clock
-async def test_sockets_stay_if_the_successor_lacks_the_feature():
+async def test_sockets_stay_if_the_successor_has_no_client_list():
     a, _ = await members()
     a.follow(Member(9, {}), has_handed_over=True)
     await asyncio.sleep(60)

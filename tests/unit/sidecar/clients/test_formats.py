@@ -150,7 +150,7 @@ def document(**fields):
     ],
     ids=str,
 )
-def test_the_setting_is_written_only_where_a_user_has_written_it(fields, limit_s):
+def test_reset_after_is_written_only_where_a_user_has_set_it(fields, limit_s):
     """A sidecar of 0.3.0 reports a field that it does not know."""
     (group,) = read_document(document(**fields), load_key=bytes).groups
     assert group.silence_limit_s == limit_s
@@ -158,7 +158,7 @@ def test_the_setting_is_written_only_where_a_user_has_written_it(fields, limit_s
 
 
 @pytest.mark.parametrize("value", ["0s", "500ms", "off", False, 3])
-def test_a_bad_value_is_explained_and_stops_no_group_of_an_agent(value):
+def test_a_bad_reset_after_is_explained_and_stops_no_group_of_an_agent(value):
     with pytest.raises(ConfigError, match=r'reset_after: is not a duration of at least 600ms.*"Never"'):
         read_document(document(reset_after=value), load_key=bytes)
     (group,) = read_agent_document(document(reset_after=value), load_key=bytes).config.groups
