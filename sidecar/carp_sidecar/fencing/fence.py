@@ -1,9 +1,4 @@
-"""The fence: nftables rules that silence a master whose daemon hangs, before a backup takes over.
-
-Without the fence, the kernel of that host would keep answering for the virtual IPs. So the rules
-drop a group's packets unless the group has a *lease*, which expires in the kernel and which each
-advert renews. ``fencing/rules.py`` encodes the rules and explains them. This module installs them,
-renews the leases, and restores the rules if another program removes them.
+"""Installs the fence's rules, renews its leases, and restores the rules if they are removed.
 
 The nftables tables are written only when the groups' configuration changes, because a write can be
 delayed for seconds by other programs. A takeover, a handover or a renewal only sends a packet to
@@ -12,9 +7,6 @@ is the number of the lease.
 
 The fence fails open. Without nftables, the addresses of a master that hangs stay until their
 lifetime ends, and groups that require a fence do not become master.
-
-Terms: The *guardian* is the daemon's parent process, which cleans up if the daemon is killed.
-*Parked* addresses are those that an exiting daemon leaves in the kernel for the next one.
 """
 
 __all__ = ["Fence"]
