@@ -138,7 +138,7 @@ def test_the_spec_reaches_the_sidecar_and_its_status_comes_back(world: World) ->
     assert world.reloads == 1
 
 
-def test_a_change_is_followed(world: World) -> None:
+def test_a_change_of_the_spec_reaches_the_sidecar(world: World) -> None:
     world.api.set_node(group())
     world.start_agent()
     world.wait_running(1)
@@ -172,7 +172,7 @@ def test_a_status_restored_from_an_etcd_backup_is_corrected(world: World) -> Non
 
 
 @pytest.mark.slow
-def test_a_generation_that_comes_twice_after_such_a_backup_is_followed(world: World) -> None:
+def test_a_generation_that_repeats_after_an_etcd_restore_is_applied(world: World) -> None:
     """The next change reuses the generation of one that was lost."""
     world.api.set_node(group(version="v1"))
     world.start_agent()
@@ -296,7 +296,7 @@ def test_an_outage_of_the_api_changes_nothing_and_is_caught_up(world: World) -> 
     assert (world.log().count("cannot be used"), world.log().count("answers again")) == (1, 1)
 
 
-def test_started_without_an_api(world: World) -> None:
+def test_an_agent_that_starts_without_an_api_server_keeps_the_configuration(world: World) -> None:
     world.api.set_node(group())
     world.start_agent()
     world.wait_running(1)

@@ -25,7 +25,7 @@ def line(kind: str, content: object = OBJECT) -> bytes:
     return json.dumps({"type": kind, "object": content}).encode()
 
 
-def test_list_with_the_object() -> None:
+def test_a_list_gives_the_carp_node() -> None:
     node, version = parse_list_untrusted(
         json.dumps({"metadata": {"resourceVersion": "9"}, "items": [OBJECT]}).encode(), "a"
     )
@@ -33,11 +33,11 @@ def test_list_with_the_object() -> None:
     assert (version, node.version, node.groups, node.status) == ("9", ("u", 3), [{"name": "x"}], {"problems": []})
 
 
-def test_list_without_it() -> None:
+def test_an_empty_list_gives_no_carp_node() -> None:
     assert parse_list_untrusted(b'{"metadata":{"resourceVersion":"9"},"items":[]}', "a") == (None, "9")
 
 
-def test_events() -> None:
+def test_watch_events_give_the_carp_node_and_its_version() -> None:
     added = parse_event_untrusted(line("ADDED"), "a")
     assert added.node is not None
     assert (added.version, added.bookmark) == ("7", False)
@@ -50,7 +50,7 @@ def test_events() -> None:
 
 
 @pytest.mark.parametrize("spec", [{}, {"groups": None}, {"groups": {}}])
-def test_no_groups(spec: dict[str, Any]) -> None:
+def test_a_spec_without_a_list_of_groups_has_no_groups(spec: dict[str, Any]) -> None:
     node = parse_event_untrusted(line("ADDED", OBJECT | {"spec": spec}), "a").node
     assert node is not None
     assert node.groups == []

@@ -6,13 +6,13 @@ import signal
 import subprocess
 import sys
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
 from carp_agent import __version__, cli
 from carp_agent.agent import Agent
 from carp_agent.cli import build_parser, main
-from carp_agent.errors import UsageError
 from carp_protocol import config
 
 SOURCES = Path(__file__).resolve().parents[3] / "sidecar"
@@ -26,8 +26,11 @@ def no_pod(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.delenv(name, raising=False)
 
 
-def options(*argv: str) -> object:
-    return cli._options(build_parser().parse_args(["run", *argv]))
+def options(*argv):
+    """The options with which ``carp-agent run`` creates its agent."""
+    with patch.object(cli, "Agent", side_effect=SystemExit) as agent, pytest.raises(SystemExit):
+        main(["run", *argv])
+    return agent.call_args.args[0]
 
 
 def test_defaults_are_those_of_the_sidecar() -> None:
@@ -49,7 +52,7 @@ def test_help_names_every_option(capsys: pytest.CaptureFixture[str]) -> None:
     assert max(map(len, text.splitlines())) <= 110
 
 
-def test_version(capsys: pytest.CaptureFixture[str]) -> None:
+def test_version_prints_the_program_and_its_version(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit):
         main(["--version"])
     assert capsys.readouterr().out == f"carp-agent {__version__}\n"
@@ -59,7 +62,7 @@ def test_in_a_pod_the_environment_supplies_all_settings(monkeypatch: pytest.Monk
     monkeypatch.setenv("NODE_NAME", "router-002")
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "fd00:10:96::1")
     monkeypatch.setenv("KUBERNETES_SERVICE_PORT", "6443")
-    found = cli._options(build_parser().parse_args(["run"]))
+    found = options()
     assert (found.server.host, found.server.port, found.server.host_header) == (
         "fd00:10:96::1",
         6443,
@@ -67,12 +70,11 @@ def test_in_a_pod_the_environment_supplies_all_settings(monkeypatch: pytest.Monk
     )
     assert (found.settings.node, found.settings.control_socket) == ("router-002", "")
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "10.96.0.1")
-    assert cli._options(build_parser().parse_args(["run"])).server.host == "10.96.0.1"
+    assert options().server.host == "10.96.0.1"
 
 
 def test_a_custom_socket_is_passed_to_the_sidecar() -> None:
-    argv = ["run", "--node", "a", "--server", "https://x", "--control-socket", "x/control.sock"]
-    found = cli._options(build_parser().parse_args(argv))
+    found = options("--node", "a", "--server", "https://x", "--control-socket", "x/control.sock")
     assert found.settings.control_socket == str(Path.cwd() / "x/control.sock")
 
 
@@ -86,8 +88,6 @@ def test_a_custom_socket_is_passed_to_the_sidecar() -> None:
     ],
 )
 def test_a_missing_setting_is_reported(argv: list[str], words: str, capsys: pytest.CaptureFixture[str]) -> None:
-    with pytest.raises(UsageError, match=words):
-        options(*argv)
     assert main(["run", *argv]) == 2
     assert words in capsys.readouterr().err
 
@@ -109,7 +109,7 @@ def test_invalid_values_are_rejected(argv: list[str], capsys: pytest.CaptureFixt
     assert argv[0] in capsys.readouterr().err
 
 
-def test_a_signal_ends_it(tmp_path: Path) -> None:
+def test_sigterm_ends_the_agent_with_exit_code_0(tmp_path: Path) -> None:
     (tmp_path / "token").write_text("t")
     argv = ["run", "--node", "a", "--server", "https://127.0.0.1:1", "--token-file", str(tmp_path / "token")]
     argv += [

@@ -59,7 +59,7 @@ def test_an_unchanged_configuration_is_not_applied_again(world: World) -> None:
     assert world.sidecar.daemon.calls == [("reload",)]
 
 
-def test_what_the_sidecar_missed_is_read_again(world: World) -> None:
+def test_a_sidecar_that_missed_a_configuration_is_reloaded(world: World) -> None:
     world.configurator.apply(node(group()), world.running)
     world.running["generation"] = 0
     assert world.configurator.apply(node(group()), world.running).reloaded
@@ -69,7 +69,7 @@ def test_what_the_sidecar_missed_is_read_again(world: World) -> None:
     assert world.configurator.apply(node(group()), world.running).reloaded
 
 
-def test_a_folder_that_comes_later(world: World, tmp_path: Path) -> None:
+def test_the_configuration_is_written_once_its_folder_exists(world: World, tmp_path: Path) -> None:
     folder = tmp_path / "agent"
     configurator = Configurator(
         Settings("a", metrics_address="", probe_port=0), str(folder / "sidecar.json"), str(world.sidecar.socket_path)
@@ -87,7 +87,7 @@ def test_a_folder_that_comes_later(world: World, tmp_path: Path) -> None:
     assert stat.S_IMODE((folder / "private.key").stat().st_mode) == 0o600
 
 
-def test_the_first_configuration_is_refused(world: World) -> None:
+def test_a_refused_first_configuration_leaves_no_file(world: World) -> None:
     world.sidecar.daemon.problems = ["no"]
     outcome = world.configurator.apply(node(group()), world.running)
     assert (outcome.problems, outcome.refused) == (("no",), True)
@@ -106,7 +106,9 @@ def test_a_rejected_group_keeps_its_previous_entry_in_the_file(world: World) -> 
     assert world.document["generation"] == 2
 
 
-def test_a_refused_file_that_cannot_be_put_back(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_refusal_is_reported_even_if_the_file_cannot_be_restored(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
     world.sidecar.daemon.problems = ["no"]
 
     def broken(_path: str) -> None:
@@ -116,7 +118,7 @@ def test_a_refused_file_that_cannot_be_put_back(world: World, monkeypatch: pytes
     assert world.configurator.apply(node(group()), world.running).refused
 
 
-def test_a_sidecar_that_does_not_answer(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_reload_that_times_out_is_reported_as_a_problem(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("carp_agent.sidecar._RELOAD_S", 0.0)
     may_answer = threading.Event()
     world.sidecar.do(lambda: may_answer.wait(30))

@@ -43,7 +43,7 @@ def refusal(fields: dict[str, Any], keys: dict[KeyName, str] = KEYS) -> str:
     return refused.pop("intranet")
 
 
-def test_everything_arrives_at_the_sidecar() -> None:
+def test_every_setting_of_an_entry_reaches_the_sidecar() -> None:
     check = {
         "name": "web",
         "httpGet": {"port": 80, "headers": [{"name": "X-Camel", "value": "itStays"}]},
@@ -84,7 +84,7 @@ def test_everything_arrives_at_the_sidecar() -> None:
     assert (probe.initial_delay_s, probe.failure_threshold, probe.demotion) == (1.0, 2, None)
 
 
-def test_compatible() -> None:
+def test_a_compatible_group_gets_its_dialect_and_password() -> None:
     wanted = {"mode": "Compatible", "dialect": "OpenBSD", "owner": "uid-intranet", "sign": "word"}
     config = read_document(
         rendered(group(authentication=wanted, advertisementInterval="1s")), load_key=lambda _path: b""
@@ -130,7 +130,7 @@ def test_a_missing_key_gives_an_error_message() -> None:
     assert refusal({}, {}) == "the operator has not sent the key of the group to this node yet"
 
 
-def test_too_deep() -> None:
+def test_an_entry_that_is_nested_too_deeply_is_refused() -> None:
     deep: Any = []
     for _ in range(2000):
         deep = [deep]
@@ -144,7 +144,7 @@ def test_too_deep() -> None:
     )
 )
 @pytest.mark.slow
-def test_key_case_round_trip(document: object) -> None:
+def test_field_names_survive_a_round_trip_between_the_cases(document: object) -> None:
     assert snake(camel(document)) == document
     assert (camel(document), snake(camel(document))) == (
         config_writer.camel(document),
@@ -161,5 +161,5 @@ def test_key_case_round_trip(document: object) -> None:
         ("vhid", "vhid"),
     ],
 )
-def test_spelling(kubernetes: str, file: str) -> None:
+def test_field_names_convert_between_camel_case_and_snake_case(kubernetes: str, file: str) -> None:
     assert (snake({kubernetes: 1}), camel({file: 1})) == ({file: 1}, {kubernetes: 1})

@@ -54,7 +54,7 @@ def test_readyz_depends_on_the_sidecar(stats: Stats) -> None:
     assert handle_request("/readyz", stats, 0.0) == (200, "ok\n")
 
 
-def test_metrics(stats: Stats) -> None:
+def test_the_metrics_count_requests_and_reports(stats: Stats) -> None:
     assert "api_last_answer" not in handle_request("/metrics", stats, 0.0)[1]
     stats.contact.note("get", 200)
     stats.contact.note("get", 404)
@@ -71,7 +71,7 @@ def test_metrics(stats: Stats) -> None:
     assert 'carp_agent_reports_total{result="ok"} 7.0' in lines
 
 
-def test_served_over_http(stats: Stats, log: Log) -> None:
+def test_the_endpoints_are_served_over_http(stats: Stats, log: Log) -> None:
     server = Endpoints("127.0.0.1:0", stats, log)
     threading.Thread(target=server.run, daemon=True).start()
     bound = wait_for(lambda: server.bound)

@@ -9,7 +9,7 @@ import pytest
 from carp_agent import files
 
 
-def test_replace(tmp_path: Path) -> None:
+def test_a_file_is_replaced_whatever_the_umask_is(tmp_path: Path) -> None:
     path = tmp_path / "sidecar.json"
     before = os.umask(0o777)
     try:
@@ -32,7 +32,7 @@ def test_a_leftover_temporary_file_is_harmless_and_is_not_followed(tmp_path: Pat
     assert victim.read_text() == "precious"
 
 
-def test_a_missing_file(tmp_path: Path) -> None:
+def test_only_replacing_a_file_fails_if_its_folder_is_missing(tmp_path: Path) -> None:
     path = str(tmp_path / "missing" / "sidecar.json")
     assert (files.read(path), files.written_at(path)) == (None, 0.0)
     with pytest.raises(FileNotFoundError):
@@ -41,7 +41,7 @@ def test_a_missing_file(tmp_path: Path) -> None:
     files.remove(path)
 
 
-def test_a_failure_leaves_the_old_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_failed_write_leaves_the_old_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path = tmp_path / "sidecar.json"
     files.replace(str(path), b"old")
 

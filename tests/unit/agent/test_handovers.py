@@ -4,7 +4,6 @@ from typing import Any
 
 import pytest
 
-from carp_agent import handovers
 from carp_agent.carpnode import CarpNode
 from carp_agent.handovers import Handovers
 from carp_common.times import write_time
@@ -19,7 +18,7 @@ def node(status: dict[str, Any] | None = None, **request: Any) -> CarpNode:
     return CarpNode("a", "u", 1, {"groups": [group(handover=wanted), group("uplink")]}, status or {})
 
 
-def test_once() -> None:
+def test_a_handover_request_runs_once_and_its_result_is_kept() -> None:
     memory = Handovers()
     request = memory.next_untrusted(node(), RUNNING, NOW)
     assert request is not None
@@ -37,7 +36,7 @@ def test_once() -> None:
 @pytest.mark.parametrize(
     "age_s, refusal", [(0, ""), (119, ""), (121, "121 s old by"), (-119, ""), (-121, "121 s ahead of")]
 )
-def test_age(age_s: float, refusal: str) -> None:
+def test_a_request_that_is_too_old_or_in_the_future_is_refused(age_s: float, refusal: str) -> None:
     """The result tells the requester that the clocks differ."""
     memory = Handovers()
     request = memory.next_untrusted(node(requestedAt=write_time(NOW - age_s)), RUNNING, NOW)
@@ -77,14 +76,14 @@ def test_a_malformed_request_is_ignored(request_: dict[str, Any]) -> None:
     assert Handovers().next_untrusted(node(**request_), RUNNING, NOW) is None
 
 
-def test_memory_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(handovers, "_MAX_REMEMBERED_IDS", 3)
+def test_only_the_oldest_requests_are_forgotten():
     memory = Handovers()
-    for number in range(10):
+    for number in range(5000):
         assert memory.next_untrusted(node(id=str(number)), RUNNING, NOW)
-    assert len(memory._seen) == 3
+    assert not memory.next_untrusted(node(id="4990"), RUNNING, NOW)
+    assert memory.next_untrusted(node(id="0"), RUNNING, NOW)
 
 
 @pytest.mark.parametrize("fields, force", [({}, False), ({"force": True}, True), ({"force": "no"}, False)])
-def test_force(fields, force):
+def test_only_the_value_true_forces_a_handover(fields, force):
     assert Handovers().next_untrusted(node(**fields), RUNNING, NOW).force is force

@@ -37,7 +37,7 @@ def test_the_format_is_that_of_the_sidecar(pipe: Pipe) -> None:
     assert line == {"level": "warning", "logger": "carp_agent", "msg": "message", "generation": 7}
 
 
-def test_level(pipe: Pipe) -> None:
+def test_messages_below_the_log_level_are_dropped(pipe: Pipe) -> None:
     log = Log("warning", fd=pipe.writing)
     log.debug("no")
     log.info("no")
@@ -82,7 +82,7 @@ def test_a_long_message_is_truncated(pipe: Pipe) -> None:
     assert line["msg"] == "x" * 1000
 
 
-def test_under_its_old_name_a_line_is_written_when_the_call_returns(tmp_path: Path) -> None:
+def test_the_released_log_class_writes_a_line_before_the_call_returns(tmp_path: Path) -> None:
     with (tmp_path / "log").open("w") as file:
         log = importlib.import_module("carp_agent.logs").Log(fd=file.fileno())
         for count in range(1, 50):

@@ -14,7 +14,7 @@ def answered(took_s: float = 0.002) -> PollSchedule:
     return rhythm
 
 
-def test_limiter() -> None:
+def test_the_rate_limiter_allows_a_burst_and_then_a_steady_rate() -> None:
     limiter = RateLimiter(burst=3.0, every_s=1.0)
     assert [limiter.take(100.0) for _ in range(3)] == [0.0, 0.0, 0.0]
     assert limiter.take(100.25) == pytest.approx(0.75)

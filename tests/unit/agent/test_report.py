@@ -11,7 +11,6 @@ from hypothesis import strategies as st
 from carp_agent.errors import BadResponse
 from carp_agent.report import StatusInput, build_untrusted
 from carp_operator.api.node import read_carp_node
-from carp_operator.api.node_schema import node_crd
 from unit.fake_daemon import group_status, status_document
 
 TIME = "2026-03-01T13:00:00Z"
@@ -39,7 +38,7 @@ def test_the_master_names_the_services_without_pods_at_its_addresses(state: str,
     assert (only(status).get("servicesWithoutPods"), status["outdatedView"]) == (expected, "why")
 
 
-def test_the_operator_gets_fields_for_all_that_it_decides_by():
+def test_the_operator_learns_of_http_statuses_the_mac_parking_and_host_ports():
     check = {"name": "endpoint", "passing": False, "message": "any words", "http_status": 503}
     group = group_status(state="MASTER", parked=True, virtual_mac=None, health_checks=[check])
     status = build(status_document(group, host_ports=[{"port": 80, "protocol": "TCP", "legacy": True}]))
@@ -49,7 +48,7 @@ def test_the_operator_gets_fields_for_all_that_it_decides_by():
     assert (node.groups["intranet"].parked, node.legacy_host_ports) == (True, {("TCP", 80)}), "both outlast the sidecar"
 
 
-def test_a_healthy_backup() -> None:
+def test_the_report_of_a_healthy_backup_has_no_optional_fields_that_are_empty() -> None:
     status = build(status_document(group_status(version="abc")), generation=4)
     assert status == {
         "observedGeneration": 4,
@@ -206,7 +205,7 @@ def test_a_malformed_previous_status_is_tolerated(previous: Entry) -> None:
     "broken",
     [{"state": "CONFUSED"}, {"demotion": None}, {"addresses": [{}]}, {"transitions": "many"}, {"interface_state": 7}],
 )
-def test_a_status_that_cannot_be_read(broken: Entry) -> None:
+def test_a_malformed_status_of_the_sidecar_raises_bad_response(broken: Entry) -> None:
     with pytest.raises(BadResponse, match="the status of the sidecar cannot be read"):
         build(status_document(group_status(**broken)))
 
@@ -229,35 +228,13 @@ def test_the_operator_reads_what_the_agent_writes() -> None:
     )
 
 
-def test_every_field_is_in_the_schema() -> None:
-    """The API server silently drops unknown fields."""
-    schema = node_crd()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"]
+def test_a_wrong_key_and_an_address_conflict_are_reported():
     group = group_status(
-        wrong_key={"host": "172.27.27.9", "since": TIME},
-        other_owner={"host": "02:00:00:00:00:09", "since": TIME},
-        health_checks=[{"name": "web", "passing": False, "message": "m", "consecutive": 3}],
-        demotion={"total": 1, "excluded": False, "reasons": [{"name": "n", "amount": 1}]},
-        warnings=["w"],
+        wrong_key={"host": "172.27.27.9", "since": TIME}, other_owner={"host": "02:00:00:00:00:09", "since": TIME}
     )
-    handovers = {"intranet": {"id": "a", "result": "Refused", "message": "m"}}
-    status = build(status_document(group), generation=4, problems=["p"], handovers=handovers)
-    assert {"authenticationFailed", "addressConflict", "healthChecks", "warnings", "handover", "version"} <= only(
-        status
-    ).keys()
-    assert not list(unknown(status, schema))
-
-
-def unknown(value: Any, schema: Entry, place: str = "status") -> Any:
-    """Places in ``value`` that the schema does not know."""
-    if isinstance(value, dict):
-        for key, inner in value.items():
-            if key not in schema.get("properties", {}):
-                yield f"{place}.{key}"
-            else:
-                yield from unknown(inner, schema["properties"][key], f"{place}.{key}")
-    elif isinstance(value, list):
-        for inner in value:
-            yield from unknown(inner, schema["items"], f"{place}[]")
+    entry = only(build(status_document(group)))
+    assert entry["authenticationFailed"] is True
+    assert entry["addressConflict"] == {"mac": "02:00:00:00:00:09", "at": TIME}
 
 
 def test_a_warning_in_every_group_leaves_room_for_the_spec_in_etcd():

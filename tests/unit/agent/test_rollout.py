@@ -28,7 +28,7 @@ def programme() -> Rollout:
     return made
 
 
-def test_once_for_each_version_and_each_start_of_the_sidecar(programme: Rollout) -> None:
+def test_a_spec_is_applied_once_for_each_version_and_each_start_of_the_sidecar(programme: Rollout) -> None:
     assert programme.begin(STARTED, 0.0)
     programme.ended(OK, node(), 0.1)
     assert not programme.begin(STARTED, 1000.0)

@@ -56,7 +56,7 @@ def listener(fake: FakeSidecar) -> Iterator[Listener]:
         made.thread.join(DEADLINE_S)
 
 
-def test_commands(fake: FakeSidecar) -> None:
+def test_reload_and_handover_reach_the_sidecar_and_report_refusals(fake: FakeSidecar) -> None:
     sidecar.reload(str(fake.socket_path))
     sidecar.handover(str(fake.socket_path), "intranet", "10.77.0.2")
     sidecar.handover(str(fake.socket_path), "intranet", "")
@@ -69,7 +69,7 @@ def test_commands(fake: FakeSidecar) -> None:
         sidecar.handover(str(fake.socket_path), "intranett", None)
 
 
-def test_no_sidecar(tmp_path: Path) -> None:
+def test_a_missing_control_socket_raises_sidecar_gone(tmp_path: Path) -> None:
     with pytest.raises(SidecarGone, match=r"^$"):
         sidecar.reload(str(tmp_path / "none"))
     with pytest.raises(SidecarGone, match="AF_UNIX path too long"):
@@ -139,7 +139,7 @@ def test_absence_at_the_start_is_reported_after_a_grace_period(tmp_path: Path, m
         (b"x" * 2000, "too long"),
     ],
 )
-def test_a_server_that_sends_malformed_responses(
+def test_malformed_responses_of_the_sidecar_are_rejected(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, said: bytes, words: str
 ) -> None:
     monkeypatch.setattr(sidecar, "_MAX_LINE_BYTES", 1000)
@@ -169,7 +169,7 @@ def test_a_server_that_sends_malformed_responses(
     assert words in warnings[0]
 
 
-def test_a_sidecar_that_hangs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_request_to_a_sidecar_that_hangs_times_out(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sidecar, "_ANSWER_S", 0.1)
     monkeypatch.setattr(sidecar, "_RELOAD_S", 0.1)
     path = tmp_path / "socket"
@@ -183,7 +183,7 @@ def test_a_sidecar_that_hangs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -
     assert warnings == ["the sidecar did not answer within 0.1 s"]
 
 
-def test_lines_in_pieces(tmp_path: Path) -> None:
+def test_a_response_that_arrives_in_pieces_is_joined(tmp_path: Path) -> None:
     path = tmp_path / "socket"
     with socket.socket(socket.AF_UNIX) as listening:
         listening.bind(str(path))

@@ -133,7 +133,7 @@ def test_the_ttl_is_reported_and_not_validated() -> None:
     assert advert.ttl == 1
 
 
-def test_arp_frames() -> None:
+def test_arp_frames_are_encoded_and_decoded() -> None:
     assert frames.arp_request(MAC, "10.0.0.1", "10.0.0.9").hex(" ") == (
         "ff ff ff ff ff ff 02 00 00 00 00 01 08 06 "
         "00 01 08 00 06 04 00 01 02 00 00 00 00 01 0a 00 00 01 00 00 00 00 00 00 0a 00 00 09"
@@ -176,7 +176,7 @@ def test_neighbor_adverts(router: bool, flags: int) -> None:
     assert decode_frame_untrusted(told) == NeighborAdvert("fd77::9", VMAC)
 
 
-def test_bad_neighbor_adverts() -> None:
+def test_malformed_neighbor_adverts_are_rejected() -> None:
     told = frames.unsolicited_neighbor_advert(VMAC, "fd77::9", router=False)
     assert reason(told[:21] + b"\x40" + told[22:]) == "bad-neighbor-advert"  # it crossed a router
     assert reason(told[:62] + b"\xff" + told[63:]) == "bad-neighbor-advert"  # checksum

@@ -60,13 +60,13 @@ def test_backoff_doubles_up_to_its_limit() -> None:
     assert backoff.next_s() <= 1.0
 
 
-def test_jitter_spreads() -> None:
+def test_jitter_spreads_the_delays_of_a_backoff() -> None:
     waits = {jittered(1.0) for _ in range(100)}
     assert len(waits) > 50
     assert all(0.5 <= wait_s <= 1.0 for wait_s in waits)
 
 
-def test_times() -> None:
+def test_times_are_written_and_read_in_rfc_3339() -> None:
     assert write_time(1_800_000_000.1234) == "2027-01-15T08:00:00.123Z"
     assert read_time("2027-01-15T08:00:00.123Z") == 1_800_000_000.123
     assert read_time("2027-01-15T09:00:00+01:00") == 1_800_000_000.0

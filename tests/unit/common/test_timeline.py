@@ -44,7 +44,7 @@ def test_only_the_last_failover_of_the_group_counts() -> None:
     ]
 
 
-def test_who_loses_a_race_did_not_take_over() -> None:
+def test_a_member_that_loses_a_race_is_not_shown_as_the_new_master() -> None:
     lost = line(1.2, event="transition", reason="better-master", **{"from": "MASTER", "to": "BACKUP"})
     failover = last_failover("web", {"b": [takeover(1.1)], "c": [takeover(1.102), lost]})
     assert failover

@@ -212,7 +212,7 @@ def test_a_rejected_request_is_no_outage(client: Client) -> None:
     ],
     indirect=["client"],
 )
-def test_malformed_responses(client: Client, words: str) -> None:
+def test_a_malformed_http_response_is_an_error(client: Client, words: str) -> None:
     with pytest.raises(ApiError, match=words) as refused:
         client.get()
     assert refused.value.status in {0, 200}
@@ -276,21 +276,21 @@ def test_lines_of_a_watch_come_as_they_are_sent(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("client", [replying(answer(b'{"message":"too old"}', 410))], indirect=True)
-def test_a_watch_that_is_refused(client: Client) -> None:
+def test_a_refused_watch_is_an_error(client: Client) -> None:
     with pytest.raises(ApiError, match="too old") as refused:
         client.connection.stream("/watch", silence_s=1)
     assert refused.value.status == 410
 
 
 @pytest.mark.parametrize("client", [replying(chunked(b"{}\n{", end=False))], indirect=True)
-def test_a_watch_that_breaks(client: Client) -> None:
+def test_a_broken_watch_is_an_error(client: Client) -> None:
     lines = client.connection.stream("/watch", silence_s=DEADLINE_S)
     assert next(lines) == b"{}"
     with pytest.raises(ApiError, match="closed in the middle"):
         next(lines)
 
 
-def test_a_watch_that_is_silent(tmp_path: Path) -> None:
+def test_a_silent_watch_times_out(tmp_path: Path) -> None:
     released = threading.Event()
 
     def handle(connection: ssl.SSLSocket, _number: int) -> None:
@@ -309,7 +309,7 @@ def test_a_watch_that_is_silent(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("client", [replying(chunked(b"x" * 5_000_000, end=False))], indirect=True)
-def test_a_line_without_end(client: Client) -> None:
+def test_an_endless_line_of_a_watch_is_rejected(client: Client) -> None:
     with pytest.raises(ResponseTooLarge, match="line of the watch is too long"):
         next(client.connection.stream("/watch", silence_s=DEADLINE_S))
 
@@ -341,7 +341,9 @@ def test_an_invalid_server_url_is_rejected(url: str) -> None:
         ("https://rancher.example/k8s/clusters/c-1/", "rancher.example", "rancher.example:443", "/k8s/clusters/c-1"),
     ],
 )
-def test_servers(url: str, host: str, header: str, prefix: str) -> None:
+def test_a_server_url_gives_the_host_its_header_and_the_path_prefix(
+    url: str, host: str, header: str, prefix: str
+) -> None:
     server = Server(url, token_file="t", ca_file="c")
     assert (server.host, server.host_header, server.prefix) == (host, header, prefix)
 
@@ -356,7 +358,7 @@ def test_a_refused_connection_is_logged(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("client", [replying(answer(b"7"))], indirect=True)
-def test_token_and_ca_as_powershell_saves_them(client):
+def test_token_and_ca_are_read_as_powershell_saves_them(client):
     client.token_file.write_text(TOKEN + "\r\n", encoding="utf-16")
     client.ca_file.write_text("# caf\xe9\n" + client.ca_file.read_text(), encoding="utf-16")
     assert client.get() == 7

@@ -85,7 +85,7 @@ def followed(api: FakeApi, tmp_path: Path) -> Iterator[Followed]:
     made.end()
 
 
-def test_created_changed_deleted(api: FakeApi, followed: Followed) -> None:
+def test_the_watcher_reports_creation_change_and_deletion(api: FakeApi, followed: Followed) -> None:
     followed.start()
     followed.wait_told(None)
     api.wait_watching()
@@ -121,7 +121,7 @@ def test_a_watch_that_breaks_goes_on_where_it_was(api: FakeApi, followed: Follow
     assert len(api.asked(f"GET {NODES}?fieldSelector")) == 1
 
 
-def test_a_version_that_is_too_old(api: FakeApi, followed: Followed) -> None:
+def test_an_expired_resource_version_causes_a_new_list(api: FakeApi, followed: Followed) -> None:
     api.set_node(group())
     followed.start()
     api.wait_watching()
@@ -145,7 +145,9 @@ def test_a_version_that_is_too_old(api: FakeApi, followed: Followed) -> None:
         ("MODIFIED", {}),
     ],
 )
-def test_a_line_that_cannot_be_read(api: FakeApi, followed: Followed, kind: str, content: dict[str, object]) -> None:
+def test_a_malformed_event_is_logged_and_causes_a_new_list(
+    api: FakeApi, followed: Followed, kind: str, content: dict[str, object]
+) -> None:
     api.set_node(group())
     followed.start()
     api.wait_watching()

@@ -147,7 +147,7 @@ CHECKS: list[tuple[dict[str, Any], HealthCheck]] = [
 
 
 @pytest.mark.parametrize("check, expected", CHECKS)
-def test_health_checks(check: dict[str, Any], expected: HealthCheck) -> None:
+def test_the_health_checks_of_a_group_are_read(check: dict[str, Any], expected: HealthCheck) -> None:
     assert group(healthChecks=[{"name": "web"} | check]).config.health_checks == (expected,)
 
 
@@ -195,7 +195,7 @@ def test_a_status_that_is_not_there_is_an_empty_one() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "now", "2026-11-25", "2026-11-25T12:00:00", "2026-13-25T12:00:00Z", None, 7])
-def test_invalid_times(text: Any) -> None:
+def test_an_invalid_time_is_read_as_none(text: Any) -> None:
     assert parse_time(text) is None
 
 

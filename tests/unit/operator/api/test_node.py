@@ -106,7 +106,7 @@ def test_a_node_is_ready_when_its_kubelet_says_so(conditions: list[Any], ready: 
         ("1", False),
     ],
 )
-def test_maintenance_is_what_reads_like_yes(text: str, on: bool) -> None:
+def test_the_maintenance_annotation_accepts_true_on_and_yes(text: str, on: bool) -> None:
     assert node(metadata={"name": "a", "annotations": {"kubecarp.io/maintenance": text}}).maintenance is on
 
 
@@ -208,7 +208,7 @@ def test_a_carp_node_whose_spec_cannot_be_read_says_so() -> None:
         read_carp_node({"metadata": {"name": "a"}, "spec": {"groups": ["web"]}})
 
 
-def test_what_a_report_says_as_before_is_not_read_again() -> None:
+def test_an_unchanged_group_report_is_not_parsed_again() -> None:
     body = {"metadata": {"name": "a"}, "status": {"groups": [REPORT, {"name": "db"}]}}
     before = read_carp_node(body)
     after = read_carp_node(
@@ -218,7 +218,7 @@ def test_what_a_report_says_as_before_is_not_read_again() -> None:
     assert after.groups["db"].state == "Master"
 
 
-def test_the_longest_prefix_that_holds_an_address() -> None:
+def test_an_interface_finds_the_longest_prefix_that_holds_an_address() -> None:
     eth0 = pieces.interface("eth0", "10.0.0.1/8", "10.1.0.1/16", "fd77::1/64")
     lengths = {
         text: eth0.prefix_holding(ip_address(text))

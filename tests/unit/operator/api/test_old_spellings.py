@@ -37,7 +37,7 @@ def test_an_old_field_works_and_is_reported(old, new, advice):
     assert group(**new).notices == ()
 
 
-def test_a_handover_in_json():
+def test_a_handover_annotation_in_json_is_still_read():
     found = group(
         annotations={"kubecarp.io/handover": json.dumps({"id": "1", "to": "b", "at": "2026-11-25T12:00:00Z"})}
     )

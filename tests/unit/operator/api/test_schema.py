@@ -74,7 +74,7 @@ def test_required_fields_and_list_keys_exist() -> None:
             assert key in field["items"]["required"], f"{path}: a list is a map only by keys that are always there"
 
 
-def test_defaults_are_what_they_are_defaults_for() -> None:
+def test_every_default_is_valid_for_its_field() -> None:
     for path, field in FIELDS:
         if "default" in field:
             admit(field, field["default"], path)
@@ -103,18 +103,18 @@ def test_a_spec_with_addresses_alone_is_filled_in() -> None:
     ],
     ids=repr,
 )
-def test_what_the_structure_refuses(spec: Json) -> None:
+def test_the_schema_refuses_an_invalid_spec(spec: Json) -> None:
     with pytest.raises(Refused):
         admit(schema_of("CarpGroup"), {"metadata": {}, "spec": spec})
 
 
 @pytest.mark.parametrize("text", ["0s", "200ms", "1.5s", "1m30s", "1h"])
-def test_durations_as_people_write_them(text: str) -> None:
+def test_the_duration_pattern_accepts_usual_durations(text: str) -> None:
     assert re.search(DURATION, text)
 
 
 @pytest.mark.parametrize("text", ["", "1", "s", "1 s", "-1s", "1d", "1s ", ".5s", "1e3s"])
-def test_invalid_durations(text: str) -> None:
+def test_the_duration_pattern_refuses_invalid_durations(text: str) -> None:
     assert not re.search(DURATION, text)
 
 
@@ -137,7 +137,7 @@ def test_columns_point_at_fields_that_exist(kind: str) -> None:
 
 
 @pytest.mark.parametrize("kind", CRDS)
-def test_both_are_cluster_scoped_with_a_status_of_its_own(kind: str) -> None:
+def test_every_kind_is_cluster_scoped_and_has_a_status_subresource(kind: str) -> None:
     spec = CRDS[kind]["spec"]
     assert spec["scope"] == "Cluster"
     assert [(one["name"], one["subresources"]) for one in spec["versions"]] == [("v1alpha1", {"status": {}})]
@@ -146,7 +146,7 @@ def test_both_are_cluster_scoped_with_a_status_of_its_own(kind: str) -> None:
     )
 
 
-def test_the_yaml_is_the_code() -> None:
+def test_the_yaml_files_parse_to_the_definitions() -> None:
     assert {name: yaml.safe_load(text) for name, text in crds_yaml().items()} == {
         "carpgroups.yaml": CRDS["CarpGroup"],
         "carpnodes.yaml": CRDS["CarpNode"],

@@ -46,7 +46,7 @@ CASES = [
 
 
 @pytest.mark.parametrize("title, spec, selected", CASES, ids=[case[0] for case in CASES])
-def test_selects(title: str, spec: dict[str, Any], selected: bool) -> None:
+def test_a_selector_matches_by_labels_and_expressions(title: str, spec: dict[str, Any], selected: bool) -> None:
     assert Selector.from_spec(spec).matches(LABELS) is selected
 
 

@@ -93,7 +93,7 @@ def test_the_address_of_a_single_control_plane_node_is_not_worth_a_line():
         ((), "worker", "nothing would move"),
     ],
 )
-def test_a_simulated_drain_names_it_and_moves_nothing(kubectl, static_nodes, drained, said):
+def test_a_simulated_drain_names_the_control_plane_address_and_moves_nothing(kubectl, static_nodes, drained, said):
     code, text = words(cluster(*static_nodes), "drain", "--simulate", drained)
     assert (code, kubectl.master) == (0, "kubecarp-cp-1")
     assert said in text

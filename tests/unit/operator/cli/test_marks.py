@@ -71,7 +71,7 @@ def lease_marked_by(holder):
         ([INGRESS], ""),
     ],
 )
-def test_doctor_suggests_the_value_where_it_would_help(bodies, unprotected):
+def test_doctor_suggests_mark_pods_where_it_would_help(bodies, unprotected):
     api = cluster(*bodies)
     text = shown(api, "doctor")
     assert ("detour.markPods=true" in text) is bool(unprotected)

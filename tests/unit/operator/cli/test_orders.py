@@ -54,7 +54,7 @@ def carry_out(api: FakeApi, clock: FakeClock, master: str, after_s: float = 0.4)
     api.changed = obey
 
 
-def test_handover_orders_waits_and_tells() -> None:
+def test_handover_sends_its_request_waits_and_prints_the_result() -> None:
     api, clock = cluster(), FakeClock()
     carry_out(api, clock, "node-b")
     assert run(api, "handover", "intranet", clock=clock) == (
@@ -69,7 +69,7 @@ def test_handover_orders_waits_and_tells() -> None:
     assert request.id == order["kubecarp.io/handover"]
 
 
-def test_handover_to_a_member() -> None:
+def test_handover_can_name_the_new_master() -> None:
     api, clock = cluster(), FakeClock()
     carry_out(api, clock, "node-c")
     assert run(api, "handover", "intranet", "--to", "node-c", clock=clock)[:2] == (
@@ -345,7 +345,7 @@ def test_maintenance_does_not_wait_for_members_that_cannot_serve():
     assert "stays on node-a: no other member could take over (node-b: a health check does not pass on it" in out
 
 
-def test_maintenance_that_nobody_carries_out() -> None:
+def test_maintenance_times_out_and_names_the_groups_that_stayed() -> None:
     code, _, err = run(cluster(), "maintenance", "node-a", "on", "--timeout", "3s")
     assert code == 1
     assert err == (
@@ -359,7 +359,7 @@ def test_maintenance_without_waiting_and_twice() -> None:
     assert run(api, "maintenance", "node-a", "on", "--no-wait")[1].startswith("node-a is already in maintenance")
 
 
-def test_maintenance_off_and_asking() -> None:
+def test_maintenance_can_be_switched_off_and_queried() -> None:
     api = cluster(node("node-a", maintenance=True))
     assert run(api, "maintenance", "node-a")[1] == "node-a is in maintenance\n"
     assert run(api, "maintenance")[1].splitlines() == ["NODE     STILL HAS", "node-a   intranet"]
@@ -456,7 +456,7 @@ def test_rotate_key_says_who_holds_it_up(bodies: list[dict[str, Any]], message: 
     assert f"not done within 4 s: {message}. It goes on by itself" in err
 
 
-def test_rotate_key_follows_one_that_is_under_way() -> None:
+def test_rotate_key_follows_a_rotation_that_is_under_way() -> None:
     api, clock = cluster(*ring("v3", "key-2", "key-1")), FakeClock()
     rotating(api, clock, [(1.0, ring("v4", "key-2"))])
     code, out, _ = run(api, "rotate-key", "intranet", clock=clock)
@@ -478,7 +478,7 @@ def test_rotate_key_follows_one_that_is_under_way() -> None:
         ([group("intranet")], "no node runs it, so there is no key to replace"),
     ],
 )
-def test_rotate_key_refuses(bodies: list[dict[str, Any]], message: str) -> None:
+def test_rotate_key_refuses_what_cannot_succeed_and_writes_nothing(bodies: list[dict[str, Any]], message: str) -> None:
     api = FakeApi(*bodies)
     code, out, err = run(api, "rotate-key", "intranet")
     assert (code, out) == (1, "")
@@ -498,7 +498,7 @@ def away(api: FakeApi, clock: FakeClock, error: Refused, from_s: float, to_s: fl
     "error",
     [Refused(0, "the API server cannot be reached: reset", "Unreachable"), Refused(429, "later"), Refused(503, "")],
 )
-def test_an_order_is_followed_over_an_outage(error: Refused) -> None:
+def test_a_command_keeps_waiting_during_an_outage_of_the_api_server(error: Refused) -> None:
     """As when the address that moves is that of the API server."""
     api, clock = cluster(), FakeClock()
     carry_out(api, clock, "node-b")

@@ -100,7 +100,7 @@ def test_help_of_every_command_has_an_example(name: str) -> None:
     assert all(option.help for option in command.params if isinstance(option, click.Option) and not option.hidden)
 
 
-def test_version() -> None:
+def test_the_plugin_prints_its_version() -> None:
     from carp_operator import __version__
 
     assert run(FakeApi(), "--version")[1] == f"kubectl carp, version {__version__}\n"
@@ -119,13 +119,13 @@ def test_options_for_the_cluster_stand_before_or_after_the_command(monkeypatch: 
     assert asked == [(None, "one", "elsewhere"), ("file", "two", "kubecarp-system")]
 
 
-def test_an_unknown_command_is_2() -> None:
+def test_an_unknown_command_exits_with_2() -> None:
     code, _, err = run(FakeApi(), "stats")
     assert code == 2
     assert "No such command 'stats'" in err
 
 
-def test_a_server_that_does_not_answer_is_one_message() -> None:
+def test_a_missing_kubeconfig_is_one_message() -> None:
     kubeconfig = ROOT / "tests" / "unit" / "operator" / "nowhere"
     done = program("status", "--kubeconfig", str(kubeconfig))
     assert (done.returncode, done.stdout, done.stderr.count("\n")) == (1, "", 1)
@@ -133,7 +133,7 @@ def test_a_server_that_does_not_answer_is_one_message() -> None:
 
 
 @pytest.mark.parametrize("name", ["", "/", "web/status", "web?watch=1", "we b", "Web", "../nodes/web"])
-def test_what_cannot_be_a_name_is_no_path(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_invalid_name_never_becomes_part_of_a_url(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Such as that of a variable of a script that is empty."""
 
     def request(*_: object, **__: object) -> NoReturn:
@@ -160,7 +160,7 @@ def test_an_unreachable_server_is_one_message(tmp_path: Path) -> None:
     )
 
 
-def test_a_bug_is_a_message_too_unless_its_place_is_wanted(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_internal_error_has_a_traceback_only_on_request(monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(*_: object) -> NoReturn:
         raise ZeroDivisionError("oh")
 
@@ -262,7 +262,7 @@ def test_bash_completes_with_the_script() -> None:
 # ---- words ----------------------------------------------------------------------------------------------------
 
 
-def test_words() -> None:
+def test_ages_and_counts_are_formatted_for_messages() -> None:
     assert [age(ago(seconds), NOW) for seconds in (0, 59, 60, 192, 7500, 86_400, 9 * 86_400 + 4 * 3600, -5)] == [
         "0s", "59s", "1m", "3m12s", "2h5m", "1d", "9d4h", "0s",
     ]  # fmt: skip
@@ -277,7 +277,7 @@ def test_words() -> None:
     assert unknown("node", "x\x1b", []) == "there is no node x\\x1b; there is none at all"
 
 
-def test_the_page_about_it_names_every_command_word_and_annotation() -> None:
+def test_the_manual_names_every_command_reason_and_annotation() -> None:
     page = (ROOT / "docs/reference/commands.md").read_text() + (ROOT / "docs/reference/reasons.md").read_text()
     sources = (ROOT / "operator" / "carp_operator" / "cli" / "findings.py").read_text()
     words = set(re.findall(r'Level\.[A-Z]+, "([A-Za-z]+)"', sources))

@@ -76,7 +76,7 @@ def test_the_last_line_names_what_is_protected_and_what_is_not(detours, marks_po
     assert shown(cluster(detours, marks_pods=marks_pods)).endswith(f" {line}")
 
 
-def test_programs_get_a_state_for_each():
+def test_the_status_document_has_a_state_for_each_protection():
     document = json.loads(run(cluster([CILIUM] * 3, marks_pods=True), "status", "-o", "json")[1])
     assert document["protections"] == {
         "newConnections": {"state": "Protected"},

@@ -327,14 +327,14 @@ def test_a_node_without_interface_may_have_any_name_but_fits_no_pattern(kitchen:
         ("a=10.0.0.1/24@averyveryverylongname", "cannot be the name of an interface"),
     ],
 )
-def test_an_invalid_node(kitchen: Kitchen, node: str, message: str) -> None:
+def test_render_refuses_an_invalid_node(kitchen: Kitchen, node: str, message: str) -> None:
     code, _, err = kitchen.run("-f", kitchen.write(manifest()), "--node", node)
     assert code == 2
     assert message in err
     assert "NAME=ADDRESS/PREFIX@INTERFACE" in err
 
 
-def test_two_nodes_with_one_address(kitchen: Kitchen) -> None:
+def test_render_refuses_two_nodes_with_one_address(kitchen: Kitchen) -> None:
     assert kitchen.refusal(manifest(), more=("--node", "a=10.0.0.1", "--node", "b=10.0.0.1"))[0].endswith(
         "10.0.0.1 is an address of a too; every node has its own"
     )
@@ -343,7 +343,7 @@ def test_two_nodes_with_one_address(kitchen: Kitchen) -> None:
 # ---- what is refused ------------------------------------------------------------------------------------------
 
 
-def test_every_rule_of_the_schema_is_known_here() -> None:
+def test_every_rule_of_a_group_has_a_python_form_or_is_about_changes() -> None:
     def messages(schema: Any) -> set[str]:
         if isinstance(schema, dict):
             own = {rule["message"] for rule in schema.get("x-kubernetes-validations") or ()}
@@ -479,7 +479,7 @@ def test_what_the_operator_would_refuse_is_refused(kitchen: Kitchen, objects: li
         ("a: \x01", "is not valid YAML"),
     ],
 )
-def test_files_that_are_no_manifests(kitchen: Kitchen, text: str, message: str) -> None:
+def test_render_refuses_files_that_are_no_manifests(kitchen: Kitchen, text: str, message: str) -> None:
     path = kitchen.folder / "bad.yaml"
     path.write_text(text)
     code, out, err = kitchen.run("-f", str(path), *NODES)
@@ -511,18 +511,18 @@ def test_files_that_are_no_manifests(kitchen: Kitchen, text: str, message: str) 
         (["-f", "EMPTY"], 1, "holds no file that ends in"),
     ],
 )
-def test_wrong_usage(kitchen: Kitchen, argv: list[str], code: int, message: str) -> None:
+def test_render_explains_wrong_usage(kitchen: Kitchen, argv: list[str], code: int, message: str) -> None:
     (kitchen.folder / "empty").mkdir()
     names = {"GROUP": kitchen.write(manifest()), "EMPTY": str(kitchen.folder / "empty")}
     got, _, err = kitchen.run(*(names.get(word, word) for word in argv), *NODES)
     assert (got, message in err) == (code, True), err
 
 
-def test_nodes_are_needed(kitchen: Kitchen) -> None:
+def test_render_needs_at_least_one_node(kitchen: Kitchen) -> None:
     assert "name the nodes" in kitchen.run("-f", kitchen.write(manifest()))[2]
 
 
-def test_other_objects_in_the_files_are_skipped_aloud(kitchen: Kitchen) -> None:
+def test_render_names_the_other_objects_that_it_skips(kitchen: Kitchen) -> None:
     service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}}
     path = kitchen.write(service, manifest())
     assert kitchen.run("-f", str(kitchen.folder), *NODES)[::2] == (0, f"note: skipped {path}: Service web\n")

@@ -74,7 +74,7 @@ def test_what_the_sidecar_would_refuse_is_not_written(node, capsys, address, dam
     assert not (node / MANIFEST).exists()
 
 
-def test_it_can_run_again_but_replaces_another_configuration_only_on_request(node, capsys):
+def test_static_pod_can_run_again_but_replaces_other_files_only_on_request(node, capsys):
     assert [write(node, "10.0.0.10"), write(node, "10.0.0.10", "--image=newer"), write(node, "10.0.0.20")] == [0, 0, 1]
     assert "add --force" in capsys.readouterr().err
     assert "image: newer" in (node / MANIFEST).read_text()
@@ -82,7 +82,7 @@ def test_it_can_run_again_but_replaces_another_configuration_only_on_request(nod
     assert str(group_of(node).addresses[0]) == "10.0.0.20"
 
 
-def test_it_replaces_the_configuration_that_0_4_0_wrote_for_the_same_arguments(node):
+def test_static_pod_replaces_what_0_4_0_wrote_for_the_same_arguments(node):
     write(node, "10.0.0.10")
     current = (node / CONFIG).read_text()
     former = current.replace('host = "localhost"\n', "")

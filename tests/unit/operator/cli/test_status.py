@@ -133,7 +133,7 @@ def test_only_named_groups_are_shown() -> None:
     assert (code, out, err) == (1, "", "kubectl carp: there is no CarpGroup wob; did you mean web?\n")
 
 
-def test_no_groups() -> None:
+def test_status_says_that_there_are_no_groups() -> None:
     assert lines(FakeApi())[0] == "no CarpGroups"
 
 
@@ -180,7 +180,7 @@ def test_a_refused_new_group_is_down_and_says_it_once() -> None:
 @pytest.mark.parametrize(
     "status, word", [({}, "the operator has not looked at it yet"), ({"observedGeneration": 0}, "newest version")]
 )
-def test_a_group_that_the_operator_has_not_seen(status: dict[str, object], word: str) -> None:
+def test_a_group_that_the_operator_has_not_seen_is_shown_as_not_seen(status: dict[str, object], word: str) -> None:
     body = group("intranet", *members())
     body["status"] = body["status"] | status if status else {}
     shown = "\n".join(lines(FakeApi(body)))
@@ -199,7 +199,7 @@ def test_a_silent_operator_is_said_once_and_not_when_its_lease_is_fresh() -> Non
     assert run(healthy(), "status", "--check")[0] == 0
 
 
-def test_nodes_believe_themselves_when_the_operator_is_late() -> None:
+def test_status_uses_the_reports_of_the_nodes_when_the_operator_is_late() -> None:
     api = healthy(
         carp_node("node-a", report("intranet", since=100)),
         carp_node("node-b", report("intranet", "Master", since=100)),
@@ -236,7 +236,7 @@ def test_nodes_in_trouble_and_nodes_that_are_set_aside() -> None:
     assert text.endswith("no agent has ever reported from node-d and node-e: no group runs there")
 
 
-def test_who_may_not_list_nodes_sees_the_groups() -> None:
+def test_a_user_who_may_not_list_nodes_sees_the_groups() -> None:
     api = healthy()
     api.forbidden = {
         "/api/v1/nodes",
@@ -245,13 +245,13 @@ def test_who_may_not_list_nodes_sees_the_groups() -> None:
     assert lines(api)[-1] == "you may not list Nodes: their state is not shown"
 
 
-def test_who_may_nothing_is_told_so() -> None:
+def test_a_user_without_any_permission_is_told_so() -> None:
     api = healthy()
     api.forbidden = {"/apis/kubecarp.io/v1alpha1/carpgroups"}
     assert run(api, "status") == (1, "", "kubectl carp: /apis/kubecarp.io/v1alpha1/carpgroups is forbidden\n")
 
 
-def test_a_cluster_without_kubecarp() -> None:
+def test_status_says_that_kubecarp_is_not_installed() -> None:
     api = healthy()
     api.installed = False
     assert (
@@ -267,7 +267,7 @@ def test_control_characters_from_an_object_reach_no_terminal() -> None:
     assert r"it said \x1b[2J\x07 and\nmore" in "\n".join(lines(FakeApi(evil)))
 
 
-def test_documents_say_the_same_in_both_languages() -> None:
+def test_json_and_yaml_output_have_the_same_content() -> None:
     api = healthy(group("web", *members(), conditions={"Degraded": ("True", "NoBackup", "nobody")}))
     from_json = json.loads(run(api, "status", "-o", "json")[1])
     assert yaml.safe_load(run(api, "status", "-o", "yaml")[1]) == from_json
@@ -292,7 +292,7 @@ def test_documents_say_the_same_in_both_languages() -> None:
 
 
 @pytest.mark.parametrize("argv", [("--watch", "--check"), ("--watch", "-o", "yaml"), ("-o", "xml"), ("-n", "default")])
-def test_wrong_usage_is_2(argv: tuple[str, ...]) -> None:
+def test_wrong_usage_of_status_exits_with_2(argv: tuple[str, ...]) -> None:
     code, out, err = run(FakeApi(), "status", *argv)
     assert (code, out) == (2, "")
     assert "Error: " in err

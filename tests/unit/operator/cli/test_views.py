@@ -122,7 +122,7 @@ def test_describe_knows_how_far_a_rotation_is(sign: str, accept: tuple[str, ...]
     assert f"Key:           {said}\n" in described(group("intranet", *members()), one)
 
 
-def test_describe_as_a_document() -> None:
+def test_describe_prints_a_document_for_scripts() -> None:
     api = FakeApi(
         group("intranet", *members()),
         *map(node, NODES),
@@ -297,7 +297,7 @@ def test_drain_moves_each_address_to_the_least_demoted_and_then_the_best() -> No
     assert "10.0.0.6   two     node-a    ->   node-c      -\n" in text
 
 
-def test_drain_shouts_when_nobody_could_take_over() -> None:
+def test_drain_warns_when_no_member_could_take_over() -> None:
     code, document, text = drained(
         group("one", member("node-a", "Master"), member("node-b", ready=False, message="interface eth0 is down"))
     )
@@ -415,7 +415,7 @@ def test_drain_does_not_wait_for_a_count_that_will_not_come(bodies, why):
     assert f"node-a {why}" in err
 
 
-def test_drain_refuses() -> None:
+def test_drain_refuses_an_unknown_node_and_wrong_usage() -> None:
     api = FakeApi(*map(node, NODES), group("one", *members()))
     assert run(api, "drain", "--simulate", "node-x")[::2] == (
         1,
