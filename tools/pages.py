@@ -12,15 +12,8 @@ from typing import Any
 
 from carp_operator.api.crds import CRDS
 from carp_operator.api.group_schema import group_crd
-from carp_operator.api.reasons import (
-    ConditionType,
-    EventReason,
-    PoolReason,
-    Reason,
-    ServiceReason,
-    SpreadReason,
-)
-from tools.publishing import ROOT, VERSIONED, chart_file, page
+from tools.publishing import ROOT, VERSIONED, chart_file, page, with_passages
+from tools.reasons_page import reason_tables
 from tools.settings_page import with_settings
 
 Schema = dict[str, Any]
@@ -44,7 +37,7 @@ def reference() -> str:
             "[old names](../../CHANGELOG.md#old-names)."
         ),
         (
-            "Selectors and conditions have the usual fields of Kubernetes. "
+            "Selectors and [conditions](reasons.md) have the usual fields of Kubernetes. "
             "CarpNode is internal, and `kubectl explain carpnode` describes it."
         ),
     ]
@@ -82,31 +75,7 @@ def reference() -> str:
                 "",
                 *(f"- {rule['message']}" for rule in rules),
             ]
-    lines += ["", "## Conditions of a CarpGroup", "", "| type | meaning |", "|---|---|"]
-    lines += [f"| `{kind}` | {_comment(ConditionType, kind.name)} |" for kind in ConditionType]
-    lines += ["", "Reasons: " + ", ".join(f"`{reason}`" for reason in Reason) + "."]
-    lines += [
-        "",
-        "Reasons of a CarpPool: " + ", ".join(f"`{reason}`" for reason in PoolReason) + ".",
-    ]
-    for condition, reasons in (("AddressAssigned", ServiceReason), ("Spread", SpreadReason)):
-        words = ", ".join(f"`{reason}`" for reason in reasons)
-        lines += ["", f"Reasons of the condition `kubecarp.io/{condition}` of a Service: {words}."]
-    lines += [
-        "",
-        "Reasons of Events: " + ", ".join(f"`{reason}`" for reason in EventReason) + ".",
-        "",
-    ]
-    return "\n".join(lines)
-
-
-def _comment(enum: type, name: str) -> str:
-    """The string under a member of an enum, which Python itself does not keep."""
-    source = (ROOT / "operator/carp_operator/api/reasons.py").read_text()
-    after = (
-        source.split(f"class {enum.__name__}", 1)[1].split(f"    {name} = ", 1)[1].split('"""', 2)
-    )
-    return after[1]
+    return "\n".join(lines) + "\n"
 
 
 def _fields(schema: Schema, path: str) -> Iterator[tuple[str, str, str]]:
@@ -168,6 +137,9 @@ PAGES: dict[str, Callable[[], str]] = {
         if path != "CHANGELOG.md"
     },
     "docs/reference/api.md": reference,
+    "docs/reference/reasons.md": lambda: with_passages(
+        page("docs/reference/reasons.md"), reason_tables()
+    ),
     "docs/reference/configuration.md": lambda: with_settings(
         page("docs/reference/configuration.md")
     ),

@@ -4,7 +4,7 @@
 none, the pages tell users how to build the files themselves. `make pages` writes these passages.
 """
 
-__all__ = ["OWNER", "REPOSITORY", "ROOT", "VERSIONED", "chart_file", "page"]
+__all__ = ["OWNER", "REPOSITORY", "ROOT", "VERSIONED", "chart_file", "page", "with_passages"]
 
 import re
 import tomllib
@@ -104,10 +104,18 @@ def page(path: str, owner: str = OWNER) -> str:
     """Return a file with the current version, and the passages about downloads for ``owner``."""
     text = _with_version(path)
     for name, template in (_PUBLISHED if owner else _BUILT).items():
-        head, marker, rest = text.partition(_BEGIN.format(name))
-        if marker:
+        if _BEGIN.format(name) in text:
             passage = template.replace("OWNER", owner).replace("VERSION", __version__)
-            text = head + marker + passage + _END + rest.partition(_END)[2]
+            text = with_passages(text, {name: passage})
+    return text
+
+
+def with_passages(text: str, passages: dict[str, str]) -> str:
+    """Put each passage between the marker with its name and the next end marker."""
+    for name, passage in passages.items():
+        marker = _BEGIN.format(name)
+        start = text.index(marker) + len(marker)
+        text = text[:start] + passage + text[text.index(_END, start) :]
     return text
 
 

@@ -12,35 +12,48 @@ from enum import Enum
 class Reason(Enum):
     """Why a state changed.
 
-    The values appear in metric labels, logs and the arguments of hook programs.
+    The values appear in metric labels, logs and the arguments of hook programs. `make pages`
+    copies the docstrings of the members to docs/reference/reasons.md.
     """
 
     STARTED = "started"
+    """The sidecar started."""
     LINK_UP = "link-up"
+    """The interface came up."""
     LINK_DOWN = "link-down"
+    """The interface went down. Remedy: Check the cable."""
     CLOSED = "closed"
+    """The sidecar stops, or the group was removed."""
     MASTER_TIMED_OUT = "master-timed-out"
+    """About three adverts of the master are missing."""
     MASTER_HOST_DEAD = "master-host-dead"
+    """The master's host does not answer."""
     MASTER_PROCESS_DEAD = "master-process-dead"
+    """The master's sidecar is dead."""
     MASTER_BOWED_OUT = "master-bowed-out"
-    """The master announced that it is leaving."""
+    """The master left on purpose."""
     MASTER_DEMOTED = "master-demoted"
-    """The master has a larger penalty in the election than this member, or is less able to serve.
-    """
+    """The master was less fit or more demoted than this host. Remedy: Look for a failed health
+    check in its log."""
     NOBODY_THERE = "nobody-there"
-    """No master answered when this member started."""
+    """No master answered at the start."""
     PREEMPTED_WORSE = "preempted-worse-master"
+    """This host took over from a worse master. Remedy: If that repeats, set
+    ``preemption.delay``."""
     BETTER_MASTER = "better-master"
+    """A better master sends adverts. Remedy: Read the reason on that host."""
     PARKED_ELSEWHERE = "parked-elsewhere"
-    """Another host still serves the addresses while its CARP process is being replaced."""
+    """This host cannot serve, and another host answers for the addresses."""
     SUCCESSOR_HEARD = "successor-heard"
-    """The member that takes over in a handover has sent its first advert."""
+    """The successor has taken over."""
     NO_SUCCESSOR = "no-successor"
+    """No other member took over, so this host stays master."""
     REQUESTED = "requested"
-    """A handover was requested."""
+    """You asked for a handover."""
     EXCLUDED = "excluded"
-    """This member may no longer be master, for example because of a health check."""
+    """This host left the election."""
     STALLED = "stalled"
-    """This process was paused for so long that a backup may have taken over."""
+    """This host sent its adverts so late that a backup may have taken over. Remedy: Remove a CPU
+    limit, check for swapping, or choose a longer interval."""
     ADDRESS_FAILED = "address-failed"
-    """This host could not add or keep the addresses."""
+    """The kernel refused the addresses, or no advert could be sent. Remedy: Read the log."""

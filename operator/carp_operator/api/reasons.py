@@ -1,9 +1,20 @@
 """The condition types and reason codes that users see in statuses and Events.
 
 Documentation, alerts and scripts rely on these values, so they must not change.
+
+`make pages` writes docs/reference/reasons.md from the docstrings of the members. Each gives the
+meaning, and for a problem also a "Remedy:" or the section of the manual that has one.
 """
 
-__all__ = ["ConditionType", "EventReason", "PoolReason", "Reason", "ServiceReason", "SpreadReason"]
+__all__ = [
+    "ConditionType",
+    "EventReason",
+    "Note",
+    "PoolReason",
+    "Reason",
+    "ServiceReason",
+    "SpreadReason",
+]
 
 from enum import StrEnum
 
@@ -34,215 +45,323 @@ class Reason(StrEnum):
 
     # Accepted
     ACCEPTED = "Accepted"
+    """The spec can run."""
     VHID_CONFLICT = "VhidConflict"
-    """Another group on the same network has the VHID."""
+    """Another group on the same network has the VHID. Remedy: Create yours again without
+    ``vhid``."""
     VHIDS_EXHAUSTED = "VhidsExhausted"
-    """Every VHID of the network is taken."""
+    """Every VHID of the network is taken. Remedy: Add addresses to existing groups, or widen
+    ``operator.vhidRange``."""
     VHID_CHANGED = "VhidChanged"
-    """``spec.vhid`` differs from the VHID that the group runs with."""
+    """The group runs with another VHID. Remedy: Delete it and create it again."""
     ADDRESS_CONFLICT = "AddressConflict"
-    """Another group has the address."""
+    """Another group has the address. Remedy: Choose a free one."""
     NODE_ADDRESS = "NodeAddress"
-    """The address belongs to a node."""
+    """The address belongs to a node. Remedy: Choose a free one."""
     NO_ELIGIBLE_NODE = "NoEligibleNode"
-    """No node can be a member."""
+    """No node can be a member. Remedy: Correct ``nodeSelector``, or repair a node that it
+    selects."""
     INTERFACE_NOT_FOUND = "InterfaceNotFound"
-    """The selected nodes have no suitable interface."""
+    """The selected nodes have no suitable interface. Remedy: Correct the address or the interface.
+    If the nodes have no address there, add ``network``."""
     SECRET_NOT_FOUND = "SecretNotFound"  # noqa: S105  a reason code, not a secret
-    """``authentication.secretRef`` refers to a Secret that does not exist."""
+    """The Secret of ``secretRef`` does not exist. Remedy: Create it in the operator's namespace."""
     SECRET_TAKEN = "SecretTaken"  # noqa: S105
-    """A user's Secret has the name under which the operator stores the group's keys."""
+    """``kubecarp-key-NAME`` is not the operator's Secret. Remedy: Delete it, or rename the
+    group."""
     KEY_MISSING = "KeyMissing"
-    """The Secret has no key or password in it."""
+    """The Secret has no key. Remedy: Add the entry ``key``, or ``password`` in Compatible mode."""
     KEY_INVALID = "KeyInvalid"
-    """The value in the Secret is not a valid key for the authentication mode."""
+    """The key does not fit the mode. See docs/reference/configuration.md#authentication."""
     KEY_TOO_LONG = "KeyTooLong"
-    """The password is longer than 19 bytes."""
+    """The password is longer than 19 bytes. Remedy: Use its first 19 bytes."""
     INVALID = "Invalid"
-    """The configuration is invalid, so the nodes would reject it."""
+    """The nodes would reject the configuration. Remedy: Correct the field that the message
+    names."""
     UNREADABLE = "Unreadable"
-    """This release of the operator cannot read the group or its keys. The running version keeps
-    running."""
+    """The operator cannot read the group or its keys. Remedy: Upgrade the operator. If the keys are
+    damaged, follow the message."""
 
     # Programmed
     PROGRAMMED = "Programmed"
+    """Every member runs the newest version."""
     NOT_ACCEPTED = "NotAccepted"
+    """The newest version cannot run. Remedy: Read the reason of ``Accepted``."""
     PENDING = "Pending"
-    """Some nodes do not run the newest version yet."""
+    """Some nodes do not run the newest version yet. See
+    docs/how-to/troubleshooting.md#not-programmed."""
     REFUSED = "Refused"
-    """A node has rejected the newest version."""
+    """A node has rejected the newest version, and keeps the old one. Remedy: Follow the message."""
     NOT_STORED = "NotStored"
-    """The API server dropped or refused a field, because the CustomResourceDefinitions are older
-    than the operator."""
+    """The API server dropped or refused a field. Remedy: Upgrade the CRDs, or give the node fewer
+    groups."""
     KEY_ROTATION = "KeyRotation"
-    """A key is being rotated, and some node has not completed the current step."""
+    """A key is being replaced, and some node has not followed yet. See
+    docs/how-to/troubleshooting.md#not-programmed."""
 
     # Ready
     MASTER_ELECTED = "MasterElected"
+    """One node has the addresses."""
     PARKED = "Parked"
-    """The master's CARP daemon is being replaced, and its kernel serves the addresses for up to 60
-    s meanwhile."""
+    """The master's sidecar is being replaced, and its addresses keep working for up to 60 s."""
     MASTER_OUTSIDE = "MasterOutside"
     """The master is a host outside the cluster, such as an OpenBSD router."""
     NO_MASTER = "NoMaster"
-    """No node has the addresses. The message gives the reason for each member."""
+    """No node has the addresses. See docs/how-to/troubleshooting.md#no-master."""
     NO_MEMBER = "NoMember"
-    """No node runs the group."""
+    """No node runs the group. Remedy: Read the reason of ``Accepted``."""
     NO_READY_NODE = "NoReadyNode"
-    """No node of the group is ready, so no report confirms that the last master still has the
-    addresses."""
+    """No node of the group is ready, but the address may still work. Remedy: Check that the
+    kubelets reach the API server."""
     ADDRESS_NOT_HELD = "AddressNotHeld"
-    """An address is missing from the master's kernel."""
+    """An address is missing from the master's kernel. Remedy: Read the sidecar's log."""
     SEVERAL_MASTERS = "SeveralMasters"
-    """Several nodes have the addresses, because they cannot reach each other."""
+    """Several nodes have the addresses. See docs/how-to/troubleshooting.md#several-masters."""
 
     # Degraded
     HEALTHY = "Healthy"
+    """Nothing needs your attention."""
     NO_BACKUP = "NoBackup"
-    """If the master fails now, no other node can take over."""
+    """No other node can take over. Remedy: Repair a member, or add a node."""
     MEMBER_NOT_READY = "MemberNotReady"
-    """A node could not take over now."""
+    """A node could not take over now. Remedy: Read its message in ``status.members``."""
     ADDRESS_TAKEN = "AddressTaken"
-    """A host without CARP answers for an address."""
+    """A host without CARP answers for an address. See
+    docs/how-to/troubleshooting.md#two-hosts-answer."""
     USED_AS_NODE_ADDRESS = "UsedAsNodeAddress"
-    """A CNI plugin or the kubelet has mistaken an address of the group for that of a node, or a
-    node really has it as its own."""
+    """A node has got the address from DHCP, or a program took it for the node's. Remedy: Give the
+    node another address, or follow the message."""
     HOST_PORTS_NOT_CLOSED = "HostPortsNotClosed"
-    """The group has ``hostPorts: Closed``, but a member has hostPorts in the rules of
-    iptables-legacy."""
+    """A member uses iptables-legacy, so its hostPorts stay open. See
+    docs/how-to/kubernetes-networking.md#hostports-of-pods."""
     AUTHENTICATION_FAILED = "AuthenticationFailed"
-    """A member has received adverts with a wrong signature during the last minute."""
+    """Adverts with a wrong signature arrived in the last minute. See
+    docs/how-to/troubleshooting.md#authentication-failed."""
     PODS_UNREACHABLE = "PodsUnreachable"
-    """A node cannot pass packets on to the pods of the group's Services."""
+    """A node cannot pass packets on. See
+    docs/reference/services.md#nodes-that-cannot-reach-the-pods."""
     HEALTH_CHECK_FAILED = "HealthCheckFailed"
-    """A health check fails on a node."""
+    """A health check fails on a node. Remedy: Repair what it checks."""
     HEALTH_CHECK_NOT_ALLOWED = "HealthCheckNotAllowed"
-    """Nodes skip an exec check, because ``sidecar.allowExecChecks`` is not set in the chart's
-    values."""
+    """Nodes skip an ``exec`` check. Remedy: Set the Helm value ``sidecar.allowExecChecks``."""
 
     # Unserved. The condition of a group or a Service can also have the reason NoMaster.
     NO_LOCAL_POD = "NoLocalPod"
-    """The Service has ``externalTrafficPolicy: Local``, and no member that could be master has a
-    ready pod."""
+    """The Service has the policy ``Local``, and no possible master has a ready pod. Remedy: Start
+    one on a node that ``group.nodeSelector`` selects."""
     NO_READY_POD = "NoReadyPod"
-    """The Service has no ready pod on any node."""
+    """The Service has no ready pod. Remedy: Start one, or correct the selector and ports."""
     MASTER_CANNOT_SERVE = "MasterCannotServe"
-    """The master fails its health checks, is unreachable for clients or cannot reach the pods,
-    and no other member has taken over."""
+    """The master fails its health checks, is unreachable for clients or cannot reach the pods.
+    Remedy: Repair what the message names."""
 
     # SplitBrain
     ONE_MASTER = "OneMaster"
+    """There is no second master."""
 
 
 class PoolReason(StrEnum):
     """The reasons in the conditions of a CarpPool."""
 
     SERVING = "Serving"
+    """Services can get its addresses."""
     PENDING = "Pending"
-    """A CarpGroup of the pool does not run its newest version yet."""
+    """One of its groups does not run the newest version yet. See
+    docs/how-to/troubleshooting.md#not-programmed."""
     GROUP_REFUSED = "GroupRefused"
-    """The newest version of a CarpGroup of the pool cannot run."""
+    """Its ``group`` settings cannot run. Groups keep their former settings, and new Services wait.
+    Remedy: Follow the message."""
     OVERLAPS = "Overlaps"
-    """An older pool has some of its addresses too."""
+    """An older pool has some of its addresses, and keeps those. Remedy: Remove them from one
+    pool."""
     RESERVED = "Reserved"
-    """All of its addresses are reserved, for example because they belong to nodes."""
+    """All its addresses belong to nodes, routers or other groups. Remedy: Add free ones."""
     NO_NETWORK = "NoNetwork"
-    """No node has an interface in the subnet of its addresses."""
+    """No node reports an interface in its subnet. Remedy: Check that the agents run, correct the
+    addresses, or add ``group.network``."""
 
 
 class ServiceReason(StrEnum):
     """The reasons in the condition kubecarp.io/AddressAssigned of a Service."""
 
     ASSIGNED = "Assigned"
+    """The Service has its address."""
     REASSIGN = "Reassign"
-    """`kubectl carp reassign` has asked for an address from a pool that the Service may use."""
+    """``kubectl carp reassign`` has asked for a new address."""
     KEPT = "Kept"
-    """`kubectl carp reassign` found no other address, so the Service keeps its current one."""
+    """``kubectl carp reassign`` found no other address. Remedy: Add addresses to a pool."""
     POOL_EXHAUSTED = "PoolExhausted"
+    """The pool is full. Remedy: Add addresses to it."""
     NO_POOL = "NoPool"
-    """No pool selects the Service, or the pool that it requests does not exist."""
+    """No pool selects the Service, or the pool that it requests does not exist. Remedy: Correct
+    ``kubecarp.io/pool``, or create a pool."""
     NOT_ALLOWED = "NotAllowed"
-    """The selectors of the pool exclude this Service or its namespace."""
+    """The selectors of the pool exclude the Service. Remedy: Ask for another pool."""
     NOT_IN_POOL = "NotInPool"
+    """The requested address is in no pool. Remedy: Ask for another one."""
     ADDRESS_TAKEN = "AddressTaken"
+    """The requested address is in use. Remedy: Ask for another one."""
     INVALID_REQUEST = "InvalidRequest"
+    """The request is malformed, or does not fit the Service. Remedy: Correct the annotation."""
     NO_NETWORK = "NoNetwork"
-    """No node has an interface in the subnet of the address."""
+    """No node is in the subnet of the address. Remedy: Read the pool's reason."""
     GROUP_REFUSED = "GroupRefused"
-    """The CarpGroup with the address cannot run."""
+    """The CarpGroup with the address cannot run. Remedy: Read the pool's reason."""
     RESTORING = "Restoring"
-    """The Service was restored from a backup, and is waiting for the rest of that backup."""
+    """The Service waits up to two minutes for the rest of a backup."""
     SHARING_CONFLICT = "SharingConflict"
-    """Another Service has the same address, and the two are incompatible."""
+    """Another Service has the address too, and their ports, policies or selectors conflict. Remedy:
+    Change those, or reassign one Service."""
     ADDRESS_IN_USE = "AddressInUse"
-    """A node or a router also has the address of the Service."""
+    """A node or a router has the address too. Remedy: Change the address of that host, or reassign
+    the Service."""
     HOST_PORT_CONFLICT = "HostPortConflict"
-    """The pool has ``hostPorts: Open``, and a pod uses a port of the Service as its hostPort."""
+    """A pod uses a port of the Service as its hostPort. Remedy: Set ``hostPorts: Closed``, or
+    change a port."""
     NOT_SHARED = "NotShared"
-    """The Service works, but another Service with the same ``kubecarp.io/share`` annotation has a
-    different address."""
+    """A Service with the same ``kubecarp.io/share`` has another address, as when you annotate the
+    newer one first. Remedy: Follow the message."""
     REQUEST_IGNORED = "RequestIgnored"
-    """The Service works, but not at the address that its externalIPs or an annotation of Cilium or
-    MetalLB request."""
+    """The Service works, but not where its ``externalIPs`` or an annotation of Cilium or MetalLB
+    ask for. Remedy: Use ``kubecarp.io/addresses``."""
     CONTROL_PLANE_ADDRESS = "ControlPlaneAddress"
-    """The Service works, but its address may be that of the control plane."""
+    """The Service works, but its address may be that of the control plane. Remedy: Follow the
+    message."""
 
 
 class SpreadReason(StrEnum):
-    """The reasons in the condition kubecarp.io/Spread of a Service.
-
-    An address is *spread* if several nodes serve it at once. With every reason but ``Spread``, the
-    master serves the address alone. The *detour* is the component on each node that forwards a
-    share of the clients to other nodes.
-    """
+    """The reasons in the condition kubecarp.io/Spread of a Service."""
 
     SPREAD = "Spread"
     """Two or more nodes serve the address."""
     PENDING = "Pending"
-    """The address has no master yet, or the master has not reported the shares."""
+    """No master has reported the shares yet. Remedy: If this lasts, read the log of its agent."""
     ONE_NODE = "OneNode"
-    """No other node qualifies. It would have to be ready, be no more demoted than the best member,
-    and, with the traffic policy ``Local``, have a ready pod."""
+    """No other node qualifies. Remedy: Uncordon one, and with the policy ``Local`` give it a ready
+    pod."""
     INVALID_REQUEST = "InvalidRequest"
-    """The annotation ``kubecarp.io/spread`` is neither ``Nodes`` nor ``None``."""
+    """The annotation is invalid. Remedy: Write ``Nodes`` or ``None``."""
     SHARED_ADDRESS = "SharedAddress"
-    """Another Service with the same address does not want it spread."""
+    """Another Service at the address does not want it spread. Remedy: Annotate that Service too."""
     OTHER_NETWORK = "OtherNetwork"
-    """Clients reach the address through a different network than that of the InternalIPs."""
+    """Clients arrive in another network. Remedy: Use a pool without ``group.network``, on the
+    interface that has the InternalIPs."""
     DETOUR_OFF = "DetourOff"
-    """The detour of the master is disabled or cannot work, as with Cilium or IPVS."""
+    """The master's detour is off. Remedy: Set ``detour.enabled=true``, and run kube-proxy in the
+    mode iptables or nftables."""
     DETOUR_PROBLEM = "DetourProblem"
-    """The detour of the master reports a failure."""
+    """The master's detour fails. Remedy: Read the message, which may name a kernel option or a
+    bridge."""
     FILTERED = "Filtered"
-    """The network drops the packets that a node forwards with a client's source address."""
+    """The network drops foreign source addresses. See
+    docs/how-to/troubleshooting.md#a-handover-resets-connections."""
     NO_DETOUR = "NoDetour"
-    """The other nodes run no detour of this version, answer no ping, or are behind a router."""
+    """The master finds no other detour. Remedy: Finish the upgrade, allow pings, and keep the
+    InternalIPs in one subnet."""
     AVOIDED = "Avoided"
-    """The other nodes have stopped answering pings."""
+    """The other nodes have stopped answering pings. Remedy: Check their hosts."""
 
 
 class EventReason(StrEnum):
     """The reasons of the Events that the operator writes."""
 
     MASTER_ELECTED = "MasterElected"
+    """A member has become master without a handover."""
     MASTER_LOST = "MasterLost"
+    """The master is gone, and no member has taken over. See
+    docs/how-to/troubleshooting.md#no-master."""
     HANDOVER = "Handover"
+    """The addresses have moved as planned."""
     HANDOVER_REFUSED = "HandoverRefused"
+    """The master did not hand over. Remedy: Repair the successor, or choose another one."""
     SPLIT_BRAIN = "SplitBrain"
+    """The group reports ``SeveralMasters``."""
     SPLIT_BRAIN_HEALED = "SplitBrainHealed"
+    """The second master is gone."""
     ADDRESS_CONFLICT = "AddressConflict"
+    """The group reports ``AddressTaken``."""
     AUTHENTICATION_FAILED = "AuthenticationFailed"
+    """A member reports the problem of the same name."""
     HEALTH_CHECK_FAILED = "HealthCheckFailed"
+    """A member reports the problem of the same name."""
     PODS_UNREACHABLE = "PodsUnreachable"
+    """A member reports the problem of the same name."""
     NOT_ACCEPTED = "NotAccepted"
+    """The condition ``Accepted`` has changed."""
     ACCEPTED = "Accepted"
+    """The condition ``Accepted`` has changed."""
     KEY_CREATED = "KeyCreated"
+    """The group has got its key."""
     KEY_ROTATED = "KeyRotated"
+    """Every member has the new key, and refuses the old one."""
     ADDRESS_NOT_ASSIGNED = "AddressNotAssigned"
+    """A Service lacks or has lost the address that it should have. Remedy: Follow the message."""
     ADDRESS_SERVED = "AddressServed"
+    """A node has become master of a Service's address."""
     UNSERVED = "Unserved"
+    """The clients of a Service get no answer. See
+    docs/how-to/troubleshooting.md#no-member-can-serve."""
     HOST_AVOIDED = "HostAvoided"
+    """A node has stopped answering pings. Remedy: Check its host."""
     HOST_USED_AGAIN = "HostUsedAgain"
+    """No node avoids that host any more."""
     PODS_MARKED = "PodsMarked"
+    """The operator has set the pods of a silent node to not ready."""
     NODE_PORT_EXPOSED = "NodePortExposed"
+    """Clients can bypass ``loadBalancerSourceRanges``. See
+    docs/how-to/firewalls.md#close-the-nodeports."""
     WRITE_UNDONE = "WriteUndone"
+    """Another controller keeps undoing a write of the operator. Remedy: Let it ignore that
+    field."""
+
+
+class Note(StrEnum):
+    """The notes of ``kubectl carp status`` that do not come from a condition or a pod."""
+
+    SPLIT_BRAIN = "SplitBrain"
+    """Several nodes are master. See docs/how-to/troubleshooting.md#several-masters."""
+    NOT_SEEN = "NotSeen"
+    """The operator has not processed the newest version yet. See
+    docs/how-to/troubleshooting.md#not-programmed."""
+    OPERATOR_LATE = "OperatorLate"
+    """The nodes report another master than the group's status. The output follows the nodes."""
+    OPERATOR_SILENT = "OperatorSilent"
+    """The operator has not renewed its Lease for a minute. See
+    docs/how-to/troubleshooting.md#not-programmed."""
+    UNINSTALLED = "Uninstalled"
+    """The operator and the agents are gone. See docs/how-to/install.md#uninstall."""
+    NOT_READY = "NotReady"
+    """The node is not ready. Remedy: Check its kubelet."""
+    SIDECAR_NOT_RUNNING = "SidecarNotRunning"
+    """The agent cannot reach its sidecar. See
+    docs/how-to/troubleshooting.md#the-sidecar-does-not-answer."""
+    NOT_REPORTING = "NotReporting"
+    """The agent has not reported since the node became ready. Remedy: Read its log."""
+    PROBLEM = "Problem"
+    """The newest configuration does not run on the node. Remedy: Follow the message."""
+    OUTDATED_VIEW = "OutdatedView"
+    """The agent cannot watch the cluster. See
+    docs/how-to/troubleshooting.md#the-view-of-a-node-is-old."""
+    AVOIDED = "Avoided"
+    """A node has stopped answering pings. Remedy: Check its host."""
+    NO_PING = "NoPing"
+    """The node would not notice the death of others. Remedy: Allow pings between the nodes."""
+    RESETS_IN_HANDOVER = "ResetsInHandover"
+    """The nodes cannot pass packets to each other. See
+    docs/how-to/troubleshooting.md#a-handover-resets-connections."""
+    DETOUR_OFF = "DetourOff"
+    """The detour cannot work, or a part of it fails. Addresses are not affected. Remedy: Follow the
+    message."""
+    DETOUR_PROBLEM = "DetourProblem"
+    """The detour cannot work, or a part of it fails. Addresses are not affected. Remedy: Follow the
+    message."""
+    NOT_SPREAD = "NotSpread"
+    """A fault leaves a spread address to its master, but ``--check`` passes. Remedy: Read the
+    Service's condition."""
+    NO_POOL = "NoPool"
+    """There is no CarpPool. ``--check`` passes, because another load balancer may serve the
+    Service. See docs/how-to/services.md#create-a-pool."""
+    MAINTENANCE = "Maintenance"
+    """You have taken the node out of service."""
+    CORDONED = "Cordoned"
+    """You have taken the node out of service."""

@@ -17,7 +17,14 @@ from typing import NamedTuple
 from carp_operator.api.group import parse_time
 from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.pool import CarpPool
-from carp_operator.api.reasons import ConditionType, PoolReason, Reason, ServiceReason, SpreadReason
+from carp_operator.api.reasons import (
+    ConditionType,
+    Note,
+    PoolReason,
+    Reason,
+    ServiceReason,
+    SpreadReason,
+)
 from carp_operator.api.service import Service
 from carp_operator.groups.avoided_hosts import find_avoided
 from carp_operator.groups.masters import find_masters
@@ -42,11 +49,10 @@ _HARMLESS_SPREAD_REASONS = (SpreadReason.PENDING, SpreadReason.ONE_NODE)
 
 A spread address is normally served by several nodes at once.
 """
-_AVOIDED = "Avoided"
-_RESETS_IN_HANDOVER = "ResetsInHandover"
-_SILENT = "OperatorSilent"
-_UNINSTALLED = "Uninstalled"
-_OPERATOR_HEADLINES = {_SILENT: "the operator is silent", _UNINSTALLED: "kubecarp is not installed"}
+_OPERATOR_HEADLINES = {
+    Note.OPERATOR_SILENT: "the operator is silent",
+    Note.UNINSTALLED: "kubecarp is not installed",
+}
 _RESET_SUFFIX = ", and its clients are reset as resetAfter says"
 
 
@@ -140,7 +146,7 @@ class ClusterStatus:
         # This finding is only a note, so no count above includes it. But the headline must not say
         # that all is well.
         if any(
-            finding.word == _RESETS_IN_HANDOVER
+            finding.word == Note.RESETS_IN_HANDOVER
             for findings in self.node_findings.values()
             for finding in findings
         ):
@@ -291,7 +297,7 @@ def _correct_member(
         message = "it does not answer pings"
         if resets and silent[member.node] == "Dead":
             message += _RESET_SUFFIX
-        member = replace(member, ready=False, reason=_AVOIDED, message=message)
+        member = replace(member, ready=False, reason=Note.AVOIDED, message=message)
     return replace(member, state=silent[member.node], since="")
 
 
@@ -299,26 +305,32 @@ def _group_findings(
     group: GroupSnapshot, newer_master: _Master | None, now: float
 ) -> Iterable[Finding]:
     if newer_master:
-        yield Finding(Level.LOOK, "OperatorLate", _newer_master_message(group, newer_master, now))
+        yield Finding(
+            Level.LOOK, Note.OPERATOR_LATE, _newer_master_message(group, newer_master, now)
+        )
     # Until the operator has processed a group, it runs nowhere and has no status to evaluate.
     if not group.looked_at:
-        yield Finding(Level.DOWN, "NotSeen", "the operator has not looked at it yet; does it run?")
+        yield Finding(
+            Level.DOWN, Note.NOT_SEEN, "the operator has not looked at it yet; does it run?"
+        )
         return
     if group.observed_generation < group.generation:
         yield Finding(
             Level.LOOK,
-            "NotSeen",
+            Note.NOT_SEEN,
             "the operator has not looked at its newest version yet; does it run?",
         )
     findings = [*_condition_findings(group)]
-    avoided = [member.node for member in group.members if member.reason == _AVOIDED]
+    avoided = [member.node for member in group.members if member.reason == Note.AVOIDED]
     if avoided:
         verb = "do" if len(avoided) > 1 else "does"
         message = (
             f"{listed(avoided)} {verb} not answer pings; "
             "the status and the conditions of the group do not show that yet"
         )
-        findings.append(Finding(Level.LOOK if group.ready_count else Level.DOWN, _AVOIDED, message))
+        findings.append(
+            Finding(Level.LOOK if group.ready_count else Level.DOWN, Note.AVOIDED, message)
+        )
     # If all nodes die, the operator may die with them. The status then still names a master, and
     # all its conditions look good.
     has_only_dead_members = group.members and not group.ready_count
@@ -350,7 +362,7 @@ def _condition_findings(group: GroupSnapshot) -> Iterable[Finding]:
         yield Finding(Level.DOWN if runs_nowhere else Level.LOOK, accepted.reason, accepted.message)
     # A split brain already explains why the group is not ready, and so does a rejected spec.
     if split is not None and split.status == "True":
-        yield Finding(Level.DOWN, "SplitBrain", split.message)
+        yield Finding(Level.DOWN, Note.SPLIT_BRAIN, split.message)
     elif ready is not None and ready.status != "True" and not (is_rejected and runs_nowhere):
         yield Finding(
             Level.DOWN if ready.status == "False" else Level.LOOK, ready.reason, ready.message
@@ -432,32 +444,38 @@ def _node_findings(
     # Only a node that runs our pod can have virtual IPs, so we ignore the state of the others.
     if carp_node is not None and carp_node.reported:
         if not node.ready:
-            yield Finding(Level.LOOK, "NotReady", "Kubernetes says that the node is not ready")
+            yield Finding(Level.LOOK, Note.NOT_READY, "Kubernetes says that the node is not ready")
         if not carp_node.sidecar_running:
             yield Finding(
-                Level.LOOK, "SidecarNotRunning", "the sidecar does not run; look at the node's pod"
+                Level.LOOK,
+                Note.SIDECAR_NOT_RUNNING,
+                "the sidecar does not run; look at the node's pod",
             )
         if carp_node.outdated_view:
             yield Finding(
                 Level.LOOK,
-                "OutdatedView",
+                Note.OUTDATED_VIEW,
                 f"its view of the Services is old, because {carp_node.outdated_view}",
             )
         for problem in carp_node.problems:
             if _concerns(problem, groups):
-                yield Finding(Level.LOOK, "Problem", problem)
+                yield Finding(Level.LOOK, Note.PROBLEM, problem)
     elif carp_node is not None and carp_node.spec_groups:
         # A node may lack our pod on purpose, so this is a fault only if groups should run there.
         yield Finding(
             Level.LOOK,
-            "NotReporting",
+            Note.NOT_REPORTING,
             f"no agent has reported, but {count(len(carp_node.spec_groups), 'group')} should run",
         )
     if node.maintenance:
-        yield Finding(Level.NOTE, "Maintenance", "it takes no addresses while another member can")
+        yield Finding(
+            Level.NOTE, Note.MAINTENANCE, "it takes no addresses while another member can"
+        )
     if node.cordoned:
         yield Finding(
-            Level.NOTE, "Cordoned", "it hands over what it has, except groups with onCordon: Keep"
+            Level.NOTE,
+            Note.CORDONED,
+            "it hands over what it has, except groups with onCordon: Keep",
         )
 
 
@@ -494,7 +512,7 @@ def _avoided_host_findings(
             if silent.get(name) == "Dead":
                 message += _RESET_SUFFIX
         # A host that is back needs no attention, because its pods get connections within a minute.
-        yield name, Finding(Level.NOTE if is_returning else Level.LOOK, _AVOIDED, message)
+        yield name, Finding(Level.NOTE if is_returning else Level.LOOK, Note.AVOIDED, message)
         if name in silent and (mark := snapshot.mark_of(name, since)):
             yield name, Finding(Level.NOTE, mark.reason, mark.note)
 
@@ -511,18 +529,18 @@ def _detour_fault_findings(snapshot: Snapshot) -> Iterable[tuple[str, Finding]]:
             nodes_by_off_reason.setdefault(detour.reason, []).append(name)
         for problem in detour.problems:
             if problem not in detour.handover_warnings:  # Those are reported below.
-                yield name, Finding(Level.NOTE, "DetourProblem", problem)
+                yield name, Finding(Level.NOTE, Note.DETOUR_PROBLEM, problem)
         for warning in detour.handover_warnings:
-            yield name, Finding(Level.NOTE, _RESETS_IN_HANDOVER, warning)
+            yield name, Finding(Level.NOTE, Note.RESETS_IN_HANDOVER, warning)
         # These hosts do not answer pings, but are not avoided. If Kubernetes says that one is
         # ready, a firewall probably drops the pings.
         if unknown := sorted(ready.intersection(detour.unknown)):
             message = f"its pings to {listed(unknown)} get no answer; allow them between the nodes"
-            yield name, Finding(Level.NOTE, "NoPing", message)
+            yield name, Finding(Level.NOTE, Note.NO_PING, message)
     # One reason usually applies to all nodes, so it is reported only for the first node.
     for reason, (name, *others) in nodes_by_off_reason.items():
         message = f"{reason} (also on {listed(others)})" if others else reason
-        yield name, Finding(Level.NOTE, "DetourOff", message)
+        yield name, Finding(Level.NOTE, Note.DETOUR_OFF, message)
 
 
 def _findings_by_service(
@@ -535,7 +553,7 @@ def _findings_by_service(
         # This is only a note, because kubecarp may serve only CarpGroups, while another load
         # balancer serves the Services.
         for service in filter(is_unclaimed, services):
-            findings[service.key] = (Finding(Level.NOTE, "NoPool", NO_POOL),)
+            findings[service.key] = (Finding(Level.NOTE, Note.NO_POOL, NO_POOL),)
     # One fault usually keeps all Services of a pool from being spread, so it is reported only for
     # the first Service. It is only a note, because the master still serves the address.
     services_by_fault: dict[str, list[str]] = {}
@@ -544,7 +562,7 @@ def _findings_by_service(
         services_by_fault.setdefault(fault, []).append(service.key)
     for fault, (key, *others) in services_by_fault.items():
         also = f" (also {listed(others)})" if others else ""
-        finding = Finding(Level.NOTE, "NotSpread", f"one node serves it alone: {fault}{also}")
+        finding = Finding(Level.NOTE, Note.NOT_SPREAD, f"one node serves it alone: {fault}{also}")
         findings[key] = (*findings.get(key, ()), finding)
     return findings
 
@@ -568,7 +586,7 @@ def _pool_findings(pool: CarpPool) -> Iterable[Finding]:
     if not conditions:
         yield Finding(
             Level.LOOK,
-            "NotSeen",
+            Note.NOT_SEEN,
             "the operator has not looked at it yet; "
             "does it run, and with loadBalancer.enabled=true?",
         )
@@ -586,10 +604,10 @@ def _operator_findings(snapshot: Snapshot, now: float) -> Iterable[Finding]:
             "it is gone with the agents, so the groups show their last status; "
             "install the chart again, or delete them"
         )
-        yield Finding(Level.LOOK, _UNINSTALLED, message)
+        yield Finding(Level.LOOK, Note.UNINSTALLED, message)
     elif operator:
         message = (
             f"the operator has been silent for {format_duration(now - operator.renewed)}: "
             "what is shown may be old. Failover does not need it"
         )
-        yield Finding(Level.LOOK, _SILENT, message)
+        yield Finding(Level.LOOK, Note.OPERATOR_SILENT, message)

@@ -19,7 +19,6 @@ from typing import Any
 
 import pytest
 
-from carp_protocol.effects import Reason
 from carp_sidecar.cli import _DEFAULT_CONFIG, build_parser, main
 from carp_sidecar.console import client as client_module
 from carp_sidecar.console.control import ControlSocket
@@ -591,12 +590,10 @@ def test_the_path_to_run_imports_nothing_heavy(tmp_path: Path) -> None:
     assert not sidecar & {"aiohttp", "click", "cryptography", "kubernetes", "rich", "yaml", *other_commands}
 
 
-def test_the_socket_documentation_lists_every_command_reason_and_field() -> None:
+def test_the_socket_documentation_lists_every_command_and_field() -> None:
     text = (ROOT / "docs/reference/control-socket.md").read_text()
     for command in ("status", "watch", "reload", "handover", "demote", "undemote", "resign"):
         assert f"| `{command}` |" in text
-    for reason in Reason:
-        assert f"`{reason.value}`" in text
     for field in (*FakeDaemon().document, *group_status()):
         assert f'"{field}"' in text
 

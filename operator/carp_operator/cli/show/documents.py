@@ -182,6 +182,6 @@ def _node(node: Node, findings: Iterable[Finding]) -> Json:
 
 def _findings(findings: Iterable[Finding]) -> list[Json]:
     return [
-        {"level": _LEVELS[finding.level], "word": finding.word, "sentence": finding.sentence}
+        {"level": _LEVELS[finding.level], "word": str(finding.word), "sentence": finding.sentence}
         for finding in findings
     ]
