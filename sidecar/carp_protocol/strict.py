@@ -185,6 +185,7 @@ class Extension(NamedTuple):
         fitness = _FITNESSES.get(flags >> _FITNESS_SHIFT & _FITNESS_MASK)
         options = _options_untrusted(data[_LAYOUT.size :])
         if detail := options.get(_FITNESS_OPTION):
+            # The flags have a coarse fitness that earlier versions know, and the option refines it.
             for exact, coarse in _COARSE_FITNESS.items():
                 if fitness is coarse and detail == exact.value.to_bytes(2):
                     fitness = exact

@@ -2,7 +2,6 @@
 
 __all__ = ["Preparations"]
 
-
 from carp_protocol.effects import Prepare, State, SuccessorReady
 from carp_protocol.election import Rank
 from carp_protocol.engine_parts.member import Member

@@ -5,7 +5,6 @@
 
 __all__ = ["TakeoverSchedule"]
 
-
 from carp_protocol.config import Mode
 from carp_protocol.effects import Reason, State
 from carp_protocol.election import Rank, Takeover, should_step_down

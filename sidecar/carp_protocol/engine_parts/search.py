@@ -2,7 +2,6 @@
 
 __all__ = ["MasterSearch"]
 
-
 from carp_protocol.effects import ProbeAddress, Reason
 from carp_protocol.engine_parts.member import Member
 from carp_protocol.engine_parts.schedule import TakeoverSchedule

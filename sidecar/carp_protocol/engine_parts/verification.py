@@ -5,7 +5,6 @@
 
 __all__ = ["Verifier"]
 
-
 from carp_protocol.effects import PacketRejected, State
 from carp_protocol.engine_parts.member import Member
 from carp_protocol.engine_parts.schedule import TakeoverSchedule

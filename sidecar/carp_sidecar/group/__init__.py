@@ -21,6 +21,7 @@ parking            keeps the virtual IPs in the kernel while the daemon's pod is
 sender             sends adverts, probes and gratuitous ARP
 succession         finds the successor for a planned handover, and waits until it is prepared
 hooks              runs the user's programs
+own_source         makes a master connect to its Services from the own address of its node
 own_address_guard  keeps the group from taking over the regular address of one of its members
 mismatches         explains why the adverts of another member are rejected
 reports            turns what happens into events, and counts it in ``statistics``

@@ -10,14 +10,6 @@ the queued packets, and arms the group's single timer.
 
 Each input method is wrapped in ``@contained``, so that the group's circuit breaker catches an
 exception and pauses only this group.
-
-Terms: A *group* is a set of virtual IPs for which several hosts, its *members*, elect a master.
-*Sidecar* is another name for the daemon, ``carp-sidecar``. A *demotion* is a named penalty that
-ranks a member lower in the election. The *guardian* is the daemon's parent process, which cleans up
-if the daemon is killed. A *bow-out* is a master's last advert, which makes a backup take over at
-once. *Parked* addresses are those that an exiting daemon leaves in the kernel for the next one. A
-*foreign router* is a VRRP router or an unrelated CARP host with the group's VHID, and so with its
-virtual MAC.
 """
 
 __all__ = ["FENCE", "SYNC_GROUP", "GroupRunner"]

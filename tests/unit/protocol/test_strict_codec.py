@@ -92,7 +92,7 @@ def test_an_interval_that_no_configuration_can_have_is_refused(interval_ms: int)
         Extension.decode_untrusted(Extension(Kind.ADVERT, interval_ms, 1, 1).encode())
 
 
-def test_a_master_for_longer_than_fits_says_the_most_that_fits() -> None:
+def test_the_age_of_a_master_is_capped_to_fit_its_field() -> None:
     extension = Extension(Kind.ADVERT, 1000, 1, 1, master_for_ms=2**40)
     assert Extension.decode_untrusted(extension.encode()).master_for_ms == 2**32 - 1
 
@@ -128,7 +128,7 @@ def test_no_byte_can_be_altered(at: int) -> None:
 
 
 @pytest.mark.parametrize("length", [0, 35, 36, 37, 91, 92, 93, 97])
-def test_nothing_can_be_cut_off(length: int) -> None:
+def test_a_truncated_packet_is_rejected(length: int) -> None:
     packet = make_codec(2).advert(MINE, 0, 0)
     assert reason_of(make_codec(), packet[:length]) in ("short", "checksum", "bad-digest")
 
@@ -156,7 +156,7 @@ def test_only_the_latest_fresh_packet_of_an_address_shows_that_it_lacks_noise() 
     assert not codec.lacks_noise(source), "an upgrade with a new sender ID"
 
 
-def test_nothing_can_be_added() -> None:
+def test_a_packet_with_extra_bytes_is_rejected() -> None:
     assert reason_of(make_codec(), with_checksum(make_codec(2).advert(MINE, 0, 0) + b"tail")) == "bad-digest"
 
 
@@ -172,11 +172,11 @@ def test_nothing_can_be_added() -> None:
     ],
     ids=["no extension", "half an extension", "later version", "kind 0", "kind 8", "other vhid"],
 )
-def test_a_member_that_speaks_otherwise(alter: Any, reason: str) -> None:
+def test_a_signed_packet_with_an_unknown_format_is_rejected(alter: Any, reason: str) -> None:
     assert reason_of(make_codec(), signed(alter(make_codec(2).advert(MINE, 0, 0)))) == reason
 
 
-def test_the_wrong_key() -> None:
+def test_a_packet_with_the_wrong_key_is_rejected() -> None:
     newcomer = make_codec(2, authentication=Authentication(key=OTHER_KEY))
     assert reason_of(make_codec(), newcomer.advert(MINE, 0, 0)) == "bad-digest"
 
@@ -234,7 +234,7 @@ def test_the_challenge_lives_for_a_second_and_then_changes() -> None:
     assert 0 not in challenges
 
 
-def test_random_bits_that_are_all_zero_still_ask() -> None:
+def test_a_challenge_is_never_zero() -> None:
     codec = StrictCodec(make_config(), Identity(1, 1), lambda _: 0)
     assert parse(codec.question(MINE, 0.0))[1].challenge == 1
     assert reason_of(codec, make_codec(1, epoch=9).advert(MINE, 0, 0)) == "twin"
@@ -288,7 +288,7 @@ def test_the_last_counter_of_all_is_not_jumped_past() -> None:
     codec.advert(MINE, 0, 0)
 
 
-def test_what_peers_remember_less_of_us_than_we_sent_changes_nothing() -> None:
+def test_a_peer_that_reports_a_lower_counter_does_not_change_ours() -> None:
     codec, other = make_codec(1), make_codec(2)
     acquainted(codec, other)
     acquainted(other, codec)
@@ -296,7 +296,7 @@ def test_what_peers_remember_less_of_us_than_we_sent_changes_nothing() -> None:
     assert codec.counter.epoch == 1
 
 
-def test_echo_and_twin() -> None:
+def test_the_codec_tells_its_own_echo_from_a_clone() -> None:
     codec = make_codec(1, epoch=2)
     sent = codec.advert(MINE, 0, 0)
     assert reason_of(codec, sent) == "echo"
@@ -308,7 +308,7 @@ def test_echo_and_twin() -> None:
     assert receive(codec, make_codec(1, epoch=3).advert(MINE, 0, 0)).trust is Trust.UNKNOWN
 
 
-def test_a_farewell_says_goodbye_once_and_for_this_run_only() -> None:
+def test_a_presigned_bow_out_is_valid_once_and_for_this_run_only() -> None:
     codec, other = make_codec(1), make_codec(2)
     acquainted(codec, other)
     presigned_bow_out = other.presigned_bow_out(MINE)
@@ -363,7 +363,7 @@ def test_a_master_that_answers_an_unknown_sender_challenges_it() -> None:
     assert answer.challenge == 0
 
 
-def test_only_those_meant_reply() -> None:
+def test_only_the_addressed_members_reply_to_a_challenge() -> None:
     codec, other = make_codec(1), make_codec(2)
     everybody = receive(codec, other.question(MINE, 0.0))
     assert codec.reply(MINE, everybody, None, 0.0) == []

@@ -307,7 +307,7 @@ async def test_a_master_that_hears_a_better_one_answers_packets_a_little_longer(
     await until(lambda: host.fence == ["hand over", "release"])
 
 
-async def test_without_a_fence_it_releases_the_addresses_at_once() -> None:
+async def test_a_master_without_a_fence_releases_the_addresses_at_once() -> None:
     host = Host(config(**COMPATIBLE, advskew=100))
     host.runner._services.fence.problem = "no nftables"
     await host.become_master()
@@ -315,7 +315,9 @@ async def test_without_a_fence_it_releases_the_addresses_at_once() -> None:
     assert host.kinds() == [DELADDR]
 
 
-async def test_who_is_master_again_meanwhile_keeps_the_addresses(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_member_that_is_master_again_while_it_yields_keeps_the_addresses(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(ownership, "YIELDING_S", 0.02)
     host = Host(config(**COMPATIBLE, advskew=100))
     await host.become_master()
@@ -467,8 +469,7 @@ async def test_a_kernel_that_refuses_each_time_is_not_asked_each_time() -> None:
     assert host.state() is State.MASTER
 
 
-async def test_after_a_pause_it_is_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(ownership, "_MAX_BACKOFF_S", 0.5)
+async def test_a_kernel_that_refused_is_asked_again_after_a_pause() -> None:
     host = Host(config())
     host.errno = errno.EACCES
     host.runner.start()
@@ -481,10 +482,7 @@ async def test_after_a_pause_it_is_asked_again(monkeypatch: pytest.MonkeyPatch) 
     assert host.state() is State.MASTER
 
 
-async def test_addresses_that_the_kernel_did_not_remove_stay_silent_until_it_does(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(ownership, "_REMOVE_RETRY_S", 0.01)
+async def test_addresses_that_the_kernel_did_not_remove_stay_silent_until_it_does() -> None:
     host = Host(config())
     await host.become_master()
     host.errno = errno.ETIMEDOUT
@@ -505,7 +503,7 @@ async def test_ipv6_addresses_of_other_groups_cost_a_group_nothing(monkeypatch: 
     host = Host(config())
     await host.become_master()
     processed: list[None] = []
-    monkeypatch.setattr(host.runner, "_process", lambda: processed.append(None))
+    monkeypatch.setattr(host.runner.engine, "next_effect", lambda: processed.append(None))
     host.runner.address_answers(Address(index=ETH0.index, address="fd77::99", prefix=128, family=6, protocol=112))
     assert processed == []
 

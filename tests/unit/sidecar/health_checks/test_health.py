@@ -103,7 +103,7 @@ def check(action: Action, **fields: float) -> HealthCheck:
 @pytest.mark.parametrize(
     "status, passed", [(200, True), (204, True), (302, True), (399, True), (400, False), (503, False), (101, False)]
 )
-async def test_http_status(status: int, passed: bool) -> None:
+async def test_the_http_status_decides_whether_a_check_passes(status: int, passed: bool) -> None:
     async with server(f"HTTP/1.1 {status} Whatever\r\n\r\n".encode()) as port:
         assert await _attempt(check(HttpGet(port=port))) == (passed, f"HTTP status {status}")
         assert await _attempt(check(HttpGet(port=port, statuses=(400, 503)))) == (
@@ -115,7 +115,7 @@ async def test_http_status(status: int, passed: bool) -> None:
 @pytest.mark.parametrize(
     "answer", [b"SSH-2.0-OpenSSH_9\r\n", b"HTTP/1.1\r\n", b"x" * 100_000, b"HTTP/1.1 abc OK\r\n", b""]
 )
-async def test_an_answer_that_is_not_http(answer: bytes) -> None:
+async def test_an_answer_that_is_not_http_fails_the_check(answer: bytes) -> None:
     async with server(answer) as port:
         passed, message = await _attempt(check(HttpGet(port=port), timeout_s=1.0 if not answer else DEADLINE_S))
     assert not passed
@@ -140,7 +140,7 @@ HEALTHY_ANSWERS = {
 
 
 @pytest.mark.parametrize("name", HEALTHY_ANSWERS)
-async def test_an_unusual_answer_of_a_healthy_server(name: str) -> None:
+async def test_an_unusual_answer_of_a_healthy_server_passes(name: str) -> None:
     async with server(HEALTHY_ANSWERS[name]) as port:
         assert await _attempt(check(HttpGet(port=port))) == PASSED
 
@@ -151,7 +151,7 @@ async def test_the_final_status_counts_unless_an_interim_one_is_asked_for() -> N
         assert await _attempt(check(HttpGet(port=port, statuses=(103,)))) == (True, "HTTP status 103")
 
 
-async def test_an_answer_that_arrives_byte_by_byte() -> None:
+async def test_an_http_answer_is_parsed_byte_by_byte() -> None:
     def serve(connection: socket.socket) -> None:
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         connection.recv(4096)
@@ -276,7 +276,7 @@ async def test_the_path_is_sent_as_a_valid_target(path: str, target: str) -> Non
         ("Transfer-Encoding", ["chunked"], []),
     ],
 )
-async def test_given_headers(name: str, given: list[str], sent: list[str]) -> None:
+async def test_the_request_has_the_configured_headers(name: str, given: list[str], sent: list[str]) -> None:
     lines = await request_of(headers=tuple((name, value) for value in given))
     assert [line.partition(":")[2].strip() for line in lines if line.startswith(f"{name}:")] == sent
 
@@ -290,7 +290,9 @@ async def test_a_check_can_ask_for_a_websocket() -> None:
     "host, header",
     [("::1", "[::1]:PORT"), ("fe80::1%eth0", "[fe80::1]:PORT"), ("bücher.example", "xn--bcher-kva.example:PORT")],
 )
-async def test_the_default_host_header(monkeypatch: pytest.MonkeyPatch, host: str, header: str) -> None:
+async def test_the_host_header_defaults_to_the_checked_address(
+    monkeypatch: pytest.MonkeyPatch, host: str, header: str
+) -> None:
     resolve_to(monkeypatch, "127.0.0.1")
     assert (await request_of(host=host))[1] == f"Host: {header}"
 
@@ -359,7 +361,7 @@ def self_signed(folder: Path, kind: str = "ec") -> ssl.SSLContext:
 
 
 @pytest.mark.needs("openssl")
-async def test_https_believes_any_certificate(tmp_path: Path) -> None:
+async def test_https_accepts_any_certificate(tmp_path: Path) -> None:
     async with server(b"HTTP/1.1 200 OK\r\n\r\n", tls=self_signed(tmp_path)) as port:
         assert await _attempt(check(HttpGet(port=port, scheme="HTTPS"))) == (True, "HTTP status 200")
 
@@ -464,18 +466,18 @@ async def test_https_to_a_server_that_closes_without_notice(tmp_path: Path, rese
         assert await _attempt(check(HttpGet(port=port, scheme="HTTPS"))) == PASSED
 
 
-async def test_silence_times_out() -> None:
+async def test_a_check_of_a_silent_server_times_out() -> None:
     async with server(None) as port:
         assert await _attempt(check(HttpGet(port=port), timeout_s=0.05)) == (False, "no answer within 0.05 s")
 
 
-async def test_tcp_socket() -> None:
+async def test_a_tcp_check_passes_only_if_the_connection_opens() -> None:
     async with server(None) as port:
         assert await _attempt(check(TcpSocket(port=port))) == (True, "connected")
     assert await _attempt(check(TcpSocket(port=port))) == (False, "Connection refused")
 
 
-async def test_tls_to_a_server_without_it() -> None:
+async def test_https_to_a_server_without_tls_fails() -> None:
     async with server(b"HTTP/1.1 200 OK\r\n\r\n" * 10) as port:
         passed, message = await _attempt(check(HttpGet(port=port, scheme="HTTPS"), timeout_s=2.0))
     assert not passed
@@ -491,7 +493,7 @@ async def test_a_handshake_that_the_server_ends_has_a_message() -> None:
         )
 
 
-async def test_a_host_name_that_does_not_exist() -> None:
+async def test_a_check_of_an_unknown_host_name_fails() -> None:
     passed, message = await _attempt(check(TcpSocket(port=1, host="nowhere.invalid")))
     assert not passed
     assert message
@@ -508,11 +510,11 @@ async def test_a_host_name_that_does_not_exist() -> None:
         ("printf 'a\\033[2Jb'; exit 1", False, "exit code 1: a [2Jb"),
     ],
 )
-async def test_exec(script: str, passed: bool, message: str) -> None:
+async def test_the_exit_code_decides_whether_an_exec_check_passes(script: str, passed: bool, message: str) -> None:
     assert await _attempt(check(Exec(command=("/bin/sh", "-c", script)))) == (passed, message)
 
 
-async def test_exec_that_does_not_exist() -> None:
+async def test_an_exec_check_of_a_missing_program_fails() -> None:
     passed, message = await _attempt(check(Exec(command=("/nonexistent/probe",))))
     assert not passed
     assert message.startswith("exit code 127: ")
