@@ -622,6 +622,11 @@ def _forbidden_checks(inputs: StatusInput) -> Iterator[_Problem]:
     Such a sidecar can be recognized because it runs an entry with the check, but reports no result
     for the check.
     """
+    checks = [
+        check for check in inputs.group.config.health_checks if isinstance(check.action, Exec)
+    ]
+    if not checks:
+        return
     entries = inputs.decision.entries
     reporting = {
         name: entry
@@ -640,9 +645,7 @@ def _forbidden_checks(inputs: StatusInput) -> Iterator[_Problem]:
         for name, entry in reporting.items()
         if was_forbidden or _runs(inputs, name, entry)
     }
-    for check in inputs.group.config.health_checks:
-        if not isinstance(check.action, Exec):
-            continue
+    for check in checks:
         configured = [name for name, entry in conclusive.items() if _has_check(entry, check.name)]
         nodes = [name for name in configured if check.name not in inputs.reports[name].checks]
         if nodes:
