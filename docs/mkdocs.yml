@@ -18,6 +18,7 @@ nav:
       - docs/how-to/packages.md
       - examples/docker/README.md
       - docs/how-to/hosts.md
+      - docs/how-to/database.md
       - examples/gateway/README.md
       - docs/how-to/interop.md
       - docs/how-to/install.md
@@ -31,6 +32,7 @@ nav:
       - docs/how-to/test-cluster.md
       - docs/how-to/networks.md
       - docs/how-to/firewalls.md
+      - docs/how-to/ipv6.md
       - docs/how-to/health-checks.md
       - docs/how-to/monitoring.md
       - docs/how-to/maintenance.md

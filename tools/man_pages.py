@@ -1,49 +1,101 @@
-"""Generates the man pages of ``carp-sidecar`` from its argument parsers.
+"""Generates the man pages that the Debian package and the RPM install.
 
-There is one page for the program and one for each command, with the texts of ``--help``. The
-Debian package and the RPM install them.
+``carp-sidecar`` and each of its commands have a page with the texts of ``--help``. The page of
+sidecar.toml comes from the table of settings.
 """
 
-__all__ = ["man_pages"]
+__all__ = ["actions", "command_summaries", "man_pages"]
 
 import argparse
 import re
 import textwrap
 
+from carp_protocol.config_kinds import Table
+from carp_protocol.config_table import GROUP, HEALTH_CHECK
 from carp_sidecar import __version__
 from carp_sidecar.cli import build_parser
+from tools.example_config import example_line
+from tools.settings import PROCESS, description, flattened
 
 PROGRAM = "carp-sidecar"
 SUMMARY = "move virtual IP addresses between Linux hosts"
 SECTION = 8
+CONFIG = "sidecar.toml"
+_ESCAPES = {"\\": "\\e", "-": "\\-", "'": "\\(aq", "`": "\\(ga", "^": "\\(ha"}
+_CONFIG_DESCRIPTION = """\
+carp-sidecar reads /etc/kubecarp/sidecar.toml. All members of a group need the same vhid,
+addresses and key. A duration is a string with a unit, such as "500ms", "1s" or "2m".
+
+After a change, run:
+
+  carp-sidecar check && carp-sidecar reload
+
+Each key below is shown with its default or an example. For a file to start from, copy
+/usr/share/doc/kubecarp/examples/sidecar.toml."""
+_CONFIG_SECTIONS = (
+    ("THE PROCESS", "These keys come before the first group.", PROCESS),
+    ("GROUPS", "Each group begins with the line [[group]].", GROUP),
+    (
+        "HEALTH CHECKS",
+        (
+            "Each check follows the keys of its group, and begins with [[group.health_checks]]. "
+            "It has exactly one of the actions http_get, tcp_socket, ping, link and exec."
+        ),
+        HEALTH_CHECK,
+    ),
+)
 
 
 def man_pages(date: str) -> dict[str, str]:
     """Return the roff source of each page by its file name. ``date`` appears in the footer."""
     parser, commands = build_parser()
-    summaries = _command_summaries(parser)
+    summaries = command_summaries(parser)
 
     lines = _common_sections(PROGRAM, SUMMARY, parser, date)
     lines.append(".SH COMMANDS")
     for command, summary in summaries.items():
         lines += [".TP", _reference(f"{PROGRAM}-{command}"), _escape(summary)]
     lines += _epilog_sections(parser.epilog or "")
-    pages = {PROGRAM: lines}
+    pages = {f"{PROGRAM}.{SECTION}": [*lines, ".SH SEE ALSO", f".BR {CONFIG} (5)"]}
 
     for command, command_parser in commands.items():
         name = f"{PROGRAM}-{command}"
         lines = _common_sections(name, summaries[command], command_parser, date)
-        pages[name] = [*lines, ".SH SEE ALSO", _reference(PROGRAM)]
-    return {f"{name}.{SECTION}": "\n".join(lines) + "\n" for name, lines in pages.items()}
+        pages[f"{name}.{SECTION}"] = [*lines, ".SH SEE ALSO", _reference(PROGRAM)]
+    pages[f"{CONFIG}.5"] = _config_page(date)
+    return {name: "\n".join(lines) + "\n" for name, lines in pages.items()}
 
 
-def _actions(parser: argparse.ArgumentParser) -> list[argparse.Action]:
+def _config_page(date: str) -> list[str]:
+    lines = _header(CONFIG, 5, f"configuration of {PROGRAM}", date)
+    lines += [".SH DESCRIPTION", *_paragraphs(_CONFIG_DESCRIPTION)]
+    for heading, introduction, section in _CONFIG_SECTIONS:
+        lines += [f".SH {heading}", _escape(introduction)]
+        for key, table, setting in flattened(section):
+            has_keys = isinstance(setting.kind, Table) or key == "health_checks"
+            term = key if has_keys else example_line(key, table, setting)
+            lines += [".TP", f"\\fB{_escape(term)}\\fR", _escape(description(table, setting))]
+    return [*lines, ".SH SEE ALSO", _reference(PROGRAM)]
+
+
+def _header(name: str, section: int, summary: str, date: str) -> list[str]:
+    return [
+        f'.TH {_escape(name.upper())} {section} {date} "kubecarp {__version__}"',
+        ".nh",
+        ".ad l",
+        ".SH NAME",
+        f"{_escape(name)} \\- {_escape(summary)}",
+    ]
+
+
+def actions(parser: argparse.ArgumentParser) -> list[argparse.Action]:
     """Return the arguments of a parser, for which argparse has no public interface."""
     return parser._actions  # noqa: SLF001
 
 
-def _command_summaries(parser: argparse.ArgumentParser) -> dict[str, str]:
-    (commands,) = (action for action in _actions(parser) if action.dest == "command")
+def command_summaries(parser: argparse.ArgumentParser) -> dict[str, str]:
+    """Return the line that ``--help`` shows for each command."""
+    (commands,) = (action for action in actions(parser) if action.dest == "command")
     return {choice.dest: choice.help for choice in commands._choices_actions}  # noqa: SLF001
 
 
@@ -54,18 +106,14 @@ def _common_sections(
     uncolored = re.sub(r"\x1b\[[0-9;]*m", "", parser.format_usage())
     usage = " ".join(uncolored.split()[1:])
     lines = [
-        f'.TH {_escape(name.upper())} {SECTION} {date} "kubecarp {__version__}"',
-        ".nh",
-        ".ad l",
-        ".SH NAME",
-        f"{_escape(name)} \\- {_escape(summary)}",
+        *_header(name, SECTION, summary, date),
         ".SH SYNOPSIS",
         _escape(usage),
         ".SH DESCRIPTION",
         *_paragraphs(parser.description or ""),
         ".SH OPTIONS",
     ]
-    for action in _actions(parser):
+    for action in actions(parser):
         if action.help and action.help != argparse.SUPPRESS:
             lines += [".TP", _argument_syntax(action), _escape(action.help)]
     return lines
@@ -105,7 +153,7 @@ def _reference(name: str) -> str:
 
 def _escape(text: str) -> str:
     """Escape text for roff, so that a command can be copied from the page."""
-    for character, escaped in (("\\", "\\e"), ("-", "\\-"), ("'", "\\(aq"), ("`", "\\(ga")):
+    for character, escaped in _ESCAPES.items():
         text = text.replace(character, escaped)
     # roff would read a line that begins with a dot as a request.
     return "\n".join(f"\\&{line}" if line.startswith(".") else line for line in text.split("\n"))

@@ -25,6 +25,7 @@ from carp_sidecar import __version__
 from carp_sidecar.cli import build_parser
 from carp_sidecar.console import completion
 from tools.closure import closure, roots
+from tools.example_config import example_config
 from tools.image import DATE, ROOT
 from tools.man_pages import man_pages
 from tools.programs import ProgramError
@@ -65,9 +66,11 @@ def host_files(wheel: Path) -> Iterator[Path]:
         _copy(UNIT, root / "usr/lib/systemd/system" / UNIT.name)
         for example in (ROOT / "examples" / "routers").glob("*.toml"):
             _copy(example, root / DOCUMENTATION / "examples" / example.name)
+        # In /etc, the example could replace a configuration, or claim its address at a start.
+        _write(root / DOCUMENTATION / "examples/sidecar.toml", example_config())
         _write(root / DOCUMENTATION / "NEWS.gz", (ROOT / "CHANGELOG.md").read_text())
         for page, text in man_pages(time.strftime("%Y-%m-%d", time.gmtime(DATE))).items():
-            _write(root / "usr/share/man/man8" / f"{page}.gz", text)
+            _write(root / f"usr/share/man/man{page[-1]}/{page}.gz", text)
         _write(root / "usr/share/bash-completion/completions" / NAME, _completion("bash"))
         yield root
 

@@ -12,6 +12,8 @@ from typing import Any
 
 from carp_operator.api.crds import CRDS
 from carp_operator.api.group_schema import group_crd
+from tools.commands_page import command_tables
+from tools.example_config import example_config
 from tools.publishing import ROOT, VERSIONED, chart_file, page, with_passages
 from tools.reasons_page import reason_tables
 from tools.settings_page import with_settings
@@ -137,6 +139,10 @@ PAGES: dict[str, Callable[[], str]] = {
         if path != "CHANGELOG.md"
     },
     "docs/reference/api.md": reference,
+    "examples/sidecar.toml": example_config,
+    "docs/reference/commands.md": lambda: with_passages(
+        page("docs/reference/commands.md"), command_tables()
+    ),
     "docs/reference/reasons.md": lambda: with_passages(
         page("docs/reference/reasons.md"), reason_tables()
     ),

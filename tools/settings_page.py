@@ -2,20 +2,20 @@
 
 __all__ = ["with_settings"]
 
-import re
-from dataclasses import MISSING
-
 from carp_protocol.config_kinds import Number, Table
 from carp_protocol.config_table import AUTHENTICATION, GROUP, HEALTH_CHECK
-from carp_protocol.config_writer import write_value
+from tools.settings import PROCESS, default_text, sentences
 
 _HEAD = "| key | default | meaning |\n|---|---|---|\n"
 _SECTIONS = {
     "## A group\n": GROUP,
     "### authentication\n": AUTHENTICATION,
     "### health_checks\n": HEALTH_CHECK,
+    "## The process\n": PROCESS,
 }
 _EXPLAINED_ELSEWHERE = {
+    "control_socket": "control-socket.md",
+    "metrics_address": "metrics.md",
     "mac_address": "mac.md",
     "peers": "../how-to/networks.md#use-unicast-if-multicast-is-filtered",
     "detection": "../explanation/how-it-works.md#when-the-master-dies",
@@ -45,23 +45,10 @@ def _rows(table, prefix, page):
             key = f"[{key}](#{section})"
         elif section in _EXPLAINED_ELSEWHERE:
             key = f"[{key}]({_EXPLAINED_ELSEWHERE[section]})"
-        meaning = re.split(r"(?<=\.) ", setting.meaning)[0]
+        meaning = sentences(setting)[0]
         if isinstance(setting.kind, Number):
             meaning += f" {setting.kind.lowest} to {setting.kind.highest}."
         if (old := setting.old) and old.key:
             meaning += f" The old `{old.key} = true` means `{old.translate(True)}`,"
             meaning += f" and `false` means `{old.translate(False)}`."
-        yield f"| {key} | {_default(table, setting)} | {meaning} |"
-
-
-def _default(table, setting):
-    default = table.default(setting)
-    if setting.left_out:
-        return setting.left_out
-    if default is MISSING:
-        return "required"
-    if default in (None, "", b"", ()):
-        return "none"
-    if isinstance(default, bool):
-        return f"`{default}`".lower()
-    return f"`{write_value(default, setting.kind)}`"
+        yield f"| {key} | {default_text(table, setting)} | {meaning} |"

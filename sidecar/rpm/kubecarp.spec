@@ -37,6 +37,7 @@ cp -a "%{kubecarp_files}/." %{buildroot}
 /usr/share/bash-completion/completions/carp-sidecar
 /usr/share/zsh/site-functions/_carp-sidecar
 %doc /usr/share/doc/kubecarp
+%doc /usr/share/man/man5/sidecar.toml.5.gz
 %doc /usr/share/man/man8/carp-sidecar*.8.gz
 %license /usr/share/licenses/kubecarp
 

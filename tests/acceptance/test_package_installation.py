@@ -112,6 +112,8 @@ def test_the_rpm_installs_into_an_empty_root_and_its_service_runs(release, tmp_p
     run(*rpm, "--install", "--nodeps", "--noscripts", release.rpm_package)
     run(*rpm, "--verify", "--nodeps", "--nouser", "--nogroup", "kubecarp")
     assert (root / "usr/share/man/man8/carp-sidecar-status.8.gz").exists()
+    assert (root / "usr/share/man/man5/sidecar.toml.5.gz").exists()
+    assert (root / "usr/share/doc/kubecarp/examples/sidecar.toml").exists()
     assert (root / "usr/share/bash-completion/completions/carp-sidecar").exists()
     assert (root / "usr/share/zsh/site-functions/_carp-sidecar").exists()
     assert os.access(root / "usr/sbin/carp-sidecar", os.X_OK)

@@ -59,7 +59,7 @@ def routers(folder: Path) -> tuple[SidecarConfig, SidecarConfig]:
     return first, second
 
 
-@pytest.mark.parametrize("example", CONFIGURATIONS, ids=lambda path: path.name)
+@pytest.mark.parametrize("example", CONFIGURATIONS, ids=lambda path: str(path.relative_to(EXAMPLES)))
 def test_check_accepts_each_example(example: Path, tmp_path: Path) -> None:
     assert main(["check", str(with_key(example, tmp_path))]) == 0
 

@@ -49,6 +49,9 @@ def test_the_debian_package_has_its_files_with_modes_that_do_not_depend_on_the_u
     assert set(modes.values()) == {"drwxr-xr-x", "-rwxr-xr-x", "-rw-r--r--"}
     assert modes["./usr/sbin/carp-sidecar"] == "-rwxr-xr-x"
     assert "./usr/share/man/man8/carp-sidecar.8.gz" in modes
+    assert "./usr/share/man/man5/sidecar.toml.5.gz" in modes
+    assert "./usr/share/doc/kubecarp/examples/sidecar.toml" in modes
+    assert "./etc/" not in modes, "an installation must not bring or replace a configuration"
     assert "./usr/share/bash-completion/completions/carp-sidecar" in modes
     assert "./usr/share/zsh/vendor-completions/_carp-sidecar" in modes
 
