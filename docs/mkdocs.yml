@@ -38,6 +38,7 @@ nav:
       - docs/how-to/maintenance.md
       - docs/how-to/upgrade.md
       - docs/how-to/deploy-with-tools.md
+      - examples/ansible/README.md
       - docs/how-to/migrate-from-keepalived.md
       - docs/how-to/migrate-services.md
       - docs/how-to/import-bsd.md
