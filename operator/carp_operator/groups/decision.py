@@ -5,7 +5,7 @@ members of that version are not chosen anew, so if they fail, further nodes are 
 *substitutes*.
 """
 
-__all__ = ["Decision", "decide", "keep_running_version"]
+__all__ = ["Decision", "decide", "follow_leaders", "keep_running_version"]
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
@@ -24,6 +24,7 @@ from .entries import (
     refresh_entry,
     with_addresses,
     with_members,
+    with_rank,
 )
 from .keys import next_ring, source_key
 from .membership import Membership
@@ -165,7 +166,7 @@ def keep_running_version(
             demotion=demotion,
             interface=membership.nodes.get(node),
         )
-    ranked = dict(sorted(members.items(), key=lambda item: (item[1].advskew, item[0])))
+    ranked = _best_first(members)
     if balance is not None:
         first, second, *_ = [*ranked, "", ""]
         balance.note(group.name, first, second)
@@ -175,6 +176,26 @@ def keep_running_version(
     # is written again. We do not if a user has created another Secret with the same name.
     last_ring = before.ring if before and refusal.reason is not Reason.SECRET_TAKEN else None
     return Decision(refusal, ranked, entries, world.rings.get(group.name, last_ring))
+
+
+def follow_leaders(decision: Decision, leaders: Mapping[str, Decision | None]) -> Decision:
+    """Give the running version of a refused group the ranks of its sync group's leader.
+
+    A sidecar rejects different ranks within a sync group. ``leaders`` is keyed by sync group.
+    """
+    members = dict(decision.members)
+    entries = dict(decision.entries)
+    for node, entry in decision.entries.items():
+        leader = leaders.get(entry.get("syncGroup", ""))
+        leading = leader.members.get(node) if leader else None
+        if leading and leading.advskew != members[node].advskew:
+            members[node] = replace(members[node], advskew=leading.advskew)
+            entries[node] = with_rank(entry, leading.advskew)
+    return replace(decision, members=_best_first(members), entries=entries)
+
+
+def _best_first(members: Mapping[str, Member]) -> dict[str, Member]:
+    return dict(sorted(members.items(), key=lambda item: (item[1].advskew, item[0])))
 
 
 def _running_entries(world: World, group: CarpGroup) -> Mapping[str, Mapping[str, Any]]:

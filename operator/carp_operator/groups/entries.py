@@ -18,6 +18,7 @@ __all__ = [
     "with_addresses",
     "with_handover",
     "with_members",
+    "with_rank",
 ]
 
 import hashlib
@@ -215,6 +216,11 @@ def with_addresses(
     if remaining == entry["addresses"]:
         return entry
     return _with_new_version(upgrade_entry(entry) | {"addresses": remaining}) if remaining else None
+
+
+def with_rank(entry: Entry, advskew: int) -> Entry:
+    """Return a running entry with another rank."""
+    return _with_new_version(entry | {"advskew": advskew}, entry.get("demotion", 0))
 
 
 def with_members(

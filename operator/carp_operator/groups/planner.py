@@ -31,7 +31,7 @@ from carp_protocol.config import Mode
 from .allocation import Claim, CurrentAllocation, allocate, vhid_candidates
 from .avoided_hosts import avoidance_events, find_avoided
 from .continuity import refuse_placement, working_nodes
-from .decision import decide, keep_running_version
+from .decision import Decision, decide, follow_leaders, keep_running_version
 from .entries import Entry, entries_for_agent, refuse_invalid
 from .events import Event, key_events, transition_events, warning_events
 from .handover import plan_handover
@@ -151,8 +151,12 @@ class Planner:
                 undecided.add(name)
         # Groups with the same ``syncGroup`` fail over together, so they must have the same ranks.
         undecided |= cache.in_sync_with(undecided)
+        if undecided or deleted:
+            undecided.update(cache.refused_in_sync(cache.groups))
         for name in cache.in_order(undecided):
             self._decide(world, name, draft)
+        for name, decision in cache.refused_in_sync(undecided).items():
+            self._store_decision(name, follow_leaders(decision, cache.leaders()))
 
         # 4. Derive statuses and Events from the reports.
         for name in sorted(undecided | stale_statuses):
@@ -286,16 +290,17 @@ class Planner:
                 world, group, cached.outcome, cached.membership, history.decision, self._balancer
             )
         stored_ring = world.rings.get(name)
-        cached.has_next_key_step = stored_ring is not None and decision.ring not in (
-            None,
-            stored_ring,
-        )
+        cached.has_next_key_step = False
         if decision.ring is not None and decision.ring != stored_ring:
+            cached.has_next_key_step = stored_ring is not None
             draft.rings.append((group, decision.ring))
             draft.events += key_events(group, stored_ring, decision.ring)
         self._mark_entries_dirty(world, name, draft)
-        history.decision = decision
-        cached.decision = decision
+        self._store_decision(name, decision)
+
+    def _store_decision(self, name: str, decision: Decision) -> None:
+        self.history.groups[name].decision = decision
+        self._cache.groups[name].decision = decision
         self._cache.set_entries(name, decision.entries)
 
     def _mark_entries_dirty(self, world: World, name: str, draft: _Draft) -> None:

@@ -122,6 +122,22 @@ class PlannerCache:
         leader = self._leader(group)
         return None if leader == group.name else self.groups[leader].decision
 
+    def leaders(self) -> dict[str, Decision | None]:
+        """Return the decision of each sync group's leader."""
+        accepted = (one.claim.group for one in self.groups.values() if isinstance(one.outcome, int))
+        synced = {group.config.sync_group: group for group in accepted if group.config.sync_group}
+        return {name: self.groups[self._leader(group)].decision for name, group in synced.items()}
+
+    def refused_in_sync(self, names: Iterable[str]) -> dict[str, Decision]:
+        """Return the decisions of those refused groups whose running version is in a sync group."""
+        return {
+            name: decision
+            for name in names
+            if (decision := self.groups[name].decision)
+            and decision.refusal
+            and any(entry.get("syncGroup") for entry in decision.entries.values())
+        }
+
     def in_sync_with(self, names: Iterable[str]) -> set[str]:
         """Return all groups that are in a sync group with one of these groups."""
         sync_groups = {self.groups[name].claim.group.config.sync_group for name in names} - {""}

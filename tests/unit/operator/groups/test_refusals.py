@@ -171,3 +171,26 @@ def test_a_secret_that_replaces_a_key_ring_is_not_overwritten(cluster: Cluster) 
     assert accepted(cluster, "web") == ("False", "SecretTaken")
     assert cluster.entries("web") == before
     assert cluster.plan().rings == ()
+
+
+@pytest.mark.parametrize("restart", [False, True])
+@pytest.mark.parametrize("refused_spec", [{"syncGroup": "gateway"}, {}])
+def test_a_refused_group_follows_the_ranks_of_the_sync_group_in_which_it_runs(cluster, refused_spec, restart):
+    """A sidecar rejects a group whose rank differs from that of its sync group."""
+    cluster.apply_group("web", syncGroup="gateway")
+    cluster.apply_group("db", "10.77.0.101", syncGroup="gateway")
+    cluster.settle()
+    cluster.apply_group("web", interface={"name": "eth7"}, **refused_spec)
+    cluster.add_node("a", maintenance=True)
+    cluster.settle()
+    cluster.apply_group("db", "10.77.0.101", syncGroup="gateway", priorities=[{"node": "c", "priority": 200}])
+    if restart:
+        cluster.restart()
+    cluster.settle()
+    assert accepted(cluster) == ("False", "InterfaceNotFound")
+    web, db = (
+        {node: (entry["advskew"], entry.get("demotion")) for node, entry in cluster.entries(name).items()}
+        for name in ("web", "db")
+    )
+    assert web == db
+    assert web["c"] == (55, None)
