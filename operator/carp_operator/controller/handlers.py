@@ -42,11 +42,7 @@ SERVICES = kopf.OperatorRegistry()
 They do not run with ``--no-services``.
 """
 QUORUM = kopf.OperatorRegistry()
-"""The handlers for ``quorum.py``, which tracks the hosts that have stopped answering pings.
-
-With ``--mark-pods`` they run in every replica, so that it can mark the pods of these hosts as not
-ready.
-"""
+"""The handlers for ``marks/quorum.py``. With ``--mark-pods`` they run in every replica."""
 
 SECRET_FIELDS = "type!=helm.sh/release.v1"  # noqa: S105  a field selector
 """A field selector that skips Helm's Secrets, each of which stores a release of up to 1 MB."""

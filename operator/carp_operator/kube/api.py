@@ -235,8 +235,7 @@ class Api:
 
     def get(self, path: str) -> Json:
         """Return the object at ``path``."""
-        body: Json = self.request("GET", path)
-        return body
+        return self.request("GET", path)
 
     def list(self, path: str, fields: str = "", labels: str = "") -> tuple[list[Json], int]:
         """Return all objects of a collection, and the resourceVersion of the list.
@@ -278,14 +277,13 @@ class Api:
 
     def apply(self, path: str, body: Mapping[str, Any]) -> Json:
         """Server-side apply as the operator. This overrules other managers of the same fields."""
-        applied: Json = self.request(
+        return self.request(
             "PATCH",
             path,
             body,
             kind="apply",
             query={"fieldManager": FIELD_MANAGER, "force": "true"},
         )
-        return applied
 
     def store_spec(self, path: str, body: Mapping[str, Any]) -> Json:
         """Create or update a custom resource, even if the installed CRD is from an older release.
@@ -322,22 +320,19 @@ class Api:
 
     def _replace_section(self, path: str, section: str, value: Mapping[str, Any]) -> Json:
         patch = [{"op": "add", "path": f"/{section}", "value": value}]
-        stored: Json = self.request(
+        return self.request(
             "PATCH", path, patch, kind="json patch", query={"fieldManager": FIELD_MANAGER}
         )
-        return stored
 
     def merge(self, path: str, body: Mapping[str, Any]) -> Json:
         """Send a JSON merge patch."""
-        merged: Json = self.request("PATCH", path, body, kind="merge")
-        return merged
+        return self.request("PATCH", path, body, kind="merge")
 
     def merge_strategic(self, path: str, body: Mapping[str, Any]) -> Json:
         """Send a strategic merge patch, which merges lists by key. Only for built-in kinds."""
-        merged: Json = self.request(
+        return self.request(
             "PATCH", path, body, kind="strategic merge", query={"fieldManager": FIELD_MANAGER}
         )
-        return merged
 
     def replace_group(self, path: str, body: Mapping[str, Any], version: str) -> Json:
         """Replace the labels, annotations and spec of a CarpGroup.
@@ -354,10 +349,9 @@ class Api:
             },
             {"op": "replace", "path": "/spec", "value": body["spec"]},
         ]
-        stored: Json = self.request(
+        return self.request(
             "PATCH", path, patch, kind="json patch", query={"fieldManager": FIELD_MANAGER}
         )
-        return stored
 
     def delete(self, path: str, uid: str, version: str) -> None:
         """Delete an object. Fails with a conflict if its uid or resourceVersion has changed."""
@@ -365,13 +359,11 @@ class Api:
 
     def create(self, path: str, body: Mapping[str, Any]) -> Json:
         """Create an object in the collection at ``path``."""
-        created: Json = self.request("POST", path, body)
-        return created
+        return self.request("POST", path, body)
 
     def replace(self, path: str, body: Mapping[str, Any]) -> Json:
         """Replace an object. Fails with a conflict if the resourceVersion in ``body`` is old."""
-        replaced: Json = self.request("PUT", path, body)
-        return replaced
+        return self.request("PUT", path, body)
 
     def request(
         self,
@@ -381,7 +373,7 @@ class Api:
         *,
         kind: str = "json",
         query: Mapping[str, str] | None = None,
-    ) -> Any:
+    ) -> Json:
         """Send a request, and return the JSON object in the response.
 
         ``kind`` chooses the content type of ``body``, such as ``merge`` or ``json patch``.

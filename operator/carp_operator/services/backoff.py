@@ -14,6 +14,7 @@ from carp_operator.api.reasons import EventReason
 from carp_operator.groups.events import Event
 from carp_operator.groups.undone_writes import UndoneWrites, undone_note
 
+from .events import service_event
 from .spread_conditions import SpreadWrite
 from .statuses import ServiceWrite
 from .unserved_conditions import UnservedWrite
@@ -55,16 +56,7 @@ class ServiceWriteBackoff:
         # Such a repetition is not a conflict with another controller.
         if service.reassigned or not self._writes.note(*_describe(write), now):
             return None
-        return Event(
-            kind="Service",
-            namespace=service.namespace,
-            group=service.name,
-            uid=service.uid,
-            reason=EventReason.WRITE_UNDONE,
-            action="Write",
-            note=undone_note(_undone_part(write)),
-            warning=True,
-        )
+        return service_event(service, EventReason.WRITE_UNDONE, undone_note(_undone_part(write)))
 
 
 def _describe(write: StatusWrite) -> tuple[Hashable, object]:

@@ -1,6 +1,6 @@
 """Builds the Events of Services: warnings about addresses, reminders, and changes of the master."""
 
-__all__ = ["ServiceEvents", "warning_events"]
+__all__ = ["ServiceEvents", "service_event", "warning_events"]
 
 from collections.abc import Container, Iterable, Iterator, Mapping
 
@@ -19,6 +19,8 @@ _ACTIONS = {
     EventReason.ADDRESS_NOT_ASSIGNED: "AssignAddress",
     EventReason.ADDRESS_SERVED: "Elect",
     EventReason.NODE_PORT_EXPOSED: "Serve",
+    EventReason.UNSERVED: "Serve",
+    EventReason.WRITE_UNDONE: "Write",
 }
 _REMINDER_INTERVAL_S = 1800.0
 """How often a reminder is repeated. The API server deletes an Event after an hour."""
@@ -48,7 +50,7 @@ class ServiceEvents:
         when = format_time(_last_reminder_time(now))
         # Without a pool, no user can expect an address from us.
         events = [
-            _service_event(service, EventReason.ADDRESS_NOT_ASSIGNED, note, when)
+            service_event(service, EventReason.ADDRESS_NOT_ASSIGNED, note, when)
             for service in unmanaged
             if world.pools and (note := _why_unmanaged(service, self._classes))
         ]
@@ -82,7 +84,7 @@ class ServiceEvents:
                 if not is_known:
                     note = f"node {master.node} serves {address}"
                     events.append(
-                        _service_event(service, EventReason.ADDRESS_SERVED, note, master.since)
+                        service_event(service, EventReason.ADDRESS_SERVED, note, master.since)
                     )
         return events
 
@@ -101,7 +103,7 @@ def _exposure_events(world: World, when: str) -> Iterator[Event]:
     ]
     for service in world.services.values():
         if warning := exposure_warning(service, open_groups):
-            yield _service_event(service, EventReason.NODE_PORT_EXPOSED, warning, when)
+            yield service_event(service, EventReason.NODE_PORT_EXPOSED, warning, when)
 
 
 def _why_unmanaged(service: Service, classes: Container[str]) -> str | None:
@@ -133,7 +135,7 @@ def _join(addresses: Iterable[object]) -> str:
 def warning_events(writes: Iterable[ServiceWrite], pools: Pools) -> list[Event]:
     """Return a warning for each write that takes an address away or reports a new problem."""
     return [
-        _service_event(
+        service_event(
             write.service,
             EventReason.ADDRESS_NOT_ASSIGNED,
             note,
@@ -166,7 +168,8 @@ def _warning_note(write: ServiceWrite, condition: Mapping[str, str], pools: Pool
     return None
 
 
-def _service_event(service: Service, reason: EventReason, note: str, when: str) -> Event:
+def service_event(service: Service, reason: EventReason, note: str, when: str = "") -> Event:
+    """Build an Event about a Service."""
     return Event(
         kind="Service",
         namespace=service.namespace,

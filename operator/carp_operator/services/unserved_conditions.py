@@ -19,6 +19,7 @@ from carp_operator.groups.events import Event
 from carp_operator.groups.world import World
 
 from .addresses import Address
+from .events import service_event
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,18 +34,8 @@ class UnservedWrite:
         """The same information as an Event, because `kubectl describe service` hides conditions."""
         if self.condition is None:
             return []
-        event = Event(
-            kind="Service",
-            namespace=self.service.namespace,
-            group=self.service.name,
-            uid=self.service.uid,
-            reason=EventReason.UNSERVED,
-            action="Serve",
-            note=self.condition["message"],
-            warning=True,
-            when=self.condition["lastTransitionTime"],
-        )
-        return [event]
+        when = self.condition["lastTransitionTime"]
+        return [service_event(self.service, EventReason.UNSERVED, self.condition["message"], when)]
 
 
 def plan_unserved(

@@ -6,7 +6,9 @@ tests/api has the tests with a real API server.
 import asyncio
 import contextlib
 import threading
+import time
 from collections.abc import AsyncIterator, Callable
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
@@ -115,7 +117,7 @@ async def begun() -> Watches:
 
 @pytest.mark.usefixtures("leading")
 async def test_a_leader_keeps_the_lease_and_is_not_ready_until_the_first_lists_arrive(
-    api: HalfApi, leader: program._Leader
+    api: HalfApi, leader: program._Leader, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert await asyncio.to_thread(api.renewed.wait, DEADLINE_S)
     assert "is forbidden" in leader.readiness_error()
@@ -125,8 +127,7 @@ async def test_a_leader_keeps_the_lease_and_is_not_ready_until_the_first_lists_a
     await begun()
     assert leader.readiness_error() == leader.liveness_error() == ""
     assert leader.world() is not None
-    assert leader._term
-    leader._term.reconciler.last_step_s -= 1000
+    monkeypatch.setattr(program, "time", SimpleNamespace(monotonic=lambda: time.monotonic() + 1000))
     assert "the loop hangs" in leader.liveness_error()
 
 

@@ -199,12 +199,13 @@ def test_dropping_an_unknown_object_is_no_change(cache: Cache, kind: Kind, name:
     assert not cache.take_changes()
 
 
-def test_deleted_objects_are_not_remembered_for_ever(cache: Cache, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("carp_operator.controller.cache._MAX_DELETED_UIDS", 10)
-    for number in range(50):
-        cache.put(Kind.NODE, a_node(f"n{number}"))
-        cache.drop(Kind.NODE, a_node(f"n{number}"))
-    assert len(cache._deleted_uids) == 10
+def test_only_recent_deletions_are_remembered(cache: Cache) -> None:
+    nodes = [a_node(f"n{number}") for number in range(5000)]
+    for node in nodes:
+        cache.drop(Kind.NODE, node)
+    cache.put(Kind.NODE, nodes[0])
+    cache.put(Kind.NODE, nodes[-1])
+    assert cache.world.nodes.keys() == {"a", "n0"}
 
 
 # ---- what is told -----------------------------------------------------------------------------------------------

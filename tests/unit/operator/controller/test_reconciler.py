@@ -75,7 +75,7 @@ class BusyApi(PickyApi):
         return self.store(path, body | {"metadata": body["metadata"] | {"annotations": annotations}})
 
 
-def small_world(api: PickyApi) -> tuple[Cache, Reconciler]:
+def small_world(api: PickyApi, services: ServicePlanner | None = None) -> tuple[Cache, Reconciler]:
     """Nodes a, b and c that have reported, and a reconciler that has seen them."""
     cache = Cache()
     for number, name in enumerate("abc", 1):
@@ -94,7 +94,7 @@ def small_world(api: PickyApi) -> tuple[Cache, Reconciler]:
         api.objects[f"/apis/kubecarp.io/v1alpha1/carpnodes/{name}"] = known
         cache.put(Kind.CARP_NODE, known)
     reconciler = Reconciler(
-        cast("Api", api), cache, Planner(lambda _mode: b"9f" * 32), Metrics(), "kubecarp-system", "test"
+        cast("Api", api), cache, Planner(lambda _mode: b"9f" * 32), Metrics(), "kubecarp-system", "test", services
     )
     return cache, reconciler
 
@@ -231,8 +231,7 @@ def put_service(api: PickyApi, cache: Cache, name: str, port: int) -> None:
 async def test_a_service_gets_its_address_although_somebody_changed_it_meanwhile() -> None:
     """The second one needs no new group, so no status of a group wakes the operator."""
     api = BusyApi()
-    cache, reconciler = small_world(api)
-    reconciler._services = ServicePlanner()
+    cache, reconciler = small_world(api, ServicePlanner())
     cache.put(Kind.NAMESPACE, {"metadata": {"name": "default"}})
     pool = {"metadata": {"name": "lan"}, "spec": {"addresses": ["10.77.0.200"]}}
     api.objects["/apis/kubecarp.io/v1alpha1/carppools/lan"] = pool
@@ -245,9 +244,6 @@ async def test_a_service_gets_its_address_although_somebody_changed_it_meanwhile
             path = f"/api/v1/namespaces/default/services/{name}/status"
             await until(partial(api.written.__contains__, path))
             assert api.written[path]["status"]["loadBalancer"]["ingress"] == [{"ip": "10.77.0.200", "ipMode": "VIP"}]
-            await until(
-                lambda: reconciler._backoff._next_s == reconciler._backoff._first_s
-            )  # or the next one would wait longer
     finally:
         loop.cancel()
         with contextlib.suppress(asyncio.CancelledError):

@@ -1,7 +1,9 @@
 """When the pods of a silent host are marked, and which."""
 
 import asyncio
+import contextlib
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -276,6 +278,11 @@ def test_a_pod_is_marked_if_its_name_stays_in_dns(publishes):
     assert choice.to_mark == ([here] if publishes else [])
 
 
+async def run_ready_tasks():
+    for _ in range(100):
+        await asyncio.sleep(0)
+
+
 class LaggingApi:
     """The hosts c and d have one pod each of a Service.
 
@@ -284,12 +291,14 @@ class LaggingApi:
 
     def __init__(self):
         self.spec = {}
+        self.listed = set()
         self.marked = []
         self.events = []
 
     async def pages(self, path, fields=""):
         if fields:
             host = fields.removeprefix("spec.nodeName=")
+            self.listed.add(host)
             metadata = {"namespace": "default", "name": host, "uid": host, "resourceVersion": "1"}
             yield {"items": [{"metadata": metadata, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}]}
         elif path == "/api/v1/services":
@@ -318,14 +327,23 @@ async def test_two_false_alarms_in_a_row_leave_each_client_its_last_pod(monkeypa
     monkeypatch.setattr(
         marker, "time", SimpleNamespace(monotonic=lambda: cluster.now_s, time=lambda: EPOCH_S + cluster.now_s)
     )
-    replica = marker._Marker(api, Metrics())
-    replica._silences = cluster.silences
-    replica._watch = SimpleNamespace(quorum=lambda: Quorum(cluster.ready, cluster.votes), uid_of=str)
-    for host in "cd":
-        cluster.report("ab", host)
-        cluster.judge()
-        cluster.now_s += 1
-        await replica._attempt(cluster.judge()[host])
+    watch = Mock(
+        return_value=SimpleNamespace(
+            quorum=lambda: Quorum(cluster.ready, cluster.votes), uid_of=str, run=asyncio.Event().wait
+        )
+    )
+    monkeypatch.setattr(marker, "QuorumWatch", watch)
+    monkeypatch.setattr(marker, "open_async_api", contextlib.nullcontext)
+    async with marker.marking(api, Metrics(), enabled=True):
+        await run_ready_tasks()
+        _, notify = watch.call_args.args
+        for host in "cd":
+            cluster.report("ab", host)
+            for seconds in (0, 1):
+                cluster.now_s += seconds
+                notify()
+                await run_ready_tasks()
+    assert api.listed == {"c", "d"}
     assert api.marked == marked
 
 
