@@ -220,7 +220,9 @@ def stand_ins(clock, dice):
 def installed(clock, dice):
     """Apply ``stand_ins`` to every module that has imported those objects. All randomness comes from ``dice``."""
     replacements = {id(original): stand_in for original, stand_in in stand_ins(clock, dice)}
-    namespaces = [vars(module) for name, module in sys.modules.items() if name.startswith(PACKAGES)]
+    # A module that has also been imported under an old name is listed twice.
+    modules = {module for name, module in sys.modules.items() if name.startswith(PACKAGES)}
+    namespaces = list(map(vars, modules))
     replaced = [
         (names, name, value) for names in namespaces for name, value in names.items() if id(value) in replacements
     ]
