@@ -2,7 +2,7 @@
 
 Both sides begin with a greeting that has a random nonce. Frames follow, each with one message. A
 frame belongs to a *channel*, which a backup opens for one CARP group. ``noise`` encrypts it.
-docs/reference/protocol.md specifies the format. This module does no IO.
+PROTOCOL.md beside this file specifies the format. This module does no IO.
 """
 
 __all__ = [

@@ -389,7 +389,7 @@ def test_a_flood_of_recorded_challenges_leaves_room_for_the_real_ones() -> None:
 
 @pytest.mark.parametrize("provisional_s, sent", [(None, "0000"), (0, "8000"), (200, "80c8"), (300, "812c")])
 def test_where_an_advert_says_that_its_master_is_provisional(provisional_s: int | None, sent: str) -> None:
-    """As docs/reference/protocol.md has it. A later version may use the three bits between the flag and the seconds."""
+    """As STRICT.md has it. A later version may use the three bits between the flag and the seconds."""
     packet = make_codec(2).advert(MINE._replace(provisional_s=provisional_s), 1.0, 0.0)
     assert packet[38:40].hex() == sent
     later = signed(packet[:38] + bytes([packet[38] | 0x70]) + packet[39:])
