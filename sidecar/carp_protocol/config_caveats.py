@@ -36,14 +36,14 @@ from .config import (
     SHORTEST_FENCED_S,
     Detection,
     Dialect,
+    Exec,
     Fence,
     GroupConfig,
-    HttpGet,
     LinkUp,
     MacAddress,
     Mode,
     NodePorts,
-    TcpSocket,
+    Ping,
 )
 from .config_kinds import Caveat, Usage
 from .ports import ServicePorts
@@ -122,9 +122,9 @@ LINK_NEVER_WAITS = Caveat(
     lambda use: isinstance(use.table.action, LinkUp),
 )
 WITHOUT_CONNECTION = Caveat(
-    "has no effect, because only http_get and tcp_socket see a refused connection",
-    "use one of them, or raise failure_threshold instead",
-    lambda use: not isinstance(use.table.action, HttpGet | TcpSocket),
+    "has no effect, because this kind of check sees no refused connection",
+    "use a check such as http_get or tcp_socket, or raise failure_threshold instead",
+    lambda use: isinstance(use.table.action, Ping | LinkUp | Exec),
 )
 
 # ---- the election --------------------------------------------------------------------------------
