@@ -103,6 +103,7 @@ _FITNESS_OPTION = 2
 _CLAIM_OPTION = 3
 _CLAIM = struct.Struct("!x?i")
 _NOISE_OPTION = 4
+_KNOWS_NOISE = bytes([_NOISE_OPTION, 2, 0, 0])
 _DELAYED_INTERVALS = 1.5
 """An advert counts as delayed if it arrives this many intervals late.
 
@@ -162,7 +163,7 @@ class Extension(NamedTuple):
         if self.claim:
             fields += _option(_CLAIM_OPTION, _CLAIM.pack(self.claim.is_busy, self.claim.term))
         if self.knows_noise:
-            fields += _option(_NOISE_OPTION, bytes(2))
+            fields += _KNOWS_NOISE
         return fields
 
     @classmethod
@@ -194,12 +195,10 @@ class Extension(NamedTuple):
             is_busy, term = _CLAIM.unpack(options[_CLAIM_OPTION])
             claim = Claim(term, is_busy)
         address = options.get(_OWN_ADDRESS_OPTION, b"")
-        return cls(kind, interval_ms, *fields)._replace(
-            provisional_s=provisional_s,
-            fitness=fitness,
-            claim=claim,
-            own_address=ip_address(address) if len(address) in (4, 16) else None,
-            knows_noise=_NOISE_OPTION in options,
+        own_address = ip_address(address) if len(address) in (4, 16) else None
+        knows_noise = _NOISE_OPTION in options
+        return cls._make(
+            (kind, interval_ms, *fields, provisional_s, fitness, claim, own_address, knows_noise)
         )
 
 
@@ -429,7 +428,9 @@ class StrictCodec:
             self._vhid, BOW_OUT, BOW_OUT, rank.demotion, self.counter.presigned_bow_out()
         )
         extension = Extension(Kind.ADVERT, self._interval_ms, self.sender_id, self.generation)
-        return self._sign(header, extension._replace(own_address=self.own_address))
+        return self._sign(
+            header, extension._replace(own_address=self.own_address, knows_noise=True)
+        )
 
     def _answer_fields(self, message: Message) -> dict[str, int]:
         peer_id = message.rank.sender_id
@@ -450,12 +451,13 @@ class StrictCodec:
             fitness=rank.fitness,
             claim=rank.claim,
             own_address=self.own_address,
+            knows_noise=True,
             **fields,
         )
         return self._sign(header, extension)
 
     def _sign(self, header: Header, extension: Extension) -> bytes:
-        trailer = extension._replace(knows_noise=True).encode()
+        trailer = extension.encode()
         # Some BSDs compute the checksum over the header and others over the whole packet, before
         # they see that the VHID is not theirs. The filler makes the trailer sum to zero, so the
         # checksum is right for both, and their error counters do not rise.

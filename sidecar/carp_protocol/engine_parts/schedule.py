@@ -104,8 +104,10 @@ class TakeoverSchedule:
 
     def next_timer(self) -> float | None:
         """Return when this backup bids or takes over, if no further packet arrives."""
+        if (turn_at := self._turn_at()) is None:
+            return None
         bid_at = self._bid_at()
-        return self._turn_at() if bid_at is None else bid_at
+        return turn_at if bid_at is None else bid_at
 
     def handle_timer(self, now: float) -> bool:
         """Send the bid if it is due. Return whether the bidding allows a takeover now."""
