@@ -1,7 +1,7 @@
 """Signs and verifies the packets of Strict mode, kubecarp's replay-protected variant of CARP.
 
 A packet consists of the CARP header, a 56-byte extension, some options, and two filler bytes.
-One digest covers all of it. ``docs/reference/protocol.md`` describes the format.
+One digest covers all of it. ``STRICT.md`` describes the format.
 
 Every packet has a counter, which must be higher than the last one from the same sender. A sender is
 unknown after it or this member has restarted. Its packets are then ignored until it has answered a

@@ -49,7 +49,7 @@ _HARMLESS_SPREAD_REASONS = (SpreadReason.PENDING, SpreadReason.ONE_NODE)
 
 A spread address is normally served by several nodes at once.
 """
-_OPERATOR_HEADLINES = {
+_OPERATOR_HEADLINES: dict[str, str] = {
     Note.OPERATOR_SILENT: "the operator is silent",
     Note.UNINSTALLED: "kubecarp is not installed",
 }
