@@ -4,11 +4,11 @@ import random
 from dataclasses import dataclass
 
 import pytest
-from carp_operator.api.group_status import GROUP_STATUS
 
 from carp_common.status.fields import Flag, ListOf, Number, Record, Text, Time
 from carp_common.status.node import NODE_STATUS
 from carp_common.status.reader import Reader
+from carp_operator.api.group_status import GROUP_STATUS
 from carp_operator.api.pool import POOL_STATUS
 from carp_operator.api.schema import status_schema
 from carp_operator.cli.static.schema_check import check
