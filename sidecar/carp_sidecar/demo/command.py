@@ -1,14 +1,4 @@
-"""The entry point of ``carp-sidecar demo``.
-
-It sets up three real or simulated hosts that share a virtual IP, and injects one fault in each step
-while a thread displays the progress. At the end, it prints the outage that each step caused for a
-client.
-
-The names come from the theatre: a ``Scene`` is one step, the ``Stage`` provides the hosts, and the
-``Story`` records their state and all events (``tell()`` adds one). An outcome's ``remark`` is its
-error message, which is empty if the step passed. A "sidecar" is kubecarp's daemon, and a "probe" is
-one ping of the client.
-"""
+"""The entry point of ``carp-sidecar demo``."""
 
 __all__ = ["demo"]
 

@@ -1,11 +1,9 @@
 """Lays out one frame of the terminal display of ``carp-sidecar demo``.
 
-The input is a ``Story``, the record of the hosts, the client's pings and the steps so far. The
-output is lines of styled text. This module does no IO.
+The input is a ``Story``, and the output is lines of styled text. This module does no IO.
 
 In a ``Story``, ``strip`` is the timeline of the pings, and ``answering`` is the host that currently
-replies. A host's ``trouble`` is the fault that the demo has injected. An outcome's ``remark`` is
-the error message of a failed step.
+replies. A host's ``trouble`` is the fault that the demo has injected.
 """
 
 __all__ = ["COLUMNS", "ROWS", "paint", "render_frame"]

@@ -1,12 +1,8 @@
 """The steps of ``carp-sidecar demo``, and the interface to the hosts that run them.
 
-A ``Scene`` is one step. It injects a fault, and specifies the hosts that must be master afterwards
-and the outage to expect. A ``Stage`` provides three hosts, ``a``, ``b`` and ``c``, each with a CARP
-daemon (a sidecar). It has a real and a simulated implementation, and this module depends on
-neither.
-
-A ``Story`` records the state of the hosts and a log of events, to which ``story.tell()`` adds a
-line. A handover is a planned change of master.
+A ``Scene`` injects a fault, and specifies the hosts that must be master afterwards and the outage
+to expect. A ``Stage`` provides three hosts, ``a``, ``b`` and ``c``, each with a sidecar. A handover
+is a planned change of master.
 """
 
 __all__ = [

@@ -1,8 +1,7 @@
 """The ``Story``: the record of everything that has happened in ``carp-sidecar demo``.
 
-It holds the state of the hosts, the result of each ping (probe) of the client, the outcome of each
-step (one scripted scenario, such as a failure of the master), and a list of events. Several threads
-add to it, and the display reads it. This module does no IO.
+It holds the state of the hosts, the result of each probe, the outcome of each step, and a list of
+events. Several threads add to it, and the display reads it. This module does no IO.
 """
 
 __all__ = [

@@ -1,7 +1,6 @@
 """The client of ``carp-sidecar demo``, which pings the virtual IP every millisecond.
 
-Each demo host sends with its own TTL, so the TTL of a reply shows which host sent it. The results
-go into the ``Story``, the record that the demo displays.
+Each demo host sends with its own TTL, so the TTL of a reply shows which host sent it.
 """
 
 __all__ = ["TTLS", "pinging"]

@@ -3,10 +3,6 @@
 The hosts and the switch are network namespaces, which have no connection to the machine's own
 network. If the machine cannot provide them, ``Unavailable`` tells the user why, and the demo falls
 back on a simulation.
-
-The names come from the theatre: a ``Scene`` is one step of the demo, and a ``Stage`` is the set of
-hosts on which the steps run. The ``story`` records the state of the hosts and a log of events, to
-which ``story.tell()`` adds a line.
 """
 
 __all__ = ["real_stage"]

@@ -1,8 +1,6 @@
 """A simulated host that runs the real election engine of one CARP group.
 
-The engine is the state machine that elects the master. It does no IO, but returns the actions
-("effects") that it wants carried out. ``Ownership`` wraps the engine, and tracks whether the kernel
-has the addresses. An advert is the periodic packet of a master.
+``Ownership`` wraps the engine, and tracks whether the kernel has the addresses.
 
 This module takes the place of the daemon around the engine, and of the kernel. It also checks the
 invariants on which the real daemon relies.
@@ -216,7 +214,7 @@ class Host:
     def _check_before_sending(self, engine: Engine, packet: bytes, now: float) -> None:
         """Check that only a master sends adverts, and that a late master released its addresses.
 
-        A bow-out, the advert with which a master resigns, is always allowed.
+        A bow-out is always allowed.
         """
         header = decode_untrusted(packet)
         is_advert = len(packet) == HEADER_LENGTH or packet[HEADER_LENGTH + 1] == 1

@@ -1,6 +1,6 @@
 """A simulated network segment with partitions, loss, duplication, delay and reordering.
 
-The demo and the simulation tests send CARP packets through it. Hosts are identified by number.
+Hosts are identified by number.
 """
 
 __all__ = ["Impairments", "Network", "address_of", "origin_of"]

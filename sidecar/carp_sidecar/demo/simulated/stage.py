@@ -2,10 +2,6 @@
 
 The simulation is slowed down to real time, so that the user can watch it. Each method simulates
 what the real daemon (the sidecar) or its host would do.
-
-A ``Stage`` is the set of hosts on which the demo's steps run, and its ``story`` is the record that
-the demo displays. ``World`` is the simulation. Each host in it runs the "engine", the real election
-state machine, whose outputs are called effects. A probe is one ping of the client.
 """
 
 __all__ = ["SimulatedStage"]

@@ -1,8 +1,7 @@
 """A deterministic discrete-event simulation of one CARP group on one network.
 
-Each simulated host runs the real election engine, the state machine that decides who is master. The
-clock advances only in ``run()``, and one seed decides all delays and losses, so every run can be
-repeated. The demo and the simulation tests use it.
+The clock advances only in ``run()``, and one seed decides all delays and losses, so every run can
+be repeated.
 
 ``dice`` is the seeded random number generator, and ``weather`` describes the loss and delay of the
 network. The guardian is the process that supervises a daemon, and cleans up after a crash.

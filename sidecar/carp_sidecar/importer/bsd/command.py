@@ -1,8 +1,4 @@
-"""Runs ``carp-sidecar import`` for the CARP settings of a BSD, OPNsense, pfSense or ucarp.
-
-It converts the files, writes the new configuration and the passwords, and prints a report of the
-statements that were not translated exactly.
-"""
+"""Runs ``carp-sidecar import`` for the CARP settings of a BSD, OPNsense, pfSense or ucarp."""
 
 __all__ = ["convert", "import_bsd"]
 

@@ -1,11 +1,6 @@
 """Renders imported CARP groups as a TOML configuration, or as Kubernetes manifests.
 
-This is the last step of ``carp-sidecar import`` for the BSDs and ucarp. ``host`` is the imported
-host ("that host" in messages), and ``host.leave()`` adds a warning to the report for the user. This
-module does no IO.
-
-A ``Member`` holds the settings of one imported group. Its VHID is its number on the network, and
-its advskew is the host's rank in the election, where the lowest wins.
+A ``Member`` holds the settings of one imported group.
 """
 
 __all__ = ["Documents", "for_host", "for_kubernetes"]

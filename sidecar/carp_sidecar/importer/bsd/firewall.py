@@ -1,8 +1,6 @@
 """Reads the CARP settings in the ``config.xml`` of OPNsense and pfSense.
 
-It mirrors how the firewalls' script ``interfaces.inc`` passes the settings to ifconfig. The results
-go into a ``Host`` for ``carp-sidecar import``. ``host.leave()`` records a warning for the user, and
-``host.leave_out()`` also drops the VHID (one CARP group). This module does no IO.
+It mirrors how the firewalls' script ``interfaces.inc`` passes the settings to ifconfig.
 """
 
 __all__ = ["read_firewall"]

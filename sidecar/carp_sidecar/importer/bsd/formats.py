@@ -1,9 +1,7 @@
 """Detects the format of each imported file, and passes the file to the right parser.
 
-This is the first step of ``carp-sidecar import`` for the BSDs, OPNsense, pfSense and ucarp. The
-format is detected from the content and not from the file name, because users often rename their
-copies. All parsers add to one ``Host``, whose ``leave()`` records a warning for the user. This
-module does no IO.
+The format is detected from the content and not from the file name, because users often rename their
+copies.
 """
 
 __all__ = ["Format", "read_host", "recognize"]

@@ -1,12 +1,9 @@
 """The CARP settings of an imported host, independent of the file format.
 
-Every parser of ``carp-sidecar import`` for the BSDs and ucarp adds to one ``Host``. The host
-validates each value, and collects the report: the statements that cannot be translated exactly,
-each with advice for the user.
+A ``Host`` validates each value, and collects the report: the statements that cannot be translated
+exactly, each with advice for the user.
 
-The report is the attribute ``left``, as in "left to the user". ``leave()`` and ``leave_pfsync()``
-add a warning to it. ``leave_out()`` adds a warning and also omits the CARP group from the output.
-In messages, "that host" is the imported one. This module does no IO.
+The report is the attribute ``left``, as in "left to the user".
 """
 
 __all__ = [

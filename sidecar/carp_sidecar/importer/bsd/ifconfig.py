@@ -1,9 +1,7 @@
 """Parses the arguments of one ifconfig call on FreeBSD, OpenBSD or NetBSD.
 
-The network files of the BSDs consist of such arguments. ``carp-sidecar import`` parses them with
-``parse()``, and adds the result to a CARP group (a ``Vhid``) with ``apply()``. ``host.leave()``
-records a warning for the user, and ``host.leave_out()`` also drops the group. This module does no
-IO.
+The network files of the BSDs consist of such arguments. ``parse()`` reads them, and ``apply()``
+adds the result to a ``Vhid``.
 """
 
 __all__ = ["Call", "apply", "parse"]

@@ -1,7 +1,6 @@
 """Splits Debian's ``/etc/network/interfaces`` into stanzas, by the rules of ifupdown.
 
-``carp-sidecar import`` looks for the settings of ucarp, a userspace CARP daemon, in these stanzas.
-``host.leave()`` records a warning for the user. This module does no IO.
+The stanzas may contain the settings of ucarp.
 """
 
 __all__ = ["Entry", "Stanza", "read_stanzas"]

@@ -1,8 +1,6 @@
 """Reads the CARP settings in OpenBSD's ``hostname.carpN`` and NetBSD's ``ifconfig.carpN``.
 
-Each line of these files contains the arguments of one ifconfig call. The results go into a ``Host``
-for ``carp-sidecar import``, whose ``leave()`` records a warning for the user. This module does no
-IO.
+Each line of these files contains the arguments of one ifconfig call.
 """
 
 __all__ = ["has_interface_name", "read_calls", "read_interface_file"]

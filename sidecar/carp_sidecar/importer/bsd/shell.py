@@ -1,9 +1,8 @@
 """Extracts the variables and commands of a shell script without running it.
 
-``carp-sidecar import`` needs this for rc.conf and for scripts that start ucarp, a userspace CARP
-daemon. The module handles quoting, assignments and simple expansions. A value that only a real
-shell could compute, such as the output of a command, is replaced with the placeholder ``UNKNOWN``.
-This module does no IO.
+``carp-sidecar import`` needs this for rc.conf and for scripts that start ucarp. The module handles
+quoting, assignments and simple expansions. A value that only a real shell could compute, such as
+the output of a command, is replaced with the placeholder ``UNKNOWN``.
 """
 
 __all__ = ["Command", "Variable", "read_script", "split"]

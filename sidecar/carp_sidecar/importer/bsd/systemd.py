@@ -1,7 +1,6 @@
 """Finds the commands that a systemd unit starts, by the rules of systemd.
 
-``carp-sidecar import`` needs this for units that start ucarp, a userspace CARP daemon. This module
-does no IO.
+``carp-sidecar import`` needs this for units that start ucarp.
 
 A unit looks like a shell script, but no shell reads it. ``&``, ``|`` and ``#`` are ordinary
 characters, backslashes work as in C even between single quotes, ``%`` begins a specifier, and all

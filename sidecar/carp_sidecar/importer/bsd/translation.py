@@ -1,12 +1,6 @@
 """Converts the CARP groups of an imported BSD or ucarp host to the settings of kubecarp.
 
-This is the middle step of ``carp-sidecar import``, between parsing and writing. Each group is a
-``Vhid``, named after its virtual host ID. ``host.leave()`` records a warning for the user, and
-``host.leave_out()`` also drops the group. In messages, "that host" is the imported one. This module
-does no IO.
-
-The advskew is a host's rank in the election, where the lowest wins. A host that has a fault demotes
-itself by sending a higher advskew in its adverts, the periodic packets of a master.
+A host that has a fault demotes itself by sending a higher advskew in its adverts.
 """
 
 __all__ = ["NO_PASSWORD", "Member", "translate"]

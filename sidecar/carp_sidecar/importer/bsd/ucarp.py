@@ -1,9 +1,7 @@
-"""Reads the options of ucarp, a userspace CARP daemon, for ``carp-sidecar import``.
+"""Reads the options of ucarp.
 
 The options come from a command line, or from the configuration files that the packages of Debian,
-Red Hat and FreeBSD turn into a command line. Each ucarp process becomes one VHID (a CARP group) of
-the ``Host``. ``host.leave()`` records a warning for the user, and ``host.leave_out()`` also drops
-the VHID. This module does no IO.
+Red Hat and FreeBSD turn into a command line. Each ucarp process becomes one VHID of the ``Host``.
 """
 
 __all__ = ["read_command", "read_debian", "read_rc_variables", "read_vip_file"]

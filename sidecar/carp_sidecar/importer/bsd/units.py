@@ -1,8 +1,7 @@
 """Reads the settings of ucarp from systemd units, for ``carp-sidecar import``.
 
-ucarp is a userspace CARP daemon, and each of its processes serves one CARP group (a VHID). The user
-passes a flat list of files, so this module first matches each drop-in and environment file to its
-unit. ``host.leave()`` records a warning for the user. This module does no IO.
+The user passes a flat list of files, so this module first matches each drop-in and environment file
+to its unit.
 """
 
 __all__ = ["read_units"]

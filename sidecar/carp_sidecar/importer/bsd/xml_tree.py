@@ -2,7 +2,7 @@
 
 ``carp-sidecar import`` reads the ``config.xml`` of OPNsense and pfSense with it. We do not use
 ElementTree, because our warnings need line numbers, and because we limit the memory that a file can
-use. This module does no IO.
+use.
 """
 
 __all__ = ["Element", "read_xml"]

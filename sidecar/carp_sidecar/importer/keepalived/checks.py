@@ -1,8 +1,4 @@
-"""Converts keepalived's ``vrrp_script`` and ``vrrp_track_process`` blocks to health checks.
-
-It is part of ``carp-sidecar import``. ``report.leave()`` records a warning for the user about a
-statement that is not translated exactly. This module does no IO.
-"""
+"""Converts keepalived's ``vrrp_script`` and ``vrrp_track_process`` blocks to health checks."""
 
 __all__ = ["Check", "read_process", "read_script"]
 

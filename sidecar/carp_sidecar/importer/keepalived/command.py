@@ -1,8 +1,4 @@
-"""Runs ``carp-sidecar import`` for a keepalived configuration.
-
-It reads the file with its includes, writes the TOML configuration for kubecarp, and prints a report
-of the statements that were not translated exactly.
-"""
+"""Runs ``carp-sidecar import`` for a keepalived configuration."""
 
 __all__ = ["NO_INSTANCE", "NoInstance", "convert", "import_keepalived", "import_text"]
 

@@ -1,9 +1,8 @@
 """Works out the values with which keepalived really runs a ``vrrp_instance``.
 
 After parsing, keepalived lets some statements override others. ``carp-sidecar import`` repeats
-these rules, so that the new CARP group behaves like the old instance did. ``instance.leave()``
-records a warning for the user. In VRRP, the "owner" is the host with priority 255. This module does
-no IO.
+these rules, so that the new CARP group behaves like the old instance did. In VRRP, the "owner" is
+the host with priority 255.
 """
 
 __all__ = ["complete"]

@@ -1,10 +1,7 @@
 """Classifies the keepalived statements that have no equivalent in kubecarp.
 
 Some are simply not needed. For the others, this module has the advice that ``carp-sidecar import``
-prints in its report. It does no IO.
-
-In the advice, the "sidecar" is kubecarp's daemon, a "group" corresponds to a ``vrrp_instance``, and
-a "hook" is the program that the daemon runs on each state change.
+prints in its report.
 """
 
 __all__ = ["explain", "is_unneeded"]

@@ -2,8 +2,8 @@
 
 It removes comments, and expands ``$NAME`` definitions, ``@host`` conditions, the loops ``~SEQ`` and
 ``~LST``, and includes. It follows ``read_line`` in keepalived's lib/parser.c. A small file can
-expand without end, so every step counts against a limit. The module does no IO itself, and reads
-included files through a ``ReadFiles`` callback.
+expand without end, so every step counts against a limit. The module reads included files through a
+``ReadFiles`` callback.
 """
 
 __all__ = ["MAX_CHARACTERS", "Line", "NotKeepalived", "ReadFiles", "expand"]

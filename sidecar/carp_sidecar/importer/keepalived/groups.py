@@ -2,9 +2,7 @@
 
 An instance may have addresses on several interfaces, but a group has only one interface and at most
 32 addresses. So one instance can become several groups, which are put into one sync group so that
-they always have the same master. A group's VHID corresponds to ``virtual_router_id``, and its hook
-is the program that runs on each state change. ``report.leave()`` records a warning for the user.
-This module does no IO.
+they always have the same master. A group's VHID corresponds to ``virtual_router_id``.
 """
 
 __all__ = ["KEY_FILE", "Group", "GroupBuilder"]

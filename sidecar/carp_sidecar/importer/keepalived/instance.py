@@ -2,8 +2,8 @@
 
 Each keyword has a small reader function, listed in the tables at the end. A reader raises
 ValueError with a message for the user if it cannot translate its statement exactly. The reader may
-already have stored the usable part of the statement. The message goes into the report of warnings
-for the user (``leave()`` adds one), and parsing continues. This module does no IO.
+already have stored the usable part of the statement. The message goes into the report, and parsing
+continues.
 """
 
 __all__ = ["OWNER_PRIORITY", "Instance", "Track", "link_track"]

@@ -1,7 +1,4 @@
-"""Collects the keepalived statements that ``carp-sidecar import`` does not translate exactly.
-
-The command prints them after it has written the new configuration. This module does no IO.
-"""
+"""Collects the keepalived statements that ``carp-sidecar import`` does not translate exactly."""
 
 __all__ = ["Report"]
 

@@ -1,8 +1,7 @@
 """Converts the commands in keepalived's ``script`` and ``notify`` statements.
 
-``carp-sidecar import`` turns ``script`` into a health check, and ``notify`` into a hook, the one
-command that kubecarp runs on each state change. kubecarp's daemon (the sidecar) runs in a systemd
-sandbox, so this module also warns about commands that would fail there. It does no IO.
+``carp-sidecar import`` turns ``script`` into a health check, and ``notify`` into a hook. The
+sidecar runs in a systemd sandbox, so this module also warns about commands that would fail there.
 """
 
 __all__ = ["STATES", "action", "check_user", "command", "hook", "process_runs"]

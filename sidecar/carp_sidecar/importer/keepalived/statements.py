@@ -1,7 +1,6 @@
 """Parses the preprocessed lines of a keepalived configuration into a tree of statements.
 
-It recognizes only words and braces. The other modules of ``carp-sidecar import`` give the keywords
-their meaning. This module does no IO.
+It recognizes only words and braces. The other modules give the keywords their meaning.
 """
 
 __all__ = ["Statement", "parse"]

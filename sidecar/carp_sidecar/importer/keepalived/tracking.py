@@ -1,6 +1,6 @@
 """Converts the scripts, processes and interfaces that a keepalived instance tracks.
 
-For ``carp-sidecar import``, they become health checks and a fixed priority. This module does no IO.
+For ``carp-sidecar import``, they become health checks and a fixed priority.
 
 The two programs treat a failed check differently. keepalived adds weights to the priority. So the
 address moves only if the sum falls below the priority of another host, and only if that host

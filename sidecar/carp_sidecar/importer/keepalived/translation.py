@@ -1,12 +1,9 @@
 """Translates the parsed statements of a keepalived configuration into CARP groups.
 
-This is the central step of ``carp-sidecar import`` for keepalived. It reads the global defaults,
-the checks, the instances and the sync groups, and then combines them. The ``leave()`` methods
-record a warning for the user about a statement that is not translated exactly. This module does no
-IO.
+It reads the global defaults, the checks, the instances and the sync groups, and then combines them.
 
 A "track" is a script, process or interface that an instance monitors. It becomes a health check.
-The ``notify`` scripts become a "hook", the program that kubecarp runs on each state change.
+The ``notify`` scripts become a hook.
 """
 
 __all__ = ["translate"]

@@ -1,7 +1,7 @@
 """Parses the addresses, routes, numbers and weights in a keepalived configuration.
 
 For a value that it cannot translate, each function raises ValueError with a message that
-``carp-sidecar import`` shows to the user. This module does no IO.
+``carp-sidecar import`` shows to the user.
 """
 
 __all__ = [
