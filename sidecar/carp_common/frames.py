@@ -4,8 +4,7 @@ This module does no I/O. An advert is the periodic packet of a CARP master. For 
 module validates only the Ethernet and IP headers, and ``carp_protocol`` validates the TTL and the
 payload.
 
-Functions whose names end in ``_untrusted`` parse bytes from the network, and raise only
-``BadPacket`` for malformed input. The ``GROUP_`` constants are CARP's multicast destinations.
+The parsers raise ``BadPacket``. The ``GROUP_`` constants are CARP's multicast destinations.
 """
 
 __all__ = [

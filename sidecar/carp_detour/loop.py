@@ -19,10 +19,9 @@ to living pods, ``Spreader`` lets several nodes serve one address, ``Drainer`` f
 connections after an address has moved, ``Resetter`` resets this node's connections to dead pods,
 and ``Waker`` finds the clients whose connections were lost with another node.
 
-Once a second, the loop also renews the leases of the rules and writes the status. Rules whose lease
-has expired do nothing, so if this process hangs or is killed, the node falls back to plain
-kube-proxy. An error in one step is reported in the status and retried, and never stops the other
-steps.
+Once a second, the loop also renews the leases of the rules and writes the status. So if this
+process hangs or is killed, the node falls back to plain kube-proxy. An error in one step is
+reported in the status and retried, and never stops the other steps.
 """
 
 __all__ = ["DetourLoop"]

@@ -21,8 +21,7 @@ class Part(Protocol):
     def update(self, view: View, verdicts: HostSnapshot) -> None:
         """Apply a change of the cluster's Services and nodes (``view``) or of the hosts' states.
 
-        ``verdicts`` is the snapshot of which hosts answer pings. If the view has not changed, it is
-        the same object as in the last call.
+        If the view has not changed, it is the same object as in the last call.
         """
 
     def renew(self) -> None:

@@ -1,8 +1,8 @@
 """Parses CarpGroup objects into typed values.
 
-A CarpGroup is a set of virtual IP addresses that one node, the master, serves at a time. Users
-write such groups, and the operator generates more of them for LoadBalancer Services. The API server
-has already validated the object against the schema. Any remaining error raises ``BadObject``.
+Users write CarpGroups, and the operator generates more of them for LoadBalancer Services. The API
+server has already validated the object against the schema. Any remaining error raises
+``BadObject``.
 """
 
 __all__ = [

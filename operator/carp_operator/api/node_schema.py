@@ -1,7 +1,6 @@
 """The CustomResourceDefinition of CarpNode, through which the operator and a node communicate.
 
-The operator writes the spec, which lists the groups that the node should run. The node's agent
-writes the status, which ``carp_common.status.node`` defines.
+``carp_common.status.node`` defines its status.
 """
 
 __all__ = ["node_crd"]

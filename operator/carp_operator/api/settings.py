@@ -26,8 +26,7 @@ with a password.
 def read_config(name: str, spec: Mapping[str, Any]) -> tuple[GroupConfig, tuple[str, ...]]:
     """Return the configuration that all members run, and the errors in it.
 
-    The VHID (the group's number on the network), the keys and the peers are placeholders, because
-    the operator decides them later.
+    The VHID, the keys and the peers are placeholders, because the operator decides them later.
     """
     document = {"name": name, "vhid": 1} | _to_file_format(spec, GROUP_SCHEMA, "spec")
     document.pop("peers", None)

@@ -199,10 +199,7 @@ class Cluster:
         ]
 
     def detours(self) -> dict[str, DetourReport]:
-        """Return the report of each node's detour, sorted by node. Empty if it cannot be read.
-
-        The detour is the program on each node that steers connections away from dead hosts.
-        """
+        """Return the report of each node's detour, sorted by node. Empty if it cannot be read."""
         nodes = self.visible_carp_nodes()
         return {name: node.detour for name, node in sorted(nodes.items())}
 

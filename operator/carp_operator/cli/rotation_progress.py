@@ -1,9 +1,8 @@
 """Works out how far the key rotation of a group has got. No IO.
 
-Each node has a CarpNode object, whose spec has an entry for each of the node's groups. The entry
-names the key that signs the group's CARP packets, and the other keys that are accepted. The
-CarpNode's status says which version of the entry the node has applied. This module sees only the
-names of keys, which are numbered in the order of their creation.
+A group's entry in a CarpNode names the key that signs the group's CARP packets, and the other keys
+that are accepted. The CarpNode's status says which version of the entry the node has applied. This
+module sees only the names of keys, which are numbered in the order of their creation.
 """
 
 __all__ = ["Phase", "Rotation", "read_rotation"]

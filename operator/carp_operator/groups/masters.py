@@ -1,17 +1,16 @@
 """Determines the master of a group from the reports of its nodes.
 
 The reports can be stale, can come from nodes that are gone, and can contradict each other. A node
-reports only when something changes, so the age of a report says nothing. A node *claims* to be
-master if its last report says so, and the claims are evaluated by these rules:
+reports only when something changes, so the age of a report says nothing. The claims are evaluated
+by these rules:
 
 - If Kubernetes considers a node not ready, its claim is accepted only while a live member receives
   its adverts.
 - Of several claims, the newest wins. The other nodes may be dead, or their next report may be on
   its way.
-- If several claims remain after a second, the operator holds a *roll call*. It raises a counter in
-  the CarpNode of each claimant, which a live node answers with a fresh report. Two nodes that
-  answer and are still master are a split brain. A node that does not answer within five seconds is
-  considered gone, long before Kubernetes says so.
+- If several claims remain after a second, the operator holds a roll call of the claimants. Two
+  nodes that answer and are still master are a split brain. A node that does not answer within five
+  seconds is considered gone, long before Kubernetes says so.
 
 The clocks of the nodes may differ by any amount. So the operator records when it first saw each
 claim, and compares only times from its own clock. The nodes' timestamps merely order claims that

@@ -24,9 +24,8 @@ def spread_status(
 ) -> dict[str, Any]:
     """Return ``{"spread": ...}`` for the group's status, or {} if it runs with no spread address.
 
-    ``demotions`` holds the demotion, a penalty in the election, of each of the healthiest ready
-    members. The nodes stay listed while there is no master, so that the next master can spread the
-    address without the operator.
+    ``demotions`` holds the demotion of each of the healthiest ready members. The nodes stay listed
+    while there is no master, so that the next master can spread the address without the operator.
     """
     entry = next(iter(decision.entries.values()))
     addresses = group.spread.intersection(read_addresses(entry["addresses"]))

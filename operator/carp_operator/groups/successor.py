@@ -22,9 +22,9 @@ def successor(
 ) -> str:
     """Return the name of the best backup, or "" if there is none.
 
-    ``waiting`` maps each ready backup to its demotion (a penalty in the election) and its advskew
-    (CARP's inverse priority). ``fitness`` says how well each backup can serve clients. The
-    healthiest backup wins, then the least demoted, then the one with the lowest advskew.
+    ``waiting`` maps each ready backup to its demotion and its advskew. ``fitness`` says how well
+    each backup can serve clients. The healthiest backup wins, then the least demoted, then the one
+    with the lowest advskew.
     """
     levels = {node: node_fitness.level for node, node_fitness in (fitness or {}).items()}
     return min(

@@ -6,15 +6,12 @@ into nftables rules.
 Claims and bits
 ---------------
 
-The claims of a node are two masks of 512 bits, with one bit for each address
-(``liveness/claims.py``).
+The claims of a node are two masks of 512 bits, with one bit for each address.
+``liveness/claims.py`` explains what happens if two addresses share a bit.
 
 - ``connections`` has the bits of the addresses at which the node has open connections or accepts
   new ones. We say that the node *claims* these addresses.
 - ``master`` has the bits of the addresses of which the node is master.
-
-Two addresses can share a bit. In ``connections``, that only sends a packet to a node needlessly. In
-``master``, a shared bit does not show which address is meant, so we ignore it.
 
 Claimants
 ---------
@@ -30,10 +27,9 @@ two exceptions, both limited in time:
 
 - A silent node that is not the master stays a claimant for half a second, in case it has only
   stalled.
-- The clients of a *spread* address are divided among several nodes (``slots.py``). A short stall of
-  one of these nodes should not break connections that would have survived on the master. While such
-  a node is silent, the address is therefore *awaited*: unknown packets are dropped instead of
-  reset, and the clients retransmit them.
+- A short stall of one of the nodes of a spread address should not break connections that would have
+  survived on the master. While such a node is silent, the address is therefore *awaited*: unknown
+  packets are dropped instead of reset, and the clients retransmit them.
 
 Stages of silence
 -----------------

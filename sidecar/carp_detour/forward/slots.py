@@ -147,8 +147,8 @@ def assign_slots(
 ) -> SlotAssignment:
     """Choose the candidates that get slots, from the point of view of ``node``.
 
-    ``offer`` has the candidates, and ``verdicts`` says which hosts answer pings. ``addresses`` maps
-    the name of each node to its InternalIP in the family of the spread address.
+    ``offer`` has the candidates. ``addresses`` maps the name of each node to its InternalIP in the
+    family of the spread address.
     """
     probes = verdicts.probes
     if offer.problem:

@@ -2,8 +2,8 @@
 
 Each node reports its claims in its replies to pings. A reply has no room for a list, so each
 address is represented by one of 512 bits. The addresses of a pool are consecutive, and therefore
-get different bits. If two addresses do share a bit, a packet may visit a node needlessly, and no
-node counts as the master of either address.
+get different bits. If two addresses do share a bit, a packet may visit a node needlessly. No node
+counts as the master of either address, because the bit does not show which one is meant.
 """
 
 __all__ = [

@@ -1,8 +1,6 @@
 """Warns about configured addresses that are probably mistakes, and about unusable interfaces.
 
 Typical mistakes are an address that was copied from an example, and the host's own address.
-
-A group is a set of virtual IPs that fail over together. The warnings are called notes.
 """
 
 __all__ = ["address_notes", "read_links"]

@@ -1,10 +1,8 @@
 """The command ``carp-sidecar check``, which prints the problems and notes about a configuration.
 
-A problem would keep the daemon from starting. A note (``notices`` in the configuration object and
-in JSON) is a warning, and does not fail the command. The "unit" is the installed systemd service,
-and its "sandbox" is the set of restrictions under which it runs the daemon. ``SHIPPED`` is the
-sandbox of the unit file that comes with kubecarp. A "side effect" is a change that the daemon would
-make to the host, such as a sysctl.
+A note (``notices`` in the configuration object and in JSON) does not fail the command. ``SHIPPED``
+is the sandbox of the unit file that comes with kubecarp. A "side effect" is a change that the
+daemon would make to the host, such as a sysctl.
 """
 
 __all__ = ["check"]

@@ -1,8 +1,7 @@
 """Finds the hooks and health check programs that the daemon could not run as a systemd service.
 
 The service would still start. But a health check that always fails keeps this host from taking over
-the virtual IPs. A hook is a program that the daemon runs when its state changes. ``sandbox``
-describes the restrictions that the systemd unit puts on the daemon.
+the virtual IPs. A hook is a program that the daemon runs when its state changes.
 """
 
 __all__ = ["commands", "program_problems"]

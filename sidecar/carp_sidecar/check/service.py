@@ -1,8 +1,7 @@
 """Finds settings that work for the user who runs ``check``, but not for the systemd service.
 
-The unit runs the daemon in a sandbox, in which some directories are hidden or read-only. In several
-places this module uses ``os.path``, because the methods of ``Path`` raise an error if we lack
-permission for a directory.
+In several places this module uses ``os.path``, because the methods of ``Path`` raise an error if we
+lack permission for a directory.
 """
 
 __all__ = ["start_problems", "unit_notes"]

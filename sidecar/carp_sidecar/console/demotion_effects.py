@@ -3,9 +3,9 @@
 A demotion makes this host less eligible as the master of a group of addresses. A host that is
 "excluded" does not take part in the election at all.
 
-This module compares the daemon's status before and after the demotion. The group's other hosts (its
-members) decide whether to take over, and this host does not know everything about them. So each
-message states the condition under which the addresses move.
+This module compares the daemon's status before and after the demotion. The group's other members
+decide whether to take over, and this host does not know everything about them. So each message
+states the condition under which the addresses move.
 """
 
 __all__ = ["demotion_effects"]

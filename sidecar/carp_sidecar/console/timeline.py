@@ -1,7 +1,4 @@
-"""The command ``carp-sidecar timeline``, which shows the last failover from the members' logs.
-
-The members are the hosts that can serve a group of virtual IPs.
-"""
+"""The command ``carp-sidecar timeline``, which shows the last failover from the members' logs."""
 
 __all__ = ["timeline"]
 

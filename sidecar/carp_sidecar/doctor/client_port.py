@@ -1,8 +1,7 @@
 """Tests whether this host can reach the TCP port at which other members share their client list.
 
-The members are the hosts that can serve a virtual IP. The master among them keeps a list of its
-clients' TCP connections, and the backups fetch a copy. After a failover, the new master uses the
-copy to tell idle clients that their connection is dead.
+The master keeps a list of its clients' TCP connections, and the backups fetch a copy. After a
+failover, the new master uses the copy to tell idle clients that their connection is dead.
 """
 
 __all__ = ["check_client_port"]

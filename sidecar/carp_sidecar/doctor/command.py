@@ -1,7 +1,6 @@
 """The command ``carp-sidecar doctor``, which tests the network before a CARP group is set up.
 
-The user runs it at the same time on all hosts that will serve the group (its members), and passes
-the virtual IP that the group will have.
+The user runs it at the same time on all members, and passes the group's future virtual IP.
 """
 
 __all__ = ["doctor"]

@@ -1,11 +1,7 @@
 """Turns the results of ``carp-sidecar doctor`` into a list of network problems. It does no I/O.
 
-Each host that takes part in the test (a member) reports which test frames it has received. The
-message for a problem says what happens, and what to change. The manual says more about each
-hypervisor and switch.
-
-A group is a set of virtual IPs that fail over together. Its VHID is its number on the network, like
-the VRID of VRRP. Its virtual MAC is a MAC that moves with the addresses.
+Each member reports which test frames it has received. The message for a problem says what happens,
+and what to change. The manual says more about each hypervisor and switch.
 """
 
 __all__ = ["VIRTUAL_MACS", "FrameKind", "Report", "diagnose"]

@@ -1,11 +1,11 @@
 """Exchanges the test frames of ``carp-sidecar doctor``, and collects what each host has received.
 
-All hosts under test (the members) run this at the same time. Four times a second, each sends one
-frame of each ``FrameKind``. The ``HELLO`` frame carries the sender's whole report, so in the end
-every member knows what all the others have received.
+All members run this at the same time. Four times a second, each sends one frame of each
+``FrameKind``. The ``HELLO`` frame carries the sender's whole report, so in the end every member
+knows what all the others have received.
 
-A CARP group is identified by a number, its VHID, which also determines its virtual MAC. The test
-uses the virtual MAC of VHID 0. No group can have that VHID, so the test disturbs no running group.
+The test uses the virtual MAC of VHID 0. No group can have that VHID, so the test disturbs no
+running group.
 """
 
 __all__ = ["exchange", "interface_ioctl"]

@@ -1,9 +1,7 @@
 """Installs the fence's rules, renews its leases, and restores the rules if they are removed.
 
-The nftables tables are written only when the groups' configuration changes, because a write can be
-delayed for seconds by other programs. A takeover, a handover or a renewal only sends a packet to
-the loopback interface, where a rule sees it and updates the lease. The packet's mark (``SO_MARK``)
-is the number of the lease.
+The nftables tables are written only when the groups' configuration changes. A takeover, a handover
+or a renewal only sends a packet to the loopback interface. ``rules.py`` explains how and why.
 
 The fence fails open. Without nftables, the addresses of a master that hangs stay until their
 lifetime ends, and groups that require a fence do not become master.

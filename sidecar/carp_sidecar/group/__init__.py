@@ -1,9 +1,11 @@
 """Runs one CARP group on this host. Read ``runner.py`` first.
 
 A group is a set of virtual IPs with one VHID, for which several hosts (its members) elect a master.
-``carp_protocol`` makes the decisions. This package connects them to the network, the kernel and the
-guardian, the parent process that cleans up if the daemon is killed. A *foreign router* is a VRRP
-router or an unrelated CARP host with the group's VHID, and so with its virtual MAC.
+``carp_protocol`` makes the decisions, and defines the terms of the election. This package connects
+those decisions to the network, the kernel and the guardian, the parent process that cleans up if
+the daemon is killed. The *fence* is a set of nftables rules that silences the addresses if the
+daemon hangs. A *foreign router* is a VRRP router or an unrelated CARP host with the group's VHID,
+and so with its virtual MAC.
 
 runner             receives every input, and dispatches the election's effects to the other parts
 breaker            keeps an unexpected exception from affecting other groups

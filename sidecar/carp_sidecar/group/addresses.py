@@ -3,10 +3,9 @@
 ``ownership``, a state machine in ``carp_protocol``, decides when to do so. The results of the
 netlink requests are reported back to it.
 
-Two other parts must know which addresses this host has: the guardian, which is the parent process
-that removes them if the daemon is killed, and the fence, which is a set of nftables rules that
-silences them if the daemon hangs. Both learn of an address before the kernel adds it, and forget it
-only after the kernel has removed it. So no address is left behind, no matter when the daemon dies.
+Two other parts must know which addresses this host has: the guardian and the fence. Both learn of
+an address before the kernel adds it, and forget it only after the kernel has removed it. So no
+address is left behind, no matter when the daemon dies.
 """
 
 __all__ = ["Addresses"]
@@ -326,10 +325,7 @@ class Addresses:
     # ---- the guardian ----------------------------------------------------------------------------
 
     def renew_bow_outs(self) -> None:
-        """Give the guardian new bow-outs, because something that they contain has changed.
-
-        A bow-out is the last advert of a master, which makes a backup take over at once.
-        """
+        """Give the guardian new bow-outs, because something that they contain has changed."""
         if self._group.engine.state.holds_addresses:
             self._update_guardian(self._sender.bow_outs())
 

@@ -9,10 +9,9 @@ A finding has one of three severities:
 
 - ``NoInterface``: the group cannot run here. It hands over and waits.
 - An error, in ``DesiredState.obstacles``: clients would not reach some of the addresses here. The
-  member is demoted (ranked lower), but it stays in the election, because all hosts may have the
-  same error, and some working addresses are better than none. If some clients would still be
-  served, the member's fitness (its ability to serve) is ``LIMITED``, which ranks above a member
-  whose service is down.
+  member is demoted, but it stays in the election, because all hosts may have the same error, and
+  some working addresses are better than none. If some clients would still be served, the member's
+  fitness is ``LIMITED``, which ranks above a member whose service is down.
 - A warning, in ``DesiredState.notes``: the group works, but the user should know something.
 """
 

@@ -3,8 +3,7 @@
 If the daemon hangs, its kernel would keep answering while a backup takes over. Two timeouts in the
 kernel prevent that, and this module renews both timeouts:
 
-- The lease of the fence. The fence is a set of nftables rules that drops the group's packets when
-  the lease has expired. Each advert renews the lease.
+- The lease of the fence, which each advert renews.
 - The lifetime of the addresses, after which the kernel removes them. It is long if there is a
   fence, and short otherwise.
 """

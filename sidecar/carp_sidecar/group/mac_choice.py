@@ -1,12 +1,9 @@
 """Chooses the MAC address of a group whose ``mac_address`` setting is ``"Auto"``.
 
-The group uses the virtual MAC if the network carries it and no foreign router uses it. A foreign
-router is a VRRP router or an unrelated CARP group with the same VHID, and therefore with the same
-virtual MAC. Otherwise the group falls back to the MAC of its interface.
+The group uses the virtual MAC if the network carries it and no foreign router uses it. Otherwise
+the group falls back to the MAC of its interface.
 
-The *network test* finds out whether the network carries virtual MACs. It looks for another member
-with a broadcast, and sends that member an ARP probe from a random MAC (see
-``virtual_mac/mac_test.py``).
+The *network test* finds out whether the network carries virtual MACs (``virtual_mac/mac_test.py``).
 
 A group *listens* for the adverts of foreign routers before it sends anything. It cannot do that
 later, because keepalived stops advertising while it receives packets with its own ID (see

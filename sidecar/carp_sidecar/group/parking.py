@@ -19,8 +19,7 @@ yet. If it becomes master but cannot serve, it keeps probing for the addresses, 
 another host answers.
 
 While the addresses are parked, no process is there to step down if a backup takes over. So the
-fence, our set of nftables rules, gets a rule that silences the addresses when the new master
-announces them.
+fence gets a rule that silences the addresses when the new master announces them.
 """
 
 __all__ = ["Parking"]

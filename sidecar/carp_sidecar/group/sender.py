@@ -29,8 +29,7 @@ class Sender:
     """Sends the adverts, probes and gratuitous ARP of one group.
 
     Call ``join()`` and ``encode()`` first. Until ``close()``, received packets go to the callbacks
-    of ``member``. Elsewhere in this file, a *member* is a host that takes part in the group's
-    election.
+    of ``member``.
     """
 
     def __init__(self, group: GroupState, member: Member) -> None:

@@ -1,8 +1,8 @@
 """Finds the successor for a planned handover, and waits until it is ready.
 
 Backups send nothing on their own. So before a handover the master solicits replies from them, which
-show which members (hosts of the group) are there and which of them can serve. If the group has a
-``prepare`` program, the master then asks the successor to run it.
+show which members are there and which of them can serve. If the group has a ``prepare`` program,
+the master then asks the successor to run it.
 """
 
 __all__ = ["Succession"]

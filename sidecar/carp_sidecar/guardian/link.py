@@ -1,8 +1,7 @@
 """The daemon's side of its connection to the guardian.
 
-The guardian is the parent process that removes the virtual IPs if the daemon is killed (see
-``supervisor``). This module keeps the guardian's cleanup instructions up to date, and notices when
-the guardian itself dies. ``Connection.orders`` is the shared memory that holds those instructions.
+This module keeps the guardian's cleanup instructions up to date, and notices when the guardian
+itself dies. ``Connection.orders`` is the shared memory that holds those instructions.
 """
 
 __all__ = ["GuardianLink"]

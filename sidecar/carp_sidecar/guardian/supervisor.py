@@ -1,8 +1,7 @@
 """The guardian: the main process of ``carp-sidecar run``, which supervises the daemon.
 
 The guardian forks the daemon (the "sidecar") and sleeps while the sidecar is alive. If the sidecar
-is killed, the guardian does the following for each CARP group (set of virtual IPs) of which this
-host was master:
+is killed, the guardian does the following for each CARP group of which this host was master:
 
 1. It sends the group's bow-out, an advert that makes a backup take over at once. The sidecar has
    signed that advert in advance.

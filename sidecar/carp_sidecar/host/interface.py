@@ -5,9 +5,8 @@ and an ARP or neighbor discovery packet by its address. It also sends the probes
 a master's host is alive, and tests, once for all its groups, whether the network carries virtual
 MACs.
 
-In this file, a ``Member`` is a local group that uses the interface. A host *claims* an
-address by announcing it or answering for it with ARP or neighbor discovery. A *foreign router* is a
-VRRP router or an unrelated CARP host with the group's VHID, and so with its virtual MAC.
+In this file, a ``Member`` is a local group that uses the interface. A host *claims* an address by
+announcing it or answering for it with ARP or neighbor discovery.
 """
 
 __all__ = ["Interface", "Member"]

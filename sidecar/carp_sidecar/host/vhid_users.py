@@ -1,9 +1,9 @@
 """Tracks which VHIDs foreign routers use on one network, by observing their adverts.
 
-A foreign router is a VRRP router, or a CARP host that does not have our group's key. Both protocols
-derive the same virtual MAC from their ID, the VRID or VHID. If two hosts send from one MAC,
-switches deliver the packets for both to whichever sent last. So a group must avoid a virtual MAC
-that a foreign router uses. Nothing here is authenticated, so it never influences an election.
+VRRP and CARP derive the same virtual MAC from their ID, the VRID or VHID. If two hosts send from
+one MAC, switches deliver the packets for both to whichever sent last. So a group must avoid a
+virtual MAC that a foreign router uses. Nothing here is authenticated, so it never influences an
+election.
 
 A keepalived master restarts its advert timer for every packet with its VRID, even one that it
 rejects. So while a faster CARP group uses the same ID, keepalived serves its address but advertises

@@ -4,8 +4,7 @@ A takeover has to be fast, so the netlink requests are encoded long before they 
 ``AddressPlan`` holds them. A group with a virtual MAC puts its addresses on a macvlan on top of its
 interface. Any other group puts them on the interface itself.
 
-This module also finds what a killed sidecar has left in the kernel. It does no I/O, but works on a
-``Links`` snapshot of the host's interfaces and addresses.
+This module also finds what a killed sidecar has left in the kernel. It does no I/O.
 """
 
 __all__ = [

@@ -10,7 +10,7 @@ The thread works in this order of priority:
 - Urgent batches (``submit``). These requests add and remove addresses, and have to be sent within a
   millisecond. They are encoded in advance by ``carp_sidecar.kernel.requests``.
 - Notifications of the kernel about links and addresses. The thread only forwards the bytes, and the
-  event loop applies them to the snapshot, which is our in-memory copy of the links and addresses.
+  event loop applies them to the snapshot.
 - Tasks (``run``). These are slower calls of pyroute2, such as creating a macvlan.
 
 Notifications and results both reach the event loop through this thread, in a defined order. The

@@ -1,4 +1,5 @@
 """Sends and receives the daemon's packets: CARP adverts, probes and gratuitous ARP.
 
-Start with ``sockets``. ``carp_protocol`` defines what an advert contains.
+An *advert* is the packet that a master sends periodically. ``carp_protocol`` defines its content,
+the modes Strict and Compatible, and the other terms of the election. Start with ``sockets``.
 """

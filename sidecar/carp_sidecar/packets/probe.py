@@ -1,10 +1,9 @@
 """Probes a CARP master whose advert is late, and answers the probes of other members.
 
-An advert is the packet that a master sends periodically, and the members are the hosts that can
-become master. In plain CARP, a backup takes over only after the dead time of about three advert
-intervals. Probes let it decide sooner. An ARP request or a neighbor solicitation shows whether the
-master's host is alive. A UDP datagram shows whether its daemon (the sidecar) is alive: the daemon
-replies, or the kernel reports that the port is closed.
+In plain CARP, a backup takes over only after the dead time of about three advert intervals. Probes
+let it decide sooner. An ARP request or a neighbor solicitation shows whether the master's host is
+alive. A UDP datagram shows whether its daemon (the sidecar) is alive: the daemon replies, or the
+kernel reports that the port is closed.
 
 The datagram is not signed. A forged reply can only make a backup wait for the dead time, as plain
 CARP does anyway.

@@ -1,9 +1,8 @@
 """The raw sockets through which the daemon sends and receives CARP adverts on one interface.
 
-An advert is the packet that a CARP master sends periodically. A packet socket with a BPF filter
-receives adverts, ARP and neighbor discovery, and sends complete frames. It sees a frame before
-everything else does: before the host's firewall, and before one of our macvlans that has the same
-MAC as the sender. Raw IP sockets send unicast adverts.
+A packet socket with a BPF filter receives adverts, ARP and neighbor discovery, and sends complete
+frames. It sees a frame before everything else does: before the host's firewall, and before one of
+our macvlans that has the same MAC as the sender. Raw IP sockets send unicast adverts.
 
 Nothing here blocks, and sending or receiving never raises an exception for a network error.
 """

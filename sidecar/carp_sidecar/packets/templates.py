@@ -1,8 +1,6 @@
 """Pre-encodes the frames of a CARP group: the headers of its adverts, and its gratuitous ARP.
 
-An advert is the packet that a master sends periodically. The virtual MAC is a MAC that moves from
-master to master together with the group's addresses. "Strict" mode is kubecarp's own protocol, and
-"Compatible" mode is that of carp(4) in the BSDs.
+The virtual MAC is a MAC that moves from master to master together with the group's addresses.
 """
 
 __all__ = ["FrameTemplates", "backup_templates", "forwards_ipv6", "make_templates"]

@@ -4,9 +4,8 @@ It does not drain the node. ``--simulate`` shows where each address would go (se
 ``drain_plan.py``). ``--wait`` waits until no open connection passes through the node any more. Only
 ``--move`` changes something: it hands over the address of the control plane.
 
-The open connections are counted by the detour, the program on each node that keeps forwarding them
-after their address has moved. Its report calls them ``older_connections``, because they are older
-than the move.
+The open connections are counted by the detour, which keeps forwarding them after their address has
+moved. Its report calls them ``older_connections``, because they are older than the move.
 """
 
 __all__ = ["command"]

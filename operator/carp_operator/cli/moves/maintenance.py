@@ -1,8 +1,8 @@
 """``kubectl carp maintenance``: moves all virtual IPs off a node, and keeps them away.
 
-The command sets an annotation on the Node. The operator then demotes the node in every group. A
-demotion is a penalty in the election of the group's master, so any other healthy member wins. The
-command waits for that, and reports the groups that no other member can take over.
+The command sets an annotation on the Node. The operator then demotes the node in every group, so
+any other healthy member wins. The command waits for that, and reports the groups that no other
+member can take over.
 """
 
 __all__ = ["command"]
@@ -152,8 +152,7 @@ def _unfit_reason(
 ) -> str | None:
     """Return why a member does not take over from a master in maintenance, or None if it does.
 
-    The election compares the fitness (the result of the health checks) first, and then the
-    demotion.
+    The election compares the fitness first, and then the demotion.
     """
     # A member without a pod already has the largest demotion, so it does not take over even from a
     # master that has no pod either.

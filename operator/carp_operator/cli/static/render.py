@@ -1,8 +1,7 @@
 """``kubectl carp render``: turns CarpGroup manifests into configuration files, without a cluster.
 
 Each node gets a configuration for its sidecar, and optionally a static pod that runs it. This
-module has the options and the output. The others in this package read and check the manifests, and
-run the operator's own planner on them.
+module has the options and the output.
 """
 
 __all__ = ["command"]
