@@ -95,13 +95,12 @@ NO_KEYS = SealedKeys()
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CarpNode:
-    """A parsed CarpNode: what the node should run, and the last report of its agent."""
+    """A parsed CarpNode: what the node should run, and the last report (``NODE_STATUS``)."""
 
     name: str
     generation: int = 0
     owner_uid: str = ""
     roll_call: int = 0
-    """A counter that the operator raises to make the agent send a fresh report."""
     spec_groups: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     """The entries of the spec, by the name of their group."""
     keys: SealedKeys = NO_KEYS
@@ -121,7 +120,6 @@ class CarpNode:
     interfaces: tuple[Interface, ...] = ()
     """The node's interfaces, sorted by name."""
     gateways: tuple[IPv4Address | IPv6Address, ...] = ()
-    """The gateways of the node's default routes."""
     host_ports: frozenset[tuple[str, int]] = frozenset()
     """The protocol and number of each hostPort of the node's pods."""
     legacy_host_ports: frozenset[tuple[str, int]] = frozenset()
@@ -129,7 +127,6 @@ class CarpNode:
     groups: Mapping[str, GroupReport] = field(default_factory=dict)
     detour: DetourReport = field(default_factory=DetourReport)
     outdated_view: str = ""
-    """Why the agent's cache of Services and their pods is stale. Empty if it is up to date."""
     answered_roll_call: int | None = None
     """The last roll call that the agent has seen. None for agents before 0.4.0, which omit it."""
     kube_proxy_port: int = 0

@@ -10,9 +10,9 @@ from collections.abc import Iterable, Sequence
 from datetime import datetime
 
 from carp_common.output import printable as clean
+from carp_common.times import format_duration
 from carp_operator.api.group import parse_time
 
-_UNITS = ((86_400, "d"), (3600, "h"), (60, "m"), (1, "s"))
 _MAX_LISTED = 8
 """``listed`` shows this many names, and then says how many more there are."""
 
@@ -24,19 +24,6 @@ def age(since: str, now: float) -> str:
     """
     timestamp = parse_time(since)
     return "" if timestamp is None else format_duration(now - timestamp)
-
-
-def format_duration(seconds: float) -> str:
-    """Format a duration with at most two units, such as ``3m12s``."""
-    rest = max(0, int(seconds))
-    parts: list[str] = []
-    for unit_s, unit in _UNITS:
-        if rest >= unit_s or parts:
-            parts.append(f"{rest // unit_s}{unit}")
-            rest %= unit_s
-        if len(parts) == 2:
-            break
-    return "".join(part for part in parts if not part.startswith("0")) or "0s"
 
 
 def local_time(now: float) -> str:

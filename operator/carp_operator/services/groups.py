@@ -34,13 +34,12 @@ from carp_operator.api.reasons import Reason
 from carp_operator.groups.networks import find_interface, networks_of, placement_of
 from carp_operator.groups.world import World
 from carp_protocol.config import HttpGet
+from carp_protocol.config_table import MAX_ADDRESSES
 
 from .addresses import Address
 from .feasibility import FeasibilityCheck, accepted_condition, settings_of
 from .subnets import Subnets
 
-MAX_ADDRESSES = 32
-"""The maximum number of addresses in one CarpGroup."""
 _MAX_GROUPS_FOR_BALANCE = 32
 """The number of groups per pool and network that are created just to balance the masters. Further
 groups are created only when these are full."""

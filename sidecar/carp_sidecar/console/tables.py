@@ -6,10 +6,10 @@ import re
 from collections.abc import Callable, Sequence
 
 from carp_common.output import printable as clean
+from carp_common.times import format_duration
 
 _GAP = "   "
 _COLOUR_CODE = re.compile(r"(\x1b\[[0-9;]*m)")
-_UNITS = ((86_400, "d"), (3600, "h"), (60, "m"), (1, "s"))
 
 
 def truncate(line: str, width: int) -> str:
@@ -46,19 +46,6 @@ def format_table(
         return _GAP.join(padded)
 
     return [line(list(headers), painted=False), *(line(row, painted=True) for row in cells)]
-
-
-def format_duration(seconds: float) -> str:
-    """Format an age with at most two units, as kubectl does: ``4s``, ``3m12s`` or ``9d4h``."""
-    rest = max(0, int(seconds))
-    parts: list[str] = []
-    for size, unit in _UNITS:
-        if rest >= size or parts:
-            parts.append(f"{rest // size}{unit}")
-            rest %= size
-        if len(parts) == 2:
-            break
-    return "".join(part for part in parts if not part.startswith("0")) or "0s"
 
 
 def format_interval(seconds: float) -> str:

@@ -12,6 +12,7 @@ from ipaddress import IPv4Address, IPv6Address
 
 from carp_protocol.auth import PASSWORD_LENGTH
 from carp_protocol.config_table import MAX_ADDRESSES
+from carp_protocol.election import DEMOTED_ADVSKEW
 from carp_protocol.user_text import secret_warning
 from carp_sidecar.importer.bsd.host import UNKNOWN, Address, Host, System, Vhid
 
@@ -21,8 +22,6 @@ _ADVSKEW_STEP = 16
 The nodes of a CarpGroup in Kubernetes use the same step. People choose round numbers, so a third
 member rarely has the resulting advskew.
 """
-_DEMOTED_ADVSKEW = 240
-"""The advskew of a demoted FreeBSD, NetBSD or ucarp. FreeBSD never sends a higher one."""
 _MAX_ADVSKEW = 254
 """The highest usable advskew. With 255, a kubecarp member never becomes master."""
 NO_PASSWORD = b"\0"
@@ -62,7 +61,7 @@ class Member:
     def sent_advskew(self) -> int:
         """The advskew in the adverts of the imported host while it is healthy."""
         return (
-            min(self.advskew, _DEMOTED_ADVSKEW)
+            min(self.advskew, DEMOTED_ADVSKEW)
             if self.source.system is System.FREEBSD
             else self.advskew
         )
@@ -75,7 +74,7 @@ class Member:
         is healthy, and wins while that host is demoted.
         """
         sent = self.sent_advskew
-        beats_demoted = _DEMOTED_ADVSKEW - 1
+        beats_demoted = DEMOTED_ADVSKEW - 1
         limit = beats_demoted if sent < beats_demoted else _MAX_ADVSKEW
         return min(sent + _ADVSKEW_STEP, limit)
 

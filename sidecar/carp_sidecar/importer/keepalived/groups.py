@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from itertools import chain
 from typing import Any
 
+from carp_protocol.config_table import MAX_ADDRESSES
 from carp_protocol.document import format_duration_s, is_name
 from carp_protocol.routes import Route
 from carp_sidecar.importer.keepalived import scripts
@@ -22,8 +23,6 @@ from carp_sidecar.importer.keepalived.values import Address
 from carp_sidecar.importer.toml import Group
 
 KEY_FILE = "/etc/kubecarp/key"
-_MAX_ADDRESSES = 32
-"""The maximum number of addresses in one group."""
 _MAX_TEXT = 4096
 """The limit for the length of one value in kubecarp's configuration."""
 _NAME_LENGTH = 50
@@ -117,8 +116,8 @@ class GroupBuilder:
             else:
                 by_interface.setdefault(address.interface, []).append(address)
         for interface, addresses in by_interface.items():
-            for start in range(0, len(addresses), _MAX_ADDRESSES):
-                yield _Part(interface, addresses[start : start + _MAX_ADDRESSES])
+            for start in range(0, len(addresses), MAX_ADDRESSES):
+                yield _Part(interface, addresses[start : start + MAX_ADDRESSES])
 
     def _group(self, instance: Instance, part: _Part, *, is_first: bool) -> Group:
         vhid = instance.vhid if is_first else 0
