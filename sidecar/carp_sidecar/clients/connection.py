@@ -10,6 +10,7 @@ __all__ = ["BROKEN", "Channel", "Connection", "load_cryptography"]
 import asyncio
 import os
 import socket
+import sys
 from collections.abc import Callable, Sequence
 from functools import cached_property
 from typing import Protocol
@@ -51,8 +52,8 @@ def load_cryptography() -> str:
         raise
     except ImportError as error:
         return (
-            f"the Python library cryptography cannot be loaded ({error}); "
-            "install it, and restart the sidecar"
+            f"the Python library cryptography cannot be loaded ({error}), so waiting clients are "
+            f"not reset after a failover; install it for {sys.executable}, and restart the sidecar"
         )
     except BaseException as error:  # noqa: BLE001 - a panic of its Rust code is no Exception
         return (
