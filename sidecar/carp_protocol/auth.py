@@ -1,7 +1,6 @@
 """Computes the digests that authenticate CARP packets.
 
-Compatible mode uses HMAC-SHA1 as carp(4) of the BSDs does (CARP.md 2). Strict mode, kubecarp's own
-variant of CARP, uses HMAC-SHA-256 over the whole packet.
+Compatible mode uses HMAC-SHA1 (CARP.md 2). Strict mode uses HMAC-SHA-256 over the whole packet.
 """
 
 __all__ = ["PASSWORD_LENGTH", "STRICT_KEY_LENGTH", "CompatibleDigest", "StrictDigest"]
@@ -25,7 +24,7 @@ _NEVER_HASHED = (IPv4Address(0), IPv4Address(0xFFFFFFFF), IPv6Address(0), IPv6Ad
 
 
 class CompatibleDigest:
-    """Computes the carp(4) digest for one password, VHID (group number) and set of addresses.
+    """Computes the carp(4) digest for one password, VHID and set of addresses.
 
     There are two forms (CARP.md 2.1). FreeBSD and NetBSD include link-local addresses, and OpenBSD
     leaves them out. ``verify`` accepts both.

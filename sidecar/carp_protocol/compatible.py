@@ -1,7 +1,7 @@
 """Signs and verifies the adverts of Compatible mode, the CARP of the BSDs and ucarp.
 
-See CARP.md 1.4, 2 and 7. As in carp(4), there is no protection against replays, and the advskew
-(CARP's inverted priority) is not signed.
+See CARP.md 1.4, 2 and 7. As in carp(4), there is no protection against replays, and the advskew is
+not signed.
 
 The digest covers the list of virtual addresses, so members with different lists reject each other.
 To let the list be changed on one member after another, the codec keeps sending and accepting the

@@ -1,8 +1,4 @@
-"""The classes with which ``config_table.py`` describes each setting: its type, limits and scope.
-
-The reader and writer of configuration files, the schemas of the Kubernetes resources and the manual
-are all derived from these descriptions.
-"""
+"""The classes with which ``config_table.py`` describes each setting: its type, limits and scope."""
 
 __all__ = [
     "Caveat",

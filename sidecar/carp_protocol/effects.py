@@ -1,7 +1,7 @@
 """The effects: actions and notifications that the protocol logic hands to its caller.
 
-The logic does no input or output itself. It returns these immutable objects, and the caller carries
-them out in order. Packets are not effects, but come from ``Engine.packets_to_send()``.
+The caller carries out these immutable objects in order. Packets are not effects, but come from
+``Engine.packets_to_send()``.
 
 ``TakeAddresses`` and ``ReleaseAddresses`` are decisions of the election. ``ownership.py`` turns
 them into requests to the kernel, such as ``AddAddresses``.

@@ -10,9 +10,8 @@ A member is BACKUP as long as a master advertises. A MASTER has the virtual addr
 adverts. Members never negotiate. Each one compares the rank in an advert with its own rank by the
 same rule, so two masters come to the same conclusion: the worse one steps down.
 
-In Strict mode, which is kubecarp's own, ranks have a total order: first fitness (whether the member
-can serve), then demotion, then advskew (CARP's inverted priority), and then the sender ID.
-Compatible mode follows carp(4) of the BSDs, which has no tie-break (CARP.md 3.4). There
+In Strict mode, ranks have a total order: first fitness, then demotion, then advskew, and then the
+sender ID. Compatible mode follows carp(4), which has no tie-break (CARP.md 3.4). There
 ``should_step_down`` is true for both of two equal masters, and ``tie.py`` decides.
 
 A Strict master is *provisional* for five minutes if it found no other master when it started, or if
@@ -24,9 +23,9 @@ kubecarp lack this rule, so it applies only if both masters report whether they 
 Between two masters that are equal so far, the one that has the clients wins before the advskews are
 compared (``claim.py``). This rule too applies only if both masters report a claim.
 
-HANDOVER is the state of a master that has sent a *bow-out*, an advert with advbase and advskew 255
-that means "I am leaving". The member keeps serving, so that clients lose nothing while the
-successor takes over. The state ends with the successor's first advert, or after a short timeout.
+HANDOVER is the state of a master that has sent a bow-out (advbase and advskew 255). The member
+keeps serving, so that clients lose nothing while the successor takes over. The state ends with the
+successor's first advert, or after a short timeout.
 
 Every transition has a reason, and ``TRANSITIONS`` maps each state and reason to exactly one next
 state. A pair that is not in the table must not occur. Where an input can arrive in any state, the

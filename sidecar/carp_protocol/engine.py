@@ -11,10 +11,10 @@ current time, and then does three things in this order:
 - It sets one timer for ``next_timer()``, and calls ``handle_timer()`` no earlier than that.
 
 A backup takes over in three steps. First it notices that the master is gone: the master sends a
-*bow-out* (a last advert that says that it is leaving), its host fails the probes of
-``failure_detector.py``, or no advert arrives for the *dead time* of about three intervals. Then the
-backup waits for its *turn*, which comes earlier the better its rank is (``turns.py``). Finally,
-unless an advert of a better backup has arrived in the meantime, it becomes master.
+bow-out, its host fails the probes of ``failure_detector.py``, or no advert arrives for the dead
+time of about three intervals. Then the backup waits for its *turn*, which comes earlier the better
+its rank is (``turns.py``). Finally, unless an advert of a better backup has arrived in the
+meantime, it becomes master.
 
 A process can be paused at any moment, for example during a snapshot of its virtual machine. The
 engine therefore never trusts a late timer. A master that is late steps down before it does anything
@@ -330,9 +330,8 @@ class Engine:
     def lease_ends_at(self, now: float) -> float | None:
         """Return when the fence blocks the addresses, unless this member advertises first.
 
-        The fence is a firewall rule that keeps a hanging master from answering clients. The result
-        is None if the member does not have the addresses, or has just stepped down because it was
-        paused.
+        The result is None if the member does not have the addresses, or has just stepped down
+        because it was paused.
         """
         self._step_down_if_stalled(now)
         if not self._member.state.holds_addresses:

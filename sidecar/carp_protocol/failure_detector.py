@@ -1,9 +1,9 @@
 """Detects a dead master quickly, by probing it as soon as an advert is late.
 
-The master is the host that has the virtual addresses, and an advert is its periodic packet. Plain
-CARP waits for three missed adverts. This detector instead sends two kinds of probe: one that the
-master's kernel answers (ARP or neighbor discovery), and one that its CARP process answers (UDP).
-The module only decides when to probe and what the answers mean. The caller sends the packets.
+Plain CARP waits for three missed adverts. This detector instead sends two kinds of probe: one that
+the master's kernel answers (ARP or neighbor discovery), and one that its CARP process answers
+(UDP). The module only decides when to probe and what the answers mean. The caller sends the
+packets.
 
 A missing answer counts only if the same kind of probe was answered while the master was healthy.
 Otherwise a packet filter would look like a dead host, and a firewall that rejects packets would

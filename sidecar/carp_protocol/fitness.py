@@ -4,17 +4,16 @@ Theory of operation
 ===================
 
 There are three levels. From best to worst, a member can serve, is recovering, or cannot serve.
-Demotions (numeric penalties), priorities and earlier handovers only order the members of one level.
-Demotions alone could not express this order, because an administrator who demotes a healthy host
-chooses from the same numbers as a failing health check.
+Demotions, priorities and earlier handovers only order the members of one level. Demotions alone
+could not express this order, because an administrator who demotes a healthy host chooses from the
+same numbers as a failing health check.
 
 A host that only some clients can reach is on the same level as one that is recovering. It therefore
 never loses the addresses to a host whose service is down, because then no client would be served.
 
 Each source of problems, such as the health checks or the host's network, reports a ``Fitness``, and
-the member has the worst of them. The packets of Strict mode, kubecarp's own variant of CARP, carry
-the fitness. The CARP of the BSDs and earlier versions of kubecarp do not send it, so only demotions
-are compared with such a member.
+the member has the worst of them. The packets of Strict mode carry the fitness. The CARP of the BSDs
+and earlier versions of kubecarp do not send it, so only demotions are compared with such a member.
 """
 
 __all__ = [

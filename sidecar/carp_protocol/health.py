@@ -1,7 +1,6 @@
 """Decides when a health check counts as passing, and how much failing checks demote the member.
 
-A demotion is a penalty in the election. This module only evaluates results, and does not run the
-checks.
+This module only evaluates results, and does not run the checks.
 
 A check that fails again soon after it has recovered is *flapping*. It then has to pass for a
 *probation* time before it counts as passing, and that time doubles with each further failure.

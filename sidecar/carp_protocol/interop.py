@@ -1,7 +1,6 @@
 """Warns about settings that are valid, but work badly if another member of the group is a BSD.
 
-This concerns only Compatible mode, in which kubecarp speaks the CARP of the BSDs. Each warning
-states the cause and the remedy.
+This concerns only Compatible mode. Each warning states the cause and the remedy.
 """
 
 __all__ = ["interop_warnings", "rank_warnings"]

@@ -2,7 +2,7 @@
 
 This is the second state machine of a member. The election (``engine.py``) decides whether the host
 should have the addresses. This module turns that decision into requests to the kernel and follows
-their results. It does no input or output, and knows nothing about netlink, nftables or devices.
+their results. It knows nothing about netlink, nftables or devices.
 
 Theory of operation
 ===================
@@ -18,7 +18,7 @@ has a deadline:
 - YIELDING: The successor has advertised. For another 40 ms, this host serves the packets that still
   arrive here, but answers no ARP request.
 - DROPPING: The kernel has been asked to remove the addresses. The request is repeated until it
-  succeeds. Until then the *fence*, a firewall rule, blocks the addresses.
+  succeeds. Until then the fence blocks the addresses.
 - FREE: The kernel has none of the addresses.
 
 A previous master that is still serving stops when it receives the first advert of its successor.

@@ -1,7 +1,7 @@
 """Delays a planned handover until the successor has run its ``prepare`` program.
 
-In a handover, the master passes the virtual addresses to another member, the successor. The user
-configures the program, for example to start a service. The master keeps serving while it runs.
+The user configures the program, for example to start a service. The master keeps serving while it
+runs.
 
 Theory of operation
 ===================
@@ -97,7 +97,7 @@ class Preparation:
 def _preference(rank: Rank) -> tuple[int, ...]:
     """Return a sort key that orders members as the election does.
 
-    A member that does not report its fitness (whether it can serve) is treated as able to serve.
+    A member that does not report its fitness is treated as able to serve.
     """
     return rank.fitness.level if rank.fitness else 0, rank.demotion, rank.advskew, rank.sender_id
 

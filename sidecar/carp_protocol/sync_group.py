@@ -1,7 +1,7 @@
 """Keeps the groups of a *sync group* on one host, by sharing their demotions.
 
-A demotion is a penalty that a member sends in its adverts. It is compared before the priority, so a
-demoted master loses its addresses to a host that is demoted less.
+A demotion is compared before the priority, so a demoted master loses its addresses to a host that
+is demoted less.
 
 Theory of operation
 ===================

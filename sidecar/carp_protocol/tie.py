@@ -1,10 +1,9 @@
 """Decides which of two masters with the same rank steps down in Compatible mode (CARP.md 3.4).
 
 A BSD master steps down when it receives the advert of an equal master. If this member did the same,
-two adverts that cross would leave the group without a master until a backup times out (the *dead
-time*). This member therefore steps down only for a rival that has received our advert and is still
-master, which is never true of a BSD. If both members stay, the lower source address wins, as it
-does in ucarp.
+two adverts that cross would leave the group without a master for the dead time. This member
+therefore steps down only for a rival that has received our advert and is still master, which is
+never true of a BSD. If both members stay, the lower source address wins, as it does in ucarp.
 """
 
 __all__ = ["TIE_WAIT_S", "Tie", "TieAction"]

@@ -1,8 +1,6 @@
 """The durations of the election: when a master advertises, and when a backup considers it dead.
 
-They are functions of the advertisement interval and the advskew, which is 255 minus the priority
-(CARP.md 3.2). Strict mode is kubecarp's own protocol, and Compatible mode follows carp(4) of the
-BSDs. This module reads no clock.
+They are functions of the advertisement interval and the advskew (CARP.md 3.2).
 """
 
 __all__ = [

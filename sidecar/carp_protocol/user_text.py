@@ -2,7 +2,7 @@
 
 Differences that cannot change the meaning are normalized silently: the encoding, byte order marks
 and line endings. A typographic quote or an invisible character may be intended, so it is kept and
-reported. This module does no input or output.
+reported.
 """
 
 __all__ = ["MAX_DEPTH", "odd_characters", "secret_bytes", "secret_warning", "to_text"]

@@ -91,7 +91,7 @@ def load(path: str, *, on_key_file: Callable[[str], None] = lambda _: None) -> S
 def load_from_agent(
     path: str, running: Iterable[GroupConfig] = (), *, allow_exec: bool = False
 ) -> AgentConfigResult:
-    """Load a configuration that the agent (the daemon's companion in a Kubernetes pod) wrote.
+    """Load a configuration that the agent wrote.
 
     An invalid group does not keep the others from running (see ``carp_protocol.config_agent``). So
     this raises ConfigError only if the file as a whole is unusable.

@@ -1,8 +1,8 @@
 """Finds out, during a shutdown, whether a new pod will replace this one on the same node.
 
 If so, a master may leave its virtual IPs in the kernel for the new pod (see ``group/parking.py``).
-Only the agent, the pod's other container, can ask Kubernetes. It writes the answer to a file next
-to the configuration, and this module reads that file.
+Only the agent can ask Kubernetes. It writes the answer to a file next to the configuration, and
+this module reads that file.
 """
 
 __all__ = ["REPORT_LIMIT_S", "Departure"]

@@ -1,10 +1,8 @@
 """Keeps the CARP groups of each sync group together on one host.
 
-A sync group is a set of groups that must fail over together, such as the inner and the outer
-address of a router. If one of them cannot serve on this host, the others are demoted here too: they
-get a penalty that ranks this host lower in their elections. ``carp_protocol.sync_group`` computes
-those demotions. This module applies them, and coordinates the handovers and shutdowns of the
-groups.
+If one group cannot serve on this host, the others are demoted here too.
+``carp_protocol.sync_group`` computes those demotions. This module applies them, and coordinates the
+handovers and shutdowns of the groups.
 """
 
 __all__ = ["SyncGroups"]
