@@ -83,6 +83,12 @@
         dest: "{{ package_copy }}"
         mode: "0644"
 
+    # apt fetches the package's dependencies, such as python3-cryptography, from your distribution.
+    - name: Update the package lists
+      ansible.builtin.command: apt-get update
+      when: ansible_facts.pkg_mgr == "apt"
+      changed_when: false
+
     # An upgrade restarts the service, which hands its addresses over first.
     # The module ansible.builtin.apt would first have to install python3-apt.
     - name: Install the Debian package

@@ -26,13 +26,24 @@ printf '%s\\n' "$command" >> {log}
 exec nsenter --target={pid} --pid --mount --cgroup --net -- env -i HOME=/root PATH=/usr/sbin:/usr/bin:/sbin:/bin \\
     sh -c "$command"
 """
+# The hosts reach no mirror either. Their only source is a folder with one package, of which apt has no list yet.
+MIRROR = """
+mkdir -p /opt/mirror/library/DEBIAN && cd /opt/mirror
+printf 'Package: library\\nVersion: 1\\nArchitecture: all\\n' | tee library/DEBIAN/control > Packages
+dpkg-deb --build library
+printf 'Filename: ./library.deb\\nSize: %s\\n' "$(stat --format=%s library.deb)" >> Packages
+echo "SHA256: $(sha256sum library.deb | cut -c1-64)" >> Packages
+rm -f /etc/apt/sources.list.d/*
+echo 'deb [trusted=yes] copy:/opt/mirror ./' > /etc/apt/sources.list
+"""
 
 
 def with_later_version(package, folder):
-    """Return a copy of the package that dpkg takes for an upgrade."""
+    """Return a copy of the package that dpkg takes for an upgrade, and that needs a package from the mirror."""
     subprocess.run(["dpkg-deb", "--raw-extract", package, folder], timeout=PLAYBOOK_S, check=True)
     control = folder / "DEBIAN/control"
     control.write_text(re.sub(r"(?m)^Version: .*", r"\g<0>+1", control.read_text()))
+    control.write_text(control.read_text().replace("\nDepends: ", "\nDepends: library, "))
     subprocess.run(["dpkg-deb", "-Znone", "--build", folder], capture_output=True, timeout=PLAYBOOK_S, check=True)
     return folder.with_suffix(".deb")
 
@@ -51,6 +62,7 @@ def hosts(tmp_path):
         for name, host in (("lb-1", lab["a"]), ("lb-2", lab["b"])):
             (tmp_path / name).mkdir()
             systems[name] = stack.enter_context(Systemd.clean(host, root, tmp_path / name))
+            systems[name].run("sh", "-ec", MIRROR)
             ssh = tmp_path / name / "ssh"
             ssh.write_text(SSH.format(log=tmp_path / "ssh.log", pid=systems[name]._init))
             ssh.chmod(0o755)
@@ -106,6 +118,7 @@ def test_the_playbook_installs_keeps_the_key_secret_and_upgrades_the_master_last
     assert [state(system) for system in systems.values()] == ["BACKUP", "MASTER"]
     for system in systems.values():
         assert system.run("dpkg-query", "--show", "kubecarp").endswith("+1")
+        assert system.run("dpkg-query", "--show", "library").endswith("1")
 
     key_file.write_text("77" * 32 + "\n")
     assert re.search(r"fatal: \[lb-1\].*Hosts with different keys", play(package), re.DOTALL)
