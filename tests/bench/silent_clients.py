@@ -41,7 +41,7 @@ from tools import programs
 READY_S = 90
 QUICK_S = 7
 """No other run begins in this time after a fault, so that it cannot disturb the short results."""
-PARTS = ("programs", "crowd", "memory", "processor")
+PARTS = ("programs", "crowd", "memory", "processor", "handshakes")
 
 
 class Case(NamedTuple):
@@ -335,6 +335,7 @@ def main():
         parts = {
             "memory": partial(silent_costs.memory, earlier_release, options.connections),
             "processor": silent_costs.processor_time,
+            "handshakes": silent_costs.handshakes,
         }
         for name in [name for name in parts if name in options.only for _ in range(options.runs)]:
             for row, value in attempt(parts[name]).items():

@@ -7,10 +7,13 @@ import statistics
 import struct
 import sys
 import time
+from collections import defaultdict
 from pathlib import Path
 
 from bench import crowd_program
 from carp_common.kernel.socket_buffers import enlarge_buffers
+from carp_protocol.messages import Kind
+from lab.namespace import wait_until
 from lab.network import Lab
 from lab.sidecar import VIP4, Sidecar, group, start_cluster
 from lab.silent_clients import wait_copied, wait_rules
@@ -19,7 +22,12 @@ CROWD = 10_000
 """The connections of one process, to one port."""
 INTERVAL_S = 0.2
 PARTS = ("the kernel", "the master's sidecar", "the backup's sidecar")
+MANY_GROUPS = 255
+HANDSHAKES_S = 5
+"""For how long adverts are timed after a backup was told to fetch the lists."""
 _SO_TIMESTAMP = 29
+_VHID_AT = 20 + 1
+_KIND_AT = 20 + 37
 
 
 def start_crowd(lab, stack, port):
@@ -48,18 +56,21 @@ def _listen_to_adverts(host):
         socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, socket.inet_aton("224.0.0.18") + socket.inet_aton(host.address())
     )
     listener.setsockopt(socket.SOL_SOCKET, _SO_TIMESTAMP, 1)
-    enlarge_buffers(listener, receive=4 << 20)
+    enlarge_buffers(listener, receive=32 << 20)
     return listener
 
 
 def _latest_advert_ms(listener):
-    times = []
+    """How much longer than the interval the longest gap between two adverts of a group was."""
+    times = defaultdict(list)
     with contextlib.suppress(BlockingIOError):
         while True:
-            _, ((_, _, stamp),), _, _ = listener.recvmsg(1500, 64)
+            packet, ((_, _, stamp),), _, _ = listener.recvmsg(1500, 64)
             seconds, microseconds = struct.unpack("@ll", stamp)
-            times.append(seconds + microseconds / 1e6)
-    return 1000 * (max(later - earlier for earlier, later in itertools.pairwise(times)) - INTERVAL_S)
+            if packet[_KIND_AT] == Kind.ADVERT.value:
+                times[packet[_VHID_AT]].append(seconds + microseconds / 1e6)
+    gaps = [later - earlier for stamps in times.values() for earlier, later in itertools.pairwise(stamps)]
+    return 1000 * (max(gaps) - INTERVAL_S)
 
 
 def memory(earlier_release, count):
@@ -88,6 +99,42 @@ def memory(earlier_release, count):
         )
         figures["the latest advert while they open and a backup fetches them (ms late)"] = _latest_advert_ms(adverts)
         return figures
+
+
+def _many_groups(**settings):
+    return [group(f"g{vhid}", vhid, addresses=[f"10.88.{vhid}.1"], **settings) for vhid in range(1, MANY_GROUPS + 1)]
+
+
+def _wait_all(member, predicate, what):
+    wait_until(lambda: all(map(predicate, member.status()["groups"])), 60, what, every_s=0.5)
+
+
+def _latest_advert_after_reload_ms(reset_after, list_state):
+    """The backup gets the setting by a reload, because the challenges after a start would keep the master busy too."""
+    with Lab.simple(3) as lab:
+        master = Sidecar(lab, lab["a"], _many_groups(reset_after=reset_after)).start()
+        _wait_all(master, lambda one: one["state"] == "MASTER", "a is master of all groups")
+        backup = Sidecar(lab, lab["b"], _many_groups(reset_after="Never", advskew=50)).start()
+        _wait_all(backup, lambda one: one["master"] and one["state"] == "BACKUP", "b follows in all groups")
+        backup.configure(_many_groups(reset_after=reset_after, advskew=50))
+        time.sleep(2)
+        with _listen_to_adverts(lab["c"]) as adverts:
+            time.sleep(2 * INTERVAL_S)
+            backup.request("reload")
+            time.sleep(HANDSHAKES_S)
+            late_ms = _latest_advert_ms(adverts)
+        states = {(one["state"], one["client_list"]["state"]) for one in backup.status()["groups"]}
+        assert states == {("BACKUP", list_state)}, states
+        return late_ms
+
+
+def handshakes():
+    """How late a master's adverts are while a backup opens the channels of all groups, and without the list."""
+    row = f"the latest advert of {MANY_GROUPS} groups"
+    return {
+        f"{row} during their handshakes (ms late)": _latest_advert_after_reload_ms("3s", "Copied"),
+        f"{row} without the list (ms late)": _latest_advert_after_reload_ms("Never", "Off"),
+    }
 
 
 def _processor_s(members):
