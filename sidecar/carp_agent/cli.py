@@ -167,9 +167,8 @@ def _add_arguments(run: argparse.ArgumentParser) -> None:
     observability.add_argument(
         "--metrics-address", metavar="ADDRESS", default="127.0.0.1:10113", help=help_text
     )
-    observability.add_argument(
-        "--log-level", choices=tuple(LEVELS), default="info", help="(default: info)"
-    )
+    help_text = "debug applies to the sidecar too (default: info)"
+    observability.add_argument("--log-level", choices=tuple(LEVELS), default="info", help=help_text)
     sidecar = run.add_argument_group("passed on to the sidecar")
     help_text = "HOST:PORT of the sidecar's endpoints; empty: none (default: %(default)s)"
     sidecar.add_argument(
@@ -281,6 +280,7 @@ def _options(arguments: argparse.Namespace) -> Options:
         probe_port=arguments.sidecar_probe_port,
         node_ip=arguments.node_ip,
         control_socket=str(Path(custom_socket).absolute()) if custom_socket else "",
+        debug=arguments.log_level == "debug",
     )
     return Options(
         server=Server(

@@ -36,6 +36,9 @@ class Settings:
     """Empty for the sidecar's default path."""
     node_ip: str = ""
     """The value of ``$(NODE_IP)`` in health checks."""
+    debug: bool = False
+    """Whether the sidecar writes debug logs. It never logs less than its default, because
+    ``kubectl carp timeline`` reads that log."""
 
 
 def _key_names_untrusted(group: dict[str, Any]) -> list[KeyName]:
@@ -70,6 +73,8 @@ def render_untrusted(
     }
     if settings.control_socket:
         document["control_socket"] = settings.control_socket
+    if settings.debug:
+        document["log_level"] = "debug"
     refused: dict[str, str] = {}
     for group in node.groups if node else ():
         try:

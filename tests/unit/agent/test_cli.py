@@ -13,7 +13,9 @@ import pytest
 from carp_agent import __version__, cli
 from carp_agent.agent import Agent
 from carp_agent.cli import build_parser, main
+from carp_agent.document import render_untrusted
 from carp_protocol import config
+from carp_protocol.config_reader import read_document
 
 SOURCES = Path(__file__).resolve().parents[3] / "sidecar"
 FILES = ["--token-file", "t", "--ca-file", "c"]
@@ -71,6 +73,13 @@ def test_in_a_pod_the_environment_supplies_all_settings(monkeypatch: pytest.Monk
     assert (found.settings.node, found.settings.control_socket) == ("router-002", "")
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "10.96.0.1")
     assert options().server.host == "10.96.0.1"
+
+
+@pytest.mark.parametrize("level, of_sidecar", [("debug", "debug"), ("info", "info"), ("error", "info")])
+def test_the_log_level_debug_reaches_the_sidecar_and_no_level_hides_its_timeline(level, of_sidecar):
+    found = options("--node", "a", "--server", "https://x", "--log-level", level)
+    document, _ = render_untrusted(None, {}, found.settings)
+    assert read_document(document, load_key=lambda _path: b"").log_level == of_sidecar
 
 
 def test_a_custom_socket_is_passed_to_the_sidecar() -> None:
