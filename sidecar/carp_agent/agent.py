@@ -134,7 +134,9 @@ class Agent:
             on_change=partial(self._inbox.put, "view"),
         )
         self._detour_status = DetourStatus(
-            options.detour_folder, partial(self._inbox.put, "detour")
+            options.detour_folder,
+            partial(self._inbox.put, "detour"),
+            cluster_ips=options.detour_cluster_ips,
         )
         sidecar_folder = str(Path(options.config).parent)
         self._departure = Departure(

@@ -38,7 +38,11 @@ _NOT_RUNNING = {
 class DetourStatus:
     """Calls ``on_change`` with each new status of the detour. Run it in a dedicated thread."""
 
-    def __init__(self, folder: str, on_change: Callable[[dict[str, Any]], None]) -> None:
+    def __init__(
+        self, folder: str, on_change: Callable[[dict[str, Any]], None], *, cluster_ips: bool = False
+    ) -> None:
+        # The agent chooses which Services the detour sees, so the detour cannot report this.
+        self._settings = {"clusterIPs": cluster_ips}
         self._path = f"{folder}/{STATUS_FILE}"
         self._on_change = on_change
         self._ended = threading.Event()
@@ -61,7 +65,8 @@ class DetourStatus:
             self._written_at = written_at
             # A malformed file is treated like a missing one.
             with contextlib.suppress(*PARSE_ERRORS, RecursionError):
-                status = DETOUR_REPORT.write(json.loads(files.read(self._path) or b""))
+                reported = json.loads(files.read(self._path) or b"")
+                status = DETOUR_REPORT.write(reported | self._settings)
                 self._read_at = now
         if now - self._read_at > _STALE_AFTER_S:
             status = _NOT_RUNNING

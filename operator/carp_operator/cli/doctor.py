@@ -51,6 +51,7 @@ examples:
 _START_TIMEOUT_S = 20
 """How long each node waits for the others to start the test."""
 _TEST_TIMEOUT_S = 60
+_INGRESS_GUIDE = "docs/how-to/ingress.md"
 
 
 def _parse_ipv4(
@@ -117,7 +118,7 @@ def _check_settings(cluster: Cluster, address: str | None) -> Iterator[Finding]:
     yield from cni_checks.check_nodes(node_list, groups, cluster.visible_carp_nodes())
     yield from (Finding(Level.NOTE, "detour", warning) for warning in cluster.handover_warnings())
     yield from _check_node_ports(cluster, groups)
-    yield from _suggest_marks(cluster)
+    yield from _check_dead_pods(cluster)
     checks: list[tuple[str, str, str, Callable[[dict[str, Any]], Iterable[Finding]]]] = [
         (
             "kube-proxy",
@@ -172,12 +173,10 @@ def _check_node_ports(cluster: Cluster, groups: Iterable[GroupSnapshot]) -> Iter
             yield Finding(Level.LOOK, service.key, warning)
 
 
-def _suggest_marks(cluster: Cluster) -> Iterator[Finding]:
-    """Suggest ``detour.markPods`` if some requests could reach the pods of a dead node.
+def _check_dead_pods(cluster: Cluster) -> Iterator[Finding]:
+    """Point to the guide if requests would keep going to the pods of a dead node.
 
-    The detour, a program on each node, steers connections to Services away from dead hosts. With
-    ``markPods``, the operator also sets their pods to not ready, which protects all other traffic.
-    Nothing is suggested on the basis of objects that the user may not read.
+    These are only notes, because Kubernetes behaves like that without kubecarp too.
     """
     operator = cluster.operator()
     # The leading replica of the operator records on its Lease whether it marks pods. Without a
@@ -185,33 +184,45 @@ def _suggest_marks(cluster: Cluster) -> Iterator[Finding]:
     if operator is None or not operator.holder or operator.marks_pods:
         return
     detours = cluster.detours().values()
-    # Pods are marked when their host stops answering the pings of other nodes, so marking needs at
-    # least two nodes.
+    # Both remedies need another node that notices the death.
     if len(detours) < 2:
         return
-    unprotected = []
-    # An ingress controller connects to pods directly, so the detour does not protect it.
-    if any(map(cluster.foreign_objects, (paths.ingress_classes(), paths.gateway_classes()))):
-        unprotected.append("your ingress controller")
     # ``reason`` says why a detour is off, as with IPVS or without kube-proxy. If it is still
     # ``probing``, it finds dead hosts, so marking pods would work where its own firewall rules do
-    # not.
+    # not. Marks protect the clients of an ingress controller too.
     if any(detour.probing and detour.reason for detour in detours):
-        unprotected.append("the proxy of your Services")
-    if unprotected:
-        problem = (
-            "after a node has died, "
-            f"its pods get requests from {listed(unprotected)} for about a minute"
-        )
-        has_detour = any(detour.reported for detour in detours)
-        values = (
-            "detour.markPods=true" if has_detour else "detour.markPods=true and detour.enabled=true"
-        )
+        yield _dead_pods_note("markPods", "the proxy of your Services", "set detour.markPods=true")
+    elif not any(detour.cluster_ips for detour in detours):
+        yield from _check_ingress(cluster, has_detour=any(detour.reported for detour in detours))
+
+
+def _check_ingress(cluster: Cluster, *, has_detour: bool) -> Iterator[Finding]:
+    """Look for an ingress controller or a Gateway, in a cluster where both remedies are off."""
+    classes = {
+        "ingressclasses": cluster.foreign_objects(paths.ingress_classes()),
+        "gatewayclasses": cluster.foreign_objects(paths.gateway_classes()),
+    }
+    if any(classes.values()):
+        remedy = "let it connect to ClusterIPs, and set detour.clusterIPs=true"
+        if not has_detour:
+            remedy += " and detour.enabled=true"
+        yield _dead_pods_note("ingress", "your ingress controller or Gateway", remedy)
+    elif forbidden := [kind for kind, bodies in classes.items() if bodies is None]:
         yield Finding(
             Level.NOTE,
-            "markPods",
-            f"{problem}; set {values} in the chart, as docs/how-to/ingress.md describes",
+            "ingress",
+            f"not checked, because you may not list {listed(forbidden)}; "
+            f"if you run an ingress controller or a Gateway, read {_INGRESS_GUIDE}",
         )
+
+
+def _dead_pods_note(word: str, sender: str, remedy: str) -> Finding:
+    return Finding(
+        Level.NOTE,
+        word,
+        f"after a node has died, its pods get requests from {sender} for about a minute; "
+        f"{remedy} in kubecarp's chart, as {_INGRESS_GUIDE} describes",
+    )
 
 
 def _test_network(session: Session, address: str, nodes: tuple[str, ...]) -> int:

@@ -1,7 +1,7 @@
 """The report of the detour on one node, which is ``status.detour`` of its CarpNode.
 
-The detour writes these fields to a file. The agent applies the limits when it reads that file, and
-drops any field that is not listed here.
+The detour writes these fields to a file. The agent applies the limits when it reads that file,
+drops any field that is not listed here, and adds ``clusterIPs``.
 """
 
 __all__ = ["DETOUR_REPORT", "DetourReport", "SpreadReport", "read_detour_report"]
@@ -53,6 +53,7 @@ DETOUR_REPORT = Record(
         "Whether the node probes for dead hosts. That works without kube-proxy too.",
         keep_empty=True,
     ),
+    clusterIPs=Flag("Whether detour.clusterIPs is on."),
     problems=ListOf("The current errors of the detour.", MESSAGE, most=8),
     isolated=Flag("True if most hosts do not answer, so that this node suspects its own network."),
     avoidedHosts=ListOf(
@@ -143,6 +144,7 @@ class DetourReport:
     off."""
     skipped: Mapping[str, str] = field(default_factory=dict)
     """The Services that the detour leaves to kube-proxy, each with a reason code."""
+    cluster_ips: bool = False
 
 
 def _by_name(entries: _Entries, key: str, default: str = "") -> dict[str, str]:
@@ -168,6 +170,7 @@ _READER = Reader(
     avoided=("avoidedHosts", lambda hosts: _by_name(hosts, "since")),
     host_states=("avoidedHosts", lambda hosts: _by_name(hosts, "state", "Silent")),
     unknown="unknownHosts",
+    cluster_ips="clusterIPs",
     spread=("spread", _spread_by_address),
     skipped=("skippedServices", lambda services: _by_name(services, "reason")),
 )

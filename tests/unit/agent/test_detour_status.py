@@ -6,6 +6,7 @@ import time
 from carp_agent.detour_status import DetourStatus
 from carp_agent.endpoints import Stats, handle_request
 from carp_agent.kube.kubeapi import ApiHealth
+from carp_common.status.detour_report import read_detour_report
 
 STATUS = {"active": True, "avoidedHosts": [{"name": "b", "state": "Silent", "since": "1970-01-01T00:01:00.500Z"}]}
 
@@ -22,6 +23,14 @@ def test_a_status_counts_until_it_is_no_longer_written(tmp_path):
     follower.look(now + 20)
     assert "does not run" in reported[1]["reason"]
     assert "avoidedHosts" not in reported[1]
+
+
+def test_the_report_of_the_detour_says_whether_cluster_ips_are_covered(tmp_path):
+    reported = []
+    (tmp_path / "status.json").write_text(json.dumps(STATUS))
+    for cluster_ips in (True, False):
+        DetourStatus(str(tmp_path), reported.append, cluster_ips=cluster_ips).look(time.monotonic())
+    assert [read_detour_report(status).cluster_ips for status in reported] == [True, False]
 
 
 def test_the_metrics_name_the_host_and_the_time():

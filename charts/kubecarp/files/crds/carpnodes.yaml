@@ -600,6 +600,9 @@ spec:
                   probing:
                     type: boolean
                     description: Whether the node probes for dead hosts. That works without kube-proxy too.
+                  clusterIPs:
+                    type: boolean
+                    description: Whether detour.clusterIPs is on.
                   problems:
                     type: array
                     maxItems: 8

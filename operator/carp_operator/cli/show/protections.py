@@ -82,7 +82,7 @@ def find_protections(snapshot: Snapshot) -> Protections:
     return Protections(
         new_connections=_evaluate_new_connections(detours, by_marks),
         open_connections=_evaluate_open_connections(detours),
-        behind_ingress=by_marks,
+        behind_ingress=_evaluate_ingress(detours, by_marks),
         is_relevant=has_detour or has_service,
     )
 
@@ -114,6 +114,15 @@ def _evaluate_marks(
     if 2 * probing <= len(detours):
         return Protection(State.NOT_PROTECTED, "too few nodes look for dead hosts")
     return Protection(State.PROTECTED)
+
+
+def _evaluate_ingress(detours: Mapping[str, DetourReport], by_marks: Protection) -> Protection:
+    if by_marks.state is State.PROTECTED or _describe_off(detours):
+        return by_marks
+    if all(detour.cluster_ips for detour in detours.values()):
+        # We do not read the settings of ingress controllers.
+        return Protection(State.UNKNOWN, "protected if it connects to ClusterIPs")
+    return by_marks
 
 
 def _evaluate_new_connections(

@@ -1,6 +1,7 @@
-"""Where ``kubectl carp`` shows marked pods, and when it suggests them."""
+"""Where ``kubectl carp`` shows marked pods, and which remedy for dead pods it suggests."""
 
 import json
+import re
 
 import pytest
 
@@ -9,6 +10,8 @@ from unit.operator.fake_cluster import NODES, FakeApi, ago, carp_node, event, gr
 
 NOTE = "3 of the pods of node-b are set to not ready"
 INGRESS = {"kind": "IngressClass", "metadata": {"name": "traefik"}}
+GATEWAY = INGRESS | {"kind": "GatewayClass"}
+GUIDE = "docs/how-to/ingress.md"
 
 
 def detour(name, **status):
@@ -60,26 +63,34 @@ def lease_marked_by(holder):
 
 
 @pytest.mark.parametrize(
-    "bodies, unprotected",
+    "bodies, values",
     [
-        ([lease(), INGRESS], "your ingress controller"),
-        ([lease(), INGRESS | {"kind": "GatewayClass"}], "your ingress controller"),
-        ([lease(), detour("node-a", active=False, reason="no kube-proxy")], "the proxy of your Services"),
-        ([lease_marked_by("a former leader"), INGRESS], "your ingress controller"),
-        ([lease_marked_by("operator-1"), INGRESS], ""),
-        ([lease()], ""),
-        ([INGRESS], ""),
+        ([lease(), INGRESS], ["clusterIPs"]),
+        ([lease(), GATEWAY], ["clusterIPs"]),
+        ([lease(), INGRESS, *map(carp_node, NODES)], ["clusterIPs", "enabled"]),
+        ([lease(), detour("node-a", active=False, reason="no kube-proxy")], ["markPods"]),
+        ([lease(), INGRESS, detour("node-a", active=False, reason="no kube-proxy", clusterIPs=True)], ["markPods"]),
+        ([lease_marked_by("a former leader"), INGRESS], ["clusterIPs"]),
+        ([lease_marked_by("operator-1"), INGRESS], []),
+        ([lease(), INGRESS, *(detour(name, clusterIPs=True) for name in NODES)], []),
+        ([lease()], []),
+        ([INGRESS], []),
     ],
 )
-def test_doctor_suggests_mark_pods_where_it_would_help(bodies, unprotected):
-    api = cluster(*bodies)
-    text = shown(api, "doctor")
-    assert ("detour.markPods=true" in text) is bool(unprotected)
-    assert unprotected in text
-    assert run(api, "doctor")[0] == 0
+def test_doctor_names_the_guide_and_the_values_that_would_keep_requests_from_dead_pods(bodies, values):
+    code, text, _ = run(cluster(*bodies), "doctor")
+    assert re.findall(r"detour\.(\w+)=true", text) == values
+    assert (GUIDE in text) is bool(values)
+    assert code == 0
 
 
-def test_doctor_does_not_guess_what_the_user_may_not_read():
-    api = cluster(lease(), INGRESS)
+@pytest.mark.parametrize(
+    "body, note", [(INGRESS, "not checked, because you may not list ingressclasses;"), (GATEWAY, "clusterIPs=true")]
+)
+def test_doctor_names_the_guide_and_succeeds_for_a_user_who_may_not_list_ingress_classes(body, note):
+    api = cluster(lease(), body)
     api.forbidden.add(paths.ingress_classes())
-    assert "markPods" not in shown(api, "doctor")
+    text = shown(api, "doctor")
+    assert note in text
+    assert GUIDE in text
+    assert run(api, "doctor")[0] == 0

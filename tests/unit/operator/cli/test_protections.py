@@ -9,6 +9,7 @@ from unit.operator.fake_cluster import NODES, FakeApi, carp_node, group, lease, 
 
 ON = {"active": True, "probing": True}
 CILIUM = {"active": False, "probing": True, "reason": "Cilium runs without kube-proxy on this node"}
+CLUSTER_IPS = {"clusterIPs": True}
 HANGS = {"active": False, "reason": "carp-detour hangs or does not run"}
 REFUSAL = "open connections over IPv4 are reset in a move, because the kernel refuses the rules"
 NO_RING = ON | {"problems": [REFUSAL], "handoverWarnings": [REFUSAL]}
@@ -47,6 +48,10 @@ def shown(api):
             f"protected: new connections, open connections; unknown: {BEHIND} (the operator's Lease is not visible)",
         ),
         ([ON, ON, SKIPS], False, f"not protected: new connections (those to shop/web: TooLarge), {NO_MARKS}"),
+        ([ON | CLUSTER_IPS] * 3, False, f"unknown: {BEHIND} (protected if it connects to ClusterIPs)"),
+        ([ON | CLUSTER_IPS] * 3, True, f"protected: new connections, open connections, {BEHIND}"),
+        ([ON | CLUSTER_IPS, ON, ON], False, f"not protected: {NO_MARKS}"),
+        ([CILIUM | CLUSTER_IPS] * 3, False, f"not protected: {BOTH_OFF}, {NO_MARKS}"),
         ([{}] * 3, False, f"not protected: {BOTH_OFF}, {NO_MARKS}"),
         ([CILIUM] * 3, False, f"not protected: {BOTH_OFF}, {NO_MARKS}"),
         (
