@@ -121,6 +121,7 @@ MODULES = {
         ),
         Module("helm4", "helm.sh/helm/v4", ("helm.sh/helm/v4/internal/version.version={version}",)),
         Module("kube-router", "github.com/cloudnativelabs/kube-router/v2"),
+        Module("gateway-api", "sigs.k8s.io/gateway-api"),
         Module("metallb", "go.universe.tf/metallb"),
         Module("kube-vip", "github.com/kube-vip/kube-vip", ("main.Version={version}",)),
         # These tests mostly wait, so optimizing them would only prolong the build.
@@ -200,9 +201,9 @@ def version(program: str) -> str:
     return MODULES[PROGRAMS[program][0]].version
 
 
-def source(program: str) -> Path:
-    """Return the folder with a program's sources and manifests. Download it if necessary."""
-    module = MODULES[PROGRAMS[program][0]]
+def source(name: str) -> Path:
+    """Return the folder with the sources of a module or program. Download it if necessary."""
+    module = MODULES.get(name) or MODULES[PROGRAMS[name][0]]
     command = [
         _find_go(),
         "mod",

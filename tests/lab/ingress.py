@@ -101,6 +101,7 @@ class Way(NamedTuple):
     address: str
     port: int = 80
     path: str = "/"
+    host: str = "web"
 
 
 def ways(cluster, node):
@@ -161,7 +162,7 @@ def request(namespace, way):
         try:
             connection.connect((way.address, way.port))
             step = "answer"
-            connection.sendall(f"GET {way.path} HTTP/1.0\r\nHost: web\r\n\r\n".encode())
+            connection.sendall(f"GET {way.path} HTTP/1.0\r\nHost: {way.host}\r\n\r\n".encode())
             with http.client.HTTPResponse(connection) as response:
                 response.begin()
                 body = response.read().decode()

@@ -7,9 +7,11 @@ the same faults.
 __all__ = [
     "SOON_S",
     "WATCH_S",
+    "count_failures",
     "leader_dies",
     "move_address_to_operator",
     "two_nodes_die",
+    "wait_after_boot",
     "wait_served",
     "web_servers",
     "workloads",
@@ -68,7 +70,7 @@ def workloads():
 
 
 def wait_served(cluster):
-    """Wait until the address stays and no request fails, and forget the unanswered SYNs of an earlier fault."""
+    """Wait until the address stays and no request fails."""
 
     def native_way_works():
         # Traefik reuses its connections to the ClusterIP, so a few requests need not reach all pods.
@@ -76,6 +78,11 @@ def wait_served(cluster):
 
     retry(lambda: ingress.wait_ways(cluster, [WAYS["Service"], WAYS["Traefik"]]))
     wait_until(native_way_works, READY_S, "Traefik reaches the ClusterIP", 0.5)
+    wait_after_boot(cluster)
+
+
+def wait_after_boot(cluster):
+    """Wait until the address stays, and forget the unanswered SYNs of an earlier fault."""
     time.sleep(max(cluster.booted_at + _PREEMPTED_S - time.monotonic(), 0))
     for node in cluster.nodes.values():
         node.run("conntrack", "--delete", "--proto", "tcp", "--state", "SYN_SENT", check=False)
@@ -94,7 +101,7 @@ def move_address_to_operator(cluster):
     return retry(move, 2 * READY_S)
 
 
-def _failures(requests, died):
+def count_failures(requests, died):
     """Count the requests that began after the cut. Each is a pair of its beginning and whether it succeeded."""
     after = [(began - died, succeeded) for began, succeeded in requests if began >= died]
     failed = [after_s for after_s, succeeded in after if not succeeded]
@@ -118,7 +125,7 @@ def _watch_services(cluster, victims, ways, seconds):
     longest = max(silences, key=lambda silence: silence.length_s)
     counts = {"active clients s": round(longest.length_s, 2), "their wait began s": round(longest.began - died, 1)}
     for way, requests in new.items():
-        counts[way] = _failures([(request.began, bool(request.node)) for request in requests.made], died)
+        counts[way] = count_failures([(request.began, bool(request.node)) for request in requests.made], died)
     return died, counts
 
 
@@ -137,7 +144,7 @@ def leader_dies(cluster, victim, seconds=WATCH_S):
         died, counts = _watch_services(cluster, [victim], WAYS, seconds)
         return counts | {
             "etcd leader s": round(elected.result() - died, 1),
-            "API": _failures(api.requests(), died),
+            "API": count_failures(api.requests(), died),
             "API watches s": round(max(api.watches_resumed(died)) - died, 1),
         }
 
