@@ -106,7 +106,7 @@ agent:
   #metricsPort: 10113
   # -- Port of kube-proxy's health endpoint. If it answers on any node, the addresses of Services avoid the nodes where it does not. 0: no check
   #kubeProxyPort: 10256
-  # -- `debug`, `info`, `warning` or `error`
+  # -- `debug`, `info`, `warning` or `error`. `debug` applies to the sidecar too
   #logLevel: info
   # -- Requests and limits of the agent
   #resources:
