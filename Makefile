@@ -138,7 +138,7 @@ bench: $(VENV)/.all programs ## measure outages beside keepalived and ucarp (six
 	@PYTHONPATH=sidecar:tests $(PY) -m bench.outages $(ARGS)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.silent_clients $(if $(findstring --quick,$(ARGS)),--runs=1)
 
-bench-clients: $(VENV)/.all programs ## measure how long psql, curl, mosquitto_sub and kubectl wait for a former master, beside keepalived (six minutes)
+bench-clients: $(VENV)/.all programs ## measure how long psql, curl, mosquitto_sub and kubectl wait for a former master, beside keepalived (nine minutes)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.silent_clients $(ARGS)
 
 bench-overload: $(VENV)/.all programs ## count the moves under a check that times out on every master, beside keepalived (ten minutes)
