@@ -142,6 +142,13 @@ def _detour_metrics(status: dict[str, Any]) -> Iterator[Metric]:
         "the share of the clients of a spread address that a node serves, as its master reports it"
     )
     yield _family(GaugeMetricFamily, "detour_share", description, ["address", "member"], shares)
+    usage = {
+        (report["address"],): report.get("portsUsedPercent", 0) / 100
+        for report in status.get("egress", ())
+        if report.get("reason")
+    }
+    description = "the share of this node's egress ports that the busiest destination takes"
+    yield _family(GaugeMetricFamily, "egress_port_usage_ratio", description, ["address"], usage)
 
 
 def _gauge(name: str, description: str, value: float) -> Metric:

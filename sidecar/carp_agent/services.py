@@ -24,15 +24,18 @@ __all__ = [
 ]  # fmt: skip
 
 import json
+import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 from typing import Any, NamedTuple
 
 from carp_common.detour_view import PROTOCOLS, Endpoint, Frontend, Host, Rank, SkipReason, Spread
+from carp_common.egress import GRANT_CONDITION, Grant
 from carp_protocol.durations import parse_limit_s
 
 _ASSIGNED_CONDITION = "kubecarp.io/AddressAssigned"
+_SLICE_CONTROLLER = "endpointslice-controller.k8s.io"
 _MAX_PODS = 2000
 _MAX_ENTRIES = 20_000
 """The most pods, and the most entries in all frontends together, of one Service.
@@ -69,6 +72,9 @@ class Service(NamedTuple):
     has_affinity: bool
     assigned: tuple[tuple[bytes, str], ...] = ()
     """The addresses that kubecarp has assigned to the Service, each packed and as text."""
+    grant: Grant | None = None
+    """What the operator has accepted, if the Service has egress."""
+    created: str = ""
 
 
 class Slice(NamedTuple):
@@ -84,6 +90,10 @@ class Slice(NamedTuple):
     """
     own_zone: str
     """The zone of this node, if one of the pods runs here."""
+    selected_here: tuple[str, ...] = ()
+    """The addresses of this node's pods that the Service's selector matches, ready or not."""
+    selected_on: tuple[str, ...] = ()
+    """All nodes with such pods."""
 
 
 class _Pod(NamedTuple):
@@ -175,7 +185,12 @@ def read_service_untrusted(body: Any) -> Service:
     address_lengths = {len(address.packed) for address in cluster_ips}
     proxied = tuple(address for address in addresses if len(address.packed) in address_lengths)
     return Service(
-        proxied, _ports_untrusted(spec), spec.get("sessionAffinity") == "ClientIP", tuple(assigned)
+        proxied,
+        _ports_untrusted(spec),
+        spec.get("sessionAffinity") == "ClientIP",
+        tuple(assigned),
+        Grant.decode_untrusted(_condition_untrusted(body, GRANT_CONDITION).get("message", "")),
+        body.get("metadata", {}).get("creationTimestamp") or "",
     )
 
 
@@ -222,7 +237,29 @@ def read_slice_untrusted(node: str, body: Any) -> Slice:
             )
     metadata = body["metadata"]
     service = f"{metadata['namespace']}/{metadata['labels']['kubernetes.io/service-name']}"
-    return Slice(service, _ports_untrusted(body), json.dumps(pods, separators=(",", ":")), own_zone)
+    selected = list(_selected_untrusted(body))
+    return Slice(
+        service,
+        _ports_untrusted(body),
+        json.dumps(pods, separators=(",", ":")),
+        own_zone,
+        selected_here=tuple(str(ip_address(text)) for host, text in selected if host == node),
+        selected_on=tuple(sorted({sys.intern(host) for host, _ in selected})),
+    )
+
+
+def _selected_untrusted(body: Any) -> Iterator[tuple[str, str]]:
+    """Yield the node and address of each endpoint that Kubernetes has derived from a selector.
+
+    A slice that a user has written could name the pods of another namespace.
+    """
+    metadata = body["metadata"]
+    if metadata["labels"].get("endpointslice.kubernetes.io/managed-by") != _SLICE_CONTROLLER:
+        return
+    for endpoint in body.get("endpoints") or ():
+        is_own_pod = endpoint.get("targetRef", {}).get("namespace") == metadata["namespace"]
+        if is_own_pod and endpoint.get("nodeName"):
+            yield endpoint["nodeName"], endpoint["addresses"][0]
 
 
 def _ports_untrusted(parent: Any) -> tuple[Port, ...]:

@@ -21,6 +21,7 @@ from ipaddress import ip_address
 from typing import Any, NamedTuple
 
 from carp_agent import files
+from carp_agent.egress import egress_entries, group_addresses_untrusted, node_networks_untrusted
 from carp_agent.kube.kubeapi import Connection
 from carp_agent.kube.resource_cache import ResourceCache
 from carp_agent.node_checks.backends import Backend, Backends, backends_of
@@ -61,6 +62,7 @@ _API_SLICES = (
 )
 _SPREAD_GROUPS = "/apis/kubecarp.io/v1alpha1/carpgroups", "kubecarp.io/spread"
 _RESET_AFTER_GROUPS = "/apis/kubecarp.io/v1alpha1/carpgroups", "kubecarp.io/reset-after"
+_USER_GROUPS = "/apis/kubecarp.io/v1alpha1/carpgroups", "!kubecarp.io/pool"
 _PAUSE_S = 0.5
 """The minimum time between two writes of the file. kube-proxy waits 1 s between its updates."""
 
@@ -134,6 +136,9 @@ class ViewFile:
         self._reset_after = ResourceCache(
             connect(), *_RESET_AFTER_GROUPS, read_reset_after_untrusted, self._changed.set
         )
+        self._user_groups = ResourceCache(
+            connect(), *_USER_GROUPS, group_addresses_untrusted, self._changed.set
+        )
         self._local_groups = frozenset[str]()
         self._started_watches: set[str] = set()
 
@@ -174,11 +179,11 @@ class ViewFile:
         self._ended.set()
         self._changed.set()
 
-    def _read_node_untrusted(self, body: Any) -> Host:
+    def _read_node_untrusted(self, body: Any) -> tuple[Host, tuple[str, ...]]:
         host = read_node_untrusted(body)
         if host.name == self._node:
             self.network_problem = network_problem_untrusted(body)
-        return host
+        return host, node_networks_untrusted(body)
 
     def _ensure_watch(self, name: str, run: Callable[[threading.Event], None]) -> None:
         """Start a watch on first use, so that clusters that do not need it do not pay for it."""
@@ -317,7 +322,7 @@ class ViewFile:
         hosts = self._nodes.summaries()
         if slices is None or hosts is None:
             return None
-        reachable_hosts = tuple(sorted(host for host in hosts.values() if host.addresses))
+        reachable_hosts = tuple(sorted(host for host, _ in hosts.values() if host.addresses))
         self._index_node_addresses(reachable_hosts)
         header = View(
             self._node,
@@ -326,6 +331,12 @@ class ViewFile:
             spread=self._local_spread(),
             reset_after=self._reset_limits(),
         )
+        if any(service.grant for service in services.values()):
+            self._ensure_watch("the CarpGroups of users", self._user_groups.run)
+            groups = self._user_groups.summaries() or {}
+            inside = set[str]().union(*groups.values(), *(own for _, own in hosts.values()))
+            egress = tuple(egress_entries(services, slices.values()))
+            header = header._replace(egress=egress, inside=tuple(sorted(inside)))
         return [encode(header), *self._frontends(services, slices, set(assigned))]
 
     def _read_slices(self, *, needs_pods: bool, has_api_service: bool) -> dict[str, Slice] | None:

@@ -42,6 +42,8 @@ from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import Any, NamedTuple
 
+from carp_common.egress import Egress
+
 VIEW_FILE = "view.json"
 STATUS_FILE = "status.json"
 """The file in which the detour reports its status.
@@ -180,6 +182,10 @@ class View(NamedTuple):
     """Each virtual IP whose group sets ``resetAfter``, with the seconds. ``Never`` is infinite."""
     resets_by_default: bool = True
     """False if the detour's own ``resetAfter`` is ``Never``. This is not in the file either."""
+    egress: tuple[Egress, ...] = ()
+    """The addresses from which pods connect to the outside, those of the oldest Service first."""
+    inside: tuple[str, ...] = ()
+    """With ``egress``: the addresses of nodes and of users' groups, and the networks of pods."""
 
     def reset_limits(self) -> defaultdict[bytes, float | None]:
         """Map any packed address to its ``resetAfter``. None stands for the detour's own time."""
@@ -253,6 +259,8 @@ def packed(address: str) -> bytes:
 def encode(view: View) -> bytes:
     """Return the content of the view file. Further encoded frontends can be appended to it."""
     fields = [view.node, view.hosts, view.addresses, view.problem, view.spread, *view.reset_after]
+    if view.egress:
+        fields.append({"egress": view.egress, "inside": view.inside})
     header = json.dumps(fields, separators=(",", ":")).encode()
     return b"".join([header, b"\n", *map(encode_frontend, view.frontends)])
 
@@ -278,6 +286,7 @@ def decode_untrusted(data: bytes, known: dict[int, Frontend] | None = None) -> V
     try:
         lines = io.BytesIO(data)
         node, host_rows, addresses, problem, groups, *limits = json.loads(lines.readline())
+        named = limits.pop() if limits and isinstance(limits[-1], dict) else {}
         hosts = tuple(Host(name, tuple(ips), ready) for name, ips, ready in host_rows)
         spread = tuple(Spread(tuple(ips), tuple(map(sys.intern, nodes))) for ips, nodes in groups)
         # The cache key is the hash, because the lines themselves would need much memory.
@@ -291,7 +300,15 @@ def decode_untrusted(data: bytes, known: dict[int, Frontend] | None = None) -> V
         frontends = tuple(frontend for _, frontend in entries)
         reset_after = tuple((str(ip_address(text)), float(limit_s)) for text, limit_s in limits)
         return View(
-            node, hosts, frontends, tuple(addresses), problem, spread, reset_after=reset_after
+            node,
+            hosts,
+            frontends,
+            tuple(addresses),
+            problem,
+            spread,
+            reset_after=reset_after,
+            egress=tuple(map(Egress.decode_untrusted, named.get("egress", ()))),
+            inside=tuple(map(str, named.get("inside", ()))),
         )
     except (TypeError, KeyError, OverflowError, RecursionError) as error:
         raise ValueError(str(error)) from error

@@ -2,7 +2,8 @@
 
 It pings the other hosts (``liveness``), routes new connections around the pods of dead ones
 (``avoid``), resets the connections that depend on them (``reset``), and forwards packets to the
-node that serves their connection (``forward``). Read ``loop.py`` first.
+node that serves their connection (``forward``). It also lets pods connect from the address of their
+Service (``egress``). Read ``loop.py`` first.
 
 The *view* lists the nodes, Services and pods of the cluster, and a *frontend* is one port at one
 address of a Service. The *snapshot*, or the parameter ``verdicts``, says which hosts answer pings.

@@ -18,6 +18,7 @@ from carp_common.logs import LEVELS, Log
 from carp_common.output import printable
 from carp_detour import __version__
 from carp_detour.avoid.translator import Translator
+from carp_detour.egress.part import EgressPart
 from carp_detour.forward.drainer import Drainer
 from carp_detour.forward.spreader import Spreader
 from carp_detour.liveness.hosts import RESET_AFTER_S
@@ -47,7 +48,7 @@ def _parts(folder: Path, control_socket: str, reset_after_s: float) -> list[Part
     translator = Translator()
     drainer = Drainer(folder)
     waker = Waker(drainer, control_socket, reset_after_s)
-    return [translator, Spreader(), drainer, Resetter(translator), waker]
+    return [translator, Spreader(), drainer, Resetter(translator), waker, EgressPart(folder)]
 
 
 def build_parser() -> argparse.ArgumentParser:

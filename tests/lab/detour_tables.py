@@ -3,16 +3,29 @@
 import contextlib
 from ipaddress import ip_network
 
-from carp_common.detour_view import SLOTS, Endpoint, Frontend, packed
+from carp_common.detour_view import SLOTS, Endpoint, Frontend, Host, View, packed
+from carp_common.egress import Block, Egress
 from carp_common.kernel.ip_rules import Copier
 from carp_common.kernel.netfilter import Netfilter
 from carp_detour.avoid import translation_rules
+from carp_detour.egress import rules as egress_rules
+from carp_detour.egress.plan import plan_egress
 from carp_detour.forward import ring_rules, slot_rules
 from carp_detour.forward.ring import Ring
 from carp_detour.kernel.uplink import Uplink
 from carp_detour.reset import waiting_rules
 
 PREFIXES = {4: "10.77.0.", 16: "fd77::"}
+
+
+def egress_table(size, copier):
+    prefix = PREFIXES[size]
+    hosts = Host("a", (f"{prefix}1",)), Host("b", (f"{prefix}2",))
+    blocks = Block("a", 32768, 40959), Block("b", 40960, 49151)
+    network = str(ip_network(f"{prefix}0/24"))
+    entry = Egress("default/web", f"{prefix}100", blocks, (f"{prefix}9",), ("a", "b"), (network,), (40000,))
+    plan = plan_egress(View("a", hosts, egress=(entry,), inside=(network,)), size)
+    return egress_rules.build(size, plan, egress_rules.Local({packed(entry.address): frozenset([1])}, copier, True))
 
 
 def load_all_tables(copier=Copier.DUP):

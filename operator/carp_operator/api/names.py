@@ -10,6 +10,9 @@ __all__ = [
     "CATEGORY",
     "CONTROLLER",
     "CORDON_DEMOTION",
+    "EGRESS_ANNOTATION",
+    "EGRESS_CONDITION",
+    "EGRESS_DESTINATIONS_ANNOTATION",
     "ENDPOINT_CHECK",
     "EXCLUDED_DEMOTION",
     "EXCLUDE_LABEL",
@@ -115,6 +118,13 @@ SPREAD_LABEL = f"{GROUP}/spread"
 SPREAD_ADDRESSES_ANNOTATION = f"{GROUP}/spread-addresses"
 """On a CarpGroup with ``SPREAD_LABEL``: the spread addresses, separated by commas. They are not in
 the spec, because a change there would reconfigure every member."""
+
+EGRESS_ANNOTATION = f"{GROUP}/egress"
+"""On a Service. If ``"true"``, its pods connect to the outside from its address."""
+EGRESS_DESTINATIONS_ANNOTATION = f"{GROUP}/egress-destinations"
+"""On a Service: the networks to which its egress is limited, separated by commas."""
+EGRESS_CONDITION = f"{GROUP}/Egress"
+"""The condition of a Service that says whether all its pods connect from its address."""
 
 RESET_AFTER_LABEL = f"{GROUP}/reset-after"
 """On a generated CarpGroup that sets ``resetAfter``, so that all nodes watch it."""

@@ -3,13 +3,14 @@
 To ease a migration, the annotations of MetalLB, kube-vip and Cilium are read too.
 """
 
-__all__ = ["Service", "last_addresses_text", "read_service"]
+__all__ = ["EgressFields", "Service", "last_addresses_text", "read_service"]
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Any
 
+from carp_common.egress import GRANT_CONDITION, Grant
 from carp_protocol.ports import DEFAULT_NODE_PORTS
 
 from .errors import BadObject
@@ -17,6 +18,9 @@ from .group import read_addresses
 from .names import (
     ADDRESSES_ANNOTATION,
     ASSIGNED_CONDITION,
+    EGRESS_ANNOTATION,
+    EGRESS_CONDITION,
+    EGRESS_DESTINATIONS_ANNOTATION,
     GROUP,
     LAST_ADDRESSES_ANNOTATION,
     POOL_ANNOTATION,
@@ -46,8 +50,31 @@ _METALLB_POOL = ("metallb.io/address-pool", "metallb.universe.tf/address-pool")
 _WAITING = "waiting"
 """A marker in the annotation with the last addresses: the Service was waiting for an address."""
 _OUR_ANNOTATIONS = frozenset(
-    {ADDRESSES_ANNOTATION, POOL_ANNOTATION, SHARE_ANNOTATION, SPREAD_ANNOTATION}
+    {
+        ADDRESSES_ANNOTATION,
+        POOL_ANNOTATION,
+        SHARE_ANNOTATION,
+        SPREAD_ANNOTATION,
+        EGRESS_ANNOTATION,
+        EGRESS_DESTINATIONS_ANNOTATION,
+    }
 )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EgressFields:
+    """The two annotations for egress as the user wrote them, and its two stored conditions."""
+
+    enabled: str | None = None
+    destinations: str | None = None
+    condition: Mapping[str, Any] = field(default_factory=dict)
+    grant_condition: Mapping[str, Any] = field(default_factory=dict)
+    grant: Grant | None = None
+
+    @property
+    def is_used(self) -> bool:
+        """Whether the operator may have to write or remove a condition."""
+        return self.enabled is not None or bool(self.condition or self.grant_condition)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -115,6 +142,7 @@ class Service:
     node_ports: frozenset[int] = frozenset()
     has_source_ranges: bool = False
     """Whether ``loadBalancerSourceRanges`` keeps some clients out."""
+    egress: EgressFields = field(default_factory=EgressFields)
 
     @property
     def reassigned(self) -> bool:
@@ -181,10 +209,11 @@ def read_service(body: Mapping[str, Any]) -> Service | None:
     # uses an unusual range.
     node_ports = _read_node_ports(spec)
     widens_range = not all(map(DEFAULT_NODE_PORTS.includes, node_ports))
-    has_our_condition = condition or spread_condition
-    if not (is_load_balancer or has_our_condition or spec.get("externalIPs") or widens_range):
-        return None
     annotations = metadata.get("annotations") or {}
+    egress = _read_egress(annotations, conditions)
+    needs_status = condition or spread_condition or egress.is_used
+    if not (is_load_balancer or needs_status or spec.get("externalIPs") or widens_range):
+        return None
     ingress = (status.get("loadBalancer") or {}).get("ingress") or ()
     is_local = spec.get("externalTrafficPolicy") == "Local"
     try:
@@ -236,9 +265,21 @@ def read_service(body: Mapping[str, Any]) -> Service | None:
             spread_condition=spread_condition,
             node_ports=node_ports,
             has_source_ranges=_has_source_ranges(spec),
+            egress=egress,
         )
     except (KeyError, TypeError, ValueError, AttributeError) as error:
         raise BadObject(f"a Service cannot be read: {type(error).__name__}: {error}") from error
+
+
+def _read_egress(annotations: Mapping[str, str], conditions: Mapping[str, Any]) -> EgressFields:
+    grant_condition = conditions.get(GRANT_CONDITION, {})
+    return EgressFields(
+        enabled=annotations.get(EGRESS_ANNOTATION),
+        destinations=annotations.get(EGRESS_DESTINATIONS_ANNOTATION),
+        condition=conditions.get(EGRESS_CONDITION, {}),
+        grant_condition=grant_condition,
+        grant=Grant.decode_untrusted(grant_condition.get("message", "")),
+    )
 
 
 def _read_node_ports(spec: Mapping[str, Any]) -> frozenset[int]:

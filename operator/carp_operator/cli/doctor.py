@@ -26,7 +26,7 @@ from carp_operator.kube import paths
 
 from . import cni_checks
 from .cluster import Cluster
-from .findings import Finding, Level, evaluate_pods, worst
+from .findings import Finding, Level, egress_findings, evaluate_pods, worst
 from .pod_exec import error_output, run_sidecar
 from .session import DONE, FAILED, Session, cluster_options
 from .snapshot import GroupSnapshot
@@ -119,6 +119,8 @@ def _check_settings(cluster: Cluster, address: str | None) -> Iterator[Finding]:
     yield from (Finding(Level.NOTE, "detour", warning) for warning in cluster.handover_warnings())
     yield from _check_node_ports(cluster, groups)
     yield from _check_dead_pods(cluster)
+    for service in cluster.services(any_type=True):
+        yield from (replace(finding, word=service.key) for finding in egress_findings(service))
     checks: list[tuple[str, str, str, Callable[[dict[str, Any]], Iterable[Finding]]]] = [
         (
             "kube-proxy",

@@ -7,13 +7,22 @@ The status of a group can be out of date, because the operator may be slow or de
 evaluation corrects it with fresher evidence: the reports of the nodes, and the pings of the detour.
 """
 
-__all__ = ["ClusterStatus", "Finding", "Level", "evaluate", "evaluate_pods", "worst"]
+__all__ = [
+    "ClusterStatus",
+    "Finding",
+    "Level",
+    "egress_findings",
+    "evaluate",
+    "evaluate_pods",
+    "worst",
+]
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from typing import NamedTuple
 
+from carp_common.egress import EgressReason
 from carp_operator.api.group import parse_time
 from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.pool import CarpPool
@@ -579,6 +588,16 @@ def _service_findings(service: Service) -> Iterable[Finding]:
     is_assigned = condition.get("reason", ServiceReason.ASSIGNED) == ServiceReason.ASSIGNED
     if not is_assigned and condition.get("message"):
         yield Finding(Level.LOOK, str(condition["reason"]), str(condition["message"]))
+    yield from egress_findings(service)
+
+
+def egress_findings(service: Service) -> Iterable[Finding]:
+    """Say why pods of the Service do not connect from its address, if they should."""
+    condition = service.egress.condition
+    if condition.get("status") == "False":
+        reason = str(condition.get("reason"))
+        level = Level.NOTE if reason == EgressReason.NO_PODS else Level.LOOK
+        yield Finding(level, reason, f"egress: {condition.get('message')}")
 
 
 def _pool_findings(pool: CarpPool) -> Iterable[Finding]:

@@ -560,6 +560,7 @@ def _service_fields(node: CarpNode) -> tuple[object, ...]:
         node.detour.reason,
         node.detour.problems,
         node.detour.spread,
+        node.detour.egress,
         node.kube_proxy_port,
         node.answered_roll_call is None,
     )

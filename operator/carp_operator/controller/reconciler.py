@@ -41,6 +41,7 @@ from carp_operator.kube import paths
 from carp_operator.kube.api import Api, ApiError, Json
 from carp_operator.kube.bodies import (
     carp_node_body,
+    egress_status_patch,
     event_body,
     group_body,
     pool_status_body,
@@ -225,6 +226,9 @@ class Reconciler:
         )
         errors += await _write_each(
             plan.spread, lambda write: self._write_service(write, spread_status_patch(write))
+        )
+        errors += await _write_each(
+            plan.egress, lambda write: self._write_service(write, egress_status_patch(write))
         )
         errors += await _write_each(outage_events, self._write_event)
         errors += await _write_each(

@@ -6,6 +6,7 @@ signs the group's CARP packets.
 
 __all__ = [
     "carp_node_body",
+    "egress_status_patch",
     "event_body",
     "group_body",
     "pool_status_body",
@@ -23,12 +24,14 @@ import binascii
 from collections.abc import Mapping
 from typing import Any
 
+from carp_common.egress import GRANT_CONDITION
 from carp_common.times import write_time
 from carp_operator.api.conditions import storable_text
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.names import (
     ASSIGNED_CONDITION,
     CONTROLLER,
+    EGRESS_CONDITION,
     GROUP,
     GROUP_LABEL,
     KEY_RING_TYPE,
@@ -46,6 +49,7 @@ from carp_operator.api.names import (
     key_ring_name,
 )
 from carp_operator.api.node import NO_KEYS, SealedKeys
+from carp_operator.egress.planner import EgressWrite
 from carp_operator.groups.events import Event
 from carp_operator.groups.planner import CarpNodeWrite
 from carp_operator.groups.world import KeyRing
@@ -130,7 +134,15 @@ def unserved_status_patch(write: UnservedWrite) -> Json:
     return _condition_patch(write, UNSERVED_CONDITION)
 
 
-def _condition_patch(write: SpreadWrite | UnservedWrite, kind: str) -> Json:
+def egress_status_patch(write: EgressWrite) -> Json:
+    """Build a patch for the two conditions of a Service with egress."""
+    patch = _condition_patch(write, EGRESS_CONDITION)
+    grant = write.grant_condition or {"type": GRANT_CONDITION, "$patch": "delete"}
+    patch["status"]["conditions"].append(grant)
+    return patch
+
+
+def _condition_patch(write: SpreadWrite | UnservedWrite | EgressWrite, kind: str) -> Json:
     condition = write.condition or {"type": kind, "$patch": "delete"}
     return {
         "metadata": {"uid": write.service.uid, "resourceVersion": write.service.version},

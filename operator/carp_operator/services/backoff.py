@@ -9,8 +9,14 @@ __all__ = ["ServiceWriteBackoff", "StatusWrite"]
 from collections.abc import Hashable, Iterable
 from typing import TypeVar
 
-from carp_operator.api.names import LAST_ADDRESSES_ANNOTATION, SPREAD_CONDITION, UNSERVED_CONDITION
+from carp_operator.api.names import (
+    EGRESS_CONDITION,
+    LAST_ADDRESSES_ANNOTATION,
+    SPREAD_CONDITION,
+    UNSERVED_CONDITION,
+)
 from carp_operator.api.reasons import EventReason
+from carp_operator.egress.planner import EgressWrite
 from carp_operator.groups.events import Event
 from carp_operator.groups.undone_writes import UndoneWrites, undone_note
 
@@ -19,7 +25,7 @@ from .spread_conditions import SpreadWrite
 from .statuses import ServiceWrite
 from .unserved_conditions import UnservedWrite
 
-StatusWrite = ServiceWrite | SpreadWrite | UnservedWrite
+StatusWrite = ServiceWrite | SpreadWrite | UnservedWrite | EgressWrite
 _W = TypeVar("_W", bound=StatusWrite)
 
 
@@ -70,12 +76,16 @@ def _describe(write: StatusWrite) -> tuple[Hashable, object]:
         if name != "lastTransitionTime"
     }
     address_fields = (write.addresses, write.last_text) if isinstance(write, ServiceWrite) else ()
+    if isinstance(write, EgressWrite) and write.grant_condition:
+        condition["grant"] = write.grant_condition["message"]
     return (write.service.key, write.service.uid, type(write)), (condition, address_fields)
 
 
 def _undone_part(write: StatusWrite) -> str:
     if isinstance(write, SpreadWrite):
         return f"the condition {SPREAD_CONDITION}"
+    if isinstance(write, EgressWrite):
+        return f"the condition {EGRESS_CONDITION}"
     if isinstance(write, UnservedWrite):
         return f"the condition {UNSERVED_CONDITION}"
     if write.last_text != write.service.last_text:

@@ -25,6 +25,7 @@ from carp_operator.api.group import CarpGroup, format_time
 from carp_operator.api.names import LOAD_BALANCER_CLASS, SERVICES_ANNOTATION
 from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import Service
+from carp_operator.egress.planner import EgressPlanner, EgressWrite
 from carp_operator.groups.events import Event
 from carp_operator.groups.world import World
 
@@ -76,6 +77,8 @@ class ServicePlan:
     services: tuple[ServiceWrite, ...] = ()
     spread: tuple[SpreadWrite, ...] = ()
     """The changes to the ``kubecarp.io/Spread`` conditions of Services."""
+    egress: tuple[EgressWrite, ...] = ()
+    """The changes to the conditions for egress."""
     unserved: tuple[UnservedWrite, ...] = ()
     """The changes to the ``kubecarp.io/Unserved`` conditions of Services."""
     pools: tuple[tuple[str, Json], ...] = ()
@@ -103,6 +106,7 @@ class ServicePlanner:
         that were deleted first come first."""
         self._events = ServiceEvents(self._classes)
         self._spread = SpreadConditions()
+        self._egress = EgressPlanner()
         self._backoff = ServiceWriteBackoff()
 
     def note(self, write: GroupWrite, stored: Mapping[str, Any]) -> None:
@@ -180,6 +184,9 @@ class ServicePlanner:
         spread = self._spread.plan(world, unwritten, spread_requests, running, now)
         spread = self._backoff.allowed(spread, now)
         written |= {write.service.key for write in spread}
+        egress = self._backoff.allowed(self._egress.plan(world, running, now), now)
+        egress = [write for write in egress if write.service.key not in written]
+        written |= {write.service.key for write in egress}
         unserved = self._backoff.allowed(plan_unserved(world, written, running, time), now)
 
         # 6. Report what has changed, and remind users of problems that persist.
@@ -196,6 +203,7 @@ class ServicePlanner:
             ),
             services=(*writes, *releases),
             spread=tuple(spread),
+            egress=tuple(egress),
             unserved=tuple(unserved),
             pools=tuple(
                 (name, status)
@@ -210,6 +218,7 @@ class ServicePlanner:
         """Return the delay after which a plan can change although no object has changed."""
         waits_s = [deadline - now for deadline in records.deadlines()]
         waits_s += self._backoff.waits_s
+        waits_s += [end - now for end in self._egress.deadlines.values() if end > now]
         if (reminder_s := self._events.again_in_s(now)) is not None:
             waits_s.append(reminder_s)
         if (spread_s := self._spread.again_in_s(now)) is not None:

@@ -278,9 +278,16 @@ class Version(NamedTuple):
 
     def store_source(self) -> bytes:
         """Write the register into the source address."""
+        return self._store_address(self.source_at)
+
+    def store_destination(self) -> bytes:
+        """Write the register into the destination address."""
+        return self._store_address(self.source_at + self.address.size)
+
+    def _store_address(self, offset: int) -> bytes:
         return store(
             nft.NETWORK_HEADER,
-            self.source_at,
+            offset,
             self.address.size,
             checksum_at=self.checksum_at,
             in_pseudo_header=True,
@@ -485,10 +492,10 @@ def hashed(size: int, *, modulus: int, seed: int) -> bytes:
     )
 
 
-def constant(value: bytes) -> bytes:
+def constant(value: bytes, register: int = nft.REGISTER) -> bytes:
     """Load a constant into the register."""
     data = nft.nested(nft.IMMEDIATE_DATA, nft.attribute(nft.DATA_VALUE, value))
-    return nft.expression("immediate", nft.number(nft.IMMEDIATE_DREG, nft.REGISTER), data)
+    return nft.expression("immediate", nft.number(nft.IMMEDIATE_DREG, register), data)
 
 
 def store(

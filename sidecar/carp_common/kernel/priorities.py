@@ -30,6 +30,8 @@ LEASE_RENEWALS = -500
 
 CLIENTS_RECEIVED = -310
 """Prerouting: the client list sees a segment before anything forwards or translates it."""
+EGRESS_ECHO = -310
+"""Prerouting: a pod that waits for its egress address is answered before any NetworkPolicy."""
 PROBE_REQUESTS = -310
 """Prerouting: a probe gets its real source address back before conntrack records the false one."""
 OWN_SEGMENTS = -310
@@ -40,8 +42,10 @@ FENCE_SENT = -300
 """Output: the fence drops what a hung master sends before conntrack records it."""
 
 # -300: the table raw of iptables.
-# -200: conntrack. The next four chains act on connections that it does not know, or that are lost.
+# -200: conntrack. The next five chains act on connections that it does not know, or that are lost.
 
+EGRESS_REPLIES = -175
+"""Prerouting: a reply to a pod goes to that pod's node, before it is taken for a client's."""
 RESET_DOOMED = -170
 """The detour records or resets a client before ``SLOTS`` or ``RING`` takes its packet away."""
 SLOTS = -165
@@ -74,6 +78,8 @@ CLOSED_HOST_PORTS = 150
 
 AVOID_AFFINITY = 90
 """The packet has both the pod that kube-proxy has chosen, and the client's own address."""
+EGRESS_SNAT = 95
+"""The first translation is final, so a pod gets its egress address before it is masqueraded."""
 
 # 100: the source NAT of kube-proxy and of the CNI plugin.
 

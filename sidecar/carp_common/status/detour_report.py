@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from .egress_report import EGRESS_REPORTS, EgressReport, read_egress_reports
 from .fields import (
     ADDRESS,
     MESSAGE,
@@ -102,6 +103,7 @@ DETOUR_REPORT = Record(
         _SPREAD,
         most=256,
     ),
+    egress=EGRESS_REPORTS,
 )
 
 
@@ -145,6 +147,8 @@ class DetourReport:
     skipped: Mapping[str, str] = field(default_factory=dict)
     """The Services that the detour leaves to kube-proxy, each with a reason code."""
     cluster_ips: bool = False
+    egress: Mapping[tuple[str, str], EgressReport] = field(default_factory=dict)
+    """The reports about egress, by Service and address."""
 
 
 def _by_name(entries: _Entries, key: str, default: str = "") -> dict[str, str]:
@@ -172,6 +176,7 @@ _READER = Reader(
     unknown="unknownHosts",
     cluster_ips="clusterIPs",
     spread=("spread", _spread_by_address),
+    egress=("egress", read_egress_reports),
     skipped=("skippedServices", lambda services: _by_name(services, "reason")),
 )
 

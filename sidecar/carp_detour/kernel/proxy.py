@@ -4,7 +4,7 @@ All rules of the detour rely on Services being translated by NAT with conntrack,
 does in its modes ``nftables`` and ``iptables``.
 """
 
-__all__ = ["unsupported_reason"]
+__all__ = ["runs_cilium", "unsupported_reason"]
 
 import socket
 
@@ -28,9 +28,14 @@ def unsupported_reason(netfilter: Netfilter) -> str:
     queries = [Table(family, "nat").find_chain("KUBE-SERVICES") for family in (IPV4, IPV6)]
     if any(map(netfilter.finds, queries)) or _uses_legacy_iptables():
         return ""
-    if _has_device("cilium_host"):
+    if runs_cilium():
         return f"Cilium runs without kube-proxy on this node; {_NEEDED}"
     return f"this node has no rules of kube-proxy; {_NEEDED}"
+
+
+def runs_cilium() -> bool:
+    """Return whether Cilium is the CNI plugin of this node."""
+    return _has_device("cilium_host")
 
 
 def _has_device(name: str) -> bool:

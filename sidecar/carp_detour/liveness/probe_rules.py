@@ -32,6 +32,7 @@ from which it sends path probes. The sets of the same names hold the same addres
 
 __all__ = [
     "BOTH_WAYS",
+    "FOREIGN",
     "HAS_CLAIMS",
     "ON_LINK_TTL",
     "answer_probes",
@@ -63,7 +64,7 @@ BOTH_WAYS = b"both"
 """The tag of a path probe. It asks for a reply that has a foreign source address too."""
 HAS_CLAIMS = b"mine"
 """The tag of a reply into which the receiver has written its claims."""
-_FOREIGN = {4: ip_address("192.0.0.8").packed, 16: ip_address("100::1").packed}
+FOREIGN = {4: ip_address("192.0.0.8").packed, 16: ip_address("100::1").packed}
 """The foreign source addresses. No host has them (RFC 7600, RFC 6666)."""
 _SOURCE_AT = 8
 _TYPE_AT = 24
@@ -133,7 +134,7 @@ def firewall_test_segment(address: bytes, port: int) -> segments.Segment:
 
     Our rules drop it before it leaves the node.
     """
-    return segments.Segment(_FOREIGN[len(address)], _DISCARD_PORT, address, port or _DISCARD_PORT)
+    return segments.Segment(FOREIGN[len(address)], _DISCARD_PORT, address, port or _DISCARD_PORT)
 
 
 def _sending_rules(table: nft.Table, own: bytes, sources: Iterable[bytes]) -> Iterator[bytes]:
@@ -279,7 +280,7 @@ def _has(offset: int, data: bytes) -> bytes:
 
 
 def _is_foreign(address_length: int) -> bytes:
-    return nft.match(ip.VERSIONS[address_length].source(), _FOREIGN[address_length])
+    return nft.match(ip.VERSIONS[address_length].source(), FOREIGN[address_length])
 
 
 def _hide_source(source: bytes) -> bytes:
@@ -287,7 +288,7 @@ def _hide_source(source: bytes) -> bytes:
     return (
         ip.constant(source)
         + _store(_SOURCE_AT, address_length)
-        + ip.constant(_FOREIGN[address_length])
+        + ip.constant(FOREIGN[address_length])
         + ip.VERSIONS[address_length].store_source()
     )
 

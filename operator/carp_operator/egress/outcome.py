@@ -1,0 +1,105 @@
+"""Sums up what the nodes report about the egress of one Service."""
+
+__all__ = ["Outcome", "ServiceReports"]
+
+from collections.abc import Container, Mapping
+from typing import NamedTuple
+
+from carp_common.egress import EgressReason
+from carp_common.status.detour_report import DetourReport
+from carp_common.status.egress_report import EgressReport
+from carp_operator.api.names import ASSIGNED_CONDITION
+from carp_operator.groups.world import World
+
+from .blocks import LAYOUT
+
+_URGENCY = {reason.value: rank for rank, reason in enumerate(EgressReason)}
+_NO_DETOUR = DetourReport()
+
+
+class Outcome(NamedTuple):
+    """The reason and the message of the condition ``kubecarp.io/Egress``."""
+
+    reason: EgressReason
+    message: str
+
+
+class ServiceReports:
+    """The reports about one Service. ``masters`` has the master of each of its addresses, or ""."""
+
+    def __init__(self, world: World, service: str, masters: Mapping[str, str]) -> None:
+        self._world = world
+        self._masters = masters
+        self._reports: dict[tuple[str, str], EgressReport] = {
+            (name, address): report
+            for name, node in world.carp_nodes.items()
+            for address in masters
+            if (report := node.detour.egress.get((service, address))) and name in world.nodes
+        }
+        self.with_pods = {node for (node, _), report in self._reports.items() if report.reason}
+        """The nodes with pods. The last report of a lost node counts, because it may live on."""
+        self.waiting = {
+            node for (node, _), one in self._reports.items() if one.reason == EgressReason.PENDING
+        }
+        self.unlisted: list[str] = []
+        """The addresses whose master has not listed the nodes with pods."""
+        for address, master in masters.items():
+            report = self._reports.get((master, address))
+            if report and report.master:
+                self.with_pods.update(node for node in report.nodes if node in world.nodes)
+            else:
+                self.unlisted.append(address)
+
+    def outcome(self, with_blocks: Container[str]) -> Outcome:
+        """Return the most urgent problem, or success. A node that is not ready is left out."""
+        if not self._masters:
+            message = f"it has no address; the condition {ASSIGNED_CONDITION} says why"
+            return Outcome(EgressReason.PENDING, message)
+        nodes = sorted(name for name in self.with_pods if self._world.nodes[name].ready)
+        problems = [
+            (node, problem)
+            for node in nodes
+            for address in self._masters
+            if (problem := self._problem(node, address, has_block=node in with_blocks))
+        ]
+        for address in self.unlisted:
+            if not (master := self._masters[address]):
+                return Outcome(EgressReason.PENDING, f"waiting for {address} to have a master")
+            problems.append((master, self._why_no_report(master)))
+        if problems:
+            node, worst = min(problems, key=lambda problem: _URGENCY[problem[1].reason])
+            others = {other for other, one in problems if one.reason is worst.reason} - {node}
+            also = f" and {len(others)} more" if others else ""
+            return Outcome(worst.reason, f"node {node}{also}: {worst.message}")
+        if not nodes:
+            return Outcome(EgressReason.NO_PODS, "it selects no pod on a ready node")
+        where = f"{len(nodes)} nodes" if len(nodes) > 1 else "1 node"
+        message = f"its pods connect from {' and '.join(self._masters)} on {where}"
+        return Outcome(EgressReason.TRANSLATED, message)
+
+    def _problem(self, node: str, address: str, *, has_block: bool) -> Outcome | None:
+        report = self._reports.get((node, address))
+        if not (report and report.reason) or self._detour(node).reason:
+            return self._why_no_report(node)
+        if report.reason == EgressReason.TRANSLATED:
+            return None
+        if report.reason == EgressReason.PENDING and not has_block:
+            message = f"all {len(LAYOUT)} blocks of ports are taken; run the pods on fewer nodes"
+            return Outcome(EgressReason.NO_FREE_PORTS, message)
+        # The node may run a later release, which has more reasons.
+        reason = report.reason if report.reason in _URGENCY else EgressReason.UNSUPPORTED
+        return Outcome(EgressReason(reason), report.message)
+
+    def _why_no_report(self, node: str) -> Outcome:
+        detour = self._detour(node)
+        if not detour.reported:
+            message = "it runs no detour; run kubecarp's pod there, with detour.enabled=true"
+            return Outcome(EgressReason.UNSUPPORTED, message)
+        if detour.reason:
+            return Outcome(EgressReason.UNSUPPORTED, detour.reason)
+        message = "waiting for its report; if this lasts, upgrade kubecarp's pod there and the CRDs"
+        return Outcome(EgressReason.PENDING, message)
+
+    def _detour(self, node: str) -> DetourReport:
+        carp_node = self._world.carp_nodes.get(node)
+        return carp_node.detour if carp_node else _NO_DETOUR

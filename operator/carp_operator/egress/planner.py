@@ -1,0 +1,138 @@
+"""Plans the grant and the condition ``kubecarp.io/Egress`` of each Service."""
+
+__all__ = ["EgressPlanner", "EgressWrite"]
+
+from collections.abc import Hashable, Mapping
+from dataclasses import dataclass
+from ipaddress import IPv4Address, IPv6Address
+from typing import Any
+
+from carp_common.egress import GRANT_CONDITION, Block, EgressReason, Grant
+from carp_operator.api.conditions import storable_text
+from carp_operator.api.group import CarpGroup, format_time
+from carp_operator.api.names import EGRESS_CONDITION
+from carp_operator.api.service import Service
+from carp_operator.groups.world import World
+
+from .blocks import BlockOwners
+from .outcome import Outcome, ServiceReports
+from .requests import read_request
+
+_Running = Mapping[IPv4Address | IPv6Address, CarpGroup]
+
+_KEEP_BLOCK_S = 30.0
+"""How long a node keeps its block after its last pod, because another pod may replace that one."""
+_DEBOUNCE_S = 10.0
+_TRANSIENT = (EgressReason.PENDING, EgressReason.UNSUPPORTED, EgressReason.NO_PODS)
+"""These end a true condition only after ``_DEBOUNCE_S``. A handover or a restart causes them."""
+
+
+@dataclass(frozen=True, slots=True)
+class EgressWrite:
+    """The desired conditions of one Service. None removes a condition."""
+
+    service: Service
+    condition: dict[str, Any] | None
+    grant_condition: dict[str, Any] | None
+
+
+class EgressPlanner:
+    """Remembers only its timers. After a restart, they begin again."""
+
+    def __init__(self) -> None:
+        self.deadlines: dict[Hashable, float] = {}
+        """When each wait of the last plan ends."""
+        self._earlier: dict[Hashable, float] = {}
+
+    def plan(self, world: World, running: _Running, now: float) -> list[EgressWrite]:
+        """Return the writes. ``running`` maps each address to the group that runs with it."""
+        self._earlier = self.deadlines
+        self.deadlines = {}
+        services = sorted(
+            (service for service in world.services.values() if service.egress.is_used),
+            key=lambda service: (service.created, service.key),
+        )
+        # All stored blocks are recorded first, so a block is free only once its removal is stored.
+        owners = BlockOwners()
+        stored = {service.key: _claim_stored(service, owners) for service in services}
+        writes = []
+        for service in services:
+            grant, outcome = read_request(service)
+            if grant:
+                reports = ServiceReports(world, service.key, _masters(service, running))
+                blocks = self._blocks(service, stored[service.key], reports, owners, now)
+                grant = grant._replace(blocks=blocks)
+                outcome = outcome or reports.outcome({block.node for block in blocks})
+            if write := self._write(service, grant, outcome, now):
+                writes.append(write)
+        return writes
+
+    def _blocks(
+        self,
+        service: Service,
+        stored: list[Block],
+        reports: ServiceReports,
+        owners: BlockOwners,
+        now: float,
+    ) -> tuple[Block, ...]:
+        """Keep the blocks that may be in use, and add one for each node that waits.
+
+        A node reports nothing while its detour restarts, so only the master's list can show that
+        its pods are gone.
+        """
+        kept = [
+            block
+            for block in stored
+            if reports.unlisted
+            or block.node in reports.with_pods
+            or self._waits((service.key, block), _KEEP_BLOCK_S, now)
+        ]
+        waiting = sorted(reports.waiting - {block.node for block in kept})
+        added = [owners.assign(service.addresses, node) for node in waiting]
+        return (*kept, *filter(None, added))
+
+    def _write(
+        self, service: Service, grant: Grant | None, outcome: Outcome | None, now: float
+    ) -> EgressWrite | None:
+        before = service.egress.condition
+        grant_before = service.egress.grant_condition
+        condition = None
+        grant_condition = None
+        if outcome:
+            works = outcome.reason is EgressReason.TRANSLATED
+            fields = {"reason": str(outcome.reason), "message": storable_text(outcome.message)}
+            condition = _condition(EGRESS_CONDITION, str(works), before, now) | fields
+            may_pass = before.get("status") == "True" and outcome.reason in _TRANSIENT
+            if may_pass and self._waits(service.key, _DEBOUNCE_S, now):
+                condition = dict(before)
+        if grant:
+            fields = {"reason": "Accepted", "message": grant.encode()}
+            grant_condition = _condition(GRANT_CONDITION, "True", grant_before, now) | fields
+        if (condition or {}, grant_condition or {}) == (before, grant_before):
+            return None
+        return EgressWrite(service, condition, grant_condition)
+
+    def _waits(self, key: Hashable, wait_s: float, now: float) -> bool:
+        """Start or continue a wait, and return whether it lasts. A plan that omits it ends it."""
+        self.deadlines[key] = self._earlier.get(key, now + wait_s)
+        return now < self.deadlines[key]
+
+
+def _claim_stored(service: Service, owners: BlockOwners) -> list[Block]:
+    """Return the stored blocks. They collide only if the Service has come to share an address."""
+    grant = service.egress.grant or Grant()
+    return [block for block in grant.blocks if owners.claim(service.addresses, block)]
+
+
+def _masters(service: Service, running: _Running) -> dict[str, str]:
+    masters = {}
+    for address in service.addresses:
+        master = running[address].status.master if address in running else None
+        masters[str(address)] = master.node if master else ""
+    return masters
+
+
+def _condition(kind: str, status: str, before: Mapping[str, Any], now: float) -> dict[str, Any]:
+    if before.get("status") == status:
+        return dict(before)
+    return {"type": kind, "status": status, "lastTransitionTime": format_time(now)}

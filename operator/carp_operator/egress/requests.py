@@ -1,0 +1,75 @@
+"""Checks the annotations with which a Service asks for egress."""
+
+__all__ = ["Request", "read_request"]
+
+import contextlib
+from ipaddress import IPv4Network, IPv6Network, ip_network
+from typing import NamedTuple
+
+from carp_common.egress import EgressReason, Grant
+from carp_operator.api.names import EGRESS_ANNOTATION, EGRESS_DESTINATIONS_ANNOTATION
+from carp_operator.api.service import Service
+
+from .outcome import Outcome
+
+_MAX_DESTINATIONS = 64
+
+
+class Request(NamedTuple):
+    """What follows from the annotations. Both fields are None if the Service wants no egress."""
+
+    grant: Grant | None = None
+    """What the nodes should run, with the blocks that are stored now."""
+    error: Outcome | None = None
+
+
+def read_request(service: Service) -> Request:
+    """Evaluate the annotations. After a malformed edit, the stored grant stays in force."""
+    fields = service.egress
+    if fields.enabled is None or fields.enabled == "false":
+        return Request()
+    if not service.is_load_balancer:
+        message = f"{EGRESS_ANNOTATION} needs an address; change the type to LoadBalancer"
+        return Request(error=Outcome(EgressReason.INVALID_REQUEST, message))
+    if not service.condition:
+        # Either we do not manage the Service, or its AddressAssigned condition has to come first.
+        return Request()
+    if not service.selector:
+        message = "only pods that a Service selects can use its address; set spec.selector"
+        return Request(error=Outcome(EgressReason.NO_SELECTOR, message))
+    try:
+        destinations = _destinations(service)
+    except ValueError as error:
+        meanwhile = "; the last valid settings still apply" if fields.grant else ""
+        return Request(fields.grant, Outcome(EgressReason.INVALID_REQUEST, f"{error}{meanwhile}"))
+    return Request((fields.grant or Grant())._replace(destinations=destinations))
+
+
+def _destinations(service: Service) -> tuple[str, ...]:
+    """Return the networks to which egress is limited. Raises ValueError for either annotation."""
+    fields = service.egress
+    if fields.enabled != "true":
+        raise ValueError(
+            f'the annotation {EGRESS_ANNOTATION} is {fields.enabled!r:.64}; write "true" or "false"'
+        )
+    if fields.destinations is None:
+        return ()
+    subject = f"the annotation {EGRESS_DESTINATIONS_ANNOTATION}"
+    texts = fields.destinations.replace(",", " ").split()
+    if len(texts) > _MAX_DESTINATIONS:
+        raise ValueError(f"{subject} has {len(texts)} networks; list at most {_MAX_DESTINATIONS}")
+    networks = [_network(subject, text) for text in texts]
+    if not any(network.version in service.versions for network in networks):
+        families = " or ".join(f"IPv{version}" for version in service.versions)
+        raise ValueError(f"{subject} has no {families} network; add one, or remove the annotation")
+    return tuple(dict.fromkeys(map(str, networks)))
+
+
+def _network(subject: str, text: str) -> IPv4Network | IPv6Network:
+    if "%" not in text:  # Python would accept the name of an interface after it.
+        with contextlib.suppress(ValueError):
+            return ip_network(text)
+    raise ValueError(
+        f"{subject} has {text!r:.64}, which is neither an address nor the start of a network; "
+        'write for example "198.51.100.0/24, 203.0.113.7"'
+    )

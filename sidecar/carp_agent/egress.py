@@ -1,0 +1,66 @@
+"""Reads what egress needs from Kubernetes objects, and joins it for the detour's view. No IO."""
+
+__all__ = ["egress_entries", "group_addresses_untrusted", "node_networks_untrusted"]
+
+import contextlib
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from ipaddress import ip_address, ip_interface, ip_network
+from typing import Any
+
+from carp_agent.services import Service, Slice
+from carp_common.detour_view import address_length
+from carp_common.egress import Egress
+
+_EVERYWHERE = "0.0.0.0/0", "::/0"
+
+
+def node_networks_untrusted(body: Any) -> tuple[str, ...]:
+    """Return all addresses of a Node, and the networks of its pods."""
+    pods = body.get("spec", {}).get("podCIDRs") or ()
+    networks = [str(ip_network(text, strict=False)) for text in pods]
+    for entry in body.get("status", {}).get("addresses") or ():
+        with contextlib.suppress(ValueError):  # The list has host names too.
+            networks.append(str(ip_address(entry["address"])))
+    return tuple(networks)
+
+
+def group_addresses_untrusted(body: Any) -> tuple[str, ...]:
+    """Return the addresses of a CarpGroup."""
+    return tuple(str(ip_interface(text).ip) for text in body["spec"]["addresses"])
+
+
+def egress_entries(services: Mapping[str, Service], slices: Iterable[Slice]) -> Iterator[Egress]:
+    """Yield an entry for each address of each Service with a grant, the oldest Service first."""
+    granted = sorted((one.created, name, one.grant) for name, one in services.items() if one.grant)
+    pods = defaultdict[str, set[str]](set)
+    nodes = defaultdict[str, set[str]](set)
+    for endpoint_slice in slices:
+        if endpoint_slice.service in services and services[endpoint_slice.service].grant:
+            pods[endpoint_slice.service].update(endpoint_slice.selected_here)
+            nodes[endpoint_slice.service].update(endpoint_slice.selected_on)
+    ports = _ports_by_address(services.values())
+    for _, name, grant in granted:
+        for packed, address in services[name].assigned:
+            yield Egress(
+                service=name,
+                address=address,
+                blocks=grant.blocks,
+                pods=_in_family(packed, pods[name]),
+                nodes=tuple(sorted(nodes[name])),
+                destinations=_in_family(packed, grant.destinations or _EVERYWHERE),
+                service_ports=tuple(sorted(ports[packed])),
+            )
+
+
+def _ports_by_address(services: Iterable[Service]) -> defaultdict[bytes, set[int]]:
+    ports = defaultdict[bytes, set[int]](set)
+    for service in services:
+        for address in service.addresses:
+            if address.external:
+                ports[address.packed].update(port.number for port in service.ports)
+    return ports
+
+
+def _in_family(address: bytes, texts: Iterable[str]) -> tuple[str, ...]:
+    return tuple(sorted(text for text in texts if address_length(text) == len(address)))

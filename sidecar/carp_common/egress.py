@@ -1,0 +1,139 @@
+"""What the operator, the agent and the detour tell each other about egress.
+
+``carp_detour.egress`` explains the feature, and ``carp_operator.egress`` the way of these values.
+"""
+
+__all__ = ["GRANT_CONDITION", "Block", "Egress", "EgressReason", "Grant"]
+
+import json
+from enum import StrEnum
+from ipaddress import ip_address, ip_network
+from typing import Any, NamedTuple
+
+GRANT_CONDITION = "kubecarp.io/EgressAccepted"
+"""The condition of a Service whose message is its ``Grant``."""
+
+
+class EgressReason(StrEnum):
+    """The reasons in the condition kubecarp.io/Egress of a Service, the most urgent fault first."""
+
+    TRANSLATED = "Translated"
+    """Every ready node with a pod of the Service translates it, and gets its replies."""
+    INVALID_REQUEST = "InvalidRequest"
+    """An annotation is malformed, or the Service is not of type LoadBalancer. If egress was on, it
+    continues with the last valid annotations.
+
+    Remedy: Correct what the message names.
+    """
+    NO_SELECTOR = "NoSelector"
+    """The Service has no selector, so its endpoints could be the pods of any namespace.
+
+    Remedy: Set ``spec.selector``.
+    """
+    UNSUPPORTED = "Unsupported"
+    """A node runs no detour of this version, uses Cilium or IPVS, or lacks a kernel option.
+
+    Remedy: Correct what the message names, or run the pods on other nodes.
+    """
+    NO_REPLIES = "NoReplies"
+    """The probes of a node have not come back from the master for 10 s.
+
+    Remedy: Let switches and firewalls pass the nodes' packets with any source address.
+    """
+    OTHER_INTERFACE = "OtherInterface"
+    """A node routes a destination through an interface that is not in the address's network.
+
+    Remedy: Use an address of that interface's network, or set ``kubecarp.io/egress-destinations``.
+    """
+    NO_FREE_PORTS = "NoFreePorts"
+    """The address has no block left for a node, or a node has nearly used up its block.
+
+    Remedy: Let the pods reuse their connections, or divide them among several addresses.
+    """
+    HOST_NETWORK = "HostNetwork"
+    """A pod has ``hostNetwork``, so its packets cannot be told from those of its node.
+
+    Remedy: Remove ``hostNetwork``, or change the selector.
+    """
+    POD_CLAIMED = "PodClaimed"
+    """A pod leaves with the address of an older Service.
+
+    Remedy: Remove the annotation from one of the Services, or change a selector.
+    """
+    PENDING = "Pending"
+    """The Service waits for its address, or a node for its ports or its first probe."""
+    NO_PODS = "NoPods"
+    """The Service selects no pod on a ready node."""
+
+
+class Block(NamedTuple):
+    """The source ports from ``first`` to ``last``, which only this node uses at an address."""
+
+    node: str
+    first: int
+    last: int
+
+
+class Grant(NamedTuple):
+    """The egress settings of a Service that the operator has accepted, and its blocks."""
+
+    destinations: tuple[str, ...] = ()
+    """The networks to which egress is limited. It is empty if there is no limit."""
+    blocks: tuple[Block, ...] = ()
+
+    def encode(self) -> str:
+        """Return the message of the condition."""
+        ports = {block.node: f"{block.first}-{block.last}" for block in self.blocks}
+        return json.dumps({"destinations": self.destinations, "ports": ports})
+
+    @classmethod
+    def decode_untrusted(cls, message: str) -> "Grant | None":
+        """Parse the message of the condition. Return None if it is empty or malformed."""
+        try:
+            fields = json.loads(message)
+            ports = fields["ports"].items()
+            return cls(
+                tuple(str(ip_network(text)) for text in fields["destinations"]),
+                tuple(_block_untrusted(node, *text.split("-")) for node, text in ports),
+            )
+        except (ValueError, TypeError, LookupError, AttributeError, RecursionError):
+            return None
+
+
+class Egress(NamedTuple):
+    """One address of one Service with egress, in the view of one node."""
+
+    service: str
+    """The Service, as ``namespace/name``."""
+    address: str
+    blocks: tuple[Block, ...]
+    pods: tuple[str, ...]
+    """The addresses of the Service's pods on this node, in the family of ``address``."""
+    nodes: tuple[str, ...]
+    """All nodes that have pods of the Service."""
+    destinations: tuple[str, ...]
+    """The networks in the family of ``address`` to which the pods connect from it."""
+    service_ports: tuple[int, ...] = ()
+    """The ports of all Services at the address, which no block may use."""
+
+    @classmethod
+    def decode_untrusted(cls, row: Any) -> "Egress":
+        """Parse the JSON form of the tuple. Raises ValueError or TypeError."""
+        service, text, blocks, pods, nodes, destinations, ports = row
+        address = ip_address(text)
+        return cls(
+            str(service),
+            str(address),
+            tuple(_block_untrusted(*block) for block in blocks),
+            tuple(str(type(address)(pod)) for pod in pods),
+            tuple(map(str, nodes)),
+            tuple(map(str, destinations)),
+            tuple(map(int, ports)),
+        )
+
+
+def _block_untrusted(node: Any, first: Any, last: Any) -> Block:
+    block = Block(str(node), int(first), int(last))
+    if not 0 < block.first <= block.last <= 0xFFFF:
+        raise ValueError("a block is not a range of ports")
+    return block

@@ -1,0 +1,20 @@
+"""Egress: the pods of a Service connect to the outside from its virtual IP, on whichever node.
+
+Each node with such pods has a *block* of source ports at the address, which the operator assigns.
+The node translates its own pods to the address and that block, and sends their packets directly.
+The replies arrive at the master, which passes each to the node that owns its port:
+
+    pod ──► its node ── from 192.0.2.50:40960 ──► server
+               ▲                                    │
+               └── master ◄── to 192.0.2.50:40960 ──┘
+
+Only the pod's node has state for the connection, and every node has the rules that pass replies.
+So a move of the address changes no rule, needs no API server and loses no connection.
+
+A translated connection whose replies get lost is worse than one from the node's own address. A node
+therefore translates only while an address is *proven*: its probes come back by the way of a reply.
+
+Read ``plan.py`` first, which decides from the view what this node should do. ``proofs.py`` decides
+which addresses are proven, and ``rules.py`` builds the nftables rules. ``part.py`` does the IO,
+with the help of ``network.py`` and ``connections.py``.
+"""

@@ -1,0 +1,207 @@
+"""The part of the detour that writes the rules of egress, probes, and reports the results."""
+
+__all__ = ["EgressPart"]
+
+import contextlib
+import threading
+import time
+from ipaddress import ip_address
+from pathlib import Path
+from typing import Any
+
+from carp_common.detour_view import Subnet, View, address_length
+from carp_common.egress import EgressReason
+from carp_common.kernel.netfilter import Netfilter
+from carp_common.kernel.nft_decoding import read_elements
+from carp_common.status.egress_report import EGRESS_REPORTS
+from carp_detour.departure import is_replaced
+from carp_detour.egress import connections, rules
+from carp_detour.egress.network import Network
+from carp_detour.egress.plan import Finding, Observations, Plan, Translation, plan_egress, report
+from carp_detour.egress.proofs import Proofs
+from carp_detour.kernel.features import Feature, Features
+from carp_detour.kernel.leases import fingerprint
+from carp_detour.kernel.proxy import runs_cilium
+from carp_detour.liveness.snapshot import HostSnapshot
+from carp_detour.part import RENEW_S
+
+_JOIN_TIMEOUT_S = 5.0
+_COUNT_S = 10.0
+_COUNT_PAUSE_FACTOR = 100
+"""Counting the connections takes at most one part in so many of the time."""
+_CILIUM = "Cilium's masquerading can bypass the rules of kubecarp; use its own egress gateway"
+
+
+class EgressPart:
+    """The ``Part`` for egress. It has its own thread, because reading conntrack can take long.
+
+    While the agent cannot list the pods, the rules stay as they are until their lease ends.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._netfilter = Netfilter()
+        self._tables = {size: _Table(self._netfilter, size) for size in rules.TABLES}
+        self._inputs: tuple[View, dict[int, Plan]] = View(""), {}
+        self._problems: list[str] = []
+        self._is_closed = False
+        self._changed = threading.Event()
+        self._thread = threading.Thread(target=self._run, name="egress", daemon=True)
+
+    def update(self, view: View, verdicts: HostSnapshot) -> None:  # noqa: ARG002
+        """Plan again if the view has changed for egress. Who is alive makes no difference."""
+        view = view._replace(frontends=()) if view.egress else View(view.node, problem=view.problem)
+        if view == self._inputs[0]:
+            return
+        sizes = {address_length(entry.address) for entry in view.egress}
+        self._inputs = view, {size: plan_egress(view, size) for size in sizes}
+        if self._thread.ident is None:
+            self._thread.start()
+        self._changed.set()
+
+    def renew(self) -> None:
+        """Do nothing, because the thread has its own timer."""
+
+    def status(self) -> dict[str, Any]:
+        """Return the reports. A new pod is in them at once, which asks the operator for a block."""
+        view, plans = self._inputs
+        reports = []
+        for entry in view.egress:
+            size = address_length(entry.address)
+            if one := report(entry, plans[size], self._tables[size].seen):
+                reports.append(one._asdict())
+        fields = {"egress": EGRESS_REPORTS.write(reports), "problems": self._problems}
+        return {name: value for name, value in fields.items() if value}
+
+    def close(self, view: View | None) -> None:  # noqa: ARG002
+        """Stop the thread, and remove the rules unless another pod will replace this one."""
+        self._is_closed = True
+        self._changed.set()
+        if self._thread.is_alive():
+            self._thread.join(_JOIN_TIMEOUT_S)
+        with contextlib.closing(self._netfilter):
+            tables = [table for table in self._tables.values() if table.exists()]
+            if tables and not is_replaced(self._folder):
+                for table in tables:
+                    table.remove()
+
+    def _run(self) -> None:
+        while True:
+            self._changed.clear()
+            if self._is_closed:
+                return
+            view, plans = self._inputs
+            self._changed.wait(None if view.problem else self._step(view, plans))
+
+    def _step(self, view: View, plans: dict[int, Plan]) -> float | None:
+        """Reconcile both tables, and return the time until the next step, if one is needed."""
+        problems = []
+        waits_s = []
+        for size, table in self._tables.items():
+            try:
+                if size in plans:
+                    waits_s.append(table.reconcile(plans[size], view.subnets))
+                else:
+                    table.remove()
+            except Exception as error:  # noqa: BLE001 - the next step tries again
+                problems.append(f"egress does not work: {error}")
+                table.refuse(plans[size].translations if size in plans else [], str(error))
+                waits_s.append(RENEW_S)
+        self._problems = problems
+        return min(waits_s, default=None)
+
+
+class _Table:
+    """The nftables table of one address family. Its methods raise OSError."""
+
+    def __init__(self, netfilter: Netfilter, size: int) -> None:
+        self.seen = Observations()
+        """The results of the last step. Any thread may read this."""
+        self._netfilter = netfilter
+        self._size = size
+        self._table = rules.TABLES[size]
+        self._features = Features(netfilter, size)
+        self._proofs: Proofs | None = None
+        self._written: tuple[Plan, rules.Local, list[bytes]] | None = None
+        self._translations: list[Translation] = []
+        self._count_at = 0.0
+
+    def exists(self) -> bool:
+        return self._netfilter.finds(self._table.find())
+
+    def remove(self) -> None:
+        if self.exists():
+            self._netfilter.commit(self._table.remove())
+        self._end_connections([])
+        self._proofs = None
+        self.seen = Observations()
+
+    def refuse(self, translations: list[Translation], message: str) -> None:
+        """Report that this node cannot translate."""
+        finding = Finding(EgressReason.UNSUPPORTED, message)
+        self.seen = self.seen._replace(findings={one.address: finding for one in translations})
+
+    def reconcile(self, plan: Plan, subnets: tuple[Subnet, ...]) -> float:
+        """Read the last probes, update the rules, probe again, and return the time to wait."""
+        network = Network(self._size, plan.own, subnets)
+        self.seen = self.seen._replace(held=network.held)
+        if runs_cilium():
+            raise OSError(_CILIUM)
+        if self._proofs is None:
+            self._proofs = Proofs(read_elements(self._netfilter, self._table, rules.PROVEN))
+        proofs = self._proofs
+        # The master needs no probe, because its replies take no further way.
+        answered = network.held.union(read_elements(self._netfilter, self._table, rules.ANSWERED))
+        proofs.step({one.address for one in plan.translations}, answered, time.monotonic())
+        self._write(plan, network, proofs.proven)
+        network.send_probes(one for one in plan.translations if one.address not in network.held)
+        self.seen = self.seen._replace(findings=_findings(plan, network, proofs))
+        self._end_connections(plan.translations)
+        self._count_connections()
+        return proofs.interval_s
+
+    def _write(self, plan: Plan, network: Network, proven: frozenset[bytes]) -> None:
+        """Write the table if it differs from the plan, and otherwise renew its lease."""
+        devices = {address: network.devices(address) for address in proven}
+        rules_only = plan._replace(findings={})
+        try:
+            local = rules.Local(devices, self._features.copier(), network.is_strict)
+            if (rules_only, local, fingerprint(self._netfilter, self._table)) == self._written:
+                rules.LEASES[self._size].renew(self._netfilter, [self._size])
+                return
+            self._netfilter.commit(rules.build(self._size, plan, local))
+        except OSError as error:
+            needed = Feature.DUP, Feature.FIB, Feature.REJECT
+            raise OSError(self._features.explain(error, *needed)) from error
+        self._written = rules_only, local, fingerprint(self._netfilter, self._table)
+
+    def _end_connections(self, translations: list[Translation]) -> None:
+        connections.delete_ended(self._netfilter, self._translations, translations)
+        self._translations = translations
+
+    def _count_connections(self) -> None:
+        began = time.monotonic()
+        if began >= self._count_at:
+            used_percent = connections.used_percent(self._netfilter, self._translations)
+            self.seen = self.seen._replace(used_percent=used_percent)
+            self._count_at = began + max(_COUNT_S, _COUNT_PAUSE_FACTOR * (time.monotonic() - began))
+
+
+def _findings(plan: Plan, network: Network, proofs: Proofs) -> dict[bytes, Finding]:
+    findings = dict.fromkeys(proofs.proven, Finding(EgressReason.TRANSLATED))
+    for translation in plan.translations:
+        address = translation.address
+        if destination := network.misrouted(translation):
+            message = (
+                f"its route to {destination} does not lead through the network of "
+                f"{ip_address(address)}; change the route, the address or the destinations"
+            )
+            findings[address] = Finding(EgressReason.OTHER_INTERFACE, message)
+        elif address in proofs.failed:
+            message = (
+                f"its probes from {ip_address(address)} do not come back from the master, so its "
+                "pods keep the node's address; check that both nodes are on one link, and that no "
+                "switch, firewall or strict rp_filter drops foreign source addresses"
+            )
+            findings[address] = Finding(EgressReason.NO_REPLIES, message)
+    return findings

@@ -1,0 +1,166 @@
+"""Decides which pods this node translates, where it passes replies, and what it reports. No IO."""
+
+__all__ = ["Finding", "Observations", "Plan", "Ports", "Translation", "plan_egress", "report"]
+
+from collections.abc import Container, Iterable, Mapping
+from itertools import pairwise
+from types import MappingProxyType
+from typing import NamedTuple
+
+from carp_common.detour_view import View, address_length, packed
+from carp_common.egress import Block, Egress, EgressReason
+from carp_common.status.egress_report import EgressReport
+
+_FULL_PERCENT = 90
+"""Linux tries only some ports for a new connection, so it can fail before the block is full."""
+
+
+class Ports(NamedTuple):
+    """The ports from ``first`` to ``last``."""
+
+    first: int
+    last: int
+
+
+class Translation(NamedTuple):
+    """The connections of these local pods to these networks get this address and these ports."""
+
+    pods: frozenset[bytes]
+    destinations: tuple[str, ...]
+    address: bytes
+    ports: Ports
+
+
+class Finding(NamedTuple):
+    """The state of one Service's pods on this node."""
+
+    reason: EgressReason
+    message: str = ""
+
+
+class Plan(NamedTuple):
+    """The desired state of this node in one address family."""
+
+    own: bytes
+    """The InternalIP of this node. It is empty if the node has none in this family."""
+    translations: list[Translation]
+    owners: dict[Ports, dict[bytes, bytes]]
+    """For each block and each virtual IP, the InternalIP of the node that gets the replies."""
+    service_ports: dict[bytes, tuple[int, ...]]
+    """For each virtual IP, the ports of Services that lie in one of its blocks."""
+    nodes: frozenset[bytes]
+    """The InternalIPs of all nodes."""
+    inside: tuple[str, ...]
+    """The other addresses and networks of the cluster."""
+    findings: dict[Egress, Finding]
+    """Why some local pods of a Service are not among the ``translations``."""
+
+
+class Observations(NamedTuple):
+    """What the kernel and the network have shown, by virtual IP."""
+
+    held: Container[bytes] = frozenset()
+    """The addresses of which this node is master."""
+    findings: Mapping[bytes, Finding] = MappingProxyType({})
+    used_percent: Mapping[bytes, int] = MappingProxyType({})
+
+
+def plan_egress(view: View, size: int) -> Plan:
+    """Return the plan for the family whose addresses have ``size`` bytes."""
+    entries = [entry for entry in view.egress if address_length(entry.address) == size]
+    nodes = {name: packed(address) for name, address in view.node_addresses(size).items()}
+    inside = tuple(text for text in (*view.addresses, *view.inside) if address_length(text) == size)
+    plan = Plan(nodes.get(view.node, b""), [], {}, {}, frozenset(nodes.values()), inside, {})
+    claims: dict[str, Egress] = {}
+    for entry in entries:
+        _plan_replies(plan, entry, nodes)
+        if entry.pods:
+            _plan_translation(plan, entry, view.node, _claim_pods(plan, entry, claims))
+    return plan
+
+
+def _plan_replies(plan: Plan, entry: Egress, nodes: Mapping[str, bytes]) -> None:
+    address = packed(entry.address)
+    for node, first, last in entry.blocks:
+        if node in nodes:
+            plan.owners.setdefault(Ports(first, last), {}).setdefault(address, nodes[node])
+        if taken := [port for port in entry.service_ports if first <= port <= last]:
+            plan.service_ports[address] = (*plan.service_ports.get(address, ()), *taken)
+
+
+def _claim_pods(plan: Plan, entry: Egress, claims: dict[str, Egress]) -> frozenset[bytes]:
+    """Return the pods that may use the entry's address. The view has the oldest Service first."""
+    pods = set()
+    for pod in entry.pods:
+        oldest = claims.setdefault(pod, entry)
+        if packed(pod) in plan.nodes or pod in plan.inside:
+            message = "a pod with hostNetwork keeps the node's address; remove that setting"
+            plan.findings[entry] = Finding(EgressReason.HOST_NETWORK, message)
+        elif oldest.address != entry.address:
+            message = (
+                f"the pod at {pod} uses the address of the older Service {oldest.service}; "
+                "remove the annotation from one of the two"
+            )
+            plan.findings[entry] = Finding(EgressReason.POD_CLAIMED, message)
+        else:
+            pods.add(packed(pod))
+    return frozenset(pods)
+
+
+def _plan_translation(plan: Plan, entry: Egress, node: str, pods: frozenset[bytes]) -> None:
+    if not pods:
+        return
+    block = next((block for block in entry.blocks if block.node == node), None)
+    if not plan.own:
+        message = f"it has no InternalIP in the family of {entry.address}; give its kubelet one"
+        plan.findings[entry] = Finding(EgressReason.UNSUPPORTED, message)
+    elif block is None:
+        plan.findings[entry] = Finding(EgressReason.PENDING, "waiting for a block of ports")
+    elif ports := _longest_run(block, entry.service_ports):
+        address = packed(entry.address)
+        plan.translations.append(Translation(pods, entry.destinations, address, ports))
+    else:
+        message = "Services have all ports of its block; give the pods an address of their own"
+        plan.findings[entry] = Finding(EgressReason.NO_FREE_PORTS, message)
+
+
+def _longest_run(block: Block, taken: Iterable[int]) -> Ports | None:
+    """Return the longest part of the block without a taken port, because NAT needs one range."""
+    within = sorted(port for port in taken if block.first <= port <= block.last)
+    gaps = pairwise([block.first - 1, *within, block.last + 1])
+    below, above = max(gaps, key=lambda gap: gap[1] - gap[0])
+    return Ports(below + 1, above - 1) if above - below > 1 else None
+
+
+def report(entry: Egress, plan: Plan, seen: Observations) -> EgressReport | None:
+    """Return the report of a node that has pods or is master, or None for any other node.
+
+    The master lists all nodes with pods, because a node without a detour cannot speak for itself.
+    """
+    address = packed(entry.address)
+    is_master = address in seen.held
+    if not (entry.pods or is_master):
+        return None
+    reason, message = _finding(entry, plan, seen) if entry.pods else ("", "")
+    return EgressReport(
+        service=entry.service,
+        address=entry.address,
+        reason=str(reason),
+        message=message,
+        ports_used_percent=seen.used_percent.get(address, 0),
+        master=is_master,
+        nodes=entry.nodes if is_master else (),
+    )
+
+
+def _finding(entry: Egress, plan: Plan, seen: Observations) -> Finding:
+    address = packed(entry.address)
+    if entry in plan.findings:
+        return plan.findings[entry]
+    if seen.used_percent.get(address, 0) >= _FULL_PERCENT:
+        message = (
+            f"one destination takes nearly all its ports at {entry.address}; let the pods reuse "
+            "their connections"
+        )
+        return Finding(EgressReason.NO_FREE_PORTS, message)
+    return seen.findings.get(address, Finding(EgressReason.PENDING, "waiting for its first probe"))

@@ -1,0 +1,47 @@
+"""Decides from the probes at which addresses the replies reach this node. No IO."""
+
+__all__ = ["PATIENCE_S", "Proofs"]
+
+from collections.abc import Iterable, Set
+
+PATIENCE_S = 10.0
+"""How long the probes of an address may go unanswered.
+
+This is much longer than a failover, in which a new connection should wait for the next master
+instead of leaving with the wrong address.
+"""
+_INTERVAL_S = 1.0
+_FIRST_INTERVAL_S = 0.1
+
+
+class Proofs:
+    """One answered probe proves an address, and ``PATIENCE_S`` without one ends the proof.
+
+    ``proven`` are the addresses that the previous process has proven, so a restart changes nothing.
+    """
+
+    def __init__(self, proven: Iterable[bytes] = ()) -> None:
+        self.proven = frozenset(proven)
+        self.failed = frozenset[bytes]()
+        self._silent_s: dict[bytes, float] = {}
+        self._stepped_at = 0.0
+
+    def step(self, needed: Set[bytes], answered: Set[bytes], now: float) -> None:
+        """Record which of the ``needed`` addresses have been answered lately."""
+        # While this process is held up it sends no probes, so that time says nothing.
+        elapsed_s = min(now - self._stepped_at, _INTERVAL_S)
+        self._stepped_at = now
+        self._silent_s = {
+            address: self._silent_s[address] + elapsed_s if address in self._silent_s else 0.0
+            for address in needed - answered
+        }
+        self.failed = frozenset(
+            address for address, silent_s in self._silent_s.items() if silent_s >= PATIENCE_S
+        )
+        self.proven = self.proven.union(answered).intersection(needed) - self.failed
+
+    @property
+    def interval_s(self) -> float:
+        """The time until the next probes. It is short while new pods wait for their address."""
+        is_undecided = self._silent_s.keys() - self.proven - self.failed
+        return _FIRST_INTERVAL_S if is_undecided else _INTERVAL_S
