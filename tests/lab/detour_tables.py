@@ -33,6 +33,8 @@ def load_all_tables(copier=Copier.DUP):
     with contextlib.closing(Netfilter()) as netfilter:
         for _, messages in all_tables(copier):
             netfilter.commit(messages)
+        for size in PREFIXES:
+            netfilter.commit(egress_table(size, copier))
 
 
 def all_tables(copier):

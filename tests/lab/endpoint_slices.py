@@ -1,6 +1,6 @@
 """Services with an address of kubecarp, and their EndpointSlices, as the API server has them."""
 
-__all__ = ["endpoint", "endpoint_slice", "publish", "service"]
+__all__ = ["endpoint", "endpoint_slice", "publish", "selected_slice", "service"]
 
 from carp_operator.api.names import ASSIGNED_CONDITION
 
@@ -46,3 +46,11 @@ def endpoint_slice(name, *endpoints, port=8080, port_name="http"):
         "ports": [{"name": port_name, "port": port}],
         "endpoints": list(endpoints),
     }
+
+
+def selected_slice(name, *endpoints, **options):
+    """A slice as Kubernetes derives it from the selector of the Service."""
+    pod = {"targetRef": {"kind": "Pod", "namespace": "default", "name": name}}
+    body = endpoint_slice(name, *(pod | one for one in endpoints), **options)
+    body["metadata"]["labels"]["endpointslice.kubernetes.io/managed-by"] = "endpointslice-controller.k8s.io"
+    return body

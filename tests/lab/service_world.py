@@ -12,7 +12,13 @@ from typing import Any
 
 from carp_operator.api.names import ASSIGNED_CONDITION, LAST_ADDRESSES_ANNOTATION
 from carp_operator.controller.cache import Kind
-from carp_operator.kube.bodies import group_body, service_status_patch, spread_status_patch, unserved_status_patch
+from carp_operator.kube.bodies import (
+    egress_status_patch,
+    group_body,
+    service_status_patch,
+    spread_status_patch,
+    unserved_status_patch,
+)
 from carp_operator.services.backoff import StatusWrite
 from carp_operator.services.planner import GroupWrite, ServicePlan, ServicePlanner
 from lab.world import Cluster
@@ -98,6 +104,7 @@ class ServiceWorld(Cluster):
         yield from (partial(self.delete, Kind.GROUP, one.name) for one in plan.empty_groups)
         yield from (partial(self._write_status_of, one, service_status_patch(one)) for one in plan.services)
         yield from (partial(self._write_status_of, one, spread_status_patch(one)) for one in plan.spread)
+        yield from (partial(self._write_status_of, one, egress_status_patch(one)) for one in plan.egress)
         yield from (partial(self._write_status_of, one, unserved_status_patch(one)) for one in plan.unserved)
         yield from (partial(self.write_status, Kind.POOL, name, status) for name, status in plan.pools)
 

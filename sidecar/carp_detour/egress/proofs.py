@@ -2,7 +2,7 @@
 
 __all__ = ["PATIENCE_S", "Proofs"]
 
-from collections.abc import Iterable, Set
+from collections.abc import Iterable
 
 PATIENCE_S = 10.0
 """How long the probes of an address may go unanswered.
@@ -26,7 +26,7 @@ class Proofs:
         self._silent_s: dict[bytes, float] = {}
         self._stepped_at = 0.0
 
-    def step(self, needed: Set[bytes], answered: Set[bytes], now: float) -> None:
+    def step(self, needed: set[bytes], answered: frozenset[bytes], now: float) -> None:
         """Record which of the ``needed`` addresses have been answered lately."""
         # While this process is held up it sends no probes, so that time says nothing.
         elapsed_s = min(now - self._stepped_at, _INTERVAL_S)

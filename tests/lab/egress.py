@@ -1,0 +1,130 @@
+"""Nodes whose pods have egress, and a server outside. The test plays agents and operator, and holds both ends."""
+
+import socket
+from typing import NamedTuple
+
+from carp_common.egress import Block, Egress
+from carp_operator.egress.blocks import LAYOUT
+from lab.detour_nodes import ADDRESSES, WAIT_S, Nodes
+
+TCP, UDP = socket.SOCK_STREAM, socket.SOCK_DGRAM
+PODS = "10.244.0.2", "fd44::2"
+SERVERS = "10.77.0.200", "fd77::200"
+EVERYWHERE = "0.0.0.0/0", "::/0"
+MASQUERADING = """table inet cni { chain leaving { type nat hook postrouting priority srcnat;
+    ip saddr 10.244.0.0/24 masquerade fully-random; ip6 saddr fd44::/64 masquerade fully-random; }; }"""
+
+
+class Flow(NamedTuple):
+    pod: socket.socket
+    server: socket.socket
+    source: str
+    port: int
+
+    def exchange(self, size=1):
+        """The server speaks first, so that no packet of the pod prepares the way."""
+        for sender, receiver in ((self.server, self.pod), (self.pod, self.server)):
+            sender.sendall(bytes(size))
+            missing = size
+            while missing:
+                data = receiver.recv(missing)
+                assert data, "the connection has ended"
+                missing -= len(data)
+
+
+class EgressNodes(Nodes):
+    """The nodes masquerade their pods as Flannel does."""
+
+    def __init__(self, lab, names="abc", kernel_lacks=None):
+        self.entries = {}
+        self.blocks = {name: Block(name, *ports) for name, ports in zip(names, LAYOUT, strict=False)}
+        super().__init__(lab, names, kernel_lacks)
+        for name in names:
+            lab[name].namespace.run("nft", MASQUERADING)
+
+    def show(self, name, **fields):
+        super().show(name, **{"egress": self.entries.get(name, ())} | fields)
+
+    def grant(self, destinations=EVERYWHERE, service_ports=(80,), pods=PODS):
+        """Switch egress on for the pods of all nodes."""
+        blocks = tuple(self.blocks.values())
+        for name in self.names:
+            self.entries[name] = tuple(
+                Egress("default/web", address, blocks, (pod,), tuple(self.names), (network,), service_ports)
+                for address, pod, network in zip(ADDRESSES, pods, destinations, strict=True)
+            )
+            self.show(name)
+
+    def revoke(self):
+        self.entries = {}
+        for name in self.names:
+            self.show(name)
+
+    def wait_reason(self, reason="Translated", names=None):
+        for name in names or self.names:
+            self.detours[name].wait(
+                lambda status: [one.get("reason") for one in status.get("egress", ())] == [reason] * 2,
+                f"{name} reports {reason}",
+            )
+
+    def pod(self, name):
+        return self.lab[f"pod-{name}"].namespace
+
+    def open_socket(self, namespace, address, kind=TCP):
+        made = self.enter_context(namespace.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, kind))
+        made.settimeout(WAIT_S)
+        return made
+
+    def flow(self, origin, address, kind=TCP, *, server=None, port=0, source=("", 0)):
+        """Connect from the namespace ``origin`` to a new socket of the lab's client, or of ``server``."""
+        listener = self.open_socket(server or self.lab.client.namespace, address, kind)
+        listener.bind((address, port))
+        if kind == TCP:
+            listener.listen()
+        client = self.open_socket(origin, address, kind)
+        client.bind(source)
+        client.connect(listener.getsockname())
+        if kind == TCP:
+            accepted, peer = listener.accept()
+            accepted.settimeout(WAIT_S)
+            return Flow(client, self.enter_context(accepted), *peer[:2])
+        client.send(b"?")
+        peer = listener.recvfrom(1)[1]
+        listener.connect(peer)
+        return Flow(client, listener, *peer[:2])
+
+    def sources(self, name, addresses=SERVERS, **options):
+        """The addresses from which new connections of this node's pod arrive."""
+        return tuple(self.flow(self.pod(name), address, **options).source for address in addresses)
+
+    def own(self, name):
+        return self.lab[name].address(4), self.lab[name].address(6)
+
+    def translated_flows(self, names=None, addresses=SERVERS, **options):
+        """A TCP and a UDP flow of each pod in each family, which must have the virtual IP and their node's ports."""
+        flows = []
+        for name in names or self.names:
+            for address, virtual_ip in zip(addresses, ADDRESSES, strict=True):
+                for kind in (TCP, UDP):
+                    flow = self.flow(self.pod(name), address, kind, **options)
+                    assert flow.source == virtual_ip
+                    assert self.blocks[name].first <= flow.port <= self.blocks[name].last
+                    flows.append(flow)
+        return flows
+
+    def is_echoed(self, name, wait_s=WAIT_S):
+        """What the init container of the guide finds, for each family."""
+        results = []
+        for address in ("192.0.0.8", "100::1"):
+            with self.open_socket(self.pod(name), address) as asking:
+                asking.settimeout(wait_s)
+                results.append(asking.connect_ex((address, 7)) == 0)
+        return results
+
+    def has_table(self, name):
+        return "kubecarp-egress" in self.lab[name].namespace.run("nft", "list tables")
+
+
+def exchange(flows, size=1):
+    for flow in flows:
+        flow.exchange(size)

@@ -1,0 +1,258 @@
+"""Pods connect from a virtual IP: real sidecars and detours, and a pod behind each host."""
+
+import time
+
+import pytest
+
+from carp_common.egress import Block
+from carp_detour.departure import REMOVED, REPLACED
+from lab.detour_nodes import ADDRESSES, WITHOUT_DUP, ask, behind_a_small_mtu
+from lab.egress import PODS, SERVERS, TCP, UDP, EgressNodes, exchange
+from lab.namespace import wait_until
+from lab.sidecar import VIP4, VIP6, wait_single_master
+from netns.test_detour_spread import spread, wait_shares
+
+pytestmark = pytest.mark.needs("netns", "nft")
+acceptance = pytest.mark.acceptance
+
+FAR = "10.88.0.2", "fd88::2"
+GUARDS = {
+    "b may not send from the address": f'iifname "lan.2" ip saddr {VIP4} drop; iifname "lan.2" ip6 saddr {VIP6} drop',
+    "b gets no foreign sources": (
+        'oifname "lan.2" ip saddr != 10.77.0.0/24 drop; oifname "lan.2" ip6 saddr != { fd77::/64, fe80::/64, :: } drop'
+    ),
+}
+
+
+@pytest.fixture
+def nodes(lab, request):
+    with EgressNodes(lab, kernel_lacks=getattr(request, "param", None)) as nodes:
+        yield nodes
+
+
+def switch_on(nodes, **group):
+    nodes.elect(**group)
+    nodes.grant()
+    nodes.wait_reason()
+
+
+def ping(namespace, address, *options):
+    return namespace.run("ping", "-c1", "-W10", *options, address, check=False)
+
+
+def add_addresses(namespace, *addresses, device="eth0"):
+    namespace.ip(*(f"addr add {one} dev {device}" + " nodad preferred_lft 0" * (":" in one) for one in addresses))
+
+
+@pytest.mark.parametrize(
+    "nodes, virtual_mac",
+    [
+        pytest.param(None, True, id="virtual MAC"),
+        pytest.param(None, False, id="interface MAC", marks=acceptance),
+        pytest.param(WITHOUT_DUP, True, id="without dup", marks=acceptance),
+    ],
+    indirect=["nodes"],
+)
+def test_pods_on_all_nodes_use_the_address_and_keep_their_connections_in_a_handover(nodes, lab, virtual_mac):
+    nodes.elect(virtual_mac=virtual_mac)
+    earlier = [nodes.flow(nodes.pod("b"), address) for address in SERVERS]
+    assert tuple(flow.source for flow in earlier) == nodes.own("b")
+    assert not nodes.has_table("b")
+    nodes.grant()
+    nodes.wait_reason()
+    flows = nodes.translated_flows()
+    exchange(flows + earlier, 4000)  # The datagrams have fragments.
+    clients = [nodes.connect(address) for address in ADDRESSES]
+    only_virtual = f"icmp type echo-request ip saddr != {VIP4} drop; icmpv6 type echo-request ip6 saddr != {VIP6} drop"
+    lab.client.namespace.run(
+        "nft", f"table inet t {{ chain c {{ type filter hook input priority 0; {only_virtual}; }}; }}"
+    )
+    assert all(" 1 received" in ping(nodes.pod(name), address) for name in "ab" for address in SERVERS)
+    assert nodes.is_echoed("b") == [True, True]
+
+    before = [lab[name].namespace.run("nft", "-a", "list chain ip kubecarp-egress sent") for name in "abc"]
+    nodes.hand_over("b")
+    exchange(flows + nodes.translated_flows())
+    assert [ask(client) for client in clients] == ["a", "a"]
+    assert [lab[name].namespace.run("nft", "-a", "list chain ip kubecarp-egress sent") for name in "abc"] == before
+
+    nodes.revoke()
+    wait_until(lambda: not any(map(nodes.has_table, "abc")), 30, "the rules are gone")
+    assert nodes.sources("c") == nodes.own("c")
+
+
+@acceptance
+@pytest.mark.parametrize("virtual_mac", [True, False])
+@pytest.mark.parametrize("fault", ["death", "stop", "hang"])
+def test_connections_outlast_a_failure_of_the_master_and_the_waking_of_its_clients(nodes, lab, fault, virtual_mac):
+    switch_on(nodes, virtual_mac=virtual_mac)
+    living = "bc" if fault == "death" else "abc"
+    flows = nodes.translated_flows(living)
+    exchange(flows)
+    {"death": lambda: lab.kill(lab["a"]), "stop": nodes.sidecars[0].stop, "hang": nodes.sidecars[0].freeze}[fault]()
+    flows += nodes.translated_flows("bc")
+    wait_single_master(nodes.sidecars[1:])
+    time.sleep(5)  # longer than resetAfter
+    if fault == "hang" and not virtual_mac:
+        # The fence is on the NIC then, where it also holds up the replies for the pods of the hung master.
+        exchange(nodes.translated_flows("bc"))
+        nodes.sidecars[0].thaw()
+        nodes.sidecars[0].wait_state("BACKUP")
+    exchange(flows + nodes.translated_flows(living))
+
+
+@acceptance
+def test_icmp_errors_and_large_datagrams_reach_a_pod_on_a_backup(nodes, lab):
+    far = behind_a_small_mtu(lab)
+    switch_on(nodes)
+    for address, virtual_ip in zip(FAR, ADDRESSES, strict=True):
+        flow = nodes.flow(nodes.pod("b"), address, server=far)
+        assert flow.source == virtual_ip
+        flow.pod.sendall(bytes(5000))
+        with flow.server.makefile("rb") as stream:
+            assert len(stream.read(5000)) == 5000
+        assert "mtu 1300" in nodes.pod("b").run("ip", "route", "get", address)
+        assert "exceeded" in ping(nodes.pod("c"), address, "-t2")
+        flow = nodes.flow(nodes.pod("c"), address, UDP, server=far)
+        flow.server.close()
+        with pytest.raises(ConnectionRefusedError):
+            ask(flow.pod)
+
+    lab["c"].namespace.ip("link set pod mtu 1450")  # as with an overlay
+    lab.client.namespace.sysctl("net.ipv4.ip_no_pmtu_disc", 1)
+    for size in (1460, 4000):
+        flow = nodes.flow(nodes.pod("c"), SERVERS[0], UDP)
+        flow.server.send(bytes(size))
+        assert len(flow.pod.recv(size)) == size
+
+
+@acceptance
+def test_other_pods_and_traffic_within_the_cluster_keep_their_source(nodes, lab):
+    pod = nodes.pod("b")
+    add_addresses(pod, "10.244.0.3/24", "fd44::3/64")
+    add_addresses(lab.client.namespace, "10.77.0.210/24", "fd77::210/64")
+    add_addresses(lab["c"].namespace, "10.99.0.1/32", "fd99::1/128")
+    lab["b"].namespace.ip("route add 10.99.0.0/24 via 10.77.0.3", "route add fd99::/64 via fd77::3")
+    nodes.view = {"inside": ("10.77.0.208/29", "fd77::210/124")}
+    switch_on(nodes)
+    own = nodes.own("b")
+    assert nodes.sources("b") == ADDRESSES
+    assert nodes.sources("b", nodes.own("c"), server=lab["c"].namespace) == own
+    assert nodes.sources("b", ("10.77.0.210", "fd77::210")) == own, "a network of pods"
+    assert nodes.sources("b", ("10.99.0.1", "fd99::1"), server=lab["c"].namespace) == own, "routed by a node"
+    assert nodes.flow(pod, SERVERS[0], source=("10.244.0.3", 0)).source == own[0]
+    assert nodes.flow(pod, SERVERS[1], source=("fd44::3", 0)).source == own[1]
+
+    nodes.view = {}
+    nodes.grant(destinations=("10.77.0.210/32", "fd77::210/128"))
+    wait_until(lambda: nodes.sources("b") == own, 30, "other destinations are left alone", 0.2)
+    assert nodes.sources("b", ("10.77.0.210", "fd77::210")) == ADDRESSES
+
+
+@acceptance
+def test_clients_reach_ports_within_a_block_and_pods_avoid_those_of_services(nodes, lab):
+    nodes.blocks["b"] = Block("b", 78, 90)
+    nodes.elect()
+    lab["a"].namespace.run("nft", f"add rule ip kube-proxy services ip daddr {VIP4} tcp dport 85 dnat to {PODS[0]}:80")
+    spread(nodes)
+    nodes.grant()
+    nodes.wait_reason()
+    wait_shares(nodes, "a", "abc")
+    for kind in (TCP, UDP):
+        assert {ask(nodes.connect(address, kind)) for address in ADDRESSES * 20} == set("abc")
+    undeclared = nodes.open_socket(lab.client.namespace, VIP4)
+    undeclared.connect((VIP4, 85))
+    assert ask(undeclared) == "a"
+    flows = nodes.translated_flows()
+    assert nodes.flow(nodes.pod("b"), SERVERS[0], source=("", 79)).port > 80
+    nodes.hand_over("c")
+    exchange(flows)
+
+
+@acceptance
+@pytest.mark.parametrize("guard", GUARDS)
+def test_pods_keep_the_address_of_a_node_whose_replies_a_switch_drops(nodes, lab, guard):
+    rules = f"table bridge guard {{ chain wire {{ type filter hook forward priority 0; {GUARDS[guard]}; }}; }}"
+    nodes.elect()
+    lab.switch.run("nft", rules)
+    nodes.grant()
+    nodes.wait_reason(names="ac")
+    assert nodes.sources("b") == nodes.own("b")
+    nodes.wait_reason("NoReplies", "b")
+    assert nodes.is_echoed("b", 0.3) == [False, False]
+    lab.switch.run("nft", "delete table bridge guard")
+    nodes.wait_reason()
+    assert nodes.sources("b") == ADDRESSES
+    lab.switch.run("nft", rules)
+    nodes.wait_reason("NoReplies", "b")
+    assert nodes.sources("b") == nodes.own("b")
+
+
+@acceptance
+def test_the_rules_outlast_a_replaced_pod_return_after_a_flush_and_end_with_an_uninstall(nodes, lab):
+    switch_on(nodes)
+    flows = nodes.translated_flows()
+    for name in "ab":
+        nodes.stop(name, REPLACED)
+    exchange(flows + nodes.translated_flows())
+    for name in "ab":
+        nodes.start(name)
+    while "Translated" not in str(nodes.detours["b"].status()):
+        assert nodes.sources("b") == ADDRESSES
+        time.sleep(0.1)
+    nodes.show("b", egress=(), problem="the agent may not list EndpointSlices")
+    nodes.wait("b", active=False)
+    exchange(flows + nodes.translated_flows())
+
+    lab["c"].namespace.run("nft", "flush table ip kubecarp-egress; delete table ip6 kubecarp-egress")
+    wait_until(lambda: nodes.sources("c") == ADDRESSES, 30, "the rules are back", 0.2)
+
+    server = nodes.open_socket(lab.client.namespace, SERVERS[0], UDP)
+    server.bind((SERVERS[0], 0))
+    client = nodes.open_socket(nodes.pod("c"), SERVERS[0], UDP)
+
+    def source_of_flow():
+        client.sendto(b"?", server.getsockname())
+        return server.recvfrom(1)[1][0]
+
+    assert source_of_flow() == VIP4
+    nodes.stop("c", REMOVED)
+    assert not nodes.has_table("c")
+    assert source_of_flow() == nodes.own("c")[0]
+
+
+@acceptance
+def test_a_pod_behind_a_bridge_with_a_policy_can_wait_for_its_address(nodes, lab):
+    node = lab["b"].namespace
+    node.ip("addr flush dev pod", "link add cni0 up type bridge nf_call_iptables 1 nf_call_ip6tables 1")
+    node.ip("link set pod master cni0", "addr add 10.244.0.1/24 dev cni0", "addr add fd44::1/64 dev cni0")
+    node.run("nft", "table inet policy { chain c { type filter hook forward priority 0; tcp dport 1-99 reject; }; }")
+    nodes.elect()
+    nodes.grant(pods=("10.244.0.9", "fd44::9"))
+    nodes.wait_reason()
+    assert nodes.is_echoed("b", 0.3) == [False, False]
+    nodes.grant()
+    assert nodes.is_echoed("b") == [True, True]
+    exchange(nodes.translated_flows("b"))
+    with pytest.raises(ConnectionRefusedError):
+        nodes.flow(nodes.pod("b"), SERVERS[0], port=25)
+
+
+@acceptance
+@pytest.mark.parametrize("nodes", [{"c": ("dup", "TEE")}], indirect=True)
+def test_a_node_names_cilium_a_missing_kernel_option_another_interface_and_a_full_block(nodes, lab):
+    lab["b"].namespace.ip("link add cilium_host type bridge")
+    lab["a"].namespace.ip(f"addr add {VIP4}/32 dev eth0", f"addr add {VIP6}/128 dev eth0 nodad preferred_lft 0")
+    nodes.blocks["a"] = Block("a", 2000, 2009)
+    nodes.grant()
+    nodes.wait_reason("Unsupported", "bc")
+    for name, cause in (("b", "Cilium"), ("c", "CONFIG_NFT_DUP_IPV4")):
+        assert cause in nodes.detours[name].status()["egress"][0]["message"]
+        assert nodes.sources(name) == nodes.own(name)
+
+    lab["a"].namespace.ip(*(f"route add default via {address}" for address in PODS))
+    nodes.wait_reason("OtherInterface", "a")
+    for address in SERVERS * 9:
+        nodes.open_socket(nodes.pod("a"), address, UDP).sendto(b"?", (address, 5000))
+    nodes.wait_reason("NoFreePorts", "a")
+    assert [one["portsUsedPercent"] for one in nodes.detours["a"].status()["egress"]] == [90, 90]

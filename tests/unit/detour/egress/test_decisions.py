@@ -1,0 +1,83 @@
+"""Which pods a node translates, what it reports, and when an address is proven."""
+
+import pytest
+
+from carp_common.detour_view import Host, View, decode_untrusted, encode, packed
+from carp_common.egress import Block, Egress
+from carp_detour.egress.plan import Observations, plan_egress, report
+from carp_detour.egress.proofs import Proofs
+
+HOSTS = Host("a", ("10.0.0.1",)), Host("b", ("10.0.0.2",))
+BLOCKS = Block("a", 2000, 2009), Block("b", 3000, 3009)
+WEB = Egress("default/web", "10.0.0.100", BLOCKS, ("10.244.0.2",), ("a", "b"), ("0.0.0.0/0",))
+ADDRESS = frozenset([packed(WEB.address)])
+NONE = frozenset()
+
+
+def plan(*entries, size=4):
+    return plan_egress(View("a", HOSTS, egress=entries), size)
+
+
+def test_egress_survives_the_view_file():
+    view = View("a", HOSTS, reset_after=(("10.0.0.100", 5.0),), egress=(WEB,), inside=("10.244.0.0/24",))
+    assert decode_untrusted(encode(view)) == view
+    with pytest.raises(ValueError, match="not a range of ports"):
+        decode_untrusted(encode(view).replace(b"3009", b"70000"))
+
+
+@pytest.mark.parametrize("taken, ports", [((80,), (2000, 2009)), ((2000, 2007), (2001, 2006)), ((2002,), (2003, 2009))])
+def test_pods_get_the_longest_part_of_the_block_without_a_port_of_a_service(taken, ports):
+    assert plan(WEB._replace(service_ports=taken)).translations[0].ports == ports
+
+
+@pytest.mark.parametrize(
+    "fields, reason",
+    [
+        ({"pods": ("10.0.0.1",)}, "HostNetwork"),
+        ({"blocks": BLOCKS[1:]}, "Pending"),
+        ({"service_ports": tuple(range(2000, 2010))}, "NoFreePorts"),
+        ({"address": "fd00::100", "pods": ("fd44::2",)}, "Unsupported"),
+    ],
+)
+def test_a_pod_that_cannot_be_translated_is_reported(fields, reason):
+    entry = WEB._replace(**fields)
+    planned = plan(entry, size=len(packed(entry.address)))
+    assert (planned.translations, report(entry, planned, Observations()).reason) == ([], reason)
+
+
+def test_the_older_service_wins_a_pod_unless_both_have_the_same_address():
+    younger = WEB._replace(service="default/mail", address="10.0.0.101", pods=("10.244.0.2", "10.244.0.3"))
+    planned = plan(WEB, younger)
+    assert [one.pods for one in planned.translations] == [{packed("10.244.0.2")}, {packed("10.244.0.3")}]
+    assert "older Service default/web" in report(younger, planned, Observations()).message
+    assert not plan(WEB, younger._replace(address=WEB.address)).findings
+
+
+def test_a_node_without_pods_passes_replies_and_reports_only_as_master():
+    entry = WEB._replace(pods=(), nodes=("b",), blocks=(BLOCKS[1], Block("deleted", 4000, 4009)))
+    planned = plan(entry)
+    assert planned.owners == {(3000, 3009): {packed(WEB.address): packed("10.0.0.2")}}
+    assert report(entry, planned, Observations()) is None
+    assert report(entry, planned, Observations(held=ADDRESS)).nodes == ("b",)
+
+
+def test_one_answer_proves_an_address_and_only_10_s_of_silence_end_the_proof():
+    proofs = Proofs()
+    proofs.step(ADDRESS, NONE, 0)
+    assert (proofs.proven, proofs.interval_s) == (NONE, 0.1)
+    proofs.step(ADDRESS, ADDRESS, 1)
+    for now in range(2, 12):
+        proofs.step(ADDRESS, NONE, now)
+        assert proofs.proven == ADDRESS
+    proofs.step(ADDRESS, NONE, 12)
+    assert (proofs.proven, proofs.failed, proofs.interval_s) == (NONE, ADDRESS, 1)
+
+
+def test_a_proof_outlasts_a_restart_and_a_stall_but_not_its_block():
+    proofs = Proofs(ADDRESS)
+    for now in (100, 200):
+        proofs.step(ADDRESS, NONE, now)
+    assert proofs.proven == ADDRESS
+    proofs.step(NONE, NONE, 201)
+    proofs.step(ADDRESS, NONE, 202)
+    assert proofs.proven == NONE
