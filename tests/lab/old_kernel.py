@@ -1,4 +1,4 @@
-"""Runs inside ``lab.debian_kernel``: loads all our tables, and checks one reset, one handover and one fence.
+"""Runs inside ``lab.debian_kernel``: loads all our tables, and checks one reset, one handover, one fence and egress.
 
 It prints one line of JSON for each check, with the problem that it has found.
 """
@@ -10,6 +10,7 @@ from carp_common.kernel.ip_rules import Copier
 from lab.detour_nodes import ADDRESSES, WAIT_S, Nodes, ask, is_acknowledged
 from lab.detour_setups import Setup, running
 from lab.detour_tables import load_all_tables
+from lab.egress import SERVERS, UDP, EgressNodes, exchange
 from lab.namespace import wait_until
 from lab.network import Lab
 from lab.sidecar import CALM, VIP4, start_cluster
@@ -68,7 +69,27 @@ def handover_and_fence():
         assert VIP4 in lab["b"].namespace.run("ip", "address")
 
 
-CHECKS = tables, reset, handover_and_fence
+def egress():
+    with Lab.simple(2) as lab, EgressNodes(lab, "ab", {"b": ("dup",)}) as nodes:
+        nodes.sidecars = start_cluster(lab, addresses=list(ADDRESSES), host_ports="Closed", **CALM)
+        nodes.grant()
+        nodes.wait_reason()
+        flows = nodes.translated_flows()
+        exchange(flows, 4000)
+        nodes.move_to("b")
+        exchange(flows + nodes.translated_flows(), 4000)
+        assert nodes.is_echoed("a") == nodes.is_echoed("b") == [True, True]
+        for address in SERVERS:
+            nodes.pod("a").run("ping", "-c1", "-W10", address)
+        # A reply may be fragmented for the smaller MTU of an overlay, if its sender allows that.
+        lab["a"].namespace.ip("link set pod mtu 1450")
+        lab.client.namespace.sysctl("net.ipv4.ip_no_pmtu_disc", 1)
+        flow = nodes.flow(nodes.pod("a"), SERVERS[0], UDP)
+        flow.server.send(bytes(1460))
+        assert len(flow.pod.recv(1460)) == 1460
+
+
+CHECKS = tables, reset, handover_and_fence, egress
 
 
 def main():

@@ -120,10 +120,9 @@ def test_icmp_errors_and_large_datagrams_reach_a_pod_on_a_backup(nodes, lab):
 
     lab["c"].namespace.ip("link set pod mtu 1450")  # as with an overlay
     lab.client.namespace.sysctl("net.ipv4.ip_no_pmtu_disc", 1)
-    for size in (1460, 4000):
-        flow = nodes.flow(nodes.pod("c"), SERVERS[0], UDP)
-        flow.server.send(bytes(size))
-        assert len(flow.pod.recv(size)) == size
+    flow = nodes.flow(nodes.pod("c"), SERVERS[0], UDP)
+    flow.server.send(bytes(4000))
+    assert len(flow.pod.recv(4000)) == 4000
 
 
 @acceptance
@@ -226,7 +225,7 @@ def test_a_pod_behind_a_bridge_with_a_policy_can_wait_for_its_address(nodes, lab
     node = lab["b"].namespace
     node.ip("addr flush dev pod", "link add cni0 up type bridge nf_call_iptables 1 nf_call_ip6tables 1")
     node.ip("link set pod master cni0", "addr add 10.244.0.1/24 dev cni0", "addr add fd44::1/64 dev cni0")
-    node.run("nft", "table inet policy { chain c { type filter hook forward priority 0; tcp dport 1-99 reject; }; }")
+    node.run("nft", "table inet closed { chain c { type filter hook forward priority 0; tcp dport 1-99 reject; }; }")
     nodes.elect()
     nodes.grant(pods=("10.244.0.9", "fd44::9"))
     nodes.wait_reason()

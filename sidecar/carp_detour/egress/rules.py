@@ -206,6 +206,7 @@ def _select_replies(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
     yield received(ip.is_new_or_invalid(), is_ours, LEASES[size].holds(), nft.goto("unknown"))
     if version is ip.IPV4:
         # A copy gets the flag "don't fragment", but the pod may have a smaller MTU than the node.
+        # The newest kernels ignore this write, and tell the server that MTU instead.
         store = ip.store(nft.NETWORK_HEADER, _FRAGMENT_AT, 2, checksum_at=version.checksum_at)
         for has_protocol in (_IS_UDP, is_pong):
             # nft: meta l4proto udp ip daddr @addresses ct direction reply ip frag-off set 0

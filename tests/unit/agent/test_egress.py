@@ -7,6 +7,7 @@ from carp_agent.endpoints import Stats, handle_request
 from carp_agent.kube.kubeapi import ApiHealth
 from carp_agent.services import read_service_untrusted, read_slice_untrusted
 from carp_common.egress import GRANT_CONDITION, Grant
+from carp_common.logs import Log
 from lab.endpoint_slices import endpoint, endpoint_slice, selected_slice, service
 
 
@@ -57,6 +58,6 @@ def test_the_networks_of_a_node_are_those_of_its_pods_and_all_its_addresses():
 
 
 def test_the_metric_shows_how_full_a_block_is():
-    stats = Stats(ApiHealth())
+    stats = Stats(ApiHealth(Log("error")))
     stats.detour = {"egress": [{"address": "10.77.0.100", "reason": "Translated", "portsUsedPercent": 70}]}
     assert 'carp_agent_egress_port_usage_ratio{address="10.77.0.100"} 0.7' in handle_request("/metrics", stats, 0)[1]

@@ -740,6 +740,50 @@ spec:
                           type: string
                           maxLength: 1024
                           description: Why this node serves the addresses alone.
+                  egress:
+                    type: array
+                    maxItems: 1024
+                    description: The Services with egress that have pods on this node, or whose master it is.
+                    items:
+                      type: object
+                      description: One address of one Service.
+                      required:
+                      - service
+                      - address
+                      properties:
+                        service:
+                          type: string
+                          maxLength: 253
+                          description: The Service, as namespace/name.
+                        address:
+                          type: string
+                          maxLength: 49
+                          description: An address.
+                        reason:
+                          type: string
+                          maxLength: 64
+                          description: 'If this node has pods of the Service: Translated, or why they do not use the address.'
+                        message:
+                          type: string
+                          maxLength: 1024
+                          description: A human-readable message.
+                        portsUsedPercent:
+                          type: integer
+                          format: int32
+                          minimum: 0
+                          maximum: 100
+                          description: How much of this node's block of ports the busiest destination takes.
+                        master:
+                          type: boolean
+                          description: Whether this node has the address.
+                        nodes:
+                          type: array
+                          maxItems: 256
+                          description: 'On the master: all nodes with pods of the Service.'
+                          items:
+                            type: string
+                            maxLength: 253
+                            description: A Node.
               outdatedView:
                 type: string
                 maxLength: 1024
