@@ -170,11 +170,12 @@ bench-simulation: $(VENV)/.all ## simulate 1000 networks of 100 nodes and 255 gr
 bench-hosts: $(VENV)/.all programs ## measure hosts with 8160 addresses or 1000 interfaces (three minutes; ARGS=--help names the cases)
 	@PYTHONPATH=sidecar:tests $(PY) -m bench.hosts $(ARGS)
 
-bench-detour: $(VENV)/.all programs ## measure the detour with 1000 Services and 10 000 pods on 100 nodes (a minute)
+bench-detour: $(VENV)/.all programs ## measure the detour with 1000 Services and 10 000 pods on 100 nodes, and with egress (three minutes)
 	@$(PROVIDE)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.detour $(ARGS)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.detour_probes
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.detour_slots
+	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.detour_egress
 
 bench-costs: $(VENV)/.all programs ## measure processor time, memory and packets of a sidecar (a quarter of an hour)
 	@PYTHONPATH=sidecar:tests $(PY) -m bench.load

@@ -28,6 +28,7 @@ nav:
       - docs/how-to/kubernetes-networking.md
       - docs/how-to/ingress.md
       - docs/how-to/spread.md
+      - docs/how-to/egress.md
       - docs/how-to/control-plane.md
       - docs/how-to/test-cluster.md
       - docs/how-to/networks.md
@@ -56,6 +57,7 @@ nav:
       - docs/reference/election.md
       - docs/reference/mac.md
       - docs/reference/connections.md
+      - docs/reference/egress.md
       - docs/reference/import.md
       - docs/reference/control-socket.md
       - docs/reference/protocol.md

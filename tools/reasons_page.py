@@ -8,6 +8,7 @@ import re
 from enum import Enum
 from itertools import pairwise
 
+from carp_common.egress import EgressReason
 from carp_operator.api import reasons
 from carp_protocol.reason import Reason as TransitionReason
 
@@ -17,6 +18,7 @@ _ENUMS = {
     "services": reasons.ServiceReason,
     "pools": reasons.PoolReason,
     "spread": reasons.SpreadReason,
+    "egress": EgressReason,
     "events": reasons.EventReason,
     "notes": reasons.Note,
     "transitions": TransitionReason,

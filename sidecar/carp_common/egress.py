@@ -7,6 +7,7 @@ __all__ = ["GRANT_CONDITION", "Block", "Egress", "EgressReason", "Grant"]
 
 import json
 from enum import StrEnum
+from functools import lru_cache
 from ipaddress import ip_address, ip_network
 from typing import Any, NamedTuple
 
@@ -132,6 +133,7 @@ class Egress(NamedTuple):
         )
 
 
+@lru_cache(4096)  # The detour parses all blocks again whenever a pod changes.
 def _block_untrusted(node: Any, first: Any, last: Any) -> Block:
     block = Block(str(node), int(first), int(last))
     if not 0 < block.first <= block.last <= 0xFFFF:
