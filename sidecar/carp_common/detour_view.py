@@ -258,8 +258,15 @@ def packed(address: str) -> bytes:
 
 def encode(view: View) -> bytes:
     """Return the content of the view file. Further encoded frontends can be appended to it."""
-    fields = [view.node, view.hosts, view.addresses, view.problem, view.spread, *view.reset_after]
-    if view.egress:
+    fields: list[object] = [
+        view.node,
+        view.hosts,
+        view.addresses,
+        view.problem,
+        view.spread,
+        *view.reset_after,
+    ]
+    if view.egress:  # An object at the end has the fields that most clusters do not need.
         fields.append({"egress": view.egress, "inside": view.inside})
     header = json.dumps(fields, separators=(",", ":")).encode()
     return b"".join([header, b"\n", *map(encode_frontend, view.frontends)])

@@ -222,7 +222,9 @@ class DetourLoop:
         # Only the rules need kube-proxy. The prober always runs, because the operator uses its
         # results to mark the pods of dead hosts as not ready, which works with any proxy.
         self._prober.view = self._full_view
-        view = View(self._full_view.node) if self._unsupported_reason else self._full_view
+        view = self._full_view
+        if self._unsupported_reason:
+            view = View(view.node, problem=self._unsupported_reason)
         snapshot = self._prober.snapshot
         if snapshot is None or (view, snapshot) == self._applied:
             return False

@@ -35,7 +35,8 @@ _CILIUM = "Cilium's masquerading can bypass the rules of kubecarp; use its own e
 class EgressPart:
     """The ``Part`` for egress. It has its own thread, because reading conntrack can take long.
 
-    While the agent cannot list the pods, the rules stay as they are until their lease ends.
+    While the view has a problem, the rules stay as they are until their lease ends. Removing them
+    would break open connections, and the agent or kube-proxy may be back in a moment.
     """
 
     def __init__(self, folder: Path) -> None:
