@@ -15,9 +15,11 @@ pytestmark = [pytest.mark.needs("qemu-system-x86_64", "apt-get", "nft"), pytest.
 
 
 @pytest.mark.parametrize("debian", [pytest.param(12, id="Linux 6.1"), pytest.param(11, id="Linux 5.10")])
-def test_all_tables_load_and_a_reset_a_handover_and_the_fence_work(debian, tmp_path):
+def test_all_tables_load_and_a_reset_a_handover_the_fence_and_egress_work(debian, tmp_path):
     program = Path(lab.old_kernel.__file__)
-    said = run_python(program, tmp_path, f"{SOURCES}:{program.parents[1]}", LIMIT_S, release=debian)
+    said = run_python(
+        program, tmp_path, f"{SOURCES}:{SOURCES}/../operator:{program.parents[1]}", LIMIT_S, release=debian
+    )
     results = [json.loads(line) for line in said.splitlines() if line.startswith("{")]
     assert {one["check"]: one["problem"] for one in results} == {
         check.__name__: "" for check in lab.old_kernel.CHECKS
