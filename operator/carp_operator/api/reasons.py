@@ -301,6 +301,8 @@ class EventReason(StrEnum):
     UNSERVED = "Unserved"
     """The clients of a Service get no answer. See
     docs/how-to/troubleshooting.md#no-member-can-serve."""
+    EGRESS_FAILED = "EgressFailed"
+    """Pods of a Service do not connect from its address. Remedy: Do what the message says."""
     HOST_AVOIDED = "HostAvoided"
     """A node has stopped answering pings. Remedy: Check its host."""
     HOST_USED_AGAIN = "HostUsedAgain"

@@ -3,7 +3,7 @@
 To ease a migration, the annotations of MetalLB, kube-vip and Cilium are read too.
 """
 
-__all__ = ["EgressFields", "Service", "last_addresses_text", "read_service"]
+__all__ = ["OUR_ANNOTATIONS", "EgressFields", "Service", "last_addresses_text", "read_service"]
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -49,15 +49,13 @@ _CILIUM_ADDRESSES = ("lbipam.cilium.io/ips", "io.cilium/lb-ipam-ips")
 _METALLB_POOL = ("metallb.io/address-pool", "metallb.universe.tf/address-pool")
 _WAITING = "waiting"
 """A marker in the annotation with the last addresses: the Service was waiting for an address."""
-_OUR_ANNOTATIONS = frozenset(
-    {
-        ADDRESSES_ANNOTATION,
-        POOL_ANNOTATION,
-        SHARE_ANNOTATION,
-        SPREAD_ANNOTATION,
-        EGRESS_ANNOTATION,
-        EGRESS_DESTINATIONS_ANNOTATION,
-    }
+OUR_ANNOTATIONS = (
+    ADDRESSES_ANNOTATION,
+    POOL_ANNOTATION,
+    SHARE_ANNOTATION,
+    SPREAD_ANNOTATION,
+    EGRESS_ANNOTATION,
+    EGRESS_DESTINATIONS_ANNOTATION,
 )
 
 
@@ -74,7 +72,8 @@ class EgressFields:
     @property
     def is_used(self) -> bool:
         """Whether the operator may have to write or remove a condition."""
-        return self.enabled is not None or bool(self.condition or self.grant_condition)
+        is_annotated = self.enabled is not None or self.destinations is not None
+        return is_annotated or bool(self.condition or self.grant_condition)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -230,7 +229,7 @@ def read_service(body: Mapping[str, Any]) -> Service | None:
         unknown_annotations = [
             name
             for name in annotations
-            if name.startswith(f"{GROUP}/") and name not in _OUR_ANNOTATIONS
+            if name.startswith(f"{GROUP}/") and name not in OUR_ANNOTATIONS
         ]
         return Service(
             namespace=metadata["namespace"],
@@ -251,7 +250,7 @@ def read_service(body: Mapping[str, Any]) -> Service | None:
             requests=tuple(requests),
             cilium_requests=tuple(cilium_requests),
             external_ips=read_addresses(spec.get("externalIPs") or ()),
-            names_kubecarp=not _OUR_ANNOTATIONS.isdisjoint(annotations),
+            names_kubecarp=not annotations.keys().isdisjoint(OUR_ANNOTATIONS),
             pool=pool,
             metallb_pool=metallb_pool,
             unknown_annotation=min(unknown_annotations, default=""),

@@ -227,13 +227,15 @@ class Cluster:
                 raise
             raise OperatorError(unknown("node", name, list(self.nodes() or ()))) from error
 
-    def services(self, *, optional: bool = True) -> list[Service]:
-        """Return the Services of type LoadBalancer.
+    def services(self, *, optional: bool = True, any_type: bool = False) -> list[Service]:
+        """Return the Services of type LoadBalancer, or with ``any_type`` all that concern us.
 
         If ``optional``, a user who may not list them gets an empty list instead of an error.
         """
         try:
-            bodies, _ = self._api.list(paths.services(), "spec.type=LoadBalancer")
+            bodies, _ = self._api.list(
+                paths.services(), "" if any_type else "spec.type=LoadBalancer"
+            )
         except OperatorError as error:
             if _http_status(error) != _FORBIDDEN or not optional:
                 raise

@@ -588,7 +588,8 @@ def _service_findings(service: Service) -> Iterable[Finding]:
     is_assigned = condition.get("reason", ServiceReason.ASSIGNED) == ServiceReason.ASSIGNED
     if not is_assigned and condition.get("message"):
         yield Finding(Level.LOOK, str(condition["reason"]), str(condition["message"]))
-    yield from egress_findings(service)
+    if service.addresses:
+        yield from egress_findings(service)
 
 
 def egress_findings(service: Service) -> Iterable[Finding]:
@@ -597,7 +598,9 @@ def egress_findings(service: Service) -> Iterable[Finding]:
     if condition.get("status") == "False":
         reason = str(condition.get("reason"))
         level = Level.NOTE if reason == EgressReason.NO_PODS else Level.LOOK
-        yield Finding(level, reason, f"egress: {condition.get('message')}")
+        waits_for_address = reason == EgressReason.PENDING and not service.addresses
+        cause = service.condition if waits_for_address else condition
+        yield Finding(level, reason, f"egress: {cause.get('message')}")
 
 
 def _pool_findings(pool: CarpPool) -> Iterable[Finding]:

@@ -11,8 +11,11 @@ from carp_common.egress import GRANT_CONDITION, Block, EgressReason, Grant
 from carp_operator.api.conditions import storable_text
 from carp_operator.api.group import CarpGroup, format_time
 from carp_operator.api.names import EGRESS_CONDITION
+from carp_operator.api.reasons import EventReason
 from carp_operator.api.service import Service
+from carp_operator.groups.events import Event
 from carp_operator.groups.world import World
+from carp_operator.services.events import service_event
 
 from .blocks import BlockOwners
 from .outcome import Outcome, ServiceReports
@@ -20,6 +23,7 @@ from .requests import read_request
 
 _Running = Mapping[IPv4Address | IPv6Address, CarpGroup]
 
+_NO_FAULT = (EgressReason.TRANSLATED, EgressReason.PENDING, EgressReason.NO_PODS)
 _KEEP_BLOCK_S = 30.0
 """How long a node keeps its block after its last pod, because another pod may replace that one."""
 _DEBOUNCE_S = 10.0
@@ -34,6 +38,18 @@ class EgressWrite:
     service: Service
     condition: dict[str, Any] | None
     grant_condition: dict[str, Any] | None
+
+    @property
+    def events(self) -> list[Event]:
+        """A new fault as an Event, because `kubectl describe service` hides conditions."""
+        condition = self.condition
+        if not condition or condition["reason"] in _NO_FAULT:
+            return []
+        if condition == self.service.egress.condition:
+            return []
+        when = condition["lastTransitionTime"]
+        reason = EventReason.EGRESS_FAILED
+        return [service_event(self.service, reason, "Translate", condition["message"], when)]
 
 
 class EgressPlanner:

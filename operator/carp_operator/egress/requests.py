@@ -7,7 +7,11 @@ from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import NamedTuple
 
 from carp_common.egress import EgressReason, Grant
-from carp_operator.api.names import EGRESS_ANNOTATION, EGRESS_DESTINATIONS_ANNOTATION
+from carp_operator.api.names import (
+    ADDRESSES_ANNOTATION,
+    EGRESS_ANNOTATION,
+    EGRESS_DESTINATIONS_ANNOTATION,
+)
 from carp_operator.api.service import Service
 
 from .outcome import Outcome
@@ -26,6 +30,11 @@ class Request(NamedTuple):
 def read_request(service: Service) -> Request:
     """Evaluate the annotations. After a malformed edit, the stored grant stays in force."""
     fields = service.egress
+    if fields.enabled is None and fields.destinations is not None:
+        message = (
+            f'{EGRESS_DESTINATIONS_ANNOTATION} alone does nothing; add {EGRESS_ANNOTATION}: "true"'
+        )
+        return Request(error=Outcome(EgressReason.INVALID_REQUEST, message))
     if fields.enabled is None or fields.enabled == "false":
         return Request()
     if not service.is_load_balancer:
@@ -51,6 +60,7 @@ def _destinations(service: Service) -> tuple[str, ...]:
     if fields.enabled != "true":
         raise ValueError(
             f'the annotation {EGRESS_ANNOTATION} is {fields.enabled!r:.64}; write "true" or "false"'
+            f" (to choose the address, use {ADDRESSES_ANNOTATION})"
         )
     if fields.destinations is None:
         return ()

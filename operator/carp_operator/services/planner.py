@@ -193,6 +193,7 @@ class ServicePlanner:
         unmanaged = [service for service in services if service.key not in assignments]
         events = (
             *warning_events(writes, pools),
+            *(event for write in egress for event in write.events),
             *self._events.reminders(world, unmanaged, now),
             *self._events.master_events(running, services, writes),
         )

@@ -5,14 +5,8 @@ __all__ = ["AddressProblem", "read_requests", "reassign_hint", "with_foreign_req
 from dataclasses import dataclass, replace
 from ipaddress import ip_address
 
-from carp_operator.api.names import (
-    ADDRESSES_ANNOTATION,
-    POOL_ANNOTATION,
-    SHARE_ANNOTATION,
-    SPREAD_ANNOTATION,
-)
 from carp_operator.api.reasons import ServiceReason
-from carp_operator.api.service import Service
+from carp_operator.api.service import OUR_ANNOTATIONS, Service
 
 from .pools import Address, Pools
 
@@ -53,9 +47,8 @@ def with_foreign_requests(service: Service, pools: Pools) -> Service:
 def read_requests(service: Service) -> dict[int, Address] | AddressProblem:
     """Return the addresses that a Service requests by IP version, or why the request is invalid."""
     if service.unknown_annotation:
-        annotations = (
-            f"{ADDRESSES_ANNOTATION}, {POOL_ANNOTATION}, {SHARE_ANNOTATION} or {SPREAD_ANNOTATION}"
-        )
+        *others, last = OUR_ANNOTATIONS
+        annotations = f"{', '.join(others)} or {last}"
         return _invalid(f"there is no annotation {service.unknown_annotation}; write {annotations}")
     requests: dict[int, Address] = {}
     for text in service.requests:

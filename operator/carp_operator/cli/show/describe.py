@@ -65,6 +65,11 @@ def command(session: Session, group: str, output: str) -> int:
         nodes=snapshot.nodes or {},
         services=services,
         spread=spread,
+        egress={
+            service.key: str(service.egress.condition.get("message"))
+            for service in snapshot.services
+            if service.egress.condition and any(service.key in keys for keys in services.values())
+        },
     )
     Screen().show(*render_detail(detail, now))
     return DONE

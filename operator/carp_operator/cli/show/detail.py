@@ -53,6 +53,8 @@ class Detail:
     """The Services that use each address, as namespace/name."""
     spread: Mapping[str, SpreadStatus] = field(default_factory=dict)
     """Maps each spread address to the shares of the nodes that serve it."""
+    egress: Mapping[str, str] = field(default_factory=dict)
+    """The message about egress of each Service that asks for it."""
 
 
 def render_detail(detail: Detail, now: float) -> list[RenderableType]:
@@ -117,6 +119,8 @@ def _summary(detail: Detail, now: float) -> Iterator[tuple[str, str]]:
     for address in group.addresses:
         services = detail.services.get(address)
         yield "Addresses", f"{address} (Service {listed(services)})" if services else address
+    for service, message in detail.egress.items():
+        yield "Egress", f"{service}: {message}"
     yield "Master", _describe_master(group, now)
     yield "Successor", group.successor or "nobody: no other member could take over"
     yield "Mode", f"{group.mode.value}, an advert every {group.interval}, {_describe_peers(group)}"

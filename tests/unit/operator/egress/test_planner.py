@@ -174,6 +174,7 @@ def test_a_malformed_edit_is_named_and_the_last_valid_settings_stay(cluster, val
     [
         ({"value": None}, ""),
         ({"value": "false"}, ""),
+        ({"value": None, "destinations": "10.0.0.0/8"}, "InvalidRequest"),
         ({"selector": {}}, "NoSelector"),
         ({"type": "ClusterIP"}, "InvalidRequest"),
     ],
@@ -184,11 +185,23 @@ def test_a_service_loses_its_grant_with_its_annotation_selector_or_type(cluster,
     assert (said(cluster)[0], grant(cluster)) == (reason, None)
 
 
-@pytest.mark.parametrize("command", ["status", "doctor"])
+@pytest.mark.parametrize("command", ["status", "doctor", "describe service/web"])
 def test_kubectl_carp_shows_why_egress_fails(cluster, command):
     report(cluster, web={"b": "NoReplies"})
     kinds = Kind.GROUP, Kind.NODE, Kind.CARP_NODE, Kind.SERVICE
     api = FakeApi(*(body | {"kind": str(kind)} for kind in kinds for body in cluster.objects[kind].values()))
-    _, out, _ = run(api, command)
+    _, out, _ = run(api, *command.split())
     assert "default/web" in out
-    assert "egress: node b: why" in out
+    assert ": node b: why" in out
+
+
+def test_a_fault_causes_one_event(cluster):
+    report(cluster, web={"b": "NoReplies"})
+    wait(cluster, 30)
+    assert cluster.told.count(("web", "node b: why")) == 1
+
+
+def test_a_misspelled_annotation_is_answered_with_the_names_for_egress(cluster):
+    cluster.service("typo", annotations={"kubecarp.io/egres": "true"})
+    cluster.rest()
+    assert "egress or kubecarp.io/egress-destinations" in cluster.said("typo")[1]
