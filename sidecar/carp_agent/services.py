@@ -36,6 +36,7 @@ from carp_protocol.durations import parse_limit_s
 
 _ASSIGNED_CONDITION = "kubecarp.io/AddressAssigned"
 _SLICE_CONTROLLER = "endpointslice-controller.k8s.io"
+_DISCARD_PORT = 9
 _MAX_PODS = 2000
 _MAX_ENTRIES = 20_000
 """The most pods, and the most entries in all frontends together, of one Service.
@@ -327,6 +328,8 @@ def without_pods(service: Service, found: Sequence[Frontend]) -> tuple[str, ...]
     ``found`` are the frontends of the Service. The frontends of a Service that is too large list no
     pods, but we assume that it has some.
     """
+    if service.grant and all(port.number == _DISCARD_PORT for port in service.ports):
+        return ()  # It exists only for egress, as for a CronJob, so no client misses a pod.
     served = {
         frontend.address
         for frontend in found

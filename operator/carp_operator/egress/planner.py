@@ -48,8 +48,7 @@ class EgressWrite:
         if condition == self.service.egress.condition:
             return []
         when = condition["lastTransitionTime"]
-        reason = EventReason.EGRESS_FAILED
-        return [service_event(self.service, reason, "Translate", condition["message"], when)]
+        return [service_event(self.service, EventReason.EGRESS_FAILED, condition["message"], when)]
 
 
 class EgressPlanner:

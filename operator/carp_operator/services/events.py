@@ -16,6 +16,7 @@ from .addresses import Address, Pools
 from .statuses import ServiceWrite
 
 _ACTIONS = {
+    EventReason.EGRESS_FAILED: "Translate",
     EventReason.ADDRESS_NOT_ASSIGNED: "AssignAddress",
     EventReason.ADDRESS_SERVED: "Elect",
     EventReason.NODE_PORT_EXPOSED: "Serve",

@@ -5,7 +5,7 @@ import pytest
 from carp_agent.egress import egress_entries, node_networks_untrusted
 from carp_agent.endpoints import Stats, handle_request
 from carp_agent.kube.kubeapi import ApiHealth
-from carp_agent.services import read_service_untrusted, read_slice_untrusted
+from carp_agent.services import frontends, read_service_untrusted, read_slice_untrusted, without_pods
 from carp_common.egress import GRANT_CONDITION, Grant
 from carp_common.logs import Log
 from lab.endpoint_slices import endpoint, endpoint_slice, selected_slice, service
@@ -49,6 +49,12 @@ def test_the_oldest_service_comes_first_and_each_knows_all_ports_at_its_address(
 def test_a_service_with_a_malformed_grant_is_served_without_egress(message):
     read = granted("10.77.0.100", message=message)
     assert (read.grant, len(read.assigned)) == (None, 1)
+
+
+@pytest.mark.parametrize("port, unserved", [(9, ()), (80, ("10.77.0.100",))])
+def test_a_service_that_exists_only_for_egress_may_lack_pods(port, unserved):
+    read = granted("10.77.0.100", ports=[{"port": port}])
+    assert without_pods(read, list(frontends("default/web", read, [], "a", ""))) == unserved
 
 
 def test_the_networks_of_a_node_are_those_of_its_pods_and_all_its_addresses():

@@ -168,7 +168,7 @@ def test_a_service_of_another_load_balancer_is_left_alone(ingress: list[dict[str
             "InvalidRequest",
             (
                 "there is no annotation kubecarp.io/adresses; write kubecarp.io/addresses, kubecarp.io/pool, "
-                "kubecarp.io/share or kubecarp.io/spread"
+                "kubecarp.io/share, kubecarp.io/spread, kubecarp.io/egress or kubecarp.io/egress-destinations"
             ),
         ),
         ({"pool": "wan"}, "NoPool", "there is no CarpPool wan; correct the annotation kubecarp.io/pool"),
