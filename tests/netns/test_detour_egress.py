@@ -255,3 +255,26 @@ def test_a_node_names_cilium_a_missing_kernel_option_another_interface_and_a_ful
         nodes.open_socket(nodes.pod("a"), address, UDP).sendto(b"?", (address, 5000))
     nodes.wait_reason("NoFreePorts", "a")
     assert [one["portsUsedPercent"] for one in nodes.detours["a"].status()["egress"]] == [90, 90]
+
+
+@acceptance
+def test_an_address_outside_the_subnet_of_the_nodes_is_proven_through_the_router(nodes, lab):
+    behind_a_small_mtu(lab)
+    lab["a"].namespace.ip(f"addr add {VIP4}/32 dev eth0", f"addr add {VIP6}/128 dev eth0 nodad preferred_lft 0")
+    own = nodes.own("b")
+    lab["b"].namespace.ip("addr flush dev eth0 scope global")
+    lab["b"].namespace.ip(f"addr add {own[0]}/29 dev eth0", f"addr add {own[1]}/125 dev eth0 nodad")
+    lab["b"].namespace.ip(*(f"route replace default via {router} dev eth0 onlink" for router in SERVERS))
+    nodes.grant()
+    nodes.wait_reason(names="b")
+    exchange(nodes.translated_flows("b"))
+
+
+@acceptance
+def test_rules_that_a_rollback_leaves_behind_end_with_their_lease(nodes, lab):
+    switch_on(nodes)
+    nodes.stop("b", REPLACED)
+    assert "timeout 10m" in lab["b"].namespace.run("nft", "list set ip kubecarp-egress lease")
+    lab["b"].namespace.run("nft", "flush set ip kubecarp-egress lease; flush set ip6 kubecarp-egress lease")
+    assert nodes.sources("b") == nodes.own("b")
+    assert nodes.is_echoed("b", 0.3) == [False, False]
