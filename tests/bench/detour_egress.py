@@ -59,7 +59,8 @@ def measure(detour, what, views=()):
             detour.show(views[second % len(views)])
         time.sleep(1)
     share = (processor_s(detour.process.pid) - before_s) / (time.monotonic() - began)
-    show(f"{what}: the detour's share of a core", 100 * share, "%", 5)
+    # The goal is for a steady cluster. Each change rewrites the whole table, and this shows its price.
+    show(f"{what}: share of a core", 100 * share, "%", None if views else 5)
 
 
 def main():
