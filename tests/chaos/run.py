@@ -19,6 +19,7 @@ direction only, two masters are allowed.
 In the part "connections", each round starts three new hosts in one of the setups. Clients
 outside and on the members connect before each fault, in IPv4 and IPv6. The run fails if a
 client hangs, or loses a connection that a twin group with reset_after = "Never" keeps.
+A pod's egress connection has to survive as long as its node.
 tests/chaos/connections/rules.py has both rules. Time limits grow by the time for which the
 programs had to wait for a processor.
 
@@ -134,9 +135,13 @@ def _play_connections(asked: argparse.Namespace, for_s: float, rounds: list[dict
     ends_s = time.monotonic() + for_s
     with tempfile.TemporaryDirectory(prefix="kubecarp-chaos-") as folder:
         sources = unpack(asked.release, Path(folder)) / "sidecar" if asked.release else SOURCES
+        knows_egress = (sources / "carp_detour/egress").exists()
+        setups = [one for one in asked.setups.split(",") if knows_egress or not connections.SETUPS[one].has_egress]
+        if not setups:
+            raise LabError(f"{asked.release} has no egress; choose other --setups")
         for number in itertools.count() if asked.only is None else [asked.only]:
             began_s = time.monotonic()
-            plan = connections.make_plan(asked.seed, number, asked.setups.split(","), options.words, options.macs)
+            plan = connections.make_plan(asked.seed, number, setups, options.words, options.macs)
             faults = ", ".join(step.fault for step in plan.steps)
             bar.show(f"round {number}, {plan.setup}, {len(report.failures(rounds, []))} violations: {faults}")
             rounds.append(play_round(plan, asked.output, sources))

@@ -12,7 +12,7 @@ VERSION_0_4_0 = "5f5ab707"
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("setup", ["gateway", "spread-cluster"])
+@pytest.mark.parametrize("setup", ["gateway", "spread-cluster", pytest.param("egress", marks=pytest.mark.acceptance)])
 def test_a_death_after_a_drain_resets_the_lost_connections_and_no_others(tmp_path, setup):
     plan = make_plan(SEED, 0, [setup])
     assert [step.fault for step in plan.steps] == ["drain", "death"]

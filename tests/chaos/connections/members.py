@@ -12,6 +12,7 @@ from types import SimpleNamespace
 
 from carp_agent import files
 from carp_common.departure import DEPARTURE_FILE, REPLACED
+from carp_common.egress import Block, Egress
 from chaos.connections.network import GROUPS, MEMBERS, PORT, TESTED, TWIN, VERSIONS
 from chaos.connections.plan import SETUPS
 from chaos.connections.rules import Move
@@ -20,6 +21,8 @@ from lab.namespace import LabError, wait_until
 from lab.sidecar import Sidecar, group, wait_single_master
 
 SETTLE_S = 40.0
+_BLOCKS = tuple(Block(name, 1024 * place, 1024 * place + 1023) for place, name in enumerate(MEMBERS, 40))
+_EVERYWHERE = {4: ("0.0.0.0/0",), 6: ("::/0",)}
 _AS_IN_A_POD = 'mount -t tmpfs none /run; mount -t tmpfs none /var/lib; exec "$@" --agent-group "$(id -g)"'
 """A sidecar with an agent falls back to its default paths, which must not be those of this machine."""
 
@@ -119,7 +122,20 @@ class Members:
         if "reset_after" in views.View._fields:
             fields["reset_after"] = tuple((address, math.inf) for address in TWIN.addresses.values())
         for name, detour in self.detours.items():
+            if self._setup.has_egress:
+                fields["egress"] = tuple(self._egress(name, one, version) for one in GROUPS for version in VERSIONS)
             files.replace(str(detour.folder / views.VIEW_FILE), views.encode(views.View(name, hosts, **fields)))
+
+    def _egress(self, name, of_group, version):
+        return Egress(
+            f"default/{of_group.name}",
+            of_group.addresses[version],
+            _BLOCKS,
+            pods=(self._network.egress_source(name, version, of_group),),
+            nodes=tuple(MEMBERS),
+            destinations=_EVERYWHERE[version],
+            service_ports=(PORT,),
+        )
 
     def _frontend(self, of_group, version):
         views = self._views
@@ -188,7 +204,8 @@ class Members:
         serving = [{node["name"] for node in share["nodes"] if node["slots"]} for share in status.get("spread", ())]
         is_spread = all(nodes == set(self.running) - {self.drained} for nodes in serving)
         knows_all = status.get("neighbors") and "unknownHosts" not in status
-        return knows_all and is_spread and avoided.isdisjoint(self.running)
+        translates = all(one.get("reason") == "Translated" for one in status.get("egress", ()))
+        return knows_all and is_spread and translates and avoided.isdisjoint(self.running)
 
     def moves(self, of_group):
         """Return when each host became master of a group and stopped being master, according to its log."""

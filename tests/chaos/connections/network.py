@@ -26,7 +26,7 @@ class Group(NamedTuple):
     addresses: dict[int, str]
     pod_port: int
     far: dict[int, str]
-    """The server that the client reaches through this group, if the hosts are gateways."""
+    """The server that the client reaches through this group, if the hosts are gateways, or pods with egress."""
 
 
 TESTED = Group("default", 1, {4: "10.77.0.100", 6: "fd77::64"}, 8080, {4: "10.99.0.1", 6: "fd99::1"})
@@ -48,6 +48,12 @@ _MASQUERADE = "meta mark set meta mark | 0x4000"
 _CLIENT_FIREWALL = """table inet firewall {
     chain input { type filter hook input priority 0; meta l4proto tcp ct state != established drop; }
 }"""
+_PARTNER_FIREWALL = """table {family} partner {{
+    chain input {{
+        type filter hook input priority 0
+        {family} daddr {server} {family} saddr != {admitted} reject with tcp reset
+    }}
+}}"""
 
 
 def _set(namespace, value, *paths):
@@ -78,7 +84,7 @@ class Network:
         client.run("nft", "-f", "-", stdin=_CLIENT_FIREWALL)
         for version, source in _SOURCES.items():
             client.ip(*(f"addr add {source.format(place)}/{_PREFIXES[version]} dev eth0" for place in (1, 2)))
-        if setup.is_gateway:
+        if setup.is_gateway or setup.has_egress:
             self._add_far_server()
 
     def _add_far_server(self):
@@ -91,6 +97,9 @@ class Network:
         for group, version in itertools.product(GROUPS, VERSIONS):
             far.namespace.ip(f"addr add {group.far[version]} dev lo")
             client.ip(f"route add {group.far[version]} via {group.addresses[version]}")
+            if self._setup.has_egress:
+                ends = {"server": group.far[version], "admitted": group.addresses[version]}
+                far.namespace.run("nft", _PARTNER_FIREWALL.format(family=_FAMILIES[version], **ends))
         # Any gateway picks such a connection up when the client next sends, so it depends on none.
         self._traffic.serve("far", far.namespace, PORT, lambda _: frozenset())
 
@@ -98,18 +107,25 @@ class Network:
         """Return the address of a member's pod, which changes with each boot."""
         return _in_pod_network(name, version, 1 + self._boots[name])
 
+    def egress_source(self, name, version, group):
+        """Return the further address from which a member's pod connects, because each gets only one virtual IP."""
+        return _in_pod_network(name, version, 100 * group.vhid + self._boots[name])
+
+    def _pod_name(self, name):
+        return f"pod-{name}{self._boots[name]}"
+
     def boot(self, name):
         """Give a new member its routes and its server."""
         self._boots[name] += 1
         host = self._lab[name].namespace
         if self._setup.has_pods or self._setup.is_gateway:
             _set(host, 1, "ipv4/ip_forward", "ipv6/conf/all/forwarding")
-        if self._setup.is_gateway:
-            host.ip(*self._routes(name))
+        if self._setup.is_gateway or self._setup.has_egress:
+            host.ip(*(f"route add default via {self._lab['far'].address(version)}" for version in VERSIONS))
         if not self._setup.has_pods:
             self._traffic.serve(name, host, PORT, lambda _: frozenset(name))
             return
-        pod = self._lab.host(f"pod-{name}{self._boots[name]}").namespace
+        pod = self._lab.host(self._pod_name(name)).namespace
         for namespace in (host, pod):
             _set(namespace, 0, "ipv6/conf/default/accept_dad")
         host.ip(f"link add pod type veth peer name eth0 netns {pod.pid}", "link set pod up", *self._routes(name))
@@ -118,6 +134,8 @@ class Network:
             host.ip(f"addr add {gateway}/{prefix} dev pod")
             address = f"addr add {self.pod_address(name, version)}/{prefix} dev eth0"
             pod.ip("link set eth0 up", address, f"route add default via {gateway}")
+            if self._setup.has_egress:
+                pod.ip(*(f"addr add {self.egress_source(name, version, one)}/{prefix} dev eth0" for one in GROUPS))
         for group in GROUPS:
             self._traffic.serve(name, pod, group.pod_port, partial(self._hosts_of, name))
 
@@ -126,8 +144,6 @@ class Network:
         return frozenset({name, self._nat_hosts.get(peer, name) if self._setup.policy else name})
 
     def _routes(self, name):
-        if self._setup.is_gateway:
-            return [f"route add default via {self._lab['far'].address(version)}" for version in VERSIONS]
         return [
             f"route add {_in_pod_network(other, version, 0)}/{prefix} via {self._lab[other].address(version)}"
             for version, prefix in _PREFIXES.items()
@@ -173,13 +189,20 @@ class Network:
         address = self.pod_address(name, version)
         return f"dnat to {address if version == 4 else f'[{address}]'}:{group.pod_port}"
 
-    def open_connections(self, origins, draw):
-        """Begin to open connections of every kind from these hosts, the same for both groups."""
+    def open_connections(self, origins, living, draw):
+        """Begin to open connections of every kind for both groups, from ``origins`` and from the pods of ``living``."""
         now = time.monotonic()
         for origin in origins:
             # A lookup whose last request fell into a cut would still fail, and take the new SYNs with it.
             self._lab[origin].namespace.run("ip", "neigh", "flush", "nud", "incomplete")
             self._lab[origin].namespace.call(self._open_from, origin, now, draw)
+        for name in living if self._setup.has_egress else ():
+            self._lab[self._pod_name(name)].namespace.call(self._open_egress, name, now)
+
+    def _open_egress(self, name, now):
+        for kind, version, group in itertools.product(KINDS, VERSIONS, GROUPS):
+            seen = Connection(kind, name, version, now, is_twin=group is TWIN, is_incoming=False, is_egress=True)
+            self._traffic.connect(seen, self.egress_source(name, version, group), (group.far[version], PORT))
 
     def _open_from(self, origin, now, draw):
         for kind, version in itertools.product(KINDS, VERSIONS):

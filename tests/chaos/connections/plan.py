@@ -16,6 +16,8 @@ class Setup(NamedTuple):
     is_spread: bool = False
     has_affinity: bool = False
     is_gateway: bool = False
+    has_egress: bool = False
+    """Whether the pods also connect to a server outside, which admits only the virtual IPs."""
 
 
 SETUPS = {
@@ -27,6 +29,8 @@ SETUPS = {
     "containers": Setup(),
     "affinity": Setup(policy="Cluster", has_affinity=True),
     "spread-local": Setup(policy="Local", is_spread=True),
+    "egress": Setup(policy="Local", has_egress=True),
+    "spread-egress": Setup(policy="Cluster", is_spread=True, has_egress=True),
 }
 FAULTS = {
     "handover": "the master hands its addresses over, up to three times in a row",

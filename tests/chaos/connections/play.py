@@ -48,7 +48,7 @@ def play_round(plan, keep, sources=SOURCES):
         members = Members(lab, plan, network, sources)
         faults = Faults(lab, network, traffic, members, wait)
         stack.enter_context(Stalls(record.stalls, lambda: members.pids))
-        open_more = partial(_open_more, network, traffic, random.Random(str(plan)))
+        open_more = partial(_open_more, network, members, traffic, random.Random(str(plan)))
         try:
             _start(network, members)
             for step in plan.steps:
@@ -96,9 +96,9 @@ def _start(network, members):
     members.elect()
 
 
-def _open_more(network, traffic, draw, origins):
+def _open_more(network, members, traffic, draw, origins):
     """Open more connections. A reset is of no use to a client that cannot connect again."""
-    network.open_connections(origins, draw)
+    network.open_connections(origins, members.running, draw)
     failed = traffic.wait_connected(CONNECT_S)
     return [rules.Violation("No hang", "cannot connect", one) for one in failed if not one.is_twin]
 

@@ -8,6 +8,8 @@ reset.
 No harm. Every other connection that survives with ``Never`` also survives with the default. A second group on the same
 hosts, the *twin*, has ``Never``, the same clients and the same faults. Nothing may reset a silent client of
 the twin, or the comparison would prove nothing.
+
+The egress connection of a pod needs no comparison. It survives every fault that leaves its own node running.
 """
 
 __all__ = ["DUE_S", "Absence", "Connection", "Move", "Record", "Violation", "check", "twins_of"]
@@ -38,6 +40,8 @@ class Connection:
     is_twin: bool = False
     is_incoming: bool = True
     """False if it leaves through NAT. Nobody is a client of the virtual IP then."""
+    is_egress: bool = False
+    """Whether a pod on the host ``origin`` has opened it."""
     source: str = ""
     port: int = 0
     depends_on: frozenset[str] = frozenset()
@@ -142,6 +146,8 @@ def _hang(record, connection):
 def _harm(record, connection):
     if connection.survived or any(_is_loss(record, connection, one) for one in _absences(record, connection)):
         return ""
+    if connection.is_egress:
+        return "lost, although its pod lives"
     twins = twins_of(record, connection)
     return "lost, but kept with Never" if twins and all(twin.survived for twin in twins) else ""
 

@@ -99,3 +99,9 @@ def test_a_fault_that_never_takes_effect_fails_the_run():
     rounds = [{"faults": [["mtu"], ["mac"]], "effective": ["mac"]}] * MAX_MISSES
     assert ineffective(rounds) == [f"the fault mtu struck {MAX_MISSES} times without any effect"]
     assert ineffective(rounds[:1]) == []
+
+
+@pytest.mark.parametrize("survived, expected", [(True, []), (False, ["No harm"])])
+def test_an_egress_connection_has_to_survive_any_cut_whatever_its_twin_does(survived, expected):
+    egress = Connection("idle", "b", 4, opened_s=1, is_incoming=False, is_egress=True, survived=survived)
+    assert broken(egress, absences=[Absence("a", 10), Absence("b", 10, 20)]) == expected
