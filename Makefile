@@ -147,7 +147,7 @@ bench-overload: $(VENV)/.all programs ## count the moves under a check that time
 bench-goals: $(VENV)/.all programs ## judge the times that tests record, on a quiet machine (root; ARGS="tests/api tests/cluster" for those layers)
 	@PYTHONPATH=tests $(PY) -m bench.goals $(ARGS)
 
-bench-cluster: $(VENV)/.all programs cluster-programs ## measure what faults of a cluster cost (an hour; ARGS=--stacked: on three kubeadm nodes; ARGS=--beside: MetalLB and kube-vip as well, two hours; ARGS=--survival: lost connections; ARGS=--resets: clients of a dead node; ARGS=--spread: all nodes serve; ARGS=--ingress: behind Traefik)
+bench-cluster: $(VENV)/.all programs cluster-programs ## measure what faults of a cluster cost (an hour; ARGS=--stacked: on three kubeadm nodes; ARGS=--beside: MetalLB and kube-vip as well, two hours; ARGS=--survival: lost connections; ARGS=--resets: clients of a dead node; ARGS=--spread: all nodes serve; ARGS=--ingress: behind Traefik; ARGS=--egress: pods as clients)
 	@$(PROVIDE)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.cluster $(CNI_OPTIONS) $(ARGS)
 

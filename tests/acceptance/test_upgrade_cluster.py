@@ -5,10 +5,9 @@ import contextlib
 import pytest
 import yaml
 
-from carp_sidecar import __version__
 from lab.alarms import no_alarms
 from lab.connections import OpenConnections
-from lab.image import kubecarp_image
+from lab.image import released_image
 from lab.manifests import carp_group
 from lab.namespace import wait_until
 from lab.prober import Prober
@@ -60,15 +59,6 @@ def helm(cluster, command, *words):
     cluster.helm(
         command, RELEASE, *map(str, words), "--namespace", NAMESPACE, "--wait", "--timeout", "300s", timeout_s=330
     )
-
-
-def image_of(tree):
-    path = tree / "charts/kubecarp/Chart.yaml"
-    chart = yaml.safe_load(path.read_text())
-    if chart["appVersion"] == __version__:  # Between two releases, both images would have the same tag.
-        chart["appVersion"] += "-released"
-        path.write_text(yaml.safe_dump(chart))
-    return kubecarp_image(tree, f"docker.io/library/kubecarp:{chart['appVersion']}")
 
 
 def apply_manifests(cluster, release, tree):
@@ -159,7 +149,7 @@ def test_an_upgrade_loses_no_probe_and_no_connection(release, tmp_path, record_p
     if not is_first:
         values += CONSENT
     with (
-        contextlib.closing(RealCluster(images=[image_of(tree)], packages=False)) as cluster,
+        contextlib.closing(RealCluster(images=[released_image(tree)], packages=False)) as cluster,
         OpenConnections(cluster.client.namespace) as connections,
     ):
 

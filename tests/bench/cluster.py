@@ -33,6 +33,7 @@ from rich.progress import (
 
 from bench import cluster_beside as beside
 from bench.cluster_contenders import CONTENDERS, WITHOUT_DETOUR, Contender
+from bench.cluster_egress import EGRESS
 from bench.cluster_ingress import INGRESS
 from bench.cluster_one_pod import ONE_POD
 from bench.cluster_report import add_run, keep
@@ -46,7 +47,7 @@ from lab.cluster_faults import FAULTS, suffer
 from lab.cni_plugins import choose_network
 from lab.manifests import carp_group
 from lab.namespace import LabError
-from lab.pod_network import DualStack, PodNetwork, WithPolicies
+from lab.pod_network import DualStack, Masquerading, PodNetwork, WithPolicies
 from lab.real_cluster import VIP, RealCluster
 from lab.stacked_cluster import StackedCluster
 from tools.programs import NO_TRAEFIK, build, provide_traefik
@@ -141,6 +142,8 @@ def measure_rows(
     build(*contender.programs)
     column = f"{contender.title} with {cni}" if cni else contender.title
     network = DualStack() if shape.dual_stack else plugin
+    if shape.masquerades:
+        network = Masquerading()
     make_cluster = StackedCluster if shape.stacked else partial(RealCluster, network=network)
     runs: list[dict[str, Any]] = []
     cluster = make_cluster(shape.nodes, images=contender.images(), packages=False, say=rounds.say)
@@ -188,6 +191,7 @@ def main() -> int:
         (ONE_POD, "a Service with one pod and the policy Local"),
         (STACKED, "three kubeadm nodes that also run the control plane"),
         (INGRESS, "requests through Traefik and at a NodePort"),
+        (EGRESS, "pods that connect to the outside from the address"),
     ):
         parser.add_argument(
             f"--{one.name}", action="store_const", dest="table", const=one, help=f"{text}, beside the others"
@@ -197,7 +201,7 @@ def main() -> int:
     parser.add_argument(
         "--contender", action="append", choices=list(CONTENDERS), help="this program alone (repeatable)"
     )
-    tables = (SURVIVAL, RESETS, SPREAD, ONE_POD, INGRESS, STACKED)
+    tables = (SURVIVAL, RESETS, SPREAD, ONE_POD, INGRESS, EGRESS, STACKED)
     known = sorted({*FAULTS, *beside.FAULTS, *(row for one in tables for row in one.rows)})
     parser.add_argument(
         "--only", action="append", choices=known, metavar="ROW", help=f"this row alone (repeatable): {'; '.join(known)}"

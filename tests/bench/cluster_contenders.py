@@ -218,8 +218,8 @@ class KubeVip(Contender):
     def service(self, name: str = "web", address: str = VIP, **spec: Any) -> Json:
         return web_service(name, annotations={"kube-vip.io/loadbalancerIPs": address}, **spec)
 
-    def install(self, cluster: RealCluster) -> None:
-        bodies = [*self._print("rbac"), *self._print("daemonset", *self._flags)]
+    def install(self, cluster: RealCluster, *flags: str) -> None:
+        bodies = [*self._print("rbac"), *self._print("daemonset", *self._flags, *flags)]
         for body in bodies:
             if body["kind"] == "DaemonSet":
                 _with_image(body, "kube-vip", "kube-vip")

@@ -4,10 +4,8 @@ Each row starts from a healthy cluster with a web server on each node, behind on
 """
 
 import contextlib
-import copy
 import time
 from functools import partial
-from pathlib import Path
 
 from bench.cluster_contenders import CONTENDERS, WITHOUT_DETOUR
 from bench.cluster_deaths import CALM_S, death
@@ -130,7 +128,7 @@ def _spread_and_handovers(cluster, contender, master, address):
     )
 
 
-def _drain(cluster, _contender, master):
+def drain(cluster, _contender, master):
     """The web servers belong to a DaemonSet, so they stay."""
     cluster.plane.run("kubectl", "drain", master, "--ignore-daemonsets", "--delete-emptydir-data", timeout_s=READY_S)
 
@@ -170,10 +168,7 @@ def _start_pod(cluster, name, node):
     pod = cluster.api.wait(
         "v1/Pod", name, lambda pod: pod["status"]["phase"] == "Running", "runs", namespace="default", timeout_s=READY_S
     )
-    process = node.process_of(pod["status"]["containerStatuses"][0]["containerID"])
-    namespace = copy.copy(node.host.namespace)
-    namespace.pid = Path(str(namespace.pid), "root/proc", str(process))
-    return namespace
+    return cluster.network_of(pod)
 
 
 @contextlib.contextmanager
@@ -288,7 +283,7 @@ def _ipv6_row(count, **spec):
 DEATHS = {name: row for ending, service in _SERVICES.items() for name, row in _deaths(ending, service).items()}
 ROWS = DEATHS | {
     "handover": Row(partial(_planned, _two_handovers)),
-    "drain": Row(partial(_planned, _drain)),
+    "drain": Row(partial(_planned, drain)),
     "upgrade": Row(partial(_planned, upgrade)),
     "balance": Row(_balance),
     "preemption": Row(_preemption),

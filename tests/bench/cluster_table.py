@@ -33,6 +33,7 @@ class Shape(NamedTuple):
     dual_stack: bool = False
     stacked: bool = False
     """Whether the nodes run the control plane too."""
+    masquerades: bool = False
 
 
 class Row(NamedTuple):

@@ -142,7 +142,11 @@ class OpenConnections(Repeating):
 class Call(NamedTuple):
     began: float
     took_s: float
-    answered: bool
+    answer: str | None
+
+    @property
+    def answered(self):
+        return self.answer is not None
 
 
 class NewConnections(Repeating):
@@ -162,11 +166,10 @@ class NewConnections(Repeating):
     def _call(self):
         with new_socket(self._namespace, self._address, TIMEOUT_S, self._kind) as connection:
             connection.bind((self._source, 0))
-            began, answered = time.monotonic(), False
+            began, answer = time.monotonic(), None
             with contextlib.suppress(OSError):
-                _request(connection, self._address)
-                answered = True
-            return Call(began, time.monotonic() - began, answered)
+                answer = _request(connection, self._address)
+            return Call(began, time.monotonic() - began, answer)
 
     def _close(self):
         self._pool.shutdown()

@@ -28,7 +28,7 @@ from lab.kube_client import ApiError, Json, KubeClient
 from lab.namespace import COMMAND_TIMEOUT_S, LabError, Namespace, wait_until
 from lab.network import PREFIX, Host, Lab
 from lab.pki import Authority, kubeconfig, write_key
-from tools.programs import find
+from tools.programs import find, version
 
 ADDRESS, ADDRESS6 = "10.77.0.250", "fd77::250"
 PORT = 6443
@@ -177,6 +177,9 @@ class ControlPlane:
         if self._for_kubelets:
             # Nobody resolves the names of the nodes.
             kubelets = {"kubelet-client-certificate": client_certificate, "kubelet-client-key": client_key}
+            if version("etcd").startswith("v3.4."):
+                # With this feature and that etcd, a watch without a resourceVersion fails. kube-vip needs such watches.
+                settings["feature-gates"] = "WatchList=false"
             return settings | kubelets | {"kubelet-preferred-address-types": "InternalIP"}
         # The taint of a new Node would be taken away by a controller that is not there.
         return settings | {"disable-admission-plugins": "TaintNodesByCondition"}
@@ -388,8 +391,8 @@ class ControlPlane:
             self.api.apply(crd)
         for crd in crds:
             spec = crd["spec"]
-            for version in spec["versions"]:
-                kind = f"{spec['group']}/{version['name']}/{spec['names']['kind']}"
+            for served in spec["versions"]:
+                kind = f"{spec['group']}/{served['name']}/{spec['names']['kind']}"
                 wait_until(partial(self.api.knows, kind), READY_S, f"{kind} is served", 0.02)
 
     def add_namespace(self, name: str) -> None:

@@ -3,7 +3,18 @@
 Run as a program, this module builds the images for a cluster and prints where they are.
 """
 
-__all__ = ["KUBECARP", "PAUSE", "ROOT", "ImageError", "kubecarp_image", "pause_image", "program_image"]
+__all__ = [
+    "BUSYBOX",
+    "KUBECARP",
+    "PAUSE",
+    "ROOT",
+    "ImageError",
+    "busybox_image",
+    "kubecarp_image",
+    "pause_image",
+    "program_image",
+    "released_image",
+]
 
 import hashlib
 import json
@@ -13,10 +24,15 @@ import sys
 import tempfile
 from pathlib import Path
 
+import yaml
+
+from carp_sidecar import __version__
+from lab.debian_packages import unpacked
 from tools.image import KUBECARP, ROOT, ImageError, cached_archive, commit_layer, kubecarp_image
 from tools.programs import find, say, version
 
 PAUSE = "kubecarp.test/pause:1"
+BUSYBOX = "docker.io/library/busybox:1.37"
 
 
 def pause_image() -> Path:
@@ -26,6 +42,21 @@ def pause_image() -> Path:
         raise ImageError("catatonit is not installed. On Debian or Ubuntu: sudo apt-get install catatonit")
     content = hashlib.sha256(Path(program).read_bytes())
     return cached_archive("pause", content.hexdigest()[:12], PAUSE, lambda: _build_pause(program))
+
+
+def busybox_image() -> Path:
+    """The archive of BUSYBOX, which the guides name. It is made from Debian's build of that version."""
+    return cached_archive("busybox", "debian-13", BUSYBOX, _build_busybox)
+
+
+def released_image(tree: Path) -> Path:
+    """The archive of an unpacked earlier release, under the name that its chart asks for."""
+    path = tree / "charts/kubecarp/Chart.yaml"
+    chart = yaml.safe_load(path.read_text())
+    if chart["appVersion"] == __version__:  # Between two releases, both images would have the same tag.
+        chart["appVersion"] += "-released"
+        path.write_text(yaml.safe_dump(chart))
+    return kubecarp_image(tree, f"docker.io/library/kubecarp:{chart['appVersion']}")
 
 
 def program_image(program: str, path: Path | None = None) -> tuple[str, Path]:
@@ -51,6 +82,14 @@ def _build_program(image: str, program: str, path: Path) -> None:
             (root / loader.parent.name).mkdir(exist_ok=True)
             shutil.copy(loader, root / loader.parent.name)
         commit_layer(image, root, "/", "--entrypoint", json.dumps([f"/{program}"]), "--env", "PATH=/")
+
+
+def _build_busybox() -> None:
+    with tempfile.TemporaryDirectory() as folder:
+        shutil.copy(unpacked(13, "busybox-static", with_needs="busybox") / "usr/bin/busybox", folder)
+        for applet in ("sh", "nc", "ping", "sleep"):
+            Path(folder, applet).symlink_to("busybox")
+        commit_layer(BUSYBOX, Path(folder), "/bin", "--env", "PATH=/bin")
 
 
 def _build_pause(program: str) -> None:

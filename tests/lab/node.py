@@ -187,6 +187,7 @@ class Node:
         if self._network.dual_stack:
             self.host.namespace.sysctl("net.ipv6.conf.all.forwarding", 1)
         self.host.namespace.ip(f"route replace default via {GATEWAY}", *self._network.routes(self))
+        self._network.write_rules(self)
         self.start_program("containerd")
 
     def start_kubelet(self) -> None:

@@ -3,7 +3,7 @@
 ``lab.cni_plugins`` has the networks that can take its place.
 """
 
-__all__ = ["DualStack", "PodNetwork", "WithPolicies", "bridge", "ingress_policy", "kube_router"]
+__all__ = ["DualStack", "Masquerading", "PodNetwork", "WithPolicies", "bridge", "ingress_policy", "kube_router"]
 
 import shutil
 from pathlib import Path
@@ -14,6 +14,7 @@ from tools.programs import ProgramError, build, find, version
 DEBIAN_PLUGINS = Path("/usr/lib/cni")
 GATEWAY6 = "fd77::254"
 """For IPv6 what ``lab.node.GATEWAY`` is for IPv4."""
+_ALL_PODS = "10.244.0.0/16", "fd44::/16"
 
 
 class PodNetwork:
@@ -49,6 +50,9 @@ class PodNetwork:
     def routes(self, node):
         """Lines of ip(8) for each boot."""
         return [f"route replace {other.pods} via {other.address}" for other in node.others if other is not node]
+
+    def write_rules(self, node):
+        """Write the node's firewall rules, at each boot."""
 
     def daemons(self, plane, node):
         """The command lines of what runs on the node, by name."""
@@ -96,6 +100,17 @@ class DualStack(PodNetwork):
             f"route replace {_pods6(other)} via {other.host.address(6)}" for other in node.others if other is not node
         ]
         return [*super().routes(node), *others, f"route replace ::/0 via {GATEWAY6}"]
+
+
+class Masquerading(DualStack):
+    """Pods reach the outside from the address of their node, as with Flannel."""
+
+    proxy_flags = (f"--cluster-cidr={','.join(_ALL_PODS)}",)
+
+    def write_rules(self, node):
+        for program, pods in zip(("iptables", "ip6tables"), _ALL_PODS, strict=True):
+            leaving = f"-s {pods} ! -d {pods} -j MASQUERADE --random-fully"
+            node.run(program, "-t", "nat", "-A", "POSTROUTING", *leaving.split())
 
 
 def _pods6(node):

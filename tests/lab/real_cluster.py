@@ -6,6 +6,7 @@ Control plane, nodes and client are hosts of one lab. Everything ends with ``clo
 __all__ = ["CHART", "CLIENT", "NAMESPACE", "READY_S", "RELEASE", "VIP", "RealCluster"]
 
 import contextlib
+import copy
 import http.client
 import json
 import socket
@@ -20,7 +21,7 @@ from lab.groups import CARP_NODE, GROUP
 from lab.image import pause_image
 from lab.kube_client import Json
 from lab.manifests import condition
-from lab.namespace import LabError, wait_until
+from lab.namespace import LabError, Namespace, wait_until
 from lab.network import Lab
 from lab.node import Node
 from lab.pod_network import PodNetwork
@@ -221,6 +222,14 @@ class RealCluster:
         pid = wait_until(found, READY_S, f"container {container} runs on {node}", 0.1)
         assert pid is not None
         return pid
+
+    def network_of(self, pod: Json) -> Namespace:
+        """The network namespace of a running pod, in which a test can open sockets."""
+        node = self.nodes[pod["spec"]["nodeName"]]
+        process = node.process_of(pod["status"]["containerStatuses"][0]["containerID"])
+        namespace: Any = copy.copy(node.host.namespace)
+        namespace.pid = Path(str(namespace.pid), "root/proc", str(process))
+        return namespace
 
     def holders(self, address: str) -> list[str]:
         """Nodes on whose interfaces the address is, as their kernels have it."""

@@ -46,7 +46,8 @@ def wait_spread(cluster, service):
 @contextlib.contextmanager
 def slow_ports(cluster, mbit, queue):
     """Limit each node's port in both directions. ``queue`` is the qdisc of its NIC; the switch has a short FIFO."""
-    limit = ["root", "handle", "1:", "tbf", "rate", f"{mbit}mbit", "burst", "32kb", "latency", "20ms"]
+    burst_kb = max(32, mbit // 4)  # tbf splits larger packets, which at a high rate would take the whole processor.
+    limit = ["root", "handle", "1:", "tbf", "rate", f"{mbit}mbit", "burst", f"{burst_kb}kb", "latency", "20ms"]
     with contextlib.ExitStack() as stack:
         for node in cluster.nodes.values():
             for namespace, device in ((cluster.lab.switch, node.host.port().device), (node.host.namespace, "eth0")):
