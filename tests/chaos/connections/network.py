@@ -195,6 +195,8 @@ class Network:
         for origin in origins:
             # A lookup whose last request fell into a cut would still fail, and take the new SYNs with it.
             self._lab[origin].namespace.run("ip", "neigh", "flush", "nud", "incomplete")
+        # A flush rejects the packets that wait for the lookup, so no SYN may be on its way before the last one.
+        for origin in origins:
             self._lab[origin].namespace.call(self._open_from, origin, now, draw)
         for name in living if self._setup.has_egress else ():
             self._lab[self._pod_name(name)].namespace.call(self._open_egress, name, now)
