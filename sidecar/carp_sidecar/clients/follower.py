@@ -56,8 +56,8 @@ class Subscription:
         self.request = request
         """The ``SUBSCRIBE`` message."""
         self.receive = receive
-        self.allows_old_cipher = True
-        """Whether the master may run 0.4.0. Its greeting is unsigned, and cannot prove that."""
+        self.lacks_noise: Callable[[], bool] | None = None
+        """Says whether the master runs 0.4.0 now, which its unsigned greeting cannot prove."""
         self.channel: Channel | None = None
         self.problem = ""
         """A message that describes the last failure.
@@ -144,7 +144,8 @@ class _MasterConnection:
         self.subscriptions[subscription] = None
         if subscription.channel or not self._connection:
             return
-        if self._connection.uses_old_cipher and not subscription.allows_old_cipher:
+        lacks_noise = subscription.lacks_noise
+        if self._connection.uses_old_cipher and lacks_noise and not lacks_noise():
             subscription.problem = (
                 f"{self._endpoint.address} offers only the cipher of 0.4.0, but its adverts are "
                 f"newer; find out what answers or alters TCP port {self._endpoint.port}"

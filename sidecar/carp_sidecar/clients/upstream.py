@@ -3,6 +3,7 @@
 __all__ = ["Upstream"]
 
 from collections.abc import Callable, Sequence
+from functools import partial
 
 from carp_sidecar.clients.follower import Subscription
 from carp_sidecar.clients.member import Member, Role
@@ -40,7 +41,8 @@ class Upstream:
         elif self.subscription.request != request:
             self.subscription.request = request
             self.subscription.send(request)
-        self.subscription.allows_old_cipher = not role.lacks_noise or role.lacks_noise(self.master)
+        lacks_noise = role.lacks_noise
+        self.subscription.lacks_noise = partial(lacks_noise, self.master) if lacks_noise else None
         member.host.subscribe(self.subscription)
 
     def unsubscribe(self) -> None:

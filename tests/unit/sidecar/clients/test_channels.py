@@ -12,9 +12,11 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from carp_sidecar.clients import follower, noise, stream
 from carp_sidecar.clients.connection import Channel, Connection, load_cryptography
 from carp_sidecar.clients.follower import Endpoint, Follower, Subscription
+from carp_sidecar.clients.member import Role
 from carp_sidecar.clients.old_cipher import Cipher
 from carp_sidecar.clients.server import _Session
 from carp_sidecar.clients.stream import Kind, Message
+from carp_sidecar.clients.upstream import Upstream
 from fuzz.clients import RECORDS
 
 KEY = b"key"
@@ -159,3 +161,27 @@ def test_an_algorithm_that_the_library_refuses_is_reported(monkeypatch):
     assert load_cryptography() == ""
     monkeypatch.setattr(noise, "ChaCha20Poly1305", refuse)
     assert "not in this OpenSSL" in load_cryptography()
+
+
+@pytest.mark.parametrize("is_old", [True, False], ids=["rollback", "upgrade"])
+async def test_the_old_cipher_depends_on_the_version_of_the_master_when_it_greets(ends, monkeypatch, is_old):
+    async def connect(endpoint):
+        return ends.backup
+
+    monkeypatch.setattr(follower, "_connect", connect)
+    member = SimpleNamespace(
+        host=Follower(),
+        endpoint=lambda _: Endpoint("192.0.2.1", 1),
+        config=SimpleNamespace(vhid=1, authentication=SimpleNamespace(key=KEY)),
+        addresses=REQUEST.addresses,
+    )
+    upstream = Upstream(member, print)
+    upstream.master = "192.0.2.1"
+    lacks_noise = {upstream.master: not is_old}
+    upstream.subscribe(Role(lacks_noise=lacks_noise.get))
+    lacks_noise[upstream.master] = is_old
+    ends.master.write(stream.greeting(bytes(16)))
+    subscription = upstream.subscription
+    await until(lambda: subscription.channel or subscription.problem)
+    member.host.close()
+    assert bool(subscription.channel) == is_old
