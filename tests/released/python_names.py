@@ -4,6 +4,7 @@ import ast
 import functools
 import importlib
 import inspect
+import sys
 from pathlib import Path
 
 from carp_compat.old_imports import MOVED_MODULES, MOVED_NAMES
@@ -85,12 +86,19 @@ def _sets_an_attribute(node):
     return isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store) and ast.unparse(node.value) == "self"
 
 
+def _signature(function):
+    if sys.version_info < (3, 14):
+        return inspect.signature(function)
+    # Python 3.14 evaluates annotations late, when a method such as ``list`` hides the type of that name.
+    return inspect.signature(function, annotation_format=importlib.import_module("annotationlib").Format.STRING)
+
+
 def _parameters(exported):
     """As in "(a,b=,*,c)", where b has a default. Empty for anything but our own functions and constructors."""
     if not (inspect.isroutine(exported) or inspect.isclass(exported)) or hasattr(exported, "__members__"):
         return ""
     try:
-        parameters = inspect.signature(exported).parameters.values()
+        parameters = _signature(exported).parameters.values()
     except (TypeError, ValueError):
         return ""
     bare = [parameter.replace(annotation=parameter.empty) for parameter in parameters]

@@ -30,7 +30,6 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 T = TypeVar("T")
-_Socket = socket.socket  # In Python 3.14, a method named "socket" hides the module in annotations.
 
 COMMAND_TIMEOUT_S = 20.0
 """The timeout of a command. It is generous, because a busy machine may need seconds."""
@@ -213,7 +212,7 @@ class Namespace:
                 raise NamespaceError(f"cannot enter {self.name}: {os.strerror(ctypes.get_errno())}")
         return function(*args)
 
-    def socket(self, family: int, kind: int, protocol: int = 0) -> _Socket:
+    def socket(self, family: int, kind: int, protocol: int = 0) -> socket.socket:
         """Open a socket in the namespace, which the calling thread can use."""
         return self.call(socket.socket, family, kind, protocol)
 
