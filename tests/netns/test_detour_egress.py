@@ -278,3 +278,30 @@ def test_rules_that_a_rollback_leaves_behind_end_with_their_lease(nodes, lab):
     lab["b"].namespace.run("nft", "flush set ip kubecarp-egress lease; flush set ip6 kubecarp-egress lease")
     assert nodes.sources("b") == nodes.own("b")
     assert nodes.is_echoed("b", 0.3) == [False, False]
+
+
+@acceptance
+def test_a_udp_flow_loses_an_address_that_was_taken_away_while_no_detour_ran(nodes, lab):
+    switch_on(nodes)
+    kept = nodes.translated_flows("a")
+    servers = [nodes.open_socket(lab.client.namespace, address, UDP) for address in SERVERS]
+    for server, address in zip(servers, SERVERS, strict=True):
+        server.bind((address, 0))
+    clients = {name: [nodes.open_socket(nodes.pod(name), address, UDP) for address in SERVERS] for name in "bc"}
+
+    def sources(name):
+        for client, server in zip(clients[name], servers, strict=True):
+            client.sendto(b"?", server.getsockname())
+        return tuple(server.recvfrom(1)[1][0] for server in servers)
+
+    assert sources("b") == sources("c") == ADDRESSES
+    nodes.entries["b"] = ()
+    nodes.entries["c"] = tuple(entry._replace(pods=()) for entry in nodes.entries["c"])
+    for name in "abc":
+        nodes.stop(name, REPLACED)
+        nodes.show(name)
+        nodes.start(name)
+    wait_until(lambda: not nodes.has_table("b"), 30, "the rules are gone")
+    wait_until(lambda: all(sources(name) == nodes.own(name) for name in "bc"), 10, "the flows lose the address", 0.2)
+    nodes.wait_reason(names="a")
+    exchange(kept)

@@ -3,7 +3,7 @@
 __all__ = ["delete_ended", "used_percent"]
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 from carp_common.kernel import conntrack
 from carp_common.kernel.netfilter import Netfilter
@@ -30,22 +30,15 @@ def used_percent(netfilter: Netfilter, translations: Sequence[Translation]) -> d
     return used
 
 
-def delete_ended(
-    netfilter: Netfilter, before: Iterable[Translation], now: Iterable[Translation]
-) -> None:
-    """Delete the entries of the pods that have lost their address.
+def delete_ended(netfilter: Netfilter, ended: set[tuple[bytes, bytes]]) -> None:
+    """Delete the entries of each pair of a pod and an address that it has lost.
 
     An entry outlives its rule, so a UDP flow would keep the address for ever, and get no replies.
     """
-    ended = _pods_and_addresses(before) - _pods_and_addresses(now)
     entries = _translated(netfilter, {address for _, address in ended})
     conntrack.delete_connections(
         netfilter, (one for one in entries if (one.original.source, one.reply.destination) in ended)
     )
-
-
-def _pods_and_addresses(translations: Iterable[Translation]) -> set[tuple[bytes, bytes]]:
-    return {(pod, one.address) for one in translations for pod in one.pods}
 
 
 def _translated(netfilter: Netfilter, addresses: set[bytes]) -> Iterator[conntrack.Connection]:

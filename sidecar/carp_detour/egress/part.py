@@ -6,6 +6,7 @@ import contextlib
 import threading
 import time
 from ipaddress import ip_address
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -124,7 +125,7 @@ class _Table:
         self._features = Features(netfilter, size)
         self._proofs: Proofs | None = None
         self._written: tuple[Plan, rules.Local, list[bytes]] | None = None
-        self._translations: list[Translation] = []
+        self._pods_and_addresses: set[tuple[bytes, bytes]] = set()
         self._count_at = 0.0
 
     def exists(self) -> bool:
@@ -132,6 +133,7 @@ class _Table:
 
     def remove(self) -> None:
         if self.exists():
+            self._inherit_pods()
             self._netfilter.commit(self._table.remove())
         self._end_connections([])
         self._proofs = None
@@ -149,6 +151,7 @@ class _Table:
         if runs_cilium():
             raise OSError(_CILIUM)
         if self._proofs is None:
+            self._inherit_pods()
             self._proofs = Proofs(read_elements(self._netfilter, self._table, rules.PROVEN))
         proofs = self._proofs
         # The master needs no probe, because its replies take no further way.
@@ -158,7 +161,7 @@ class _Table:
         network.send_probes(one for one in plan.translations if one.address not in network.held)
         self.seen = self.seen._replace(findings=_findings(plan, network, proofs))
         self._end_connections(plan.translations)
-        self._count_connections()
+        self._count_connections(plan.translations)
         return proofs.interval_s
 
     def _write(self, plan: Plan, network: Network, proven: frozenset[bytes]) -> None:
@@ -176,14 +179,21 @@ class _Table:
             raise OSError(self._features.explain(error, *needed)) from error
         self._written = rules_only, local, fingerprint(self._netfilter, self._table)
 
-    def _end_connections(self, translations: list[Translation]) -> None:
-        connections.delete_ended(self._netfilter, self._translations, translations)
-        self._translations = translations
+    def _inherit_pods(self) -> None:
+        """Note whom the table translates, because a pod can lose its address between processes."""
+        pods = read_elements(self._netfilter, self._table, rules.PODS)
+        addresses = read_elements(self._netfilter, self._table, rules.PROVEN)
+        self._pods_and_addresses.update(product(pods, addresses))
 
-    def _count_connections(self) -> None:
+    def _end_connections(self, translations: list[Translation]) -> None:
+        now = {(pod, one.address) for one in translations for pod in one.pods}
+        connections.delete_ended(self._netfilter, self._pods_and_addresses - now)
+        self._pods_and_addresses = now
+
+    def _count_connections(self, translations: list[Translation]) -> None:
         began = time.monotonic()
         if began >= self._count_at:
-            used_percent = connections.used_percent(self._netfilter, self._translations)
+            used_percent = connections.used_percent(self._netfilter, translations)
             self.seen = self.seen._replace(used_percent=used_percent)
             self._count_at = began + max(_COUNT_S, _COUNT_PAUSE_FACTOR * (time.monotonic() - began))
 

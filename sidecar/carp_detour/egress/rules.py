@@ -16,7 +16,7 @@ master with the virtual IP as its source, like a translated packet. The master's
 a reply from ``FOREIGN`` and pass that back, and the sender's rules add the address to ``answered``.
 """
 
-__all__ = ["ANSWERED", "LEASES", "PROVEN", "TABLES", "Local", "build"]
+__all__ = ["ANSWERED", "LEASES", "PODS", "PROVEN", "TABLES", "Local", "build"]
 
 import socket
 import struct
@@ -39,6 +39,7 @@ TABLES = {
 _LEASE_S = 600
 """How long the rules work without a detour, whose next pod may have to pull its image."""
 LEASES = {size: Lease(table, "lease", _LEASE_S, b"carp-egr") for size, table in TABLES.items()}
+PODS = "pods"
 PROVEN = "proven"
 """The set in which the next process finds the proven addresses. No rule uses it."""
 ANSWERED = "answered"
@@ -98,7 +99,7 @@ def build(size: int, plan: Plan, local: Local) -> list[bytes]:
         *LEASES[size].create(),
         *LEASES[size].grant([size]),
         *_set(table, PROVEN, version.address, local.devices),
-        *_set(table, "pods", version.address, pods),
+        *_set(table, PODS, version.address, pods),
         *_set(table, "addresses", version.address, addresses),
         *_select_leaving(table, version, plan),
         *_translate(table, version, translations, local.devices),
@@ -124,7 +125,7 @@ def _select_leaving(table: nft.Table, version: ip.Version, plan: Plan) -> Iterat
     yield from _set(table, "inside", version.address, hosts)
     yield table.base_chain("sent", nft.POST_ROUTING, priorities.EGRESS_SNAT, kind="nat")
     yield table.chain("leaving")
-    is_chosen = version.source() + nft.lookup("pods") + LEASES[size].holds() + ip.is_untranslated()
+    is_chosen = version.source() + nft.lookup(PODS) + LEASES[size].holds() + ip.is_untranslated()
     for has_ports in (_IS_TCP, _IS_UDP, version.is_icmp(version.echo_request)):
         # nft: meta l4proto tcp ip saddr @pods meta protocol @lease ct status ! dnat goto leaving
         yield table.rule("sent", has_ports, is_chosen, nft.goto("leaving"))
