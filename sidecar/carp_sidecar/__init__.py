@@ -14,4 +14,4 @@ __all__ = ["__version__"]
 
 import carp_compat  # noqa: F401 - old imports keep working
 
-__version__ = "0.4.0"
+__version__ = "0.5.0"
