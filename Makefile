@@ -78,7 +78,7 @@ lint: $(VENV)/.all ## run the static checks alone: ruff, mypy, import-linter
 	@$(RUN) static
 
 format: $(VENV)/.all ## format the code, and repair what ruff can repair
-	@$(VENV)/bin/ruff check --fix --quiet
+	@$(VENV)/bin/ruff check --fix-only --quiet
 	@$(VENV)/bin/ruff format
 
 coverage: $(VENV)/.all ## show which lines and branches the unit tests do not reach
