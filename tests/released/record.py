@@ -1,6 +1,6 @@
 """Records what a release offers and stores, for the tests in test_released.py. It needs network namespaces.
 
-    PYTHONPATH=operator:sidecar:tests .venv/bin/python tests/released/record.py 0.4.0
+    PYTHONPATH=operator:sidecar:tests .venv/bin/python tests/released/record.py VERSION
 
 To record another checkout, put its three folders first on PYTHONPATH. Never edit a record to make a test pass.
 """
@@ -29,6 +29,13 @@ def by_place(pairs):
     for place, word in pairs:
         words[place].add(word)
     return {place: " ".join(sorted(words[place])) for place in sorted(words)}
+
+
+def keep_public_names(offered):
+    """Leave out the Python names that are internal. The older records cover those that were public until 0.4.0."""
+    offered["library"] = {place: words for place, words in offered["library"].items() if place.split(".")[0] == "api"}
+    for survey in ("exports", "members", "all_names"):
+        del offered[survey]
 
 
 def sample_group():
@@ -88,6 +95,8 @@ def main():
     options = parser.parse_args()
     become_root()
     offered = {survey.__name__: by_place(survey()) for survey in offers.SURVEYS}
+    if find_spec("carp_protocol.api"):
+        keep_public_names(offered)
     if options.without_library:
         offered["library"] = {}
     with Lab.simple(2) as lab:
