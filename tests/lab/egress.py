@@ -6,6 +6,7 @@ from typing import NamedTuple
 from carp_common.egress import Block, Egress
 from carp_operator.egress.blocks import LAYOUT
 from lab.detour_nodes import ADDRESSES, WAIT_S, Nodes
+from lab.namespace import wait_until
 
 TCP, UDP = socket.SOCK_STREAM, socket.SOCK_DGRAM
 PODS = "10.244.0.2", "fd44::2"
@@ -123,6 +124,27 @@ class EgressNodes(Nodes):
 
     def has_table(self, name):
         return "kubecarp-egress" in self.lab[name].namespace.run("nft", "list tables")
+
+
+class BusyFlows:
+    """A UDP flow of a node's pod in each family. The server accepts it from any source."""
+
+    def __init__(self, nodes, name):
+        self._clients = [nodes.open_socket(nodes.pod(name), address, UDP) for address in SERVERS]
+        self._servers = [nodes.open_socket(nodes.lab.client.namespace, address, UDP) for address in SERVERS]
+        for server, address in zip(self._servers, SERVERS, strict=True):
+            server.bind((address, 0))
+
+    def peers(self):
+        for client, server in zip(self._clients, self._servers, strict=True):
+            client.sendto(b"?", server.getsockname())
+        return [server.recvfrom(1)[1] for server in self._servers]
+
+    def sources(self):
+        return tuple(peer[0] for peer in self.peers())
+
+    def wait_sources(self, expected):
+        wait_until(lambda: self.sources() == expected, 10, f"the flows come from {expected}", 0.1)
 
 
 def exchange(flows, size=1):

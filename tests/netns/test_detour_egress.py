@@ -1,5 +1,6 @@
 """Pods connect from a virtual IP: real sidecars and detours, and a pod behind each host."""
 
+import socket
 import time
 
 import pytest
@@ -7,7 +8,7 @@ import pytest
 from carp_common.egress import Block
 from carp_detour.departure import REMOVED, REPLACED
 from lab.detour_nodes import ADDRESSES, WITHOUT_DUP, ask, behind_a_small_mtu
-from lab.egress import PODS, SERVERS, TCP, UDP, EgressNodes, exchange
+from lab.egress import PODS, SERVERS, TCP, UDP, BusyFlows, EgressNodes, exchange
 from lab.namespace import wait_until
 from lab.sidecar import VIP4, VIP6, wait_single_master
 from netns.test_detour_spread import spread, wait_shares
@@ -133,7 +134,11 @@ def test_other_pods_and_traffic_within_the_cluster_keep_their_source(nodes, lab)
     add_addresses(lab["c"].namespace, "10.99.0.1/32", "fd99::1/128")
     lab["b"].namespace.ip("route add 10.99.0.0/24 via 10.77.0.3", "route add fd99::/64 via fd77::3")
     nodes.view = {"inside": ("10.77.0.208/29", "fd77::210/124")}
+    within = [nodes.flow(pod, address, UDP) for address in ("10.77.0.210", "fd77::210")]
+    at_a_node = *nodes.own("c"), "10.99.0.1", "fd99::1"
+    within += [nodes.flow(pod, address, UDP, server=lab["c"].namespace) for address in at_a_node]
     switch_on(nodes)
+    exchange(within)
     own = nodes.own("b")
     assert nodes.sources("b") == ADDRESSES
     assert nodes.sources("b", nodes.own("c"), server=lab["c"].namespace) == own
@@ -179,12 +184,15 @@ def test_pods_keep_the_address_of_a_node_whose_replies_a_switch_drops(nodes, lab
     assert nodes.sources("b") == nodes.own("b")
     nodes.wait_reason("NoReplies", "b")
     assert nodes.is_echoed("b", 0.3) == [False, False]
+    busy = BusyFlows(nodes, "b")
+    assert busy.sources() == nodes.own("b")
     lab.switch.run("nft", "delete table bridge guard")
     nodes.wait_reason()
+    assert busy.sources() == ADDRESSES
     assert nodes.sources("b") == ADDRESSES
     lab.switch.run("nft", rules)
     nodes.wait_reason("NoReplies", "b")
-    assert nodes.sources("b") == nodes.own("b")
+    assert nodes.sources("b") == busy.sources() == nodes.own("b")
 
 
 @acceptance
@@ -206,18 +214,11 @@ def test_the_rules_outlast_a_replaced_pod_return_after_a_flush_and_end_with_an_u
     lab["c"].namespace.run("nft", "flush table ip kubecarp-egress; delete table ip6 kubecarp-egress")
     wait_until(lambda: nodes.sources("c") == ADDRESSES, 30, "the rules are back", 0.2)
 
-    server = nodes.open_socket(lab.client.namespace, SERVERS[0], UDP)
-    server.bind((SERVERS[0], 0))
-    client = nodes.open_socket(nodes.pod("c"), SERVERS[0], UDP)
-
-    def source_of_flow():
-        client.sendto(b"?", server.getsockname())
-        return server.recvfrom(1)[1][0]
-
-    assert source_of_flow() == VIP4
+    busy = BusyFlows(nodes, "c")
+    assert busy.sources() == ADDRESSES
     nodes.stop("c", REMOVED)
     assert not nodes.has_table("c")
-    assert source_of_flow() == nodes.own("c")[0]
+    assert busy.sources() == nodes.own("c")
 
 
 @acceptance
@@ -284,17 +285,8 @@ def test_rules_that_a_rollback_leaves_behind_end_with_their_lease(nodes, lab):
 def test_a_udp_flow_loses_an_address_that_was_taken_away_while_no_detour_ran(nodes, lab):
     switch_on(nodes)
     kept = nodes.translated_flows("a")
-    servers = [nodes.open_socket(lab.client.namespace, address, UDP) for address in SERVERS]
-    for server, address in zip(servers, SERVERS, strict=True):
-        server.bind((address, 0))
-    clients = {name: [nodes.open_socket(nodes.pod(name), address, UDP) for address in SERVERS] for name in "bc"}
-
-    def sources(name):
-        for client, server in zip(clients[name], servers, strict=True):
-            client.sendto(b"?", server.getsockname())
-        return tuple(server.recvfrom(1)[1][0] for server in servers)
-
-    assert sources("b") == sources("c") == ADDRESSES
+    busy = {name: BusyFlows(nodes, name) for name in "bc"}
+    assert busy["b"].sources() == busy["c"].sources() == ADDRESSES
     nodes.entries["b"] = ()
     nodes.entries["c"] = tuple(entry._replace(pods=()) for entry in nodes.entries["c"])
     for name in "abc":
@@ -302,6 +294,57 @@ def test_a_udp_flow_loses_an_address_that_was_taken_away_while_no_detour_ran(nod
         nodes.show(name)
         nodes.start(name)
     wait_until(lambda: not nodes.has_table("b"), 30, "the rules are gone")
-    wait_until(lambda: all(sources(name) == nodes.own(name) for name in "bc"), 10, "the flows lose the address", 0.2)
+    for name, flows in busy.items():
+        flows.wait_sources(nodes.own(name))
     nodes.wait_reason(names="a")
     exchange(kept)
+
+
+def test_a_busy_udp_flow_follows_each_change_of_the_rules(nodes, lab):
+    nodes.elect()
+    busy = BusyFlows(nodes, "b")
+    assert busy.sources() == nodes.own("b")
+    nodes.grant()
+    busy.wait_sources(ADDRESSES)
+
+    connections = [nodes.flow(nodes.pod("b"), address) for address in SERVERS]
+    nodes.grant(destinations=("10.77.0.210/32", "fd77::210/128"))
+    busy.wait_sources(nodes.own("b"))
+    nodes.grant()
+    busy.wait_sources(ADDRESSES)
+    exchange(connections)
+
+    kept = nodes.translated_flows("ac")
+    nodes.blocks["b"] = Block("b", 2000, 2099)
+    nodes.grant()
+    wait_until(lambda: all(2000 <= peer[1] <= 2099 for peer in busy.peers()), 30, "the flows have new ports", 0.1)
+    exchange(kept)
+
+
+@acceptance
+def test_a_running_ping_gets_the_address_and_loses_it_again(nodes, lab):
+    nodes.elect()
+    pod = nodes.pod("b")
+    wire = [
+        nodes.enter_context(lab.client.namespace.socket(family, socket.SOCK_RAW, protocol))
+        for family, protocol in ((socket.AF_INET, socket.IPPROTO_ICMP), (socket.AF_INET6, socket.IPPROTO_ICMPV6))
+    ]
+    senders = [nodes.enter_context(pod.socket(one.family, socket.SOCK_RAW, one.proto)) for one in wire]
+    requests = bytes.fromhex("0800f7fe00010000"), bytes.fromhex("8000000000010000")
+
+    def source(sender, receiver, request, address):
+        sender.sendto(request, (address, 0))
+        receiver.settimeout(10)
+        while True:
+            packet, peer = receiver.recvfrom(2000)
+            if len(packet) in (8, 28) and packet[-8] == request[0]:
+                return peer[0]
+
+    def sources():
+        return tuple(map(source, senders, wire, requests, SERVERS))
+
+    assert sources() == nodes.own("b")
+    nodes.grant()
+    wait_until(lambda: sources() == ADDRESSES, 30, "the pings have the address", 0.1)
+    nodes.revoke()
+    wait_until(lambda: sources() == nodes.own("b"), 30, "the pings lose the address", 0.1)

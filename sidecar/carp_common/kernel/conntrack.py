@@ -1,4 +1,4 @@
-"""Lists the TCP and UDP connections in the kernel's conntrack table, and deletes single entries.
+"""Lists the connections in the kernel's conntrack table, and deletes single entries.
 
 A deletion always identifies exactly one connection. New kernels can delete by a filter, but a
 kernel that does not support the filter may delete all connections of the host instead.
@@ -21,7 +21,7 @@ __all__ = [
 import contextlib
 import socket
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from typing import NamedTuple
 
 from carp_common.kernel.netfilter import Netfilter
@@ -66,12 +66,17 @@ _TUPLE_PROTO = 2
 _PROTO_NUM = 1
 _PROTO_SRC_PORT = 2
 _PROTO_DST_PORT = 3
+_PROTO_ICMP_ID = 4
+_PROTO_ICMPV6_ID = 7
 _PROTOINFO_TCP = 1
 _PROTOINFO_TCP_STATE = 1
 
 
 class Direction(NamedTuple):
-    """The addresses and ports that the packets of one direction have when they arrive."""
+    """The addresses and ports that the packets of one direction have when they arrive.
+
+    The ID of a ping counts as both ports.
+    """
 
     protocol: int
     source: bytes
@@ -87,7 +92,7 @@ class Connection(NamedTuple):
     reply: Direction
     status: int
     tcp_state: int
-    """One of the TCP states above, or 0 for UDP."""
+    """One of the TCP states above, or 0 for other protocols."""
     identity: bytes
     """Netlink attributes that identify this connection, but no later one with the same ports."""
 
@@ -98,7 +103,12 @@ class Connection(NamedTuple):
 
 
 def connections(
-    netfilter: Netfilter, *, status: int = 0, mask: int = 0, hints: Iterable[bytes] = ()
+    netfilter: Netfilter,
+    *,
+    status: int = 0,
+    mask: int = 0,
+    hints: Iterable[bytes] = (),
+    protocols: Container[int] = (socket.IPPROTO_TCP, socket.IPPROTO_UDP),
 ) -> Iterator[Connection]:
     """Yield the IPv4 and IPv6 connections whose status bits under ``mask`` equal ``status``.
 
@@ -118,7 +128,7 @@ def connections(
         if entry_status & mask != status:
             continue  # Linux ignores the filter before 5.15.
         original = _direction(fields[_ORIGINAL])
-        if original.protocol in (socket.IPPROTO_TCP, socket.IPPROTO_UDP):
+        if original.protocol in protocols:
             id_and_zone = [attribute(kind, fields[kind]) for kind in (_ID, _ZONE) if kind in fields]
             identity = nested(_ORIGINAL, fields[_ORIGINAL]) + b"".join(id_and_zone)
             reply = _direction(fields[_REPLY])
@@ -149,8 +159,9 @@ def _direction(data: bytes) -> Direction:
     # In both address families, the source attribute has a lower type than the destination.
     (_, source), (_, destination) = sorted(attributes(fields[_TUPLE_IP]))
     transport = dict(attributes(fields[_TUPLE_PROTO]))
-    source_port = int.from_bytes(transport.get(_PROTO_SRC_PORT, b""))
-    destination_port = int.from_bytes(transport.get(_PROTO_DST_PORT, b""))
+    ping_id = transport.get(_PROTO_ICMP_ID) or transport.get(_PROTO_ICMPV6_ID, b"")
+    source_port = int.from_bytes(transport.get(_PROTO_SRC_PORT, ping_id))
+    destination_port = int.from_bytes(transport.get(_PROTO_DST_PORT, ping_id))
     return Direction(transport[_PROTO_NUM][0], source, source_port, destination, destination_port)
 
 

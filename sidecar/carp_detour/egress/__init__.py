@@ -15,6 +15,7 @@ A translated connection whose replies get lost is worse than one from the node's
 therefore translates only while an address is *proven*: its probes come back by the way of a reply.
 
 Read ``plan.py`` first, which decides from the view what this node should do. ``proofs.py`` decides
-which addresses are proven, and ``rules.py`` builds the nftables rules. ``part.py`` does the IO,
-with the help of ``network.py`` and ``connections.py``.
+which addresses are proven, ``rules.py`` builds the nftables rules, and ``outdated.py`` finds the
+open connections that contradict them. ``part.py`` does the IO, with the help of ``network.py`` and
+``connections.py``.
 """

@@ -1,14 +1,17 @@
-"""Counts and deletes the conntrack entries of translated connections. Both can raise OSError."""
+"""Counts and deletes the conntrack entries of pods with egress. Both can raise OSError."""
 
-__all__ = ["delete_ended", "used_percent"]
+__all__ = ["delete_flows", "used_percent"]
 
+import socket
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from carp_common.kernel import conntrack
 from carp_common.kernel.netfilter import Netfilter
+from carp_detour.egress.outdated import Flow
 from carp_detour.egress.plan import Translation
 
+_PROTOCOLS = socket.IPPROTO_TCP, socket.IPPROTO_UDP, socket.IPPROTO_ICMP, socket.IPPROTO_ICMPV6
 _SOURCE_NAT = 0x10  # IPS_SRC_NAT
 _STEP_PERCENT = 10
 """Usage is rounded down to this step, because each change costs a request to the API server."""
@@ -30,14 +33,26 @@ def used_percent(netfilter: Netfilter, translations: Sequence[Translation]) -> d
     return used
 
 
-def delete_ended(netfilter: Netfilter, ended: set[tuple[bytes, bytes]]) -> None:
-    """Delete the entries of each pair of a pod and an address that it has lost.
+def delete_flows(
+    netfilter: Netfilter, pods: set[bytes], is_unwanted: Callable[[Flow], bool]
+) -> None:
+    """Delete the unwanted connections that these pods have opened, except those to Services."""
+    if not pods:
+        return
+    entries = conntrack.connections(
+        netfilter, mask=conntrack.TRANSLATED, hints=pods, protocols=_PROTOCOLS
+    )
+    outgoing = (entry for entry in entries if entry.original.source in pods)
+    conntrack.delete_connections(netfilter, (one for one in outgoing if is_unwanted(_flow(one))))
 
-    An entry outlives its rule, so a UDP flow would keep the address for ever, and get no replies.
-    """
-    entries = _translated(netfilter, {address for _, address in ended})
-    conntrack.delete_connections(
-        netfilter, (one for one in entries if (one.original.source, one.reply.destination) in ended)
+
+def _flow(entry: conntrack.Connection) -> Flow:
+    return Flow(
+        pod=entry.original.source,
+        destination=entry.original.destination,
+        address=entry.reply.destination,
+        port=entry.reply.destination_port,
+        is_tcp=entry.original.protocol == socket.IPPROTO_TCP,
     )
 
 

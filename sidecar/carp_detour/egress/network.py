@@ -5,7 +5,7 @@ __all__ = ["Network"]
 import contextlib
 import socket
 import struct
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from functools import lru_cache
 from ipaddress import ip_address, ip_network
 
@@ -13,7 +13,7 @@ from carp_common.detour_view import Subnet, packed
 from carp_common.kernel.ip_rules import VERSIONS
 from carp_common.kernel.priorities import TICKLE_PRIORITY
 from carp_detour.egress.plan import Translation
-from carp_detour.kernel.uplink import find_uplink, local_addresses
+from carp_detour.kernel.uplink import find_uplink, local_addresses, next_hop
 from carp_detour.liveness.probe_rules import FOREIGN
 from carp_protocol.packet import checksum
 
@@ -44,6 +44,15 @@ class Network:
         """
         own = self._own_beside(address) or {self._own, self._source_for("::/0")}
         return frozenset(index for index, local in self._addresses if local in own)
+
+    def leaves(self, destination: bytes, address: bytes, nodes: Container[bytes]) -> bool:
+        """Return whether a route leaves the cluster through the network of a virtual IP."""
+        try:
+            device, neighbor = next_hop(destination)
+        except OSError:
+            return False
+        is_in_network = device in self.devices(address) or (device, address) in self._addresses
+        return is_in_network and neighbor not in nodes
 
     def misrouted(self, translation: Translation) -> str:
         """Return a destination whose route avoids the network of the address, if there is one."""

@@ -5,8 +5,8 @@ __all__ = ["EgressPart"]
 import contextlib
 import threading
 import time
+from functools import cache, partial
 from ipaddress import ip_address
-from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +18,7 @@ from carp_common.status.egress_report import EGRESS_REPORTS
 from carp_detour.departure import is_replaced
 from carp_detour.egress import connections, rules
 from carp_detour.egress.network import Network
+from carp_detour.egress.outdated import is_outdated
 from carp_detour.egress.plan import Finding, Observations, Plan, Translation, plan_egress, report
 from carp_detour.egress.proofs import Proofs
 from carp_detour.kernel.features import Feature, Features
@@ -125,7 +126,10 @@ class _Table:
         self._features = Features(netfilter, size)
         self._proofs: Proofs | None = None
         self._written: tuple[Plan, rules.Local, list[bytes]] | None = None
-        self._pods_and_addresses: set[tuple[bytes, bytes]] = set()
+        # The pods and virtual IPs that conntrack entries may have, also from earlier rules.
+        self._pods: set[bytes] = set()
+        self._virtual_ips: set[bytes] = set()
+        self._has_new_rules = False
         self._count_at = 0.0
 
     def exists(self) -> bool:
@@ -135,7 +139,11 @@ class _Table:
         if self.exists():
             self._inherit_pods()
             self._netfilter.commit(self._table.remove())
-        self._end_connections([])
+        connections.delete_flows(
+            self._netfilter, self._pods, lambda flow: flow.address in self._virtual_ips
+        )
+        self._pods.clear()
+        self._virtual_ips.clear()
         self._proofs = None
         self.seen = Observations()
 
@@ -159,8 +167,10 @@ class _Table:
         proofs.step({one.address for one in plan.translations}, answered, time.monotonic())
         self._write(plan, network, proofs.proven)
         network.send_probes(one for one in plan.translations if one.address not in network.held)
+        if self._has_new_rules:
+            self._delete_outdated(plan, network, proofs)
+            self._has_new_rules = False
         self.seen = self.seen._replace(findings=_findings(plan, network, proofs))
-        self._end_connections(plan.translations)
         self._count_connections(plan.translations)
         return proofs.interval_s
 
@@ -178,17 +188,27 @@ class _Table:
             needed = Feature.DUP, Feature.FIB, Feature.REJECT
             raise OSError(self._features.explain(error, *needed)) from error
         self._written = rules_only, local, fingerprint(self._netfilter, self._table)
+        self._has_new_rules = True
 
     def _inherit_pods(self) -> None:
         """Note whom the table translates, because a pod can lose its address between processes."""
-        pods = read_elements(self._netfilter, self._table, rules.PODS)
-        addresses = read_elements(self._netfilter, self._table, rules.PROVEN)
-        self._pods_and_addresses.update(product(pods, addresses))
+        self._pods.update(read_elements(self._netfilter, self._table, rules.PODS))
+        self._virtual_ips.update(read_elements(self._netfilter, self._table, rules.PROVEN))
 
-    def _end_connections(self, translations: list[Translation]) -> None:
-        now = {(pod, one.address) for one in translations for pod in one.pods}
-        connections.delete_ended(self._netfilter, self._pods_and_addresses - now)
-        self._pods_and_addresses = now
+    def _delete_outdated(self, plan: Plan, network: Network, proofs: Proofs) -> None:
+        """Make the open connections follow the rules that were just written."""
+        pods = {pod for one in plan.translations for pod in one.pods}
+        virtual_ips = {one.address for one in plan.translations}
+        self._pods |= pods
+        self._virtual_ips |= virtual_ips
+        leaves = cache(partial(network.leaves, nodes=plan.nodes))
+        connections.delete_flows(
+            self._netfilter,
+            self._pods,
+            lambda flow: is_outdated(flow, plan, proofs, self._virtual_ips, leaves),
+        )
+        self._pods = pods
+        self._virtual_ips = virtual_ips
 
     def _count_connections(self, translations: list[Translation]) -> None:
         began = time.monotonic()

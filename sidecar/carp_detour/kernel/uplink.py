@@ -1,25 +1,30 @@
-"""Reads the addresses of this node, and the properties of its *uplink* from the kernel.
+"""Reads the addresses and routes of this node, and the properties of its *uplink* from the kernel.
 
 The uplink is the network device that has the node's InternalIP. The nftables rules of the detour,
 which forward the packets of clients between nodes, depend on its properties.
 """
 
-__all__ = ["Uplink", "address_changes", "find_uplink", "local_addresses", "own_subnets"]
+__all__ = ["Uplink", "address_changes", "find_uplink", "local_addresses", "next_hop", "own_subnets"]
 
 import contextlib
 import socket
 import struct
+import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
 from carp_common.detour_view import Subnet
 from carp_common.kernel.netfilter import Netfilter
-from carp_common.kernel.netlink import ACK, DUMP, attributes, request
+from carp_common.kernel.netlink import ACK, DUMP, attribute, attributes, request
 
 # linux/rtnetlink.h, linux/if_link.h
 _GETLINK = 18
 _GETADDR = 22
+_GETROUTE = 26
+_RTA_DST = 1
+_RTA_OIF = 4
+_RTA_GATEWAY = 5
 _IFA_ADDRESS = 1
 _IFLA_NAME = 3
 _IFLA_INFO = 18
@@ -27,6 +32,7 @@ _INFO_KIND = 1
 _ADDRESS_GROUPS = 0x10 | 0x100  # of IPv4 and IPv6
 _ADDRESS = struct.Struct("=xBxxI")  # the prefix length and the device
 _LINK = struct.Struct("=4xi8x")
+_ROUTE = struct.Struct("=BB10x")  # the family and the prefix length
 _STRICT_RP_FILTER = 1
 _LINK_LOCAL = Subnet(b"\xfe\x80".ljust(16, b"\0"), 10)
 _TCP_LOOSE = Path("/proc/sys/net/netfilter/nf_conntrack_tcp_loose")
@@ -110,6 +116,16 @@ def find_uplink(own: bytes, addresses: Iterable[tuple[int, bytes]]) -> Uplink:
     picks_up = _TCP_LOOSE.exists() and bool(int(_TCP_LOOSE.read_bytes()))
     is_bridge = not kinds.isdisjoint([b"bridge\0", b"openvswitch\0"])
     return Uplink(indexes, is_bridge, is_strict, picks_up)
+
+
+def next_hop(destination: bytes) -> tuple[int, bytes]:
+    """Return the device and the neighbor that get a packet. Raises OSError if it has no route."""
+    family = socket.AF_INET if len(destination) == 4 else socket.AF_INET6
+    query = _ROUTE.pack(family, 8 * len(destination)) + attribute(_RTA_DST, destination)
+    (answer,) = _query(_GETROUTE, ACK, query)
+    route = answer[_ROUTE.size :]
+    device = int.from_bytes(_attribute(route, _RTA_OIF), sys.byteorder)
+    return device, _attribute(route, _RTA_GATEWAY) or destination
 
 
 def _query(kind: int, flags: int, body: bytes) -> list[bytes]:

@@ -1,0 +1,78 @@
+"""Decides which conntrack entries of local pods contradict the current rules. No IO.
+
+The kernel translates a connection once, at its first packet, and a busy entry never expires.
+Deleting the entry lets the rules decide again. That ends a TCP connection, so its entry stays for
+as long as its replies arrive. A UDP flow or a ping goes on, so it always follows the rules.
+"""
+
+__all__ = ["Flow", "is_outdated"]
+
+from collections.abc import Callable, Container, Iterable
+from functools import lru_cache
+from ipaddress import ip_address, ip_network
+from typing import NamedTuple
+
+from carp_detour.egress.plan import Plan, Translation
+from carp_detour.egress.proofs import Proofs
+
+_network = lru_cache(1024)(ip_network)
+
+
+class Flow(NamedTuple):
+    """A connection of a pod. Its destination sees it come from ``address`` and ``port``."""
+
+    pod: bytes
+    destination: bytes
+    address: bytes
+    port: int
+    is_tcp: bool
+
+
+def is_outdated(
+    flow: Flow,
+    plan: Plan,
+    proofs: Proofs,
+    virtual_ips: Container[bytes],
+    leaves: Callable[[bytes, bytes], bool],
+) -> bool:
+    """Return whether the entry of a flow has to be deleted.
+
+    ``virtual_ips`` are those of the current and the previous rules. ``leaves`` returns whether the
+    route to a destination leaves the cluster through the network of a virtual IP.
+    """
+    of_pod = [one for one in plan.translations if flow.pod in one.pods]
+    if flow.address in virtual_ips:
+        return not any(_allows(one, flow, plan, proofs) for one in of_pod)
+    if flow.is_tcp or _contains(plan.inside, flow.destination) or flow.destination in plan.nodes:
+        return False
+    return any(
+        _contains(one.destinations, flow.destination) and leaves(flow.destination, one.address)
+        for one in of_pod
+        if one.address in proofs.proven
+    )
+
+
+def _allows(translation: Translation, flow: Flow, plan: Plan, proofs: Proofs) -> bool:
+    """Return whether a flow may keep its virtual IP and its port."""
+    if translation.address != flow.address or not _gets_replies(flow, plan):
+        return False
+    if flow.is_tcp:
+        return True  # It can wait for the probes to return.
+    is_chosen = _contains(translation.destinations, flow.destination)
+    return is_chosen and flow.address not in proofs.failed
+
+
+def _gets_replies(flow: Flow, plan: Plan) -> bool:
+    """Return whether a master passes the replies for the flow's port to this node."""
+    if flow.port in plan.service_ports.get(flow.address, ()):
+        return False
+    return any(
+        owners.get(flow.address) == plan.own
+        for ports, owners in plan.owners.items()
+        if ports.first <= flow.port <= ports.last
+    )
+
+
+def _contains(networks: Iterable[str], packed: bytes) -> bool:
+    address = ip_address(packed)
+    return any(address in _network(text) for text in networks)
