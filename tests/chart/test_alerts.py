@@ -59,6 +59,7 @@ AGENT_FAILURES = {
     "a configuration is refused": {agent("carp_agent_configurations_total", result="refused"): "0 1x4 2x4 3x4 4x4 5x4"},
 }
 OPERATOR = f'carp_operator_leader{{namespace="{NAMESPACE}", pod="operator-1", container="operator"}}'
+EGRESS_PORTS = agent("carp_agent_egress_port_usage_ratio", address="192.0.2.10")
 GROUP = {"group": "intranet"}
 POOL = {
     state: f'carp_operator_pool_addresses{{namespace="{NAMESPACE}", pod="operator-1", pool="office", state="{state}"}}'
@@ -176,6 +177,12 @@ CASES = [
         {"node": "b"},
     ),
     Case("a pool is nearly full", "PoolNearlyFull", {POOL["assigned"]: "19x60"}, {"pool": "office"}, minutes=20),
+    Case(
+        "few egress ports are free",
+        "EgressPortsNearlyFull",
+        {EGRESS_PORTS: "0.7x60"},
+        {"node": "b", "address": "192.0.2.10"},
+    ),
     Case("the operator waits for a lease that nobody holds", "OperatorDown", {OPERATOR: "1 0x60"}),
     Case("the operator is not there", "OperatorDown", {OPERATOR: "_x60"}),
 ]
@@ -265,6 +272,10 @@ def test_a_new_or_deleted_group_fires_no_alert(rules: Path) -> None:
 def test_a_pod_that_needs_a_minute_to_start_fires_no_alert(rules: Path) -> None:
     for minutes in (11, 12):
         assert evaluate(rules, healthy() | {UNSERVED: "_x10 1 1 stale"}, minutes, {}) == ""
+
+
+def test_a_burst_of_egress_connections_fires_no_alert(rules: Path) -> None:
+    assert evaluate(rules, healthy() | {EGRESS_PORTS: "0.6x9 0.8x2"}, 12, {}) == ""
 
 
 def test_an_old_address_conflict_fires_no_alert(rules: Path) -> None:

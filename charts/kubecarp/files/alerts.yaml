@@ -101,6 +101,15 @@
     description: When it is full, new Services of type LoadBalancer get no address. Add addresses to the pool.
     runbook_url: $RUNBOOK#a-service-does-not-work
 
+- alert: KubecarpEgressPortsNearlyFull
+  # A closed TCP connection can hold its port for two minutes, so one burst is over before the alert fires.
+  expr: max by (node, address) (carp_agent_egress_port_usage_ratio{namespace="$NAMESPACE"}) >= 0.7
+  for: 5m
+  annotations:
+    summary: Node {{ $labels.node }} has few free egress ports left at {{ $labels.address }}
+    description: One destination takes most of them. Without a free port, new connections to it wait. Let the pods reuse their connections, or divide them among several addresses. `kubectl carp describe {{ $labels.address }}` shows the ports of each node.
+    runbook_url: $RUNBOOK#a-service-does-not-work
+
 - alert: KubecarpAgentFailing
   # An agent tries again within five minutes, so a lasting failure is in every window. KubecarpMemberDown reports a dead node.
   expr: |

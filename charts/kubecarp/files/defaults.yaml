@@ -71,6 +71,10 @@ prometheus:
         enabled: true
         labels:
           severity: warning
+      egressPortsNearlyFull:
+        enabled: true
+        labels:
+          severity: warning
       agentFailing:
         enabled: true
         labels:
