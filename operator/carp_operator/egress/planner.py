@@ -3,7 +3,7 @@
 __all__ = ["EgressPlanner", "EgressWrite"]
 
 from collections.abc import Hashable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from ipaddress import IPv4Address, IPv6Address
 from typing import Any
 
@@ -52,24 +52,28 @@ class EgressWrite:
 
 
 class EgressPlanner:
-    """Remembers only its timers. After a restart, they begin again."""
+    """Remembers its timers and the last grants. A restart forgets both."""
 
     def __init__(self) -> None:
         self.deadlines: dict[Hashable, float] = {}
         """When each wait of the last plan ends."""
         self._earlier: dict[Hashable, float] = {}
+        self._granted: dict[str, Service] = {}
+        """Each Service with the grant that was last planned for it."""
 
     def plan(self, world: World, running: _Running, now: float) -> list[EgressWrite]:
         """Return the writes. ``running`` maps each address to the group that runs with it."""
         self._earlier = self.deadlines
         self.deadlines = {}
         services = sorted(
-            (service for service in world.services.values() if service.egress.is_used),
+            (self._recall(one) for one in world.services.values() if one.egress.is_used),
             key=lambda service: (service.created, service.key),
         )
         # All stored blocks are recorded first, so a block is free only once its removal is stored.
         owners = BlockOwners()
         stored = {service.key: _claim_stored(service, owners) for service in services}
+        # A Service that has lost AddressAssigned gets no grant until that condition is back.
+        self._granted = {service.key: service for service in services if not service.condition}
         writes = []
         for service in services:
             grant, outcome = read_request(service)
@@ -77,10 +81,23 @@ class EgressPlanner:
                 reports = ServiceReports(world, service.key, _masters(service, running))
                 blocks = self._blocks(service, stored[service.key], reports, owners, now)
                 grant = grant._replace(blocks=blocks)
+                self._granted[service.key] = _with_grant(service, grant)
                 outcome = outcome or reports.outcome({block.node for block in blocks})
             if write := self._write(service, grant, outcome, now):
                 writes.append(write)
         return writes
+
+    def _recall(self, service: Service) -> Service:
+        """Return the Service with its last grant, if another program has erased that.
+
+        The nodes may still use the blocks, and would get each other's if we assigned them anew.
+        """
+        last = self._granted.get(service.key)
+        if service.egress.grant or last is None:
+            return service
+        if not (service.condition or service.addresses):
+            service = replace(service, addresses=last.addresses)
+        return _with_grant(service, last.egress.grant)
 
     def _blocks(
         self,
@@ -131,6 +148,10 @@ class EgressPlanner:
         """Start or continue a wait, and return whether it lasts. A plan that omits it ends it."""
         self.deadlines[key] = self._earlier.get(key, now + wait_s)
         return now < self.deadlines[key]
+
+
+def _with_grant(service: Service, grant: Grant | None) -> Service:
+    return replace(service, egress=replace(service.egress, grant=grant))
 
 
 def _claim_stored(service: Service, owners: BlockOwners) -> list[Block]:

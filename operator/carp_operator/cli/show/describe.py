@@ -16,11 +16,12 @@ from carp_operator.cli.session import DONE, Session, cluster_options, output_opt
 from carp_operator.cli.terminal import Screen
 
 from .detail import Detail, render_detail
-from .documents import as_text, event_documents, group_document, spread_documents
+from .documents import as_text, egress_documents, event_documents, group_document, spread_documents
+from .egress import find_egress
 
 _HELP = f"""Shows everything about a group: its members in the order in which they take over, each
-node's share of a spread address, the conditions with their messages, the progress of a key
-rotation, the last Events, and a command that shows its adverts on the network.
+node's share of a spread address and its ports for egress, the conditions with their messages, the
+progress of a key rotation, the last Events, and a command that shows its adverts on the network.
 
 {GROUP_HELP}
 
@@ -50,10 +51,13 @@ def command(session: Session, group: str, output: str) -> int:
     findings = (*status.group_findings[name], *status.operator_findings)
     services = snapshot.services_of(described)
     spread = snapshot.sharing_of(described)
+    egress = tuple(find_egress(snapshot, described))
     if output != "table":
         document = group_document(described, findings, services)
         if spread:
             document["spread"] = spread_documents(spread)
+        if egress:
+            document["egress"] = egress_documents(egress)
         document["events"] = event_documents(events)
         write_document(as_text(document, output))
         return DONE
@@ -65,11 +69,7 @@ def command(session: Session, group: str, output: str) -> int:
         nodes=snapshot.nodes or {},
         services=services,
         spread=spread,
-        egress={
-            service.key: str(service.egress.condition.get("message"))
-            for service in snapshot.services
-            if service.egress.condition and any(service.key in keys for keys in services.values())
-        },
+        egress=egress,
     )
     Screen().show(*render_detail(detail, now))
     return DONE

@@ -25,6 +25,7 @@ from carp_operator.cli.text import age, clean, count, listed
 from carp_operator.groups.shares import SpreadStatus
 from carp_protocol.config import MacAddress, PeerMode
 
+from .egress import NodeEgress, ServiceEgress
 from .views import LEVEL_STYLES
 
 _BAD_WHEN_TRUE = {
@@ -53,12 +54,11 @@ class Detail:
     """The Services that use each address, as namespace/name."""
     spread: Mapping[str, SpreadStatus] = field(default_factory=dict)
     """Maps each spread address to the shares of the nodes that serve it."""
-    egress: Mapping[str, str] = field(default_factory=dict)
-    """The message about egress of each Service that asks for it."""
+    egress: tuple[ServiceEgress, ...] = ()
 
 
 def render_detail(detail: Detail, now: float) -> list[RenderableType]:
-    """Return the sections: summary, findings, members, shares, conditions, Events and tcpdump."""
+    """Return summary, findings, members, shares, egress, conditions, Events and tcpdump."""
     group = detail.group
     output: list[RenderableType] = [fact_table(_summary(detail, now))]
     if detail.findings:
@@ -76,6 +76,8 @@ def render_detail(detail: Detail, now: float) -> list[RenderableType]:
         if len(group.members) < group.member_count:  # A status lists only 64 members.
             output.append(Text(f"  and {group.member_count - len(group.members)} more"))
     output += _share_sections(detail.spread)
+    for egress in detail.egress:
+        output += _egress_section(egress, detail.nodes)
     if group.conditions:
         rows = [_condition_row(condition, now) for condition in group.conditions.values()]
         output += _section("Conditions:", wrapping_table(("  TYPE", "IS", "FOR", "REASON"), rows))
@@ -119,8 +121,6 @@ def _summary(detail: Detail, now: float) -> Iterator[tuple[str, str]]:
     for address in group.addresses:
         services = detail.services.get(address)
         yield "Addresses", f"{address} (Service {listed(services)})" if services else address
-    for service, message in detail.egress.items():
-        yield "Egress", f"{service}: {message}"
     yield "Master", _describe_master(group, now)
     yield "Successor", group.successor or "nobody: no other member could take over"
     yield "Mode", f"{group.mode.value}, an advert every {group.interval}, {_describe_peers(group)}"
@@ -210,6 +210,23 @@ def _share_sections(spread: Mapping[str, SpreadStatus]) -> Iterator[RenderableTy
             yield wrapping_table(("  NODE", "SHARE", "WHY NONE"), cells)
         else:
             yield Text(clean(f"  {status.message}"))
+
+
+def _egress_section(egress: ServiceEgress, nodes: Mapping[str, Node]) -> Iterator[RenderableType]:
+    yield Text()
+    yield Text(clean(f"Egress of {egress.service} ({egress.reason}): {egress.message}"))
+    if egress.nodes:
+        rows = [_egress_row(entry, nodes.get(entry.node)) for entry in egress.nodes]
+        yield wrapping_table(("  NODE", "ADDRESS", "PORTS", "USED", "STATE"), rows)
+
+
+def _egress_row(entry: NodeEgress, node: Node | None) -> list[object]:
+    report = entry.report
+    used = f"{report.ports_used_percent}%" if report.reason else "-"
+    state = report.reason or "no report of pods"
+    if node and not node.ready:
+        state = "unknown: the node is not ready"
+    return [f"  {entry.node}", report.address, entry.ports or "-", used, state]
 
 
 def _condition_row(condition: ConditionSnapshot, now: float) -> list[object]:

@@ -4,7 +4,14 @@ Scripts depend on these documents, so a field may be added, but never renamed or
 manual's reference of commands describes them.
 """
 
-__all__ = ["as_text", "event_documents", "group_document", "spread_documents", "status_document"]
+__all__ = [
+    "as_text",
+    "egress_documents",
+    "event_documents",
+    "group_document",
+    "spread_documents",
+    "status_document",
+]
 
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict
@@ -18,6 +25,7 @@ from carp_operator.cli.findings import ClusterStatus, Finding, Level, worst
 from carp_operator.cli.snapshot import EventSnapshot, GroupSnapshot, MemberSnapshot, Snapshot
 from carp_operator.groups.shares import SpreadStatus
 
+from .egress import ServiceEgress
 from .protections import Protection, Protections, find_protections
 
 Json = dict[str, Any]
@@ -150,6 +158,28 @@ def spread_documents(spread: Mapping[str, SpreadStatus]) -> list[Json]:
             ],
         }
         for address, status in spread.items()
+    ]
+
+
+def egress_documents(services: Iterable[ServiceEgress]) -> list[Json]:
+    """Build a document for each Service with egress, with the block of each node."""
+    return [
+        {
+            "service": egress.service,
+            "reason": egress.reason,
+            "message": egress.message,
+            "nodes": [
+                {
+                    "node": node,
+                    "address": report.address,
+                    "ports": ports,
+                    "portsUsedPercent": report.ports_used_percent,
+                    "reason": report.reason,
+                }
+                for node, ports, report in egress.nodes
+            ],
+        }
+        for egress in services
     ]
 
 

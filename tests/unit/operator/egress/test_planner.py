@@ -1,11 +1,14 @@
 """The blocks of ports, the conditions and the findings of Services with egress."""
 
+import json
 import random
 
 import pytest
 
 from carp_common.egress import GRANT_CONDITION, Grant
 from carp_operator.api.names import (
+    ADDRESSES_ANNOTATION,
+    ASSIGNED_CONDITION,
     EGRESS_ANNOTATION,
     EGRESS_CONDITION,
     EGRESS_DESTINATIONS_ANNOTATION,
@@ -13,6 +16,7 @@ from carp_operator.api.names import (
 )
 from carp_operator.controller.cache import Kind
 from carp_operator.egress import blocks
+from carp_operator.kube import paths
 from lab.service_world import ServiceWorld
 from unit.operator.fake_cluster import FakeApi, run
 
@@ -71,6 +75,23 @@ def wait(cluster, seconds):
     cluster.rest()
 
 
+def kubectl_carp(cluster, command, forbidden=()):
+    """The exit code, and the output in one line."""
+    kinds = Kind.GROUP, Kind.NODE, Kind.CARP_NODE, Kind.SERVICE, Kind.POOL
+    api = FakeApi(*(body | {"kind": str(kind)} for kind in kinds for body in cluster.objects[kind].values()))
+    api.objects[f"{paths.namespaces()}/default"] = {"kind": "Namespace", "metadata": {"name": "default"}}
+    api.forbidden.update(forbidden)
+    code, out, _ = run(api, *command.split())
+    return code, " ".join(out.split())
+
+
+def lose(cluster, lost):
+    """Remove the whole "status", all "conditions", or the condition of one type."""
+    status = cluster.objects[Kind.SERVICE]["web"]["status"]
+    conditions = [one for one in status["conditions"] if lost not in (one["type"], "conditions")]
+    cluster.write_status(Kind.SERVICE, "web", {} if lost == "status" else status | {"conditions": conditions})
+
+
 def test_a_hundred_nodes_get_separate_blocks_outside_the_node_ports():
     owners = blocks.BlockOwners()
     assigned = [owners.assign([ADDRESS], f"node-{number}") for number in range(100)]
@@ -119,6 +140,38 @@ def test_blocks_in_use_never_move_or_collide_at_a_shared_address(cluster):
             assert all(after[name][node] == before[name].get(node, after[name][node]) for node in nodes)
         owned = {*after["web"].items(), *after["mail"].items()}
         assert len(owned) == len(dict(owned)) == len({port for _, port in owned})
+
+
+@pytest.mark.parametrize("lost", ["status", "conditions", GRANT_CONDITION, ASSIGNED_CONDITION])
+def test_nodes_get_the_same_blocks_after_the_status_was_lost(cluster, lost):
+    report(cluster, web={"a": "Pending", "b": "Translated", "c": "Translated"})
+    lose(cluster, lost)
+    report(cluster)
+    report(cluster, web=dict.fromkeys("abc", "Pending"))
+    assert first_ports(cluster) == {"b": 32768, "c": 40960, "a": 49152}
+
+
+def test_the_blocks_of_a_lost_status_are_not_free_for_a_service_at_the_same_address(cluster):
+    annotate(cluster, name="mail", ports=[{"port": 25}])
+    cluster.rest()
+    cluster.agents["a"].detour = {"egress": [{"service": "default/mail", "address": ADDRESS, "reason": "Pending"}]}
+    cluster.settle()
+    lose(cluster, "status")
+    cluster.work()
+    assert first_ports(cluster, "mail") == {"a": 49152}
+
+
+@pytest.mark.parametrize("cause", ["new operator", "no selector"])
+def test_blocks_are_assigned_anew_if_the_operator_has_forgotten_them(cluster, cause):
+    if cause == "new operator":
+        lose(cluster, "status")
+        cluster.begin()
+    else:
+        annotate(cluster, selector={})
+    report(cluster)
+    annotate(cluster)
+    report(cluster, web={"c": "Pending"})
+    assert first_ports(cluster) == {"c": 32768}
 
 
 def test_the_condition_names_a_node_for_which_no_block_is_left(cluster, monkeypatch):
@@ -188,11 +241,58 @@ def test_a_service_loses_its_grant_with_its_annotation_selector_or_type(cluster,
 @pytest.mark.parametrize("command", ["status", "doctor", "describe service/web"])
 def test_kubectl_carp_shows_why_egress_fails(cluster, command):
     report(cluster, web={"b": "NoReplies"})
-    kinds = Kind.GROUP, Kind.NODE, Kind.CARP_NODE, Kind.SERVICE
-    api = FakeApi(*(body | {"kind": str(kind)} for kind in kinds for body in cluster.objects[kind].values()))
-    _, out, _ = run(api, *command.split())
+    _, out = kubectl_carp(cluster, command)
     assert "default/web" in out
     assert ": node b: why" in out
+
+
+def test_describe_shows_the_state_and_the_block_of_each_node(cluster):
+    cluster.agents["b"].detour = {
+        "egress": [{"service": "default/web", "address": ADDRESS, "reason": "Translated", "portsUsedPercent": 30}]
+    }
+    cluster.agents["c"].detour = {}
+    cluster.rest()
+    _, out = kubectl_carp(cluster, "describe service/web")
+    assert f"Egress of default/web (Translated): {TRANSLATED[1]}" in out
+    assert f"b {ADDRESS} 32768-40959 30% Translated c {ADDRESS} 40960-49151 - no report" in out
+    (document,) = json.loads(kubectl_carp(cluster, "describe service/web -o json")[1])["egress"]
+    assert (document["service"], document["reason"]) == ("default/web", "Translated")
+    assert [node["ports"] for node in document["nodes"]] == ["32768-40959", "40960-49151"]
+
+
+@pytest.mark.parametrize("selector", ["namespaceSelector", "serviceSelector"])
+def test_doctor_notes_a_service_that_keeps_the_address_of_a_restricted_pool(cluster, selector):
+    code_before, out = kubectl_carp(cluster, "doctor")
+    assert "default/web" not in out
+    cluster.pool("lan", ADDRESS, **{selector: {"matchLabels": {"team": "red"}}})
+    wait(cluster, 600)
+    assert (cluster.said("web"), said(cluster)) == (("Assigned", ADDRESS), TRANSLATED)
+    code, out = kubectl_carp(cluster, "doctor")
+    assert f"default/web (note): it keeps {ADDRESS}, although CarpPool lan does not select it" in out
+    assert code == code_before == 0
+
+
+@pytest.mark.parametrize("asks, has_other_pool", [(False, True), (True, True), (False, False)])
+def test_deletion_revokes_an_address_even_where_reassign_does_not(cluster, asks, has_other_pool):
+    cluster.service("web", annotations={ADDRESSES_ANNOTATION: ADDRESS} if asks else {})
+    cluster.pool("lan", ADDRESS, namespaceSelector={"matchLabels": {"team": "red"}})
+    if has_other_pool:
+        cluster.pool("other", "10.77.0.201")
+    cluster.rest()
+    (manifest,) = cluster.backup(Kind.SERVICE)
+    cluster.reassign("web")
+    cluster.rest()
+    assert (ADDRESS in cluster.addresses("web")) == (asks or not has_other_pool)
+    cluster.delete(Kind.SERVICE, "web")
+    cluster.restore(*manifest)
+    wait(cluster, 600)
+    assert ADDRESS not in cluster.addresses("web")
+
+
+def test_doctor_needs_no_right_to_list_namespaces(cluster):
+    code, out = kubectl_carp(cluster, "doctor", forbidden=[paths.namespaces()])
+    assert code == 0
+    assert "you may not list namespaces" in out
 
 
 def test_a_fault_causes_one_event(cluster):

@@ -1,0 +1,49 @@
+"""Collects what ``kubectl carp describe`` shows about egress. No IO."""
+
+__all__ = ["NodeEgress", "ServiceEgress", "find_egress"]
+
+from collections.abc import Iterator
+from itertools import product
+from typing import NamedTuple
+
+from carp_common.egress import Grant
+from carp_common.status.egress_report import EgressReport
+from carp_operator.api.service import Service
+from carp_operator.cli.snapshot import GroupSnapshot, Snapshot
+
+
+class NodeEgress(NamedTuple):
+    """The block of a node at one address, or "", and the node's last report about its pods."""
+
+    node: str
+    ports: str
+    report: EgressReport
+
+
+class ServiceEgress(NamedTuple):
+    """The condition ``kubecarp.io/Egress`` of a Service, and the nodes with pods or a block."""
+
+    service: str
+    reason: str
+    message: str
+    nodes: tuple[NodeEgress, ...]
+
+
+def find_egress(snapshot: Snapshot, group: GroupSnapshot) -> Iterator[ServiceEgress]:
+    """Yield an entry for each Service that asks for egress at an address of the group."""
+    users = {key for keys in snapshot.services_of(group).values() for key in keys}
+    for service in snapshot.services:
+        if service.key in users and (condition := service.egress.condition):
+            nodes = tuple(_nodes(snapshot, service))
+            yield ServiceEgress(service.key, condition["reason"], condition["message"], nodes)
+
+
+def _nodes(snapshot: Snapshot, service: Service) -> Iterator[NodeEgress]:
+    grant = service.egress.grant or Grant()
+    ports = {block.node: f"{block.first}-{block.last}" for block in grant.blocks}
+    reports = {name: node.detour.egress for name, node in snapshot.carp_nodes.items()}
+    for node, address in product(sorted({*ports, *reports}), service.addresses):
+        key = service.key, str(address)
+        report = reports.get(node, {}).get(key, EgressReport(*key))
+        if node in ports or report.reason:
+            yield NodeEgress(node, ports.get(node, ""), report)
