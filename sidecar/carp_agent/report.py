@@ -41,8 +41,8 @@ class StatusInput:
     document: Mapping[str, Any] | None
     """The status of the sidecar, or None if it is not running."""
     _: KW_ONLY
-    time: str
-    """The current time in RFC 3339 format."""
+    time: str = field(compare=False)
+    """The current time in RFC 3339 format. It only dates a change of the other inputs."""
     agent_version: str
     generation: int = 0
     """The generation of the CarpNode that the sidecar runs, or 0 if it runs no version of it."""
@@ -110,15 +110,14 @@ def _limit_messages(groups: Sequence[Entry]) -> None:
     """Drop the messages that exceed the budget, so that the states can still be written."""
     bytes_left = _MESSAGES_BYTES
     for group in groups:
-        message_fields = [
-            (group, "warnings"),
-            (group.get("fence", {}), "reason"),
-            *((check, "message") for check in group.get("healthChecks", ())),
-        ]
+        message_fields = [(group, "warnings"), (group.get("fence", {}), "reason")]
+        if checks := group.get("healthChecks"):
+            message_fields += [(check, "message") for check in checks]
         for entry, key in message_fields:
-            bytes_left -= len(str(entry.get(key, "")).encode(errors="replace"))
-            if bytes_left < 0:
-                entry.pop(key, None)
+            if key in entry:
+                bytes_left -= len(str(entry[key]).encode(errors="replace"))
+                if bytes_left < 0:
+                    del entry[key]
 
 
 def _last_known(previous: Mapping[str, Any], inputs: StatusInput) -> Entry:

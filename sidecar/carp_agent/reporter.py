@@ -69,6 +69,9 @@ class Reporter:
         self._uid = ""
         self._latest: dict[str, Any] = {}
         """The status that was built last."""
+        self._inputs: StatusInput | None = None
+        self._from_inputs: dict[str, Any] = {}
+        """The part of ``_latest`` that was built from ``_inputs``."""
         self._written: dict[str, Any] | None = None
         """The status that the API server has, as far as we know."""
         self._retry = RetryTimer(*_RETRY_S)
@@ -168,8 +171,8 @@ class Reporter:
             time=time,
             agent_version=__version__,
             generation=generation,
-            problems=dict.fromkeys([*rollout.problems, *sidecar_problems]),
-            handovers=handovers,
+            problems=list(dict.fromkeys([*rollout.problems, *sidecar_problems])),
+            handovers=dict(handovers),
             gateways=self.gateways.addresses,
             public_key=public_key,
             without_pods=self.view.without_pods,
@@ -182,8 +185,11 @@ class Reporter:
         # the sidecar runs this generation, or when we can report why it does not.
         may_answer = generation == node.generation or self.absent or rollout.problems
         roll_call = (node.spec if may_answer else self._latest).get("rollCall", 0)
-        self._latest = build_untrusted(inputs, self._latest)
-        self._latest["rollCall"] = roll_call
+        # Many calls bring nothing new, such as the one after the watch has shown our own report.
+        if inputs != self._inputs:
+            self._from_inputs = build_untrusted(inputs, self._latest)
+            self._inputs = inputs
+        self._latest = self._from_inputs | {"rollCall": roll_call}
         if self.kube_proxy_port:
             self._latest["kubeProxyPort"] = self.kube_proxy_port
         if self.detour:

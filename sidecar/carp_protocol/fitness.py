@@ -27,6 +27,7 @@ __all__ = [
 
 from collections.abc import Iterable
 from enum import Enum
+from functools import cached_property
 
 FAILING_DEMOTION = 128
 """Failing health checks whose demotions add up to this make the member FAILING.
@@ -62,7 +63,7 @@ class Fitness(Enum):
         """
         return cls.__members__.get(str(name).upper(), cls.ABLE)
 
-    @property
+    @cached_property
     def level(self) -> int:
         """The level in the election, where 0 is the best.
 

@@ -4,9 +4,9 @@ __all__ = [
     "GROUP_STATUS",
     "MAX_LISTED_MEMBERS",
     "MEMBER",
+    "REPORTED_FIELDS",
     "MemberSnapshot",
     "read_members",
-    "reported_fields",
 ]
 
 from collections.abc import Iterable, Mapping
@@ -142,14 +142,10 @@ class MemberSnapshot:
 
 
 _READER = Reader(MemberSnapshot, MEMBER, fitness=("fitness", Fitness.named))
-_REPORTED = [name for name in MEMBER.json_names if name in GroupReport.__annotations__]
+REPORTED_FIELDS = [name for name in MEMBER.json_names if name in GroupReport.__annotations__]
+"""The attributes of a node's report for which a member has a field of the same name."""
 
 
 def read_members(entries: Iterable[Mapping[str, Any]]) -> tuple[MemberSnapshot, ...]:
     """Parse ``status.members``."""
     return tuple(map(_READER.read, entries))
-
-
-def reported_fields(report: GroupReport) -> dict[str, Any]:
-    """Return the attributes of a node's report for which a member has a field of the same name."""
-    return {name: getattr(report, name) for name in _REPORTED}

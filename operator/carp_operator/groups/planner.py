@@ -41,7 +41,7 @@ from .masters import claims_from_status, find_masters
 from .membership import Membership, runs_here, select_members
 from .networks import find_interface, networks_of, placement_of, placement_of_entry
 from .planner_cache import CachedGroup, PlannerCache, lacks_status
-from .status import StatusInput, build_status, member_warnings, outages_of
+from .status import StatusInput, build_status, outages_of
 from .world import Changes, KeyRing, Refusal, World
 
 _AFTER_EVERY_ADVSKEW = 256
@@ -359,7 +359,7 @@ class Planner:
             draft.statuses.append((name, status))
             draft.events += transition_events(group, status, reports, masters.external)
 
-        warnings = member_warnings(inputs)
+        warnings = inputs.warnings
         # In the first plan no warning counts as new. Otherwise every restart of the operator would
         # repeat the Events.
         previous_warnings = warnings if history.warnings is None else history.warnings

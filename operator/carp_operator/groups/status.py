@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from carp_operator.api.conditions import Condition, find_condition
 from carp_operator.api.group import CarpGroup
-from carp_operator.api.group_status import GROUP_STATUS, reported_fields
+from carp_operator.api.group_status import GROUP_STATUS, REPORTED_FIELDS
 from carp_operator.api.names import ENDPOINT_CHECK
 from carp_operator.api.node import CarpNode, GroupReport, Node
 from carp_operator.api.outages import Outage
@@ -57,12 +57,17 @@ class StatusInput:
         reasons = {name: _why_not_ready(self, name) for name in self.members}
         return {name: reason for name, reason in reasons.items() if reason}
 
+    @functools.cached_property
+    def warnings(self) -> dict[WarningKey, str]:
+        """The result of ``member_warnings``, which both the status and the Events need."""
+        return member_warnings(self)
+
     @property
     def refusal(self) -> Refusal | None:
         """Why the newest version of the group is refused, or None if it is accepted."""
         return self.decision.refusal
 
-    @property
+    @functools.cached_property
     def members(self) -> Mapping[str, Member]:
         """The members by node, best rank first."""
         return self.decision.members
@@ -193,25 +198,27 @@ def _successor(inputs: StatusInput, ready: list[str]) -> str:
 def _member_status(inputs: StatusInput, name: str) -> dict[str, Any]:
     """Return the values for one item of ``status.members``."""
     member = inputs.members[name]
+    why_not_ready = inputs.unready.get(name)
     status: dict[str, Any] = {
         "node": name,
         "state": "Unknown",
-        "ready": name not in inputs.unready,
+        "ready": not why_not_ready,
         "priority": member.priority,
         "advskew": member.advskew,
         "demotion": member.demotion,
     }
     if report := inputs.reports.get(name):
-        status |= reported_fields(report)
+        for field in REPORTED_FIELDS:
+            status[field] = getattr(report, field)
         fitness = fitness_of(inputs.group, report)
         status["fitness"] = fitness.name.capitalize() if fitness.level else None
-        status["message"] = "; ".join(_notes(inputs, report))
+        if notes := _notes(inputs, report):
+            status["message"] = "; ".join(notes)
+    if why_not_ready:
+        # This matters more to a user than anything that the member reports.
+        status["reason"], status["message"] = why_not_ready
         if not _is_alive(inputs, name):  # Its last report may still call it the master.
             status |= {"state": "Unknown", "since": None}
-    # The reason why a member is not ready matters more to a user than anything that the member
-    # reports.
-    if name in inputs.unready:
-        status["reason"], status["message"] = inputs.unready[name]
     return status
 
 
@@ -224,7 +231,8 @@ def _notes(inputs: StatusInput, report: GroupReport) -> list[str]:
             "if it hangs as master, only the lifetime of its addresses silences it: "
             f"{report.unfenced}"
         )
-    return notes + list(report.warnings)
+    notes += report.warnings
+    return notes
 
 
 def _is_alive(inputs: StatusInput, name: str) -> bool:
@@ -537,9 +545,7 @@ def _degraded_condition(inputs: StatusInput, ready: list[str]) -> Condition:
 
 def _problems(inputs: StatusInput, ready: list[str]) -> list[_Problem]:
     """Return the problems of the group, the most urgent first."""
-    problems = [
-        _Problem(reason, message) for (reason, _, _), message in member_warnings(inputs).items()
-    ]
+    problems = [_Problem(reason, message) for (reason, _, _), message in inputs.warnings.items()]
     problems.sort(key=lambda problem: _URGENCY.index(problem.reason))
     problems = [
         *_used_as_node_address(inputs),
@@ -607,9 +613,9 @@ def _used_as_node_address(inputs: StatusInput) -> Iterator[_Problem]:
     """
     virtual = {text.partition("/")[0] for text in inputs.running.get("addresses", ())}
     for node in filter(None, map(inputs.nodes.get, inputs.members)):
-        carp_node = inputs.carp_nodes.get(node.name)
         for detected in node.detected:
             if detected.address in virtual:
+                carp_node = inputs.carp_nodes.get(node.name)
                 is_own = carp_node is not None and carp_node.has_own(detected.address)
                 yield _Problem(
                     Reason.USED_AS_NODE_ADDRESS, detected.complaint(node.name, is_own=is_own)
@@ -675,7 +681,7 @@ def member_warnings(given: StatusInput) -> dict[WarningKey, str]:
     """Return the messages for the problems that live members report."""
     warnings: dict[WarningKey, str] = {}
     for name, report in given.reports.items():
-        if name not in given.members or not _is_alive(given, name):
+        if name not in given.members or (name in given.unready and not _is_alive(given, name)):
             continue
         if mac := report.conflicting_mac:
             warnings[Reason.ADDRESS_TAKEN, name, mac] = (

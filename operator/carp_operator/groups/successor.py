@@ -27,15 +27,11 @@ def successor(
     with the lowest advskew.
     """
     levels = {node: node_fitness.level for node, node_fitness in (fitness or {}).items()}
-    return min(
-        waiting,
-        key=lambda node: (
-            levels.get(node, 0),
-            *_advertised_rank(*waiting[node], mode, dialect),
-            node,
-        ),
-        default="",
-    )
+    ranks = {
+        node: (levels.get(node, 0), _advertised_rank(demotion, advskew, mode, dialect), node)
+        for node, (demotion, advskew) in waiting.items()
+    }
+    return min(ranks, key=ranks.__getitem__, default="")
 
 
 @functools.lru_cache(maxsize=4096)

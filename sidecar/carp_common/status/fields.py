@@ -69,7 +69,8 @@ class Text(Field):
         self.longest = longest
 
     def write(self, value: object) -> str:
-        return str(value)[: self.longest]
+        text = str(value)
+        return text if len(text) <= self.longest else text[: self.longest]
 
 
 class Number(Field):
@@ -81,7 +82,9 @@ class Number(Field):
         self.highest = highest
 
     def write(self, value: Any) -> int:
-        return self.highest if value > self.highest else int(value)
+        if value > self.highest:
+            return self.highest
+        return value if type(value) is int else int(value)  # The test is faster than the call.
 
 
 class ListOf(Field):
