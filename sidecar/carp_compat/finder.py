@@ -46,8 +46,9 @@ class OldImportFinder:
             # The loader does not inherit from importlib.abc.Loader, whose import costs memory.
             return ModuleSpec(fullname, _RemovedModuleLoader())  # type: ignore[arg-type]
         # The module still has a file. Its own loader knows whether that is source or bytecode, so
-        # we replace only the step that creates the empty module object.
+        # we only add to its two steps.
         vars(spec.loader)["create_module"] = _create_module
+        vars(spec.loader)["exec_module"] = _exec_module
         return spec
 
 
@@ -73,6 +74,15 @@ def _create_module(spec: ModuleSpec) -> ModuleType | None:
     The second case arises with a zip archive, whose modules all share one loader.
     """
     return _module_with_old_names(spec.name) if spec.name in MOVED_NAMES else None
+
+
+def _exec_module(module: ModuleType) -> None:
+    """Run the module with its own loader, and let ``import *`` include the names that it lost."""
+    namespace = vars(module)
+    loader = namespace["__spec__"].loader
+    type(loader).exec_module(loader, module)
+    if "__all__" in namespace:
+        namespace["__all__"] = [*namespace["__all__"], *MOVED_NAMES.get(module.__name__, ())]
 
 
 def _module_with_old_names(old_module: str) -> ModuleType:

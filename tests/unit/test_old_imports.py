@@ -44,6 +44,17 @@ def test_a_module_that_has_become_a_folder_exports_what_it_did():
     assert run("from carp_sidecar.daemon import *; print(Daemon.__name__)") == "Daemon"
 
 
+@pytest.mark.parametrize(
+    "module, kept, moved",
+    [
+        ("carp_sidecar.clients.stream", "greeting", "Cipher"),
+        ("carp_operator.plan.rollout", "stalled", "pool_rollout_condition"),
+    ],
+)
+def test_a_star_import_includes_the_names_that_a_module_has_lost(module, kept, moved):
+    assert run(f"from {module} import *; print({kept}.__name__, {moved}.__name__)") == f"{kept} {moved}"
+
+
 def test_an_installation_without_sources_has_the_old_names_too(tmp_path):
     for package in ("carp_compat", "carp_protocol"):
         shutil.copytree(ROOT / "sidecar" / package, tmp_path / package, ignore=shutil.ignore_patterns("__pycache__"))

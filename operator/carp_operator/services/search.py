@@ -110,7 +110,7 @@ class AddressSearch:
             )
         size = sum(span.size for pool in with_family for span in self._pools.usable(pool, version))
         if not size:
-            return self._explain_unusable(with_family)
+            return self._explain_unusable(with_family, version)
         all_reserved = [self._pools.why_all_reserved(pool, version) for pool in with_family]
         if all(all_reserved):
             return AddressProblem(ServiceReason.POOL_EXHAUSTED, all_reserved[0])
@@ -122,20 +122,24 @@ class AddressSearch:
             ServiceReason.POOL_EXHAUSTED, message + self._mention_reservation(with_family)
         )
 
-    def _explain_unusable(self, pools: Sequence[CarpPool]) -> AddressProblem:
-        """Explain why these pools have no usable address at all.
+    def _explain_unusable(self, pools: Sequence[CarpPool], version: int) -> AddressProblem:
+        """Explain why these pools have no usable address of this IP version.
 
         An address in the subnet of a node is unusable only if an older pool has it too.
         """
-        ranges = [span for pool in pools for span in pool.ranges]
+        all_ranges = [span for pool in pools for span in pool.ranges]
+        ranges = [span for span in all_ranges if span.version == version]
+        subject = _pool_names(pools)
+        if ranges != all_ranges:
+            subject = f"the IPv{version} ranges of {subject}"
         if any(span.overlap(network) for span in ranges for network in self._pools.networks):
             return AddressProblem(
                 ServiceReason.POOL_EXHAUSTED,
-                f"every address of {_pool_names(pools)} belongs to an older pool; add others to it",
+                f"every address of {subject} belongs to an older pool; add others to it",
             )
         return AddressProblem(
             ServiceReason.NO_NETWORK,
-            self._pools.why_no_network(_pool_names(pools), "correct its addresses"),
+            self._pools.why_no_network(subject, "correct its addresses")
         )
 
     def _mention_reservation(self, pools: Sequence[CarpPool]) -> str:

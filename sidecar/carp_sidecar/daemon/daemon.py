@@ -330,6 +330,7 @@ class Daemon:
         self._changes.configure(index)
         if (config.log_format, config.log_level) != (old.log_format, old.log_level):
             logs.configure(config.log_format, config.log_level)
+            _log.debug("debug messages are logged")
         if config.probe_port != old.probe_port:
             self._move_responder(old.probe_port, config.probe_port)
         await self._groups.apply(config)

@@ -214,6 +214,7 @@ class HealthChecker:
             passed, message, http_status, was_refused, timed_out = await _attempt(
                 check, self._links
             )
+            _log.debug("health check %s: passed=%s, %s", check.name, passed, message)
             before = state.standing
             is_relevant = not state.tolerates(was_refused=was_refused, now=loop.time())
             if is_relevant and state.observe(

@@ -36,6 +36,7 @@ report.
 _QUOTED = re.compile(r"""'[^']*'|"[^"]*\"""")
 _SHELL_SYNTAX = re.compile(r"[|;<>`]|&&|&$|\$[({A-Za-z]|^\w+=")
 _SIGNAL = re.compile(r"(?<![\w-])(?:kill|killall|pkill)(?![\w.-])")
+_SWITCHES_USER = re.compile(r"(?<![\w.-])(?:su|sudo|runuser) ")
 _SIGNAL_0_BY_NAME = re.compile(r"(killall|pkill) -0 (\w[\w.-]*)")
 _SIGNAL_0_BY_PID_FILE = re.compile(
     r"(?<!\S)(?:/usr)?(?:/bin/)?kill +-0 +(`cat [\w./-]+`|\$\(cat [\w./-]+\))"
@@ -95,6 +96,11 @@ def command(statement: Statement, report: Report) -> list[str]:
         warn(
             "Under systemd, the sidecar cannot signal the processes of other users. "
             "Use pgrep or systemctl"
+        )
+    if _SWITCHES_USER.search(" ".join(words)):
+        warn(
+            "Under systemd, the sidecar cannot switch users, so su, sudo and runuser fail. "
+            "Run the program directly, or start a unit that has User= with systemctl"
         )
     if hidden := _hidden_folder(words):
         warn(

@@ -244,7 +244,8 @@ def _report_hook_differences(instance: Instance, source: Instance, priority: int
     if fails_with_others:
         message = (
             "If a check or another interface fails, keepalived reports FAULT, "
-            "but the hook reports BACKUP. Let the scripts treat both alike"
+            "but the hook reports BACKUP, and nothing on a host that is a backup already. "
+            "Let the scripts treat both alike"
         )
         if "notify" in source.notifies:
             source.leave("notify", message)

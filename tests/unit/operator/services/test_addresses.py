@@ -362,6 +362,13 @@ def test_a_pool_outside_of_all_subnets_needs_an_interface() -> None:
     assert addresses(run(service(), pools=(pool("far", "192.0.2.0/24", group={"interface": {"name": "eth1"}}),)))["web"]
 
 
+def test_a_pool_with_one_family_outside_of_all_subnets_names_that_family() -> None:
+    half = pool("half", "10.77.0.200-10.77.0.203", "2001:db8:9::/120")
+    reason, message = why(run(service(ipFamilies=["IPv6"]), pools=(half,)))
+    assert reason is ServiceReason.NO_NETWORK
+    assert "in the subnet of the IPv6 ranges of CarpPool half;" in message
+
+
 def test_a_pool_whose_addresses_belong_to_an_older_one_has_none() -> None:
     older, newer = pool("old", autoAssign=False, created="2025-01-01T00:00:00Z"), pool("new")
     message = "every address of CarpPool new belongs to an older pool; add others to it"

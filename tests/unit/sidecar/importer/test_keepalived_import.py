@@ -191,6 +191,21 @@ def test_a_script_of_another_user_is_translated_and_reported() -> None:
     assert left == [(5, "notify_master")]
 
 
+@pytest.mark.parametrize(
+    "command, is_reported",
+    [
+        ("/usr/bin/su - postgres -c true", True),
+        ("sudo -u postgres true", True),
+        ("/bin/sh -c 'runuser -u postgres true'", True),
+        ("/opt/su/check-sudo su.conf -su www.example.su", False),
+    ],
+)
+def test_a_script_that_switches_the_user_is_reported(command: str, is_reported: bool) -> None:
+    check = f'vrrp_script check {{\nscript "{command}"\n}}\n'
+    _, left = translate(f'{check}{INSTANCE}track_script {{ check }}\nnotify_master "{command}"\n}}')
+    assert left == ([(2, "script"), (9, "notify_master")] if is_reported else [])
+
+
 def test_addresses_on_other_interfaces_become_groups_that_fail_together() -> None:
     more = "virtual_ipaddress_excluded {\n10.78.0.1/24 dev eth1 label eth1:1\n10.79.0.1/24 dev eth2 noprefixroute\n}\n"
     more += "virtual_routes { default via 10.78.0.9 }\n}\n"
