@@ -26,7 +26,11 @@ PROCESS = Table(
         "It has to be the same on all hosts.",
     ),
     Setting("node", Text(), "This host's name in status, logs and hooks.", left_out="host name"),
-    Setting("generation", Number(0, 2**32 - 1), "A number that you increase with each change. The status shows which one runs."),
+    Setting(
+        "generation",
+        Number(0, 2**32 - 1),
+        "A number that you increase with each change. The status shows which one runs.",
+    ),
     Setting(
         "log_format",
         Choice(["auto", "text", "json"]),

@@ -3,10 +3,8 @@
 Theory of operation
 -------------------
 
-The operator writes one CarpNode object for each node. Its spec lists the CARP groups that the node
-should run. The sidecar (``carp-sidecar``, another container of the same pod) runs the elections,
-but knows nothing of Kubernetes. The agent carries the configuration down to the sidecar, and the
-sidecar's state up into the status of the CarpNode::
+The agent carries the configuration down to the sidecar, and the sidecar's state up into the status
+of the CarpNode::
 
     watcher thread    the current CarpNode ─┐             ┌─► applier thread   configuration
                                             ├─► main loop ┤
@@ -63,21 +61,14 @@ from carp_common.times import write_time
 
 _HEARTBEAT_S = 10.0
 """The loop wakes up at least this often, so that /healthz can detect when it hangs."""
-_REPORT_PAUSE_FACTOR = 5.0
-"""The pause after a report, as a multiple of its latency, to spare a busy API server."""
 _LONGEST_RETRY_AFTER_S = 60.0
 """The upper limit for Retry-After. A longer wait would hide a new master for too long."""
-_STOP_S = 5.0
-"""How long the agent keeps reporting after SIGTERM.
-
-The sidecar may be stopping too, and the status must not keep showing it as a master.
-"""
 _USER_AGENT = f"carp-agent/{__version__}"
 
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """The settings of the agent, taken from its command line."""
+    """The settings of the agent, most of which come from its command line."""
 
     server: Server
     settings: Settings
@@ -98,6 +89,13 @@ class Options:
     """Whether the detour pings the nodes even if no Service has an address from kubecarp."""
     kube_proxy_port: int = 0
     """The port of kube-proxy's health endpoint, or 0 if the agent should not look for it."""
+    report_pause_factor: float = 5.0
+    """The pause after a report, as a multiple of its latency, to spare a busy API server."""
+    stop_s: float = 5.0
+    """How long the agent keeps reporting after SIGTERM.
+
+    The sidecar may be stopping too, and the status must not keep showing it as a master.
+    """
 
 
 class Agent:
@@ -279,7 +277,7 @@ class Agent:
                 self._on_report_written(report, error, now)
             case "stop", _:
                 if self._stop_at is None:  # A second signal does not prolong the wait.
-                    self._stop_at = now + _STOP_S
+                    self._stop_at = now + self._options.stop_s
             case "crashed", _:
                 # A thread has died. Exit, so that Kubernetes restarts the container.
                 self._exit_code = 1
@@ -445,7 +443,8 @@ class Agent:
         # We ignore the latency of a failed report, because an API server that is starting takes
         # seconds to reject a request, but is healthy a moment later. ``Reporter`` already delays
         # the retry by a backoff.
-        pause_s = retry_after_s if error else _REPORT_PAUSE_FACTOR * (now - self._report_began)
+        latency_s = now - self._report_began
+        pause_s = retry_after_s if error else self._options.report_pause_factor * latency_s
         self._next_report_at = now + pause_s
         self._reporter.ended(report, error, now)
         self.stats.reports["failed" if error else "ok"] += 1

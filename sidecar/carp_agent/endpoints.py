@@ -195,14 +195,14 @@ class Endpoints:
         self.bound: tuple[str, int] | None = None
         """The host and port on which the server listens, or None until it does."""
 
-    def run(self) -> None:
+    def run(self, retry_s: float = _BIND_RETRY_S) -> None:
         """Serve forever, in a dedicated thread. Retries while the address cannot be bound."""
         never = threading.Event()
         server = listen_when_possible(
             self._host,
             self._port,
             self._respond,
-            retry_s=_BIND_RETRY_S,
+            retry_s=retry_s,
             stop=never,
             complain=self._log.warning,
             rationed=False,

@@ -55,14 +55,14 @@ class ControlConnection(Connection):
         return BadResponse(f"the sidecar sent a line that is {fault}")
 
 
-def reload(path: str) -> tuple[list[str], list[str]]:
+def reload(path: str, timeout_s: float = _RELOAD_S) -> tuple[list[str], list[str]]:
     """Ask the sidecar to reload its configuration file.
 
     Returns the names of the groups whose new entries it rejected, and all its error messages.
     Raises SidecarRefused if it rejects the whole file, and otherwise SidecarGone or BadResponse.
     """
     with ControlConnection(path) as control:
-        response = control.ask(_RELOAD_S, command="reload")
+        response = control.ask(timeout_s, command="reload")
     _expect_ok(response)
     config = response.get("result")
     if not isinstance(config, dict):
@@ -107,12 +107,16 @@ class StatusFollower:
         path: str,
         report: Callable[[dict[str, Any] | None], None],
         complain: Callable[[str], None],
+        *,
+        start_grace_s: float = _START_GRACE_S,
+        timeout_s: float = _ANSWER_S,
     ) -> None:
+        self._timeout_s = timeout_s
         self._path = path
         self._report = report
         self._warn = complain
         self._limiter = RateLimiter()
-        self._report_absence_at = time.monotonic() + _START_GRACE_S
+        self._report_absence_at = time.monotonic() + start_grace_s
         self._last_warning = ""
         self._ended = threading.Event()
 
@@ -158,9 +162,9 @@ class StatusFollower:
         while True:
             now = time.monotonic()
             if requested_at is not None:
-                wait_s = requested_at + _ANSWER_S - now
+                wait_s = requested_at + self._timeout_s - now
                 if wait_s <= 0:
-                    raise SidecarGone(f"the sidecar did not answer within {_ANSWER_S:g} s")
+                    raise SidecarGone(f"the sidecar did not answer within {self._timeout_s:g} s")
             else:
                 wait_s = schedule.wait_s(now)
                 if not wait_s:

@@ -472,7 +472,7 @@ GROUP = Table(
         Choice(config.Fence),
         "How a master that hangs is cut off. Auto: by nftables, before the next master takes "
         "over, if the kernel has it and the interval is at least 50ms. Otherwise, and with "
-        "Lifetime, its addresses expire within 3 s. With Required, nodes without nftables do not "
+        "Lifetime, its addresses expire within 3 s. Required: nodes without nftables do not "
         "become master.",
         Scope.CARP_POOL,
         filled_in=True,
@@ -541,8 +541,7 @@ GROUP = Table(
     Setting(
         "version",
         Text(63),
-        "Any text, which the status repeats, so that you can see which version of the group runs. "
-        "The operator changes it whenever the entry changes.",
+        "Any text, which the status repeats. The operator changes it whenever the entry changes.",
         Scope.CARP_NODE,
     ),
 )

@@ -56,8 +56,8 @@ class Counter:
     the "I am leaving" advert that a watchdog process sends if this process is killed.
     """
 
-    def __init__(self, epoch: int) -> None:
-        self._value: int = min(epoch, _LAST_EPOCH) << _SEQUENCE_BITS
+    def __init__(self, epoch: int, sequence: int = 0) -> None:
+        self._value: int = min(epoch, _LAST_EPOCH) << _SEQUENCE_BITS | sequence
 
     @property
     def value(self) -> int:

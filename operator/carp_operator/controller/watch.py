@@ -97,7 +97,9 @@ class Watches:
         *,
         registry: kopf.OperatorRegistry | None = None,
         streaming_changed: Callable[[], None] = lambda: None,
+        first_timeout_s: float = _FIRST_WATCH_TIMEOUT_S,
     ) -> None:
+        self._first_timeout_s = first_timeout_s
         self._api = api
         self._cache = cache
         self._wake = wake
@@ -142,7 +144,7 @@ class Watches:
 
     async def run(self) -> None:
         """Run until cancelled. Raises WatchError if the watches end or do not start in time."""
-        self._deadlines = dict.fromkeys(self._watched, time.monotonic() + _FIRST_WATCH_TIMEOUT_S)
+        self._deadlines = dict.fromkeys(self._watched, time.monotonic() + self._first_timeout_s)
         kopf_task = asyncio.create_task(self._run_kopf())
         try:
             while not kopf_task.done():
@@ -240,9 +242,7 @@ class Watches:
             # kopf starts the list over if the connection breaks between two pages.
             self._first_lists[name] = []
         self._first_lists[name] += page.get("items") or ()
-        self._deadlines[name] = max(
-            self._deadlines[name], time.monotonic() + _FIRST_WATCH_TIMEOUT_S
-        )
+        self._deadlines[name] = max(self._deadlines[name], time.monotonic() + self._first_timeout_s)
         metadata = page.get("metadata") or {}
         if not metadata.get("continue"):
             version = int(metadata.get("resourceVersion") or 0)
@@ -264,7 +264,7 @@ class Watches:
         if status == HTTPStatus.TOO_MANY_REQUESTS:
             for waiting in self._watched.keys() - self._accepted:
                 self._deadlines[waiting] = (
-                    time.monotonic() + _MAX_RETRY_AFTER_S + _FIRST_WATCH_TIMEOUT_S
+                    time.monotonic() + _MAX_RETRY_AFTER_S + self._first_timeout_s
                 )
         name = url.name
         if status != HTTPStatus.OK or name not in self._watched or "watch" not in url.query:

@@ -138,8 +138,7 @@ class AddressSearch:
                 f"every address of {subject} belongs to an older pool; add others to it",
             )
         return AddressProblem(
-            ServiceReason.NO_NETWORK,
-            self._pools.why_no_network(subject, "correct its addresses")
+            ServiceReason.NO_NETWORK, self._pools.why_no_network(subject, "correct its addresses")
         )
 
     def _mention_reservation(self, pools: Sequence[CarpPool]) -> str:

@@ -47,12 +47,12 @@ def is_down(port: int) -> bool:
     return False
 
 
-def writes_rules() -> bool:
+def writes_rules(port: int = _METRICS_PORT) -> bool:
     """Return whether kube-proxy says that it serves Services with firewall rules.
 
     An answer of the health endpoint does not prove that, because replacements in eBPF imitate it.
     """
-    return _get(_METRICS_PORT, "/proxyMode") in (b"iptables", b"nftables")
+    return _get(port, "/proxyMode") in (b"iptables", b"nftables")
 
 
 def _get(port: int, path: str) -> bytes | None:

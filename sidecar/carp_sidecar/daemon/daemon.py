@@ -161,7 +161,7 @@ class Daemon:
             self._netlink,
             self._store,
             owner(config.state_dir),
-            lambda: ((runner.placement.given, runner.link) for runner in self._running()),
+            lambda: ((runner.placement.given, runner.link) for runner in self._runners.values()),
         )
         """An interface that keeps Calico from mistaking a virtual IP for the node's address."""
         self._arp_sysctls = ArpSysctls(self._netlink.snapshot)
@@ -177,7 +177,7 @@ class Daemon:
             address: Endpoints(address, self, self._measurements)
             for address in self._http_addresses()
         }
-        self._sync_groups = SyncGroups(self._loop, self._idle_queue, self._running)
+        self._sync_groups = SyncGroups(self._loop, self._idle_queue, self._runners.values)
         self._services = self._host_services(guardian)
         self._listened_at = self._loop.time() + LISTEN_S
         """When we will have listened long enough to know which VHIDs other routers use."""
@@ -375,9 +375,6 @@ class Daemon:
             self._endpoints[address].start()
 
     # ---- callbacks for groups --------------------------------------------------------------------
-
-    def _running(self) -> Collection[GroupRunner]:
-        return self._runners.values()
 
     def _is_used(self, removal: bytes) -> bool:
         """Return whether any group needs the address or route that this request would remove."""

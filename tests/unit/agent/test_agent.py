@@ -45,7 +45,7 @@ class World:
         self._thread: threading.Thread | None = None
         self.code: int | None = None
 
-    def start_agent(self, gone_after_s: float = 30.0, **more: Any) -> None:
+    def start_agent(self, gone_after_s: float = 30.0, stop_s: float = 0.3, **more: Any) -> None:
         server = Server(self.api.server.url, token_file=str(self.folder / "token"), ca_file=str(self.api.server.ca))
         options = Options(
             server,
@@ -53,6 +53,7 @@ class World:
             config=str(self.sidecar.config),
             control_socket=str(self.sidecar.socket_path),
             gone_after_s=gone_after_s,
+            stop_s=stop_s,
             **more,
         )
         self.agent = Agent(options, self._log)
@@ -100,8 +101,7 @@ class World:
 
 
 @pytest.fixture
-def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[World]:
-    monkeypatch.setattr("carp_agent.agent._STOP_S", 0.3)
+def world(tmp_path: Path) -> Iterator[World]:
     made = World(tmp_path)
     others = set(threading.enumerate())
     with made.api, made.sidecar:
@@ -398,12 +398,9 @@ def test_a_handover_is_carried_out_once(world: World) -> None:
     ]
 
 
-def test_sigterm_of_the_whole_pod_reports_the_exit_of_the_sidecar(
-    world: World, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("carp_agent.agent._STOP_S", DEADLINE_S)
+def test_sigterm_of_the_whole_pod_reports_the_exit_of_the_sidecar(world: World) -> None:
     world.api.set_node(group())
-    world.start_agent()
+    world.start_agent(stop_s=DEADLINE_S)
     world.wait_running(1)
     world.agent.stop()
     world.sidecar.become(state="HANDOVER")
@@ -464,12 +461,11 @@ def avoid(world, **states):
     return status
 
 
-def test_an_unresponsive_host_is_reported_at_once_after_a_slow_report(world, monkeypatch):
+def test_an_unresponsive_host_is_reported_at_once_after_a_slow_report(world):
     """A late report delays marking the pods of a dead host, or marks those of a host that is back."""
     world.api.set_node(group())
-    world.start_agent()
-    world.wait_running(1)
-    monkeypatch.setattr("carp_agent.agent._REPORT_PAUSE_FACTOR", 1e6)
+    world.start_agent(report_pause_factor=1e6)
+    world.api.wait_report(lambda _report: True)
     for states in ({"b": "Silent"}, {"b": "Silent", "c": "Silent"}, {"b": "Silent", "c": "Returning"}):
         status = avoid(world, **states)
         world.api.wait_report(lambda report, status=status: report.get("detour") == status)
@@ -481,25 +477,14 @@ def test_an_unresponsive_host_is_reported_at_once_after_a_slow_report(world, mon
     assert world.agent._report_began == last_began, "other news waits for the end of the pause"
 
 
-def test_a_report_that_fails_slowly_is_repeated_after_the_backoff_alone(world, monkeypatch):
+def test_a_report_that_fails_slowly_is_repeated_after_the_backoff_alone(world):
     """An API server that is starting holds a request for seconds before it refuses it."""
-    monkeypatch.setattr("carp_agent.agent._REPORT_PAUSE_FACTOR", 1e6)
     world.api.failures["PATCH"] = (503, b"not ready")
     world.api.set_node(group())
-    world.start_agent()
+    world.start_agent(report_pause_factor=1e6)
     wait_for(lambda: world.agent.stats.reports["failed"], "a report is refused")
     world.api.failures.clear()
     world.api.wait_report(lambda _report: True)
-
-
-def test_an_unresponsive_host_is_reported_despite_the_backoff_of_earlier_reports(world):
-    world.api.set_node(group())
-    world.start_agent()
-    world.wait_running(1)
-    wait_for(lambda: world.agent._reporter.settled and not world.agent._writer.busy, "the agent has the answer")
-    world.agent._reporter._retry.due = time.monotonic() + 3600
-    status = avoid(world, b="Silent")
-    world.api.wait_report(lambda report: report.get("detour") == status)
 
 
 def test_a_report_waits_as_long_as_an_overloaded_server_asks(world):

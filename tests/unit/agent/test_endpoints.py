@@ -10,7 +10,6 @@ from typing import Any
 
 import pytest
 
-from carp_agent import endpoints
 from carp_agent.endpoints import Endpoints, Stats, handle_request
 from carp_agent.errors import UsageError
 from carp_agent.kube.kubeapi import ApiHealth
@@ -82,13 +81,10 @@ def test_the_endpoints_are_served_over_http(stats: Stats, log: Log) -> None:
     assert ask(bound, b"GET /readyz HTTP/1.1\r\n\r\n")[0] == "HTTP/1.0 503 Service Unavailable"
 
 
-def test_an_address_that_is_taken_is_tried_again(
-    stats: Stats, log: Log, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(endpoints, "_BIND_RETRY_S", 0.02)
+def test_an_address_that_is_taken_is_tried_again(stats: Stats, log: Log, tmp_path: Path) -> None:
     taken = socket.create_server(("127.0.0.1", 0))
     server = Endpoints(f"127.0.0.1:{taken.getsockname()[1]}", stats, log)
-    threading.Thread(target=server.run, daemon=True).start()
+    threading.Thread(target=server.run, kwargs={"retry_s": 0.02}, daemon=True).start()
     wait_for((tmp_path / "log").read_text)
     time.sleep(0.1)
     taken.close()

@@ -20,10 +20,10 @@ from unit.agent.tls_server import DEADLINE_S, wait_for
 class Listener:
     """A follower in its own thread, and what it has reported."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, **options: float) -> None:
         self.updates: list[dict[str, Any] | None] = []
         self.warnings: list[str] = []
-        self.follower = StatusFollower(str(path), self.updates.append, self.warnings.append)
+        self.follower = StatusFollower(str(path), self.updates.append, self.warnings.append, **options)
         self.thread = threading.Thread(target=self.follower.run, daemon=True)
 
     def start(self) -> None:
@@ -118,10 +118,9 @@ def test_a_restart_is_reported_but_a_broken_connection_is_not(fake: FakeSidecar,
     assert not listener.warnings
 
 
-def test_absence_at_the_start_is_reported_after_a_grace_period(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sidecar, "_START_GRACE_S", 0.1)
+def test_absence_at_the_start_is_reported_after_a_grace_period(tmp_path: Path) -> None:
     began = time.monotonic()
-    listener = Listener(tmp_path / "none")
+    listener = Listener(tmp_path / "none", start_grace_s=0.1)
     listener.start()
     assert time.monotonic() - began >= 0.1
     assert (listener.states, listener.warnings) == ([None], [])
@@ -136,14 +135,10 @@ def test_absence_at_the_start_is_reported_after_a_grace_period(tmp_path: Path, m
         (b"[]\n", "not an object"),
         (b'{"ok":false,"error":"32 clients are connected already"}\n', "32 clients"),
         (b'{"ok":true,"result":7}\n', "refused to report its status"),
-        (b"x" * 2000, "too long"),
+        pytest.param(b"x" * (16 * 1024 * 1024 + 1), "too long", id="too long"),
     ],
 )
-def test_malformed_responses_of_the_sidecar_are_rejected(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, said: bytes, words: str
-) -> None:
-    monkeypatch.setattr(sidecar, "_MAX_LINE_BYTES", 1000)
-    monkeypatch.setattr(sidecar, "_START_GRACE_S", 0.0)
+def test_malformed_responses_of_the_sidecar_are_rejected(tmp_path: Path, said: bytes, words: str) -> None:
     path = tmp_path / "socket"
     with socket.socket(socket.AF_UNIX) as listening:
         listening.bind(str(path))
@@ -160,7 +155,7 @@ def test_malformed_responses_of_the_sidecar_are_rejected(
         thread.start()
         updates: list[dict[str, Any] | None] = []
         warnings: list[str] = []
-        follower = StatusFollower(str(path), updates.append, warnings.append)
+        follower = StatusFollower(str(path), updates.append, warnings.append, start_grace_s=0.0)
         follower.once()
         follower.once()
         thread.join(DEADLINE_S)
@@ -169,17 +164,15 @@ def test_malformed_responses_of_the_sidecar_are_rejected(
     assert words in warnings[0]
 
 
-def test_a_request_to_a_sidecar_that_hangs_times_out(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sidecar, "_ANSWER_S", 0.1)
-    monkeypatch.setattr(sidecar, "_RELOAD_S", 0.1)
+def test_a_request_to_a_sidecar_that_hangs_times_out(tmp_path: Path) -> None:
     path = tmp_path / "socket"
     with socket.socket(socket.AF_UNIX) as listening:
         listening.bind(str(path))
         listening.listen()
         with pytest.raises(SidecarGone, match="did not answer within"):
-            sidecar.reload(str(path))
+            sidecar.reload(str(path), timeout_s=0.1)
         warnings: list[str] = []
-        StatusFollower(str(path), lambda _update: None, warnings.append).once()
+        StatusFollower(str(path), lambda _update: None, warnings.append, timeout_s=0.1).once()
     assert warnings == ["the sidecar did not answer within 0.1 s"]
 
 

@@ -27,8 +27,7 @@ def test_the_presigned_bow_out_has_the_highest_counter_of_its_epoch(epoch: int, 
 
 
 def test_an_exhausted_epoch_skips_the_counter_of_its_presigned_bow_out() -> None:
-    counter = Counter(3)
-    counter._value = 4 * EPOCH - 2
+    counter = Counter(3, sequence=EPOCH - 2)
     presigned_bow_out = counter.presigned_bow_out()
     assert counter.next() == 4 * EPOCH + 1
     assert counter.value > presigned_bow_out

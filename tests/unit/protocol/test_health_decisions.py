@@ -7,7 +7,6 @@ from collections.abc import Iterator
 
 import pytest
 
-from carp_protocol import health
 from carp_protocol.config import HealthCheck, TcpSocket
 from carp_protocol.health import HealthStatus, Thresholds, health_demotions
 
@@ -82,7 +81,7 @@ def test_a_recovering_check_keeps_its_failure_threshold_and_its_probation_keeps_
     assert (thresholds.is_recovering, thresholds.probation_s) == (False, 60)
 
 
-def moves(seed: int, duration_s: int) -> int:
+def moves(seed: int, duration_s: int, *, probation: bool = True) -> int:
     """How often three members pass the address on if their checks fail every second time, at random, once a second."""
     chance = random.Random(seed)
     members = [Thresholds(1, 3) for _ in range(3)]
@@ -90,18 +89,15 @@ def moves(seed: int, duration_s: int) -> int:
     for now in range(duration_s):
         for thresholds in members:
             thresholds.observe(chance.random() < 0.5, now)
-        healthy = [index for index, thresholds in enumerate(members) if thresholds.passing]
+        healthy = [index for index, one in enumerate(members) if one.passing or (one.is_recovering and not probation)]
         if healthy and master not in healthy:
             master, moved = healthy[0], moved + 1
     return moved
 
 
-def test_a_check_that_fails_at_random_everywhere_moves_the_address_a_few_times_and_not_for_ever(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_a_check_that_fails_at_random_everywhere_moves_the_address_a_few_times_and_not_for_ever() -> None:
     assert max(moves(seed, 3600) for seed in range(20)) <= 15
-    monkeypatch.setattr(health, "_MIN_PROBATION_S", 0.0)
-    assert min(moves(seed, 3600) for seed in range(20)) > 200, "without the rule"
+    assert min(moves(seed, 3600, probation=False) for seed in range(20)) > 200, "without the rule"
 
 
 def check(name: str, demotion: int | None = 128) -> HealthCheck:

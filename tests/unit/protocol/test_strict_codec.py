@@ -27,8 +27,8 @@ MINE = Rank(1, 100)
 OTHER_KEY = bytes(32)
 
 
-def make_codec(number: int = 1, epoch: int = 1, **fields: Any) -> StrictCodec:
-    return StrictCodec(make_config(**fields), Identity(number, epoch), random.Random(number).getrandbits)
+def make_codec(number: int = 1, epoch: int = 1, seed: int = 0, **fields: Any) -> StrictCodec:
+    return StrictCodec(make_config(**fields), Identity(number, epoch), random.Random(seed or number).getrandbits)
 
 
 def receive(codec: StrictCodec, data: bytes, source: int = 2, now: float = 0.0) -> Message:
@@ -214,9 +214,10 @@ def test_an_unknown_sender_is_trusted_after_it_answered() -> None:
 
 
 def test_an_answer_to_somebody_else_proves_nothing() -> None:
-    codec, third, other = make_codec(1), make_codec(3), make_codec(2)
-    third._challenge = codec._current_challenge(0.0)
+    codec, third, other = make_codec(1), make_codec(3, seed=1), make_codec(2)
+    _, own_question = parse(codec.question(MINE, 0.0))
     question = receive(other, third.question(MINE, 0.0), source=3)
+    assert question.challenge == own_question.challenge
     assert receive(codec, other.notice(MINE, question)).trust is Trust.UNKNOWN
 
 
@@ -259,9 +260,8 @@ def test_replays_of_a_former_run_are_unverified_after_everybody_restarted() -> N
         other.notice(MINE, receive(other, make_codec(1).question(MINE, 0.0))),
         other.presigned_bow_out(MINE),
     ]
-    restarted = make_codec(1, epoch=2)
+    restarted = make_codec(1, epoch=2, seed=9)
     restarted.question(MINE, 0.0)
-    restarted._challenge += 1
     for packet in recorded:
         assert receive(restarted, packet).trust is Trust.UNKNOWN
     assert restarted.peers == {}
@@ -356,7 +356,7 @@ def test_a_master_that_answers_an_unknown_sender_challenges_it() -> None:
     master, newcomer = make_codec(1), make_codec(2)
     question = receive(master, newcomer.question(MINE, 0.0))
     _, answer = parse(master.advert(MINE, 3.0, 0.0, answer_to=question))
-    assert (answer.kind, answer.answer, answer.peer_id) == (Kind.ADVERT, newcomer._challenge, 2)
+    assert (answer.kind, answer.answer, answer.peer_id) == (Kind.ADVERT, question.challenge, 2)
     assert answer.challenge != 0
     acquainted(master, newcomer)
     _, answer = parse(master.advert(MINE, 3.0, 0.0, answer_to=receive(master, newcomer.question(MINE, 0.1))))

@@ -1,6 +1,9 @@
 """When a node counts as unable to pass packets on to the pods of a group."""
 
+import http.server
+import threading
 from dataclasses import replace
+from functools import partial
 from ipaddress import ip_address
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -190,13 +193,30 @@ def test_a_new_agent_keeps_a_fault_until_it_knows_better(agent):
     assert agent.faults_at(21) == {}
 
 
+@pytest.fixture
+def kube_proxy_port(mode):
+    """The port of a kube-proxy that reports this mode. With None, it has no such page."""
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.send_response(200 if mode and self.path == "/proxyMode" else 404)
+            self.end_headers()
+            self.wfile.write(mode or b"")
+
+    with http.server.HTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+        yield server.server_port
+        server.shutdown()
+
+
 @pytest.mark.parametrize("mode, faulty", [(b"nftables", ["lan-1"]), (b"ipvs", []), (None, [])])
-def test_missing_rules_are_a_fault_only_if_kube_proxy_should_have_written_them(agent, monkeypatch, mode, faulty):
-    monkeypatch.setattr(proxy, "_has_device", lambda _: False)
-    monkeypatch.setattr(proxy, "_uses_legacy_iptables", lambda: False)
-    monkeypatch.setattr(kube_proxy, "is_down", lambda _: False)
-    monkeypatch.setattr(kube_proxy, "_get", lambda *_: mode)
-    agent.reporter.kube_proxy_port = 10256
+def test_missing_rules_are_a_fault_only_if_kube_proxy_should_have_written_them(
+    agent, monkeypatch, kube_proxy_port, faulty
+):
+    monkeypatch.setattr("socket.if_nametoindex", Mock(side_effect=OSError))
+    monkeypatch.setattr(proxy, "legacy_table", lambda *_: b"")
+    monkeypatch.setattr(kube_proxy, "writes_rules", partial(kube_proxy.writes_rules, kube_proxy_port))
+    agent.reporter.kube_proxy_port = kube_proxy_port
     agent.reporter.detour = {"reason": proxy.unsupported_reason(Mock(finds=lambda _: False))}
     agent.view.backends = {VIP: frozenset([host_network(LOCAL)])}
     assert list(agent.faults_at(0, 10)) == faulty

@@ -14,7 +14,6 @@ from unittest.mock import AsyncMock
 
 import pytest
 from aiohttp import web
-from yarl import URL
 
 from carp_operator.controller import handlers, watch
 from carp_operator.controller.cache import Cache
@@ -35,6 +34,8 @@ class Server:
 
     def __init__(self) -> None:
         self.refuse = 0
+        self.retry_after_s = 0
+        """If set, the next request for CarpGroups is asked to come back after this time."""
         self.event: Json = {}
         self.groups_are_known = True
         self.tokens: set[str] = set()
@@ -56,6 +57,10 @@ class Server:
             return web.json_response({"groups": []} if hidden else DISCOVERY[path])
         if path.endswith("secrets"):
             self.secrets.add(request.query.get("fieldSelector", ""))
+        if path.endswith("carpgroups") and self.retry_after_s:
+            headers = {"Retry-After": str(self.retry_after_s)}
+            self.retry_after_s = 0
+            return web.json_response({"kind": "Status", "code": 429}, status=429, headers=headers)
         if path.endswith("carpgroups") and self.refuse:
             status = {"kind": "Status", "code": self.refuse, "message": "the stand-in refuses CarpGroups"}
             return web.json_response(status, status=self.refuse)
@@ -135,10 +140,11 @@ async def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterat
     await runner.cleanup()
 
 
-async def ends(server: Server) -> str:
+async def ends(server: Server, **options: float) -> str:
     """What the watches end with."""
+    watches = Watches(server.api, Cache(), lambda: None, lambda: None, "kubecarp", **options)
     with pytest.raises(WatchError) as caught:
-        await asyncio.wait_for(Watches(server.api, Cache(), lambda: None, lambda: None, "kubecarp").run(), ENDS_S)
+        await asyncio.wait_for(watches.run(), ENDS_S)
     await asyncio.to_thread(no_thread_is_left)
     return str(caught.value)
 
@@ -175,15 +181,12 @@ async def test_lists_and_watches_use_the_proxy_of_the_kubeconfig(server: Server)
         assert await response.json() == DISCOVERY["/apis"]
 
 
-async def test_a_kind_that_is_missing_from_discovery_fails_the_list_and_the_watch(
-    server: Server, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_a_kind_that_is_missing_from_discovery_fails_the_list_and_the_watch(server: Server) -> None:
     """kopf reads the discovery once. So the first list waits for it, and if it still lags, kopf is restarted."""
     server.groups_are_known = False
     with pytest.raises(ApiError, match="install the CustomResourceDefinitions"):
         await watch.fill_cache(server.api, Cache(), "kubecarp")
-    monkeypatch.setattr(watch, "_FIRST_WATCH_TIMEOUT_S", 0.5)
-    assert await ends(server) == "the API server has not accepted a watch of carpgroups in time"
+    assert await ends(server, first_timeout_s=0.5) == "the API server has not accepted a watch of carpgroups in time"
 
 
 async def test_an_error_in_the_stream_ends_the_watches(server: Server) -> None:
@@ -253,7 +256,8 @@ async def test_watches_that_end_at_once_keep_neither_side_busy(server: Server) -
 
 async def test_an_overloaded_server_does_not_end_the_first_lists(server: Server) -> None:
     """Its Retry-After can be longer than the time in which the watches have to begin."""
-    watches = Watches(server.api, Cache(), lambda: None, lambda: None, "kubecarp")
-    watches._deadlines = dict.fromkeys(watch.GROUPS, 0.0)
-    await watches._note_response(asyncio.get_running_loop(), URL("/api/v1/nodes"), 429)
-    assert min(watches._deadlines.values()) > time.monotonic() + 60
+    server.retry_after_s = 4
+    server.event = {"type": "ERROR", "object": {"kind": "Status", "code": 500, "message": "the watch has begun"}}
+    began = time.monotonic()
+    assert "the watch has begun" in await ends(server, first_timeout_s=3)
+    assert time.monotonic() - began >= 4

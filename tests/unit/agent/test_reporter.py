@@ -1,0 +1,42 @@
+"""When the agent has a report to write."""
+
+import pytest
+
+from carp_agent.carpnode import CarpNode
+from carp_agent.errors import ApiError
+from carp_agent.reporter import Reporter
+from carp_agent.rollout import Rollout
+from unit.fake_daemon import group_status, status_document
+
+NODE = CarpNode("a", "uid", 1, {}, {})
+
+
+@pytest.fixture
+def reporter():
+    made = Reporter()
+    made.found(NODE)
+    made.receive_untrusted(status_document(group_status()))
+    return made
+
+
+def next_report(reporter, handovers):
+    rollout = Rollout(30.0)
+    rollout.found(NODE)
+    return reporter.next_untrusted(rollout, handovers, "", "2026-03-01T13:00:00Z", now=0.0)
+
+
+def test_an_unresponsive_host_is_reported_despite_the_backoff_of_earlier_reports(reporter):
+    reporter.ended(next_report(reporter, {}), ApiError("not ready", status=503), now=0.0)
+    reporter.receive_detour({"active": True})
+    assert next_report(reporter, {}) is None
+    detour = {"active": True, "avoidedHosts": [{"name": "b", "state": "Silent", "since": "2026-03-01T12:05:00Z"}]}
+    reporter.receive_detour(detour)
+    assert next_report(reporter, {}).status["detour"] == detour
+
+
+def test_the_result_of_a_handover_is_reported_without_news_from_the_sidecar(reporter):
+    handovers = {}
+    reporter.ended(next_report(reporter, handovers), None, now=0.0)
+    assert next_report(reporter, handovers) is None
+    handovers["intranet"] = {"id": "1", "result": "Refused"}
+    assert next_report(reporter, handovers).status["groups"][0]["handover"] == handovers["intranet"]
