@@ -181,6 +181,8 @@ def _group(group: Mapping[str, Any], previous: Mapping[str, Any], inputs: Status
     """Return the sidecar's status of a group, with the fields that differ in ``GROUP_REPORT``."""
     if None in map(group.get, _ESSENTIAL):
         raise ValueError(f"a group lacks one of {', '.join(_ESSENTIAL)}")
+    if None in (group["demotion"]["total"], group["demotion"]["excluded"]):
+        raise ValueError("the demotion of a group is incomplete")
     state = _STATES[group["state"]]
     # Only Strict mode uses the fitness in the election.
     is_unfit = group.get("fitness", "able") != "able" and group["mode"] == "Strict"

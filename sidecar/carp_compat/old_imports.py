@@ -372,6 +372,9 @@ MOVED_NAMES = {
         "MadeFor": "carp_operator.api.group:ServiceGroupInfo",
         "read_unreadable": "carp_operator.api.group:unreadable_group",
     },
+    "carp_operator.api.group_schema": {
+        "MAX_LISTED_MEMBERS": "carp_operator.api.group_status:MAX_LISTED_MEMBERS",
+    },
     "carp_operator.api.old_spellings": {
         "entry_of_today": "carp_operator.api.old_spellings:upgrade_entry",
         "spec_of_today": "carp_operator.api.old_spellings:upgrade_spec",

@@ -210,39 +210,51 @@ def _check_dead_pods(cluster: Cluster) -> Iterator[Finding]:
     These are only notes, because Kubernetes behaves like that without kubecarp too.
     """
     operator = cluster.operator()
-    # The leading replica of the operator records on its Lease whether it marks pods. Without a
-    # leader, we cannot know.
-    if operator is None or not operator.holder or operator.marks_pods:
+    is_leading = bool(operator and operator.holder)
+    if operator and is_leading and operator.marks_pods:
         return
     detours = cluster.detours().values()
     # Both remedies need another node that notices the death.
-    if len(detours) < 2:
+    if len(detours) == 1:
         return
+    # The leading replica of the operator records on its Lease whether it marks pods. Without a
+    # leader, or without the reports of the nodes, we cannot know whether a remedy is on.
+    is_known = is_leading and bool(detours)
     # ``reason`` says why a detour is off, as with IPVS or without kube-proxy. If it is still
     # ``probing``, it finds dead hosts, so marking pods would work where its own firewall rules do
     # not. Marks protect the clients of an ingress controller too.
-    if any(detour.probing and detour.reason for detour in detours):
+    if is_known and any(detour.probing and detour.reason for detour in detours):
         yield _dead_pods_note("markPods", "the proxy of your Services", "set detour.markPods=true")
     elif not any(detour.cluster_ips for detour in detours):
-        yield from _check_ingress(cluster, has_detour=any(detour.reported for detour in detours))
+        has_detour = any(detour.reported for detour in detours)
+        yield from _check_ingress(cluster, has_detour=has_detour, is_known=is_known)
 
 
-def _check_ingress(cluster: Cluster, *, has_detour: bool) -> Iterator[Finding]:
-    """Look for an ingress controller or a Gateway, in a cluster where both remedies are off."""
-    classes = {
-        "ingressclasses": cluster.foreign_objects(paths.ingress_classes()),
-        "gatewayclasses": cluster.foreign_objects(paths.gateway_classes()),
-    }
-    if any(classes.values()):
+def _check_ingress(cluster: Cluster, *, has_detour: bool, is_known: bool) -> Iterator[Finding]:
+    """Look for an ingress controller or a Gateway. With ``is_known``, both remedies are off."""
+    kinds = {"ingressclasses": paths.ingress_classes(), "gatewayclasses": paths.gateway_classes()}
+    classes = {}
+    obstacle = ""
+    for kind, path in kinds.items():
+        try:
+            classes[kind] = cluster.foreign_objects(path)
+        except OperatorError:  # A note must not change the exit code.
+            obstacle = f"the list of {kind} failed"
+    if any(classes.values()) and is_known:
         remedy = "let it connect to ClusterIPs, and set detour.clusterIPs=true"
         if not has_detour:
             remedy += " and detour.enabled=true"
         yield _dead_pods_note("ingress", "your ingress controller or Gateway", remedy)
+        return
+    if any(classes.values()):
+        obstacle = "the settings of the detour are unknown"
     elif forbidden := [kind for kind, bodies in classes.items() if bodies is None]:
+        obstacle = f"you may not list {listed(forbidden)}"
+    if obstacle:
         yield Finding(
             Level.NOTE,
             "ingress",
-            f"not checked, because you may not list {listed(forbidden)}; "
+            f"not checked, because {obstacle}; "
             f"if you run an ingress controller or a Gateway, read {_INGRESS_GUIDE}",
         )
 

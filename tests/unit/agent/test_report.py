@@ -203,7 +203,15 @@ def test_a_malformed_previous_status_is_tolerated(previous: Entry) -> None:
 
 @pytest.mark.parametrize(
     "broken",
-    [{"state": "CONFUSED"}, {"demotion": None}, {"addresses": [{}]}, {"transitions": "many"}, {"interface_state": 7}],
+    [
+        {"state": "CONFUSED"},
+        {"demotion": None},
+        {"demotion": {}},
+        {"demotion": {"total": 0, "reasons": []}},
+        {"addresses": [{}]},
+        {"transitions": "many"},
+        {"interface_state": 7},
+    ],
 )
 def test_a_malformed_status_of_the_sidecar_raises_bad_response(broken: Entry) -> None:
     with pytest.raises(BadResponse, match="the status of the sidecar cannot be read"):

@@ -6,7 +6,7 @@ import re
 import pytest
 
 from carp_operator.kube import paths
-from unit.operator.fake_cluster import NODES, FakeApi, ago, carp_node, event, group, lease, members, node, run
+from unit.operator.fake_cluster import NODES, FakeApi, Refused, ago, carp_node, event, group, lease, members, node, run
 
 NOTE = "3 of the pods of node-b are set to not ready"
 INGRESS = {"kind": "IngressClass", "metadata": {"name": "traefik"}}
@@ -74,7 +74,7 @@ def lease_marked_by(holder):
         ([lease_marked_by("operator-1"), INGRESS], []),
         ([lease(), INGRESS, *(detour(name, clusterIPs=True) for name in NODES)], []),
         ([lease()], []),
-        ([INGRESS], []),
+        ([], []),
     ],
 )
 def test_doctor_names_the_guide_and_the_values_that_would_keep_requests_from_dead_pods(bodies, values):
@@ -94,3 +94,29 @@ def test_doctor_names_the_guide_and_succeeds_for_a_user_who_may_not_list_ingress
     assert note in text
     assert GUIDE in text
     assert run(api, "doctor")[0] == 0
+
+
+@pytest.mark.parametrize("bodies, forbidden", [([], []), ([lease()], [paths.carp_nodes()])])
+def test_doctor_names_the_guide_but_no_value_if_it_cannot_see_the_remedies(bodies, forbidden):
+    api = cluster(INGRESS, *bodies)
+    api.forbidden.update(forbidden)
+    text = shown(api, "doctor")
+    assert "not checked, because the settings of the detour are unknown" in text
+    assert GUIDE in text
+    assert "=true" not in text
+    assert run(api, "doctor")[0] == 0
+
+
+class BrokenGatewayApi(FakeApi):
+    def _check(self, path):
+        if path == paths.gateway_classes():
+            raise Refused(500, "the conversion webhook failed", "InternalError")
+        super()._check(path)
+
+
+@pytest.mark.parametrize("bodies, note", [([INGRESS], "clusterIPs=true"), ([], "the list of gatewayclasses failed")])
+def test_doctor_succeeds_if_the_list_of_gateway_classes_fails(bodies, note):
+    api = BrokenGatewayApi(*map(node, NODES), *map(detour, NODES), group("web", *members()), lease(), *bodies)
+    code, text, _ = run(api, "doctor")
+    assert code == 0
+    assert note in " ".join(text.split())

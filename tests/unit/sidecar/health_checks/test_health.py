@@ -623,6 +623,16 @@ async def soon(awaitable: Awaitable[tuple[str, bool, str]]) -> tuple[str, bool, 
     return await asyncio.wait_for(awaitable, DEADLINE_S)
 
 
+async def test_the_debug_log_shows_each_attempt(caplog):
+    caplog.set_level("DEBUG", "carp_sidecar.health")
+    changes = Changes()
+    async with server(OK) as port:
+        checker = await checker_with(changes, check(HttpGet(port=port)))
+        await soon(changes.get())
+        await checker.close()
+    assert "health check web: passed=True, HTTP status 200" in caplog.messages
+
+
 async def test_a_failing_check_shows_its_http_status():
     changes = Changes()
     async with server(b"HTTP/1.1 503 Whatever\r\n\r\n") as port:
