@@ -57,13 +57,7 @@ def reference() -> str:
             f"`kubectl get {short_name}`. {schema['description']}",
         ]
         for part in ("spec", "status"):
-            lines += [
-                "",
-                f"### {names['kind']}.{part}",
-                "",
-                schema["properties"][part]["description"],
-                "",
-            ]
+            lines += ["", f"### {names['kind']}.{part}", ""]
             lines += ["| field | type | meaning |", "|---|---|---|"]
             lines += [
                 f"| `{path}` | {kind} | {text} |"

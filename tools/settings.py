@@ -11,7 +11,7 @@ from dataclasses import MISSING
 
 from carp_protocol.config import SidecarConfig
 from carp_protocol.config_kinds import Choice, Number, Setting, Table, Text
-from carp_protocol.config_table import GROUP, HEALTH_CHECK
+from carp_protocol.config_table import AUTHENTICATION, GROUP, HEALTH_CHECK
 from carp_protocol.config_writer import write_value
 
 PROCESS = Table(
@@ -45,7 +45,15 @@ PROCESS = Table(
 """The keys before the first group. ``config_table.py`` has those of a group."""
 _CLUSTERS_ONLY = re.compile("operator|chart|container|NODE_IP|cordoned|priorities of the oldest")
 """Matches the sentences of a description that are meant for ``kubectl explain``."""
+_NEEDS_RESTART = "A change needs a restart of the sidecar."
+_NEEDS_PRIVATE_FILE = "With a key in it, this file must not be world-readable."
 _FILES_ONLY = {
+    (PROCESS, "state_dir"): _NEEDS_RESTART,
+    (PROCESS, "control_socket"): _NEEDS_RESTART,
+    (AUTHENTICATION, "dialect"): "Strict mode refuses this setting.",
+    (AUTHENTICATION, "key_file"): "Only its owner may have access to it.",
+    (AUTHENTICATION, "key"): _NEEDS_PRIVATE_FILE,
+    (AUTHENTICATION, "accept_keys"): _NEEDS_PRIVATE_FILE,
     (HEALTH_CHECK, "demotion"): 'With "Exclude", the host leaves the election instead.',
     (GROUP, "hook"): "It gets the arguments GROUP VHID INTERFACE FROM TO REASON.",
 }
