@@ -16,7 +16,7 @@ from carp_protocol.errors import CarpError
 from carp_sidecar.console.views import vhid_list
 from carp_sidecar.doctor.client_port import check_client_port
 from carp_sidecar.doctor.diagnosis import diagnose
-from carp_sidecar.doctor.exchange import exchange, interface_ioctl
+from carp_sidecar.doctor.exchange import PORT, exchange, interface_ioctl
 
 _TEST_DURATION_S = 3.0
 # linux/sockios.h
@@ -58,7 +58,8 @@ def doctor(arguments: Namespace) -> int:
     if not others:
         problem = (
             f"No other host answered on {interface} within {arguments.wait:g} s. "
-            "Run this command on all of them at the same time."
+            "Run this command on all of them at the same time, "
+            f"and let the network pass UDP port {PORT}."
         )
         problems = [problem]
     else:
@@ -74,6 +75,8 @@ def doctor(arguments: Namespace) -> int:
             sys.stdout.write("".join(f"- {printable(problem)}\n" for problem in problems))
         else:
             sys.stdout.write(f"{', '.join(names)}: no problem was found\n")
+            # The test frames use a packet socket, which bypasses the host's IP firewall.
+            sys.stdout.write("Note: Whether the hosts' own firewalls pass CARP was not tested.\n")
         sys.stdout.write("".join(f"Note: {note}\n" for note in notes))
         if in_use:
             sys.stdout.write(f"VHIDs in use on {interface}: {vhid_list(in_use)}\n")
