@@ -12,7 +12,7 @@ from chart.test_render import containers
 from chart.test_upgrades import EXEC_CHECK, metrics_ports
 from lab.kube_fixtures import api, control_plane, shared_control_plane
 from lab.manifests import carp_group
-from lab.released import unpack
+from lab.released import RELEASES, unpack
 
 pytestmark = pytest.mark.needs("netns", "kubernetes")
 
@@ -24,7 +24,7 @@ VALUES = {
     "09c477a": MONITORED | {"agent": PODS, "sidecar": SIDECAR, "operator": {"serviceAccount": {"name": "planner"}}},
 }
 VALUES["0f87029"] = VALUES["09c477a"] | {"detour": {"clusterIPs": True, "resources": {"requests": {"memory": "32Mi"}}}}
-VALUES["e3a27670"] = VALUES["0f87029"]
+VALUES = {release: VALUES.get(release, VALUES["0f87029"]) for release in RELEASES}
 SECRETS_ROLE = "rbac.authorization.k8s.io/v1/Role", "kubecarp-node", NAMESPACE
 
 
@@ -74,7 +74,7 @@ def test_two_upgrades_keep_names_ports_and_values(cluster_helm, control_plane, t
         assert settings(after) == settings(before)
         assert "--kube-proxy-port=10256" in containers(after)["agent"]["args"]
         assert ("node.sidecar.probePort is now sidecar.probePort" in notes) == (release == "211f64c")
-        if release in ("0f87029", "e3a27670"):
+        if "detour" in VALUES[release]:
             assert detour_settings(before) <= detour_settings(after)
 
 

@@ -12,7 +12,7 @@ from lab.manifests import carp_group
 from lab.namespace import wait_until
 from lab.prober import Prober
 from lab.real_cluster import NAMESPACE, READY_S, RELEASE, VIP, RealCluster
-from lab.released import unpack
+from lab.released import RELEASES, unpack
 from lab.services import assigned, carp_pool
 from lab.spread import wait_spread
 from lab.survival import detour, wait_all_pods
@@ -44,7 +44,7 @@ GROUPS = {
     ],
 }
 """Beside the example of a release, these groups use the fields that were renamed."""
-GROUPS["0f87029"] = GROUPS["e3a27670"] = GROUPS["5f5ab707"] = GROUPS["09c477a"]
+GROUPS = {release: GROUPS.get(release, GROUPS["09c477a"]) for release in RELEASES}
 SERVICES = [
     web_service("spread", annotations={"kubecarp.io/spread": "Nodes"}, externalTrafficPolicy="Local"),
     web_service("plain"),

@@ -8,14 +8,14 @@ from carp_detour.departure import DEPARTURE_FILE, REPLACED
 from lab.connections import OpenConnections
 from lab.detour import SOURCES
 from lab.detour_setups import Setup, running
-from lab.released import unpack
+from lab.released import RELEASES, unpack
 from lab.sidecar import VIP4
 
 pytestmark = [pytest.mark.needs("netns", "nft"), pytest.mark.timeout(300)]
 
 
 @pytest.mark.parametrize("setup", [Setup(5, "spread"), Setup(5, "Local"), Setup(3, "Cluster", "second NIC")], ids=str)
-@pytest.mark.parametrize("commit", ["0f87029", "e3a27670", "5f5ab707"], ids=["0.2.0", "0.3.0", "0.4.0"])
+@pytest.mark.parametrize("commit", RELEASES[RELEASES.index("0f87029") :])
 def test_no_connection_is_lost_in_an_upgrade_and_a_rollback(commit, setup, tmp_path):
     released = unpack(commit, tmp_path) / "sidecar"
     with running(setup, sources=released) as service, OpenConnections(service.lab.client.namespace) as connections:

@@ -19,7 +19,7 @@ from lab.sidecar import VIP4, Sidecar, wait_single_master
 pytestmark = [pytest.mark.needs("netns", "nft"), pytest.mark.timeout(600)]
 
 TODAY = Path(__file__).resolve().parents[2]
-ROLLBACK = {"211f64c": "0f87029", "09c477a": "09c477a", "0f87029": "0f87029", "e3a27670": "e3a27670"}
+ROLLBACK = {release: release for release in RELEASES} | {"211f64c": "0f87029"}
 """By the release that the hosts ran first: the one that they go back to."""
 FILES = {
     "docker": ["sidecar.toml"] * 3,
