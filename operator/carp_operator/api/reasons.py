@@ -33,7 +33,7 @@ class ConditionType(StrEnum):
     SPLIT_BRAIN = "SplitBrain"
     """More than one node is master at the same time."""
     UNSERVED = "Unserved"
-    """Present while clients get no answer at the group's addresses, or from one of its Services."""
+    """Present while a known fault keeps the group, or one of its Services, from answering."""
     RECONCILING = "Reconciling"
     """Present while the newest generation does not run yet. A CarpPool has it too."""
     STALLED = "Stalled"

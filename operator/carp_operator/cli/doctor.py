@@ -234,12 +234,12 @@ def _check_ingress(cluster: Cluster, *, has_detour: bool, is_known: bool) -> Ite
     """Look for an ingress controller or a Gateway. With ``is_known``, both remedies are off."""
     kinds = {"ingressclasses": paths.ingress_classes(), "gatewayclasses": paths.gateway_classes()}
     classes = {}
-    obstacle = ""
+    reason = ""
     for kind, path in kinds.items():
         try:
             classes[kind] = cluster.foreign_objects(path)
         except OperatorError:  # A note must not change the exit code.
-            obstacle = f"the list of {kind} failed"
+            reason = f"the list of {kind} failed"
     if any(classes.values()) and is_known:
         remedy = "let it connect to ClusterIPs, and set detour.clusterIPs=true"
         if not has_detour:
@@ -247,14 +247,14 @@ def _check_ingress(cluster: Cluster, *, has_detour: bool, is_known: bool) -> Ite
         yield _dead_pods_note("ingress", "your ingress controller or Gateway", remedy)
         return
     if any(classes.values()):
-        obstacle = "the settings of the detour are unknown"
+        reason = "the settings of the detour are unknown"
     elif forbidden := [kind for kind, bodies in classes.items() if bodies is None]:
-        obstacle = f"you may not list {listed(forbidden)}"
-    if obstacle:
+        reason = f"you may not list {listed(forbidden)}"
+    if reason:
         yield Finding(
             Level.NOTE,
             "ingress",
-            f"not checked, because {obstacle}; "
+            f"not checked, because {reason}; "
             f"if you run an ingress controller or a Gateway, read {_INGRESS_GUIDE}",
         )
 
