@@ -136,7 +136,9 @@ clean: ## remove everything that the other commands made here
 
 bench: $(VENV)/.all programs ## measure outages beside keepalived and ucarp (six hours on a quiet machine; ARGS=--quick: 15 minutes)
 	@PYTHONPATH=sidecar:tests $(PY) -m bench.outages $(ARGS)
+ifeq ($(filter -h --help --list --only,$(ARGS)),)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.silent_clients $(if $(findstring --quick,$(ARGS)),--runs=1)
+endif
 
 bench-clients: $(VENV)/.all programs ## measure how long psql, curl, mosquitto_sub and kubectl wait for a former master, beside keepalived (nine minutes)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.silent_clients $(ARGS)
