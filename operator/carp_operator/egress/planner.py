@@ -90,7 +90,7 @@ class EgressPlanner:
     def _recall(self, service: Service) -> Service:
         """Return the Service with its last grant, if another program has erased that.
 
-        The nodes may still use the blocks, and would get each other's if we assigned them anew.
+        The nodes may still use the blocks, and would get each other's if we assigned them again.
         """
         last = self._granted.get(service.key)
         if service.egress.grant or last is None:
