@@ -53,11 +53,25 @@ class ConflictDetector:
         """Return when ``evaluate`` is due, or None if there is no claim."""
         return self._claim.at + self._claim.wait_s if self._claim else None
 
+    def suspects_member(self) -> bool:
+        """Return whether the open claim may be of a member that was master during our takeover.
+
+        The predecessor claims the addresses until it hears us, and so does a backup that took over
+        at the same time. Either can step down before we have verified an advert of it. No later
+        claim is excused, or a replayed packet could hide a conflict forever.
+        """
+        claim = self._claim
+        if claim is None or claim.at > self._engine.since + _MIN_WAIT_S:
+            return False
+        packet_at = self._engine.signed_packet_at
+        return packet_at is not None and packet_at >= claim.at - claim.wait_s
+
     def evaluate(self, now: float) -> str | None:
-        """Return the MAC of a host that claims an address but is not a member, or None."""
+        """Return the MAC of a host that claims an address but is no known master, or None."""
         claim = self._claim
         if claim is None or now < claim.at + claim.wait_s:
             return None
+        suspects_member = self.suspects_member()
         self._claim = None
         rival = self._engine.rival
         has_seen_rival = rival is not None and rival.seen_at >= claim.at - claim.wait_s
@@ -66,7 +80,8 @@ class ConflictDetector:
         )
         if has_seen_rival or not was_master_throughout:
             return None
-        self._quiet_until = claim.at + DEFEND_INTERVAL_S
+        if not suspects_member:
+            self._quiet_until = claim.at + DEFEND_INTERVAL_S
         return claim.mac
 
     def judge(self, now: float) -> str:

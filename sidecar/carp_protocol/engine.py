@@ -132,6 +132,8 @@ class Engine:
         """The master that this member last replaced. None if there was none, or if it bowed out."""
         self.asked_since: float | None = None
         """When this member began to probe the host of ``predecessor``, or None if it did not."""
+        self.signed_packet_at: float | None = None
+        """When the last packet with a valid signature arrived. It may have been a replay."""
         self._handover_until: float | None = None
         self._lost_link_as_master = False
         """Whether this member was master when it lost its link.
@@ -182,6 +184,7 @@ class Engine:
         except BadPacket as error:
             member.effects.append(PacketRejected(error.reason, origin.source, error.detail))
             return
+        self.signed_packet_at = now
         # A packet that is not fresh may be a replay.
         is_fresh = message.trust is Trust.FRESH
         if member.strict:

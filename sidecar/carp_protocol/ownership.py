@@ -251,9 +251,12 @@ class Ownership:
             self._deadline_passed(self._deadline, now)
         if self._retry_at is not None and now >= self._retry_at:
             self._retry(now)
+        suspects_member = self._conflicts.suspects_member()
         if mac := self._conflicts.evaluate(now):
             if self._engine.would_yield(now):
                 self._engine.yield_to(mac, now)
+            elif suspects_member:
+                self._effects.append(Announce())  # Clients may still have that member's MAC.
             else:
                 self._effects += [AddressConflict(mac), Announce()]
         due = self._engine.next_timer()

@@ -388,8 +388,8 @@ library:
     next_timer(self) noticed_at overlap_ends_at packets_sent(self,now) packets_to_send(self) predecessor prepare(self,now,successor_id=,demotion=)
     prepared(self,*,ready) presigned_bow_out(self) presigned_bow_outs(self,now) provisional_s(self,now) questions_changed(self)
     reason receive_packet(self,data,origin,now) receive_probe_answer(self,answer,source,now) reconfigure(self,config,now)
-    restraint rival sends_claim set_demotion(self,name,amount,now,fitness=) since solicit_other_masters(self,now) sources
-    start(self,now,up_since=) state strict use_sender_id(self,sender_id) would_yield(self,now) yield_to(self,owner,now)
+    restraint rival sends_claim set_demotion(self,name,amount,now,fitness=) signed_packet_at since solicit_other_masters(self,now)
+    sources start(self,now,up_since=) state strict use_sender_id(self,sender_id) would_yield(self,now) yield_to(self,owner,now)
   api.Fitness: ABLE FAILING LIMITED RECOVERING TIMING_OUT UNREACHABLE describe(self,member) is_about_host is_unable level
     named(name)
   api.GroupConfig: addresses advert_interface advertisement_interval_s advskew authentication demotion detection fence has_virtual_mac
@@ -738,4 +738,4 @@ stored:
         resourceVersion: '6'
       data: {key-1: MDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMQ==, sign: a2V5LTE=}
   private.key: 000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f
-  sealed keys: {version: 9e76a6c71fceec5c, sealed: E4BUFgaCduQCSm51PxeKn4emBEjYWRQ0TBZUi3R//x6/WUiXKiJSb2XPaZovDoAvWSIXuivMep4kHCJvTiH/GDKjU7rGeOnh8mETJ31+nBkz1Kd4xUhEKSsIObxrBJnzUaqKuqY3nDyRhe2Vc4Ve2RWSmY0AApGJ8zpxdFZGAHOgghuoTnxauQ==}
+  sealed keys: {version: 9e76a6c71fceec5c, sealed: MJBGNLcyq6j/GyBVUnY+tnaSoIiCYFM2YlwQV4xkOyPHDIY2QAlrpemL3YXdujl8HytbIKruS74FwYvA48n0lmGaa7Nu6uSHJHjL9sLrSiQDGz16mN37zXnFBOhXau+H0IZ4QAgWGqJdS4Be0pwKy834N6ZQ3JdETiSFPTrEvjvLgGmpOJScUA==}

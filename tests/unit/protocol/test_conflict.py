@@ -17,7 +17,12 @@ class Master:
         self.now = 100.0
         config = SimpleNamespace(advertisement_interval_s=interval_s)
         self.engine = SimpleNamespace(
-            state=State.MASTER, since=50.0, rival=None, config=config, would_yield=lambda _: False
+            state=State.MASTER,
+            since=50.0,
+            rival=None,
+            signed_packet_at=None,
+            config=config,
+            would_yield=lambda _: False,
         )
         self.detector = ConflictDetector(cast(Engine, self.engine))
         self.found: list[str] = []

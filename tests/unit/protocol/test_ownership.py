@@ -6,8 +6,10 @@ import pytest
 
 from carp_protocol.effects import (
     AddAddresses,
+    AddressConflict,
     AddressesFree,
     AddressesHeld,
+    Announce,
     Effect,
     LeaveToSuccessor,
     Reason,
@@ -232,3 +234,32 @@ def test_a_refusal_of_long_ago_is_no_warning(owner: Owner) -> None:
     owner.added("the kernel refused 10.0.0.100: Cannot allocate memory")
     assert "Cannot allocate memory" in owner.ownership.warning(owner.member.now)
     assert owner.ownership.warning(owner.member.now + 300) == ""
+
+
+@pytest.mark.parametrize(
+    "master_for_s, advertises, is_reported",
+    [(0, True, False), (0, False, True), (5, True, True)],
+    ids=["a member loses a race", "a foreign host", "a foreign host replays an advert"],
+)
+def test_an_unverified_advert_excuses_a_claim_only_at_a_takeover(owner, master_for_s, advertises, is_reported):
+    mac = "02:00:00:00:00:09"
+    loser = Member.make(2, advskew=16, advertisement_interval_s=0.2).become_master()
+    _, advert = loser.advance(0.5)[-1]
+    owner.added()
+    owner.advance(master_for_s)
+    owner.seen.clear()
+    owner.ownership.claimed(mac, owner.member.now)
+    if advertises:
+        owner.member.hear(advert)
+    owner.advance(0.6)
+    assert (AddressConflict(mac) in owner.seen) == is_reported
+    assert Announce() in owner.seen
+
+
+def test_a_late_announcement_of_the_predecessor_is_excused_and_hides_no_conflict():
+    owner = successor()
+    owner.added()
+    for mac in "02:00:00:00:00:01", "02:00:00:00:00:09":
+        owner.ownership.claimed(mac, owner.member.now)
+        owner.advance(0.6)
+    assert [effect.owner for effect in owner.seen if isinstance(effect, AddressConflict)] == ["02:00:00:00:00:09"]
