@@ -179,6 +179,7 @@ class Agent:
 
     def stop(self) -> None:
         """Ask the loop to exit after a last report, which shows whether the sidecar stopped too."""
+        self._status_follower.hurry()
         self._departure.report()  # Tell the other containers whether a new pod follows.
         self._inbox.put("stop")
 

@@ -18,6 +18,8 @@ _EVERY_S = 1.0
 
 A planned move of a group's addresses causes three changes in quick succession.
 """
+_STOPPING_EVERY_S = 0.2
+"""The rate limit while the pod stops. A sidecar that parks addresses says so for only 0.5 s."""
 _DEBOUNCE_S = 0.05
 """The longest wait after the latest change of a burst."""
 _MAX_DEBOUNCE_S = 0.25
@@ -45,6 +47,10 @@ class RateLimiter:
         self._every_s = every_s
         self._tokens = burst
         self._refilled_at = 0.0
+
+    def hurry(self) -> None:
+        """Gain tokens at the higher rate of a stopping pod from now on."""
+        self._every_s = _STOPPING_EVERY_S
 
     def take(self, now: float) -> float:
         """Take a token and return 0, or return the seconds until one is available."""

@@ -61,6 +61,8 @@ class StatusInput:
     """The addresses that only terminating pods serve."""
     forwarding_faults: Mapping[str, str] = field(default_factory=dict)
     """Why this node cannot pass packets on to the pods, by group name."""
+    parked: Collection[str] = ()
+    """The groups that were parked in the sidecar's last status, which no report may have shown."""
 
 
 def build_untrusted(given: StatusInput, previous: Mapping[str, Any]) -> Entry:
@@ -137,6 +139,8 @@ def _without_sidecar(previous: Mapping[str, Any], inputs: StatusInput) -> Entry:
     """Build the entry of a group while the sidecar is not running, from its previous entry."""
     kept = ("name", "version", "vhid", "parked", "forwardingFault")
     entry: Entry = {key: previous[key] for key in kept if key in previous}
+    if entry["name"] in inputs.parked:
+        entry["parked"] = True
     is_unchanged = previous.get("state") == "Init"
     entry |= {
         "state": "Init",

@@ -79,6 +79,7 @@ class Reporter:
         """The sidecar's own status. None before the first one, and while ``absent`` is set."""
         self.groups = frozenset[str]()
         """The names of the groups that the sidecar runs."""
+        self._parked: list[str] = []
         self.absent = False
         """Whether the sidecar is known not to be running."""
         self.gateways = Gateways()
@@ -112,6 +113,8 @@ class Reporter:
             self.groups = frozenset(str(group["name"]) for group in groups)
         except (KeyError, TypeError) as error:
             raise unreadable_status(error) from error
+        if document:
+            self._parked = [group["name"] for group in groups if group.get("parked")]
         self.document = document
         self.absent = document is None
         self.gateways.refresh()
@@ -179,6 +182,7 @@ class Reporter:
             outdated_view=self.view.outdated,
             terminating=self.view.terminating,
             forwarding_faults=self.forwarding_faults or {},
+            parked=self._parked,
         )
         # In a roll call, the operator asks for a fresh report, and we answer by echoing its number.
         # The last status of a sidecar that hangs may say Master. So we answer a roll call only when

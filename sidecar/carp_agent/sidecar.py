@@ -126,6 +126,10 @@ class StatusFollower:
             self.once()
             self._ended.wait(_RETRY_S)
 
+    def hurry(self) -> None:
+        """Allow more polls, because the sidecar is about to exit and its last status matters."""
+        self._limiter.hurry()
+
     def end(self) -> None:
         """Make ``run()`` return when the current connection ends."""
         self._ended.set()

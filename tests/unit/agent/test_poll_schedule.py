@@ -5,6 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from carp_agent.poll_schedule import PollSchedule, RateLimiter
+from carp_protocol.timing import HANDOVER_LIMIT_S
 
 
 def answered(took_s: float = 0.002) -> PollSchedule:
@@ -71,3 +72,11 @@ def test_the_rate_limit_holds_and_no_change_is_missed(gaps: list[float], took_s:
         wait_s = rhythm.wait_s(now)
         assert wait_s <= 1.0
         assert rhythm.wait_s(now + wait_s + 1e-6) == 0.0 or rhythm.wait_s(now + 1.0 + 1e-6) == 0.0
+
+
+def test_a_stopping_agent_polls_before_a_parking_sidecar_exits():
+    limiter = RateLimiter()
+    while not limiter.take(100.0):
+        pass
+    limiter.hurry()
+    assert 0 < limiter.take(100.0) < HANDOVER_LIMIT_S

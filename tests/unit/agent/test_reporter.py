@@ -40,3 +40,11 @@ def test_the_result_of_a_handover_is_reported_without_news_from_the_sidecar(repo
     assert next_report(reporter, handovers) is None
     handovers["intranet"] = {"id": "1", "result": "Refused"}
     assert next_report(reporter, handovers).status["groups"][0]["handover"] == handovers["intranet"]
+
+
+@pytest.mark.parametrize("parked", [True, False])
+def test_parking_is_reported_even_if_the_sidecar_exits_before_the_next_report(reporter, parked):
+    next_report(reporter, {})
+    reporter.receive_untrusted(status_document(group_status(state="MASTER", parked=parked)))
+    reporter.receive_untrusted(None)
+    assert next_report(reporter, {}).status["groups"][0].get("parked", False) == parked
