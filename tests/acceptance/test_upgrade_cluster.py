@@ -166,7 +166,8 @@ def test_an_upgrade_loses_no_probe_and_no_connection(release, tmp_path, record_p
         if has_detour:
             start_services(cluster)
         vhids(cluster)  # Waits until the groups are ready.
-        with connections_kept("upgrade"), no_alarms(cluster), unnoticed(cluster, "upgrade", record_property):
+        old_pods = [pod["metadata"]["name"] for pod in cluster.api.list("v1/Pod", NAMESPACE)]
+        with connections_kept("upgrade"), no_alarms(cluster, old_pods), unnoticed(cluster, "upgrade", record_property):
             helm(cluster, "upgrade", cluster.release.chart, *values, *CONSENT)
             apply_manifests(cluster, release, tree)
             cluster.apply(carp_group("after-upgrade", "10.77.0.110"))
