@@ -118,6 +118,9 @@ def _death_without_rules(cluster, contender, master):
             "kube-proxy has changed its mode",
             0.5,
         )
+    # The change of mode can silently cut Traefik's watch of the API server, which Traefik notices only after 30 s.
+    ingress.restart(cluster)
+    for node in cluster.nodes.values():
         node.host.namespace.ip("link add kube-ipvs0 type bridge")
     try:
         wait_until(
@@ -171,9 +174,8 @@ def _settle(cluster, contender, row):
     ingress.wait_ways(cluster)
     if contender.name == "kubecarp":
         survival.wait_detours(cluster, VIP)
-    for (
-        node
-    ) in cluster.nodes.values():  # The unanswered SYNs of the row before would lead requests to a pod that is gone.
+    # The unanswered SYNs of the row before would lead requests to a pod that is gone.
+    for node in cluster.nodes.values():
         node.run("conntrack", "--delete", "--proto", "tcp", "--state", "SYN_SENT", check=False)
 
 

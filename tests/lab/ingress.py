@@ -95,6 +95,13 @@ def install(cluster):
     cluster.apply(*traefik(), web_service("web", type="NodePort"))
 
 
+def restart(cluster):
+    """Replace the pods of Traefik, and wait until the new ones serve."""
+    for step in "restart", "status":
+        cluster.plane.run("kubectl", "rollout", step, "daemonset/traefik", timeout_s=2 * READY_S)
+    wait_ways(cluster)
+
+
 class Way(NamedTuple):
     """Where a client sends its request."""
 
