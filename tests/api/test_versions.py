@@ -145,6 +145,8 @@ def test_a_status_that_an_older_definition_took_stays_true_with_a_newer_one(
     api.wait(GROUP, "web", lambda group: "readyCount" in group["status"], "has the field of the newer definition")
     api.patch(GROUP, "web", {"spec": {"nodeSelector": {"matchLabels": {"zone": "a"}}}})
     api.wait(GROUP, "web", lambda group: group["status"]["memberCount"] == 1, "has one member")
+    # The stub agent of the remaining member never takes over, so the operator waits SUCCESSOR_TIMEOUT_S for it.
+    wait_condition(api, "web", "Ready", "False", "NoMaster")
     operator.settle()
     assert "master" not in api.get(GROUP, "web")["status"], "the master is no member any more"
 
