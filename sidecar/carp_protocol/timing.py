@@ -12,6 +12,7 @@ __all__ = [
     "SOLICIT_SPACING_S",
     "VERIFY_WAIT_S",
     "Timing",
+    "first_start_delay_s",
     "timing_of",
     "widest_rank_delay_s",
 ]
@@ -200,6 +201,17 @@ def timing_of(config: GroupConfig) -> Timing:
     return Timing(
         config.advertisement_interval_s, config.advskew, skew_unit_s=1.0, skewed_dead_time=openbsd
     )
+
+
+def first_start_delay_s(rank: Rank) -> float:
+    """Return how long a member waits before it joins a group that all members have just got.
+
+    They get the group at slightly different times. If the quickest one became master, the address
+    would move to the best one half a minute later, when it already has clients. The operator gives
+    the best member the advskew 0, so that one does not wait.
+    """
+    for_priority_s = 1 + rank.advskew / 128 if rank.advskew else 0.0
+    return for_priority_s + (2 if rank.demotion else 0)
 
 
 def widest_rank_delay_s(interval_s: float) -> float:

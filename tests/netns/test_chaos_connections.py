@@ -51,8 +51,6 @@ def test_a_round_finds_the_fault_of_0_4_0(tmp_path, setup, step, violation):
 @pytest.mark.parametrize("name", INTERRUPTIONS)
 def test_a_false_alarm_costs_no_connection(tmp_path, name):
     result = play_round(INTERRUPTIONS[name], tmp_path)
-    if name == "neighbor" and {message.partition(":")[0] for message in result["violations"]} == {"Never"}:
-        pytest.xfail("without a client list, one neighbor weighs as much as all clients")
     assert result["violations"] + result["errors"] == []
     assert result["fixed"] > 0
 

@@ -213,3 +213,23 @@ def test_a_command_is_kept_although_a_reload_is_restarting_its_group(world, befo
     a.request(during, group="web")
     world.until(reloading.done, 60)
     assert a.group("web")["demotion"]["excluded"] == (during == "resign")
+
+
+@pytest.mark.parametrize("mac", ["Auto", "Virtual"])
+def test_a_new_group_of_the_operator_starts_on_its_best_node_although_that_gets_it_last(world, mac):
+    hosts = world.add_hosts(3)
+    for host in hosts:
+        host.is_pod = True
+        host.configure(group("other", 2, addresses=[OTHER])).start()
+    world.run(5)
+    for host in reversed(hosts):
+        new = group(advskew=16 * (host.number - 1), mac_address=mac)
+        host.reload(new, group("other", 2, addresses=[OTHER]))
+        world.run(0.3)
+    assert [name for name in world.watch(40) if name] == ["a"]
+    assert {
+        event["to"]
+        for host in hosts[1:]
+        for event in host.events
+        if event.get("group") == new["name"] and "to" in event
+    } == {"BACKUP"}

@@ -33,6 +33,7 @@ _LISTEN_S = 0.9
 
 Rules that skipped a node would reset the connections that it is draining.
 """
+_LISTEN_POLL_S = 0.1
 _JOIN_TIMEOUT_S = 5.0
 
 
@@ -105,7 +106,9 @@ class Drainer:
                     table.remove()
 
     def _run(self) -> None:
-        while self._wakeup.wait():
+        while True:
+            is_listening = any(table.is_listening for table in self._tables.values())
+            self._wakeup.wait(_LISTEN_POLL_S if is_listening else None)
             # ``close`` sets the flag and then the event, so the flag is read after the clearing.
             self._wakeup.clear()
             if self._is_closed:
@@ -249,6 +252,11 @@ class _RingTable:
         self._fingerprint: list[bytes] = []
         self._begin_at = math.inf
         self._test_firewall_at = 0.0
+
+    @property
+    def is_listening(self) -> bool:
+        """Whether the first rules are not due yet."""
+        return time.monotonic() < self._begin_at + _LISTEN_POLL_S < math.inf
 
     def exists(self) -> bool:
         return self._netfilter.finds(self._table.find())

@@ -32,6 +32,8 @@ dropped then, and the client retransmits it. The connections of the claimants ar
   away for ``resetAfter``. That makes no difference between a master and another node.
 - It stays awaited for a moment after the node's return, because the packet also passes nodes that
   may not have noticed the return, and while the path probe of the node has no result.
+- All addresses of a family are awaited while a node has answered only in the other family, as after
+  a reboot of this node, whose IPv6 may need longer. Its claims are unknown until then.
 - A port whose clients have no other pod to go to is ``stranded``, and waits for longer.
 
 A node that has rebooted answers without claims, so nothing waits for it.
@@ -133,6 +135,8 @@ def ring_of(view: View, verdicts: HostSnapshot, size: int, *, is_last: bool = Fa
         lost.update((address, node) for node in unusable)
     probe_sources = frozenset(packed(source or own) for source in sources.values())
     awaited, waiting_longer = _held_addresses(view, verdicts, nodes, services, sources)
+    if any(address_length(address) == size for address in verdicts.probes.unheard):
+        awaited.update(sources)
     ports = _tcp_ports(view, services)
     stranded = ports & stranded_frontends(view, verdicts) if waiting_longer else ()
     return Ring(

@@ -67,6 +67,8 @@ class ProbeTracker:
         self._nodes: dict[str, str] = {}
         """The name of each other node, by IP address."""
         self._secondary_addresses: list[str] = []
+        self._unheard: set[str] = set()
+        """The secondary addresses that have neither replied nor failed yet."""
         self._networks: dict[tuple[int, str], int] = {}
         """The claim bits of the Service addresses in each network.
 
@@ -95,7 +97,9 @@ class ProbeTracker:
         # ``HostMonitor`` already pings the first address of each host. The ring of the other
         # address family needs its own probes.
         probed = {host.addresses[0] for host in view.hosts if host.addresses}
+        heard = set(self._secondary_addresses) - self._unheard
         self._secondary_addresses = [address for address in self._nodes if address not in probed]
+        self._unheard = set(self._secondary_addresses) - heard
         self._networks = defaultdict(int)
         self._limits_s = {}
         limits = view.reset_limits()
@@ -127,6 +131,7 @@ class ProbeTracker:
         source address instead of a foreign one, because this node's own rules are missing.
         """
         self._missed.pop(call, None)
+        self._unheard.discard(call.address)
         if call.word == PATH_PROBE:
             if is_answered and call not in self._reached:
                 self._reached.add(call)
@@ -194,6 +199,9 @@ class ProbeTracker:
     def _update_results(self) -> None:
         self._reached -= {probe for probe in self._missed if self._is_overdue(probe)}
         failed = set(filter(self._has_failed, self._missed))
+        self._unheard -= {probe.address for probe in failed}
+        in_ring = {self._nodes[address] for address in self._claims} if self._unheard else set()
+        unheard = frozenset(address for address in self._unheard if self._nodes[address] in in_ring)
 
         def path_results(source: str) -> PathResults:
             reached = frozenset(probe.address for probe in self._reached if probe.source == source)
@@ -203,7 +211,7 @@ class ProbeTracker:
 
         other_networks = {source: path_results(source) for _, source in self._networks if source}
         answers = ProbeResults(
-            frozenset(self._claims), *path_results(""), other_networks, dict(self._claims)
+            frozenset(self._claims), *path_results(""), other_networks, dict(self._claims), unheard
         )
         if answers != self.answers:
             self.answers = answers

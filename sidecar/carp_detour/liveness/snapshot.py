@@ -134,6 +134,8 @@ class ProbeResults(NamedTuple):
     """The results in other client networks, by the address that this node has there."""
     claims: Mapping[str, Claims] = MappingProxyType({})
     """For each host, the Service addresses at which it has connections or is the CARP master."""
+    unheard: frozenset[str] = frozenset()
+    """The second addresses of hosts in the ring, while their first probe has no result."""
 
     def trials(self, source: str) -> PathResults:
         """Return the results of the path probes that were sent from this node's address ``source``.

@@ -161,6 +161,8 @@ class RunningGroups:
                 # another host only because its health checks have no result yet.
                 is_joining = group.sync_group in running_sync_groups
                 self._add(group, HealthStatus.UNKNOWN if is_joining else HealthStatus.FAILING)
+                placement = self._runners[group.name].placement
+                placement.is_new_everywhere = group.is_from_operator and not group.sync_group
             elif group != runner.placement.given:
                 has_new_hook = group.hook != runner.placement.given.hook
                 runner.reconfigure(group)

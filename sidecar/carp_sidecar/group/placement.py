@@ -24,6 +24,7 @@ from carp_protocol.config import GroupConfig, HostPorts, MacAddress, NodePorts, 
 from carp_protocol.effects import State
 from carp_protocol.fitness import Fitness
 from carp_protocol.ownership import AddressState
+from carp_protocol.timing import first_start_delay_s
 from carp_sidecar.group.addresses import Addresses
 from carp_sidecar.group.carriers import CARRIER, CarrierMonitor
 from carp_sidecar.group.desired import (
@@ -60,6 +61,7 @@ cause a failover.
 _RULES_TIMEOUT_S = 2.0
 """How long the start of a group waits for the nftables rules that close its ports."""
 _RULES_POLL_S = 0.02
+_RANK_POLL_S = 0.2
 _REPEATED_LOSS_S = 60.0
 _MAC_SWITCH_S = 2.0
 """A master that was alone needs this long to test the network with a new member and switch to the
@@ -84,6 +86,8 @@ class Placement:
         self.waiting_for = _SEARCHING
         """A message that says why the group cannot run here. It is empty while the group runs."""
         self.mac_choice = MacChoice(group.services.loop, group.breaker.around(self.review_mac))
+        self.is_new_everywhere = False
+        """Whether the other members may be getting the group at this moment too."""
         self._group = group
         self._sender = wire
         self._addresses = addresses
@@ -97,7 +101,8 @@ class Placement:
         self._planned_for: tuple[object, ...] = ()
         """The inputs from which the current plan was made."""
         self._retry: asyncio.TimerHandle | None = None
-        self._rules_deadline: float | None = None
+        self._ready_at: float | None = None
+        """Since when the group could have started."""
         self._device_lost_at = deque([-math.inf] * 2, maxlen=2)
         """The last two times at which another program removed the device."""
         self._has_started = False
@@ -485,8 +490,8 @@ class Placement:
         if self._carriers and self._carriers.claimed():
             self._evaluate_links()
 
-    def _waits_for_rules(self) -> bool:
-        """Return whether the start has to wait for nftables rules. If so, schedule another check.
+    def _waits_to_start(self) -> bool:
+        """Return whether the group may not start yet. If so, schedule another check.
 
         A group that closes host ports or NodePorts starts only when the rules for that are in
         place. But if nftables is blocked for long, it starts without them, because serving matters
@@ -494,14 +499,18 @@ class Placement:
         """
         group = self._group
         config = group.config
-        all_open = config.host_ports is HostPorts.OPEN and config.node_ports is NodePorts.OPEN
-        if self._has_started or all_open or not group.services.fence.is_writing(config.name):
+        if self._has_started:
             return False
-        self._rules_deadline = self._rules_deadline or group.now() + _RULES_TIMEOUT_S
-        if group.now() >= self._rules_deadline:
+        all_open = config.host_ports is HostPorts.OPEN and config.node_ports is NodePorts.OPEN
+        lacks_rules = not all_open and group.services.fence.is_writing(config.name)
+        wait_s = _RULES_TIMEOUT_S if lacks_rules else 0.0
+        if self.is_new_everywhere:
+            wait_s = max(wait_s, first_start_delay_s(group.engine.rank))
+        self._ready_at = self._ready_at or group.now()
+        if group.now() >= self._ready_at + wait_s:
             return False
         group.services.loop.call_later(
-            _RULES_POLL_S,
+            _RULES_POLL_S if lacks_rules else _RANK_POLL_S,
             group.services.idle_queue.call,
             group.breaker.around(self._evaluate_links),
         )
@@ -514,7 +523,7 @@ class Placement:
         desired = group.wanted
         if not (desired and group.plan and self._carriers):
             return
-        if engine.closed or self._waits_for_rules():
+        if engine.closed or self._waits_to_start():
             return
         is_master = engine.state.holds_addresses
         # The backups ask on the clients' network, so the master needs no other link to stay.

@@ -16,6 +16,7 @@ __all__ = ["FENCE", "SYNC_GROUP", "GroupRunner"]
 
 import asyncio
 import logging
+import math
 import secrets
 from collections.abc import Mapping
 from dataclasses import replace
@@ -512,13 +513,17 @@ class GroupRunner:
     def poll_clients(self) -> bool:
         """Return whether clients have reached the interface of this master since the last call.
 
-        The few neighbors of a host that is cut off do not count.
+        The few neighbors of a host that is cut off do not count. Only the client list shows that
+        they are few. So a group with ``Never`` ignores pings instead, which lose nothing in a move.
         """
         before = self._client_count
-        if not (self.engine.sends_claim and self.sender.interface):
+        interface = self.sender.interface
+        if not (self.engine.sends_claim and interface):
             self._client_count = None
             return False
-        self._client_count = self.sender.interface.client_sensor.count()
+        has_list = math.isfinite(self.config.silence_limit_s)
+        sensor = interface.client_sensor if has_list else interface.connection_sensor
+        self._client_count = sensor.count()
         has_grown = before is not None and self._client_count > before
         return has_grown and not self._services.turnout(self.config.name).is_minority
 

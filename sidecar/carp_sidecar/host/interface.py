@@ -86,6 +86,7 @@ class Interface:
         self.sockets = PacketSockets(link.name, link.index, link.mac)
         self.prober = Prober(loop, self.sockets, responder.port, self._on_probe_answer)
         self.client_sensor = ClientSensor(self.sockets, self._client_targets)
+        self.connection_sensor = ClientSensor(self.sockets, self._client_targets, with_pings=False)
         self.vhid_users = VhidUsers()
         self.is_kept = False
         """Whether the sockets stay open when no group uses them."""
@@ -149,6 +150,7 @@ class Interface:
         self._mac_test = None
         self.prober.close()
         self.client_sensor.close()
+        self.connection_sensor.close()
         if self.is_kept:
             return False
         self.sockets.close()
@@ -192,6 +194,7 @@ class Interface:
         self._watchers |= dict.fromkeys(addresses, member)
         self.sockets.watch(self._watchers)
         self.client_sensor.targets_changed()
+        self.connection_sensor.targets_changed()
 
     def _client_targets(self) -> tuple[list[int], list[str]]:
         """Return the VHIDs and the addresses, beginning with the first address of each group."""

@@ -216,7 +216,9 @@ def _keep_if_among(load: bytes, values: Collection[int]) -> _Program:
     return [load, *tests, _instruction(_JUMP, 1), _KEEP]
 
 
-def client_filter(vhids: Collection[int], addresses: Sequence[str]) -> _Program:
+def client_filter(
+    vhids: Collection[int], addresses: Sequence[str], *, with_pings: bool = True
+) -> _Program:
     """Return a filter for packets to the virtual MACs of ``vhids``, or to the first 255 addresses.
 
     The MACs show the clients of a gateway, whose packets have other destinations. Without
@@ -232,14 +234,24 @@ def client_filter(vhids: Collection[int], addresses: Sequence[str]) -> _Program:
     mac_ends = [_VIRTUAL_MAC_PREFIX[4] << 8 | vhid for vhid in vhids]
     to_mac = _keep_if_among(_load_half(_DESTINATION_MAC_AT + 4), mac_ends)
     protocol = _load_half(_NETWORK_PROTOCOL)
+    unless_icmp = [
+        *_when(protocol, _ETH_P_IP, _drop_protocol(9, socket.IPPROTO_ICMP)),
+        *_when(protocol, _ETH_P_IPV6, _drop_protocol(6, socket.IPPROTO_ICMPV6)),
+    ]
     return [
         *_drop_other_vlans(),
+        *([] if with_pings else unless_icmp),
         *_when(protocol, _ETH_P_ARP, [_DROP]),
         *_when_bytes(_DESTINATION_MAC_AT, _VIRTUAL_MAC_PREFIX[:4], to_mac),
         *_when(protocol, _ETH_P_IP, to_ipv4),
         *_when(protocol, _ETH_P_IPV6, [*unless_multicast, *to_ipv6]),
         _DROP,
     ]
+
+
+def _drop_protocol(offset: int, protocol: int) -> _Program:
+    """Drop the packet if its IP header has this protocol number at ``offset``."""
+    return _when(_load_byte(_NETWORK_HEADER + offset), protocol, [_DROP])
 
 
 def doctor_filter(port: int) -> _Program:

@@ -33,10 +33,15 @@ class ClientSensor:
     """
 
     def __init__(
-        self, sockets: PacketSockets, targets: Callable[[], tuple[Collection[int], Sequence[str]]]
+        self,
+        sockets: PacketSockets,
+        targets: Callable[[], tuple[Collection[int], Sequence[str]]],
+        *,
+        with_pings: bool = True,
     ) -> None:
         self._sockets = sockets
         self._targets = targets
+        self._with_pings = with_pings
         self._socket: socket.socket | None = None
         self._is_outdated = True
         self._count = 0
@@ -58,7 +63,8 @@ class ClientSensor:
 
     def _listen(self) -> None:
         vhids, addresses = self._targets()
-        program = client_filter(vhids if self._sockets.mac else (), addresses)
+        vhids = vhids if self._sockets.mac else ()
+        program = client_filter(vhids, addresses, with_pings=self._with_pings)
         try:
             if self._socket:
                 attach(self._socket, program)

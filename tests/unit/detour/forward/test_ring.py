@@ -223,3 +223,24 @@ def test_few_lost_path_probes_change_nothing_and_a_failed_one_is_repeated_rarely
     assert after(30) == (3, PathResults(filtered={B}))
     tracker.receive(Probe(B, RING_PROBE), is_answered=True, claims=claim())
     assert after(1) == (0, PathResults())
+
+
+@pytest.mark.parametrize("answers", [True, False])
+def test_a_family_is_held_until_each_node_of_the_ring_has_answered_in_it_or_failed(answers):
+    hosts = Host("a", ("10.0.0.1", "fd00::1")), Host("b", (B, "fd00::2")), Host("c", (C, "fd00::3"))
+    subnets = (*SUBNETS, Subnet(packed("fd00::1"), 64))
+    view = View("a", hosts, addresses=(WEB, "fd00::100"), subnets=subnets)
+    tracker = tracker_after(view, claim())
+
+    def awaited_at(*times):
+        for now in times:
+            tracker.step(now)
+        snapshot = HostSnapshot({"b": ALIVE, "c": ALIVE}, probes=tracker.answers)
+        return [set(ring_of(view, snapshot, size).awaited) for size in (4, 16)]
+
+    assert awaited_at(0, 1) == [set(), {packed("fd00::100")}]
+    if answers:
+        tracker.receive(Probe("fd00::2", RING_PROBE), is_answered=True, claims=claim())
+    assert awaited_at(*range(2, 3 if answers else 40)) == [set(), set()]
+    tracker.follow(view)
+    assert awaited_at(40) == [set(), set()]
