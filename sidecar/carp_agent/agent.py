@@ -64,6 +64,8 @@ _HEARTBEAT_S = 10.0
 """The loop wakes up at least this often, so that /healthz can detect when it hangs."""
 _LONGEST_RETRY_AFTER_S = 60.0
 """The upper limit for Retry-After. A longer wait would hide a new master for too long."""
+_KEY_PAIR_S = 5.0
+"""How long the first report waits for the public key, which the operator needs to send any key."""
 _USER_AGENT = f"carp-agent/{__version__}"
 
 
@@ -155,6 +157,7 @@ class Agent:
         """The CarpNode as the API server has it, without the agent's own demotions."""
         self._handovers = Handovers()
         self._report_began = 0.0
+        self._apply_began = 0.0
         self._next_report_at = 0.0
         self._next_urgent_report_at = 0.0
         """The earliest time for a report that skips the pause. Only Retry-After delays it."""
@@ -299,11 +302,15 @@ class Agent:
         is_urgent = self._reporter.has_new_verdict
         report_at = self._next_urgent_report_at if is_urgent else self._next_report_at
         # The last report skips the pause too, because there is little time to stop.
-        may_report = now >= report_at or is_stopping
+        may_report = (now >= report_at and not self._awaits_key_pair(now)) or is_stopping
         if may_report and not self._writer.busy:
             self._report(now)
         if self._exit_code is None and self._may_exit(now):
             self._exit_code = 0
+
+    def _awaits_key_pair(self, now: float) -> bool:
+        is_loading = self._applier.busy and not self._configurator.key_chain.public_key
+        return is_loading and now < self._apply_began + _KEY_PAIR_S
 
     def _may_exit(self, now: float) -> bool:
         """Return whether the loop may exit.
@@ -356,6 +363,7 @@ class Agent:
         sidecar_start_time = self._reporter.started
         if self._rollout.begin(sidecar_start_time, now):
             config = self._reporter.config if is_sidecar_running else None
+            self._apply_began = now
             self._applier.do("applied", lambda: (self._configurator.apply(node, config), node))
         elif node is not None and is_sidecar_running:
             request = self._handovers.next_untrusted(node, self._reporter.groups, time.time())

@@ -22,6 +22,8 @@ pytestmark = [
 
 ADDRESS = "10.77.0.101"
 LIMIT_S = 30
+SLOW_API_SERVER = "failed to sync configmap cache"
+"""The kubelet reports this for any pod if its first request for a ConfigMap takes over a second."""
 SETTLED_S = 35
 """A better member would take over from the first master after 30 s."""
 
@@ -61,11 +63,12 @@ def uninstall(cluster):
 
 
 def warning_events(cluster):
-    """Those of kubecarp, and those about its pods."""
+    """Those of kubecarp, and those about its pods, except the kubelet's two about the lab itself."""
     return {
         event["metadata"]["uid"]: f"{event['involvedObject']['name']}: {event['message']}"
         for event in cluster.api.list("v1/Event", fieldSelector="type=Warning")
         if event["metadata"]["namespace"] == NAMESPACE or event.get("reportingComponent", "").startswith("kubecarp.io/")
+        if event["reason"] != "MissingClusterDNS" and SLOW_API_SERVER not in event["message"]
     }
 
 

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from carp_agent import key_pair
 from carp_agent.agent import Agent, Options
 from carp_agent.document import Settings
 from carp_agent.kube.kubeapi import Server
@@ -121,6 +122,15 @@ def world(tmp_path: Path) -> Iterator[World]:
 def entry(report: dict[str, Any], name: str = "intranet") -> dict[str, Any]:
     """One group of a report."""
     return next((one for one in report["groups"] if one["name"] == name), {})
+
+
+def test_the_first_report_has_the_public_key_although_that_loads_slowly(world: World, monkeypatch) -> None:
+    load = key_pair.private_key
+    monkeypatch.setattr(key_pair, "private_key", lambda path: time.sleep(0.3) or load(path))
+    world.api.set_node()
+    world.start_agent()
+    world.wait_running(1)
+    assert world.api.reports[0]["agent"]["publicKey"] == PUBLIC_KEY
 
 
 def test_the_spec_reaches_the_sidecar_and_its_status_comes_back(world: World) -> None:
