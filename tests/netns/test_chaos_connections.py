@@ -56,6 +56,12 @@ def test_a_false_alarm_costs_no_connection(tmp_path, name):
 
 
 @pytest.mark.acceptance
+def test_a_spread_backup_that_was_cut_off_with_a_neighbor_resets_no_client_of_other_nodes(tmp_path):
+    result = play_round(Plan(0, "spread-local", (Step("cut-rack", "backup", 7.0),), preemption=True), tmp_path)
+    assert result["violations"] + result["errors"] == []
+
+
+@pytest.mark.acceptance
 def test_a_master_that_reboots_during_the_hold_leaves_no_client_of_its_successor_hanging(tmp_path):
     result = play_round(Plan(0, "spread-egress", (Step("reboot"),), preemption=True), tmp_path)
     assert result["violations"] + result["errors"] == []

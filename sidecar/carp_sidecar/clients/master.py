@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 
 from carp_protocol.hold import Turnout
 from carp_sidecar.clients.audience import Subscriber
-from carp_sidecar.clients.member import Member
+from carp_sidecar.clients.member import Member, pause
 from carp_sidecar.clients.new_master import NewMaster
 from carp_sidecar.clients.stream import MAX_RECORDS, Kind, Message
 from carp_sidecar.clients.table import (
@@ -92,8 +92,11 @@ class Master:
     async def wake(self, addresses: Collection[bytes]) -> None:
         """Wake all clients of these addresses.
 
-        Those of a predecessor that may still serve them wait until that is settled.
+        Those of a predecessor that may still serve them wait until that is settled. All wait while
+        this host may be cut off, because their tickles would draw them here when the cut ends.
         """
+        while self.turnout().is_minority:
+            await pause()
         await self._waker.wait_until_sole_master()
         keys = await select(self._member.table.all_keys(), lambda key: server_of(key) in addresses)
         if takeover := self._takeover:

@@ -87,14 +87,17 @@ class HoldKeeper:
                 self._group.log(logging.INFO, f"{message}; reset_after sets that time")
 
     def _look_for_contact(self, now: float) -> None:
-        """Count packets of clients from the earliest time at which they may have arrived."""
+        """Count packets of clients from the earliest time at which they may have arrived.
+
+        Pings do not count. They need no reset, and may come from a neighbor that is cut off too.
+        """
         group = self._group
         hold = group.engine.hold
         if (since := group.services.turnout(group.config.name).contact_since) is not None:
             hold.note_contact(since)
         if not self._sender.interface:
             return
-        count = self._sender.interface.client_sensor.count()
+        count = self._sender.interface.connection_sensor.count()
         if self._last_poll is None:
             self._last_poll = hold.began_at or now, count
             return

@@ -134,6 +134,7 @@ class Host:
             questions_changed=lambda: None,
             test_virtual_mac=lambda _, done: done(""),
             client_sensor=SimpleNamespace(count=lambda: 0),
+            connection_sensor=SimpleNamespace(count=lambda: 0),
             vhid_users=SimpleNamespace(
                 carrier_changed=lambda *_: None,
                 has_listened=lambda *_: True,
