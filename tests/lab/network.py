@@ -279,6 +279,19 @@ class Lab:
         self._side |= {port.device for host in hosts for port in host.ports}
         self._apply_filters()
 
+    @contextlib.contextmanager
+    def own_switch(self, *hosts: Host) -> Iterator[None]:
+        """These hosts are on a switch whose uplink has failed, until the block ends.
+
+        After ``part``, both sides would still share one table of MACs, and take the virtual MAC from each other.
+        """
+        ports = [host.port() for host in hosts]
+        moves = (f"link set {port.device} master apart" for port in ports)
+        self.switch.ip("link add apart up type bridge stp_state 0 forward_delay 0 mcast_snooping 0", *moves)
+        yield
+        self.switch.ip(*(f"link set {port.device} master {port.segment.bridge}" for port in ports))
+        self.switch.ip("link del apart")
+
     def observe(self, host: Host) -> None:
         """No filter holds up what this host sends and hears: it sees what each side of a fault does."""
         self._observers |= {port.device for port in host.ports}

@@ -237,14 +237,11 @@ class Faults:
             self._neighbor = lab.host("neighbor")
             lab.plug_in(self._neighbor, lab.client.port().segment, "eth0", "10.77.0.210/24")
         neighbor = self._neighbor
-        with self._away(name):
-            lab.part(lab[name], neighbor)
+        with self._away(name), lab.own_switch(lab[name], neighbor):
             commands = (["ping", "-n", "-i", "0.2", group.addresses[4]] for group in GROUPS)
             pings = [neighbor.namespace.start(command, lab.directory / "ping.log") for command in commands]
             self._keep_apart(OUTSIDE, name, step.lasts_s - 0.1)
             is_together = reaches(neighbor, lab[name], 0.1)
-            lab.mend(lab[name])
-            lab.mend(neighbor)
         require(is_together and all(ping.poll() is None for ping in pings), f"the neighbor of {name} pings")
 
     def _cut_client(self, name, step):
