@@ -5,8 +5,6 @@ defaults come from values.yaml. There, a comment that begins with ``# --`` descr
 it, as in helm-docs, and may continue on further comment lines.
 """
 
-__all__ = ["crd_files", "defaults_file", "readme", "uncommented", "value_rows"]
-
 import json
 import re
 from collections.abc import Iterator

@@ -9,8 +9,6 @@ This script uses only the standard library, because it runs before anything is i
 example in the build of the image.
 """
 
-__all__ = ["closure", "roots"]
-
 import argparse
 import re
 import sys

@@ -1,7 +1,5 @@
 """Writes the tables of docs/reference/commands.md from the parsers of both programs."""
 
-__all__ = ["command_tables"]
-
 from collections.abc import Iterable, Iterator
 
 import click

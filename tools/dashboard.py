@@ -4,8 +4,6 @@ Only the last two rows need the metrics of the agents, which run in Kubernetes. 
 work for plain hosts.
 """
 
-__all__ = ["PANELS", "Panel", "dashboard"]
-
 import json
 from dataclasses import dataclass
 from typing import Any

@@ -1,13 +1,11 @@
 """Writes examples/sidecar.toml, which shows every key with its description."""
 
-__all__ = ["example_config", "example_line"]
-
 import json
 import textwrap
 from collections.abc import Iterator
 
-from carp_protocol.config_kinds import Setting, Table
-from carp_protocol.config_table import GROUP, HEALTH_CHECK
+from carp_protocol.settings.kinds import Setting, Table
+from carp_protocol.settings.table import GROUP, HEALTH_CHECK
 from tools.settings import PROCESS, default_value, description, flattened
 
 _HEAD = """\

@@ -8,19 +8,6 @@ cached there too, so a change of our sources does not install every package agai
 are not touched.
 """
 
-__all__ = [
-    "DATE",
-    "KUBECARP",
-    "ROOT",
-    "SOURCES",
-    "ImageError",
-    "cached_archive",
-    "commit_layer",
-    "key_of",
-    "kubecarp_image",
-    "write_tar",
-]
-
 import gzip
 import hashlib
 import json

@@ -3,8 +3,6 @@
 The tests of the image and the bill of materials use this, so they need no container runtime.
 """
 
-__all__ = ["USER", "ImageRoot"]
-
 import json
 import shutil
 import subprocess

@@ -4,14 +4,12 @@
 sidecar.toml comes from the table of settings.
 """
 
-__all__ = ["actions", "command_summaries", "man_pages"]
-
 import argparse
 import re
 import textwrap
 
-from carp_protocol.config_kinds import Table
-from carp_protocol.config_table import GROUP, HEALTH_CHECK
+from carp_protocol.settings.kinds import Table
+from carp_protocol.settings.table import GROUP, HEALTH_CHECK
 from carp_sidecar import __version__
 from carp_sidecar.cli import build_parser
 from tools.example_config import example_line

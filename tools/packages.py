@@ -5,8 +5,6 @@ These are a Debian package and an RPM of the daemon ``carp-sidecar``, and the pl
 except ``cryptography``. That one has compiled code, and gets the distribution's security updates.
 """
 
-__all__ = ["debian_package", "host_files", "kubectl_plugin", "rpm_package"]
-
 import email
 import gzip
 import hashlib

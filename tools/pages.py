@@ -3,8 +3,6 @@
 `make pages` runs this module. A unit test fails when one of the pages is out of date.
 """
 
-__all__ = ["PAGES", "markdown_pages"]
-
 import json
 from collections.abc import Callable, Iterator
 from functools import partial

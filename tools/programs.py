@@ -11,26 +11,6 @@ provides what is missing. To build another version, change it everywhere in the 
 and run `go mod tidy` beside it.
 """
 
-__all__ = [
-    "CONTROL_PLANE",
-    "FOR_CI",
-    "FROM_SOURCE",
-    "MODULES",
-    "NO_TRAEFIK",
-    "PROGRAMS",
-    "ProgramError",
-    "build",
-    "build_from_source",
-    "cache_folder",
-    "find",
-    "from_conda_forge",
-    "locked",
-    "provide_traefik",
-    "say",
-    "source",
-    "version",
-]
-
 import argparse
 import fcntl
 import hashlib

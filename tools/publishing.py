@@ -4,8 +4,6 @@
 none, the pages tell users how to build the files themselves. `make pages` writes these passages.
 """
 
-__all__ = ["OWNER", "REPOSITORY", "ROOT", "VERSIONED", "chart_file", "page", "with_passages"]
-
 import re
 import tomllib
 from pathlib import Path

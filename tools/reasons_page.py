@@ -1,7 +1,5 @@
 """Writes the tables of docs/reference/reasons.md from the docstrings of the enums of reasons."""
 
-__all__ = ["reason_tables"]
-
 import ast
 import inspect
 import re

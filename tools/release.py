@@ -5,8 +5,6 @@
 which is built again each week with Debian's current packages.
 """
 
-__all__ = ["CHART", "NAMESPACE", "Release", "write_host_packages", "write_release"]
-
 import argparse
 import gzip
 import hashlib

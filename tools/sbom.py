@@ -5,8 +5,6 @@ what was really installed. The hashes come from requirements.lock. The document 
 no serial number, so the same image always gives the same bytes.
 """
 
-__all__ = ["bill_of_materials", "materials_of"]
-
 import email.parser
 import email.policy
 import re

@@ -3,16 +3,14 @@
 The manual, the man page and the commented example file all take their texts from here.
 """
 
-__all__ = ["PROCESS", "default_text", "default_value", "description", "flattened", "sentences"]
-
 import re
 from collections.abc import Iterator
 from dataclasses import MISSING
 
-from carp_protocol.config import SidecarConfig
-from carp_protocol.config_kinds import Choice, Number, Setting, Table, Text
-from carp_protocol.config_table import AUTHENTICATION, GROUP, HEALTH_CHECK
-from carp_protocol.config_writer import write_value
+from carp_protocol.settings.config import SidecarConfig
+from carp_protocol.settings.kinds import Choice, Number, Setting, Table, Text
+from carp_protocol.settings.table import AUTHENTICATION, GROUP, HEALTH_CHECK
+from carp_protocol.settings.writer import write_value
 
 PROCESS = Table(
     SidecarConfig,
@@ -42,7 +40,7 @@ PROCESS = Table(
         "The lowest level that is logged: debug, info, warning or error.",
     ),
 )
-"""The keys before the first group. ``config_table.py`` has those of a group."""
+"""The keys before the first group. ``settings/table.py`` has those of a group."""
 _CLUSTERS_ONLY = re.compile("operator|chart|container|NODE_IP|cordoned|priorities of the oldest")
 """Matches the sentences of a description that are meant for ``kubectl explain``."""
 _NEEDS_RESTART = "A change needs a restart of the sidecar."

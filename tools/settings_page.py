@@ -1,9 +1,7 @@
 """Writes the tables of keys in docs/reference/configuration.md from the table of settings."""
 
-__all__ = ["with_settings"]
-
-from carp_protocol.config_kinds import Number, Table
-from carp_protocol.config_table import AUTHENTICATION, GROUP, HEALTH_CHECK
+from carp_protocol.settings.kinds import Number, Table
+from carp_protocol.settings.table import AUTHENTICATION, GROUP, HEALTH_CHECK
 from tools.settings import PROCESS, default_text, sentences
 
 _HEAD = "| key | default | meaning |\n|---|---|---|\n"

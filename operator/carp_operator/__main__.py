@@ -1,7 +1,5 @@
 """The command line of ``carp-operator``, which also runs as ``python -m carp_operator``."""
 
-__all__ = ["main"]
-
 import logging
 import os
 from pathlib import Path

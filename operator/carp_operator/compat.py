@@ -6,8 +6,6 @@
 through an aiohttp session that the caller provides.
 """
 
-__all__ = ["CachedGroup", "JuryWatch", "QuickApi", "open_quick_api"]
-
 import asyncio
 import contextlib
 import json

@@ -5,8 +5,6 @@
 - ``/metrics`` serves the metrics for Prometheus.
 """
 
-__all__ = ["serve"]
-
 import asyncio
 import concurrent.futures
 import contextlib
@@ -21,7 +19,7 @@ from prometheus_client import CONTENT_TYPE_LATEST
 
 from carp_common.webserver import HttpResponse, WebServer
 from carp_operator.api.errors import OperatorError
-from carp_protocol.host_port import parse_host_port
+from carp_protocol.settings.host_port import parse_host_port
 
 _LOOP_TIMEOUT_S = 10.0
 """How long a request waits for the event loop."""

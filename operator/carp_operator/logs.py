@@ -3,8 +3,6 @@
 The JSON keys are the same as in the other programs of kubecarp.
 """
 
-__all__ = ["configure"]
-
 import logging
 import sys
 

@@ -1,7 +1,5 @@
 """The operator's metrics for Prometheus. docs/reference/metrics.md describes them."""
 
-__all__ = ["Metrics"]
-
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, generate_latest
 
 from carp_operator.api.outages import outage_of, read_outages

@@ -9,8 +9,6 @@ The HTTP endpoints run in every replica. So does the marking of pods (``marks/ma
 which sets the pods of a host to not ready when the host stops answering pings.
 """
 
-__all__ = ["Settings", "run"]
-
 import asyncio
 import contextlib
 import logging
@@ -45,8 +43,8 @@ from carp_operator.marks.marker import marking
 from carp_operator.metrics import Metrics
 from carp_operator.services.planner import ServicePlanner
 from carp_operator.tasks import unless_stopped, until_one_ends
-from carp_protocol.auth import PASSWORD_LENGTH, STRICT_KEY_LENGTH
-from carp_protocol.config import Mode
+from carp_protocol.packets.auth import PASSWORD_LENGTH, STRICT_KEY_LENGTH
+from carp_protocol.settings.config import Mode
 
 _RELIST_S = 300.0
 """All objects are listed again at this interval, in case a watch has missed something."""

@@ -4,8 +4,6 @@ Their dependencies are optional extras. If one is missing, the command prints ho
 instead of a traceback.
 """
 
-__all__ = ["carp_operator", "kubectl_carp", "kubectl_complete_carp"]
-
 import sys
 from importlib import import_module
 

@@ -1,7 +1,5 @@
 """Runs several coroutines concurrently, until the first of them finishes."""
 
-__all__ = ["unless_stopped", "until_one_ends"]
-
 import asyncio
 from collections.abc import Coroutine
 from typing import Any

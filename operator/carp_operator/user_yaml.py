@@ -4,8 +4,6 @@ A small YAML file can expand to a huge or very deep value. So its size and depth
 parser's events, before any Python object is built.
 """
 
-__all__ = ["read_yaml"]
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
@@ -14,7 +12,7 @@ import yaml
 
 from carp_common.user_files import MB, read_text
 from carp_protocol.errors import ConfigError, Problem
-from carp_protocol.user_text import MAX_DEPTH, odd_characters
+from carp_protocol.settings.user_text import MAX_DEPTH, odd_characters
 
 _MAX_BYTES = 16 * MB
 """The limit for a file, and for what its aliases add. A thousand groups need less than 1 MB."""

@@ -29,8 +29,6 @@ or whether they must clean up. ``Departure`` finds that out, and writes the answ
 each of them.
 """
 
-__all__ = ["Agent", "Options"]
-
 import time
 from dataclasses import KW_ONLY, dataclass
 from functools import partial

@@ -4,8 +4,6 @@ This module validates the metadata, and leaves the content of ``spec`` to its ca
 IO.
 """
 
-__all__ = ["PATH", "CarpNode", "WatchEvent", "parse_event_untrusted", "parse_list_untrusted"]
-
 import json
 import re
 from dataclasses import dataclass

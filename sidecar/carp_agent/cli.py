@@ -4,8 +4,6 @@ The agent passes configuration and status between the Kubernetes API server and 
 ``main()`` validates the options and runs ``Agent``.
 """
 
-__all__ = ["build_parser", "main"]
-
 import argparse
 import gc
 import os
@@ -24,7 +22,7 @@ from carp_agent.errors import UsageError
 from carp_agent.kube.kubeapi import Server
 from carp_common.logs import LEVELS, Log
 from carp_common.output import printable
-from carp_protocol.config import DEFAULT_CONTROL_SOCKET, DEFAULT_STATE_DIR
+from carp_protocol.settings.config import DEFAULT_CONTROL_SOCKET, DEFAULT_STATE_DIR
 
 _PROGRAM = "carp-agent"
 _SERVICE_ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"

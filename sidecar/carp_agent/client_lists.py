@@ -5,8 +5,6 @@ gone. The list is incomplete for a moment after every start and every move. So a
 if a later status of the sidecar still shows it.
 """
 
-__all__ = ["ClientLists"]
-
 import math
 from collections.abc import Mapping
 from typing import Any

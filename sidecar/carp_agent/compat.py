@@ -4,8 +4,6 @@ Only the table in ``carp_compat.old_imports`` refers to this module. New code us
 ``carp_common.logs.Log``.
 """
 
-__all__ = ["Log"]
-
 from typing import Any
 
 from carp_common import logs

@@ -8,8 +8,6 @@ hold what the sidecar last accepted. If the sidecar rejects the new entry of a g
 previous entry back.
 """
 
-__all__ = ["Configurator", "Outcome"]
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path

@@ -7,8 +7,6 @@ its DaemonSet still exists, and writes the answer, which we call the report, int
 in each container's directory.
 """
 
-__all__ = ["Departure"]
-
 import contextlib
 import json
 import threading

@@ -4,8 +4,6 @@ The detour has no access to the API server, so the agent copies its status into 
 object.
 """
 
-__all__ = ["DetourStatus"]
-
 import contextlib
 import json
 import socket

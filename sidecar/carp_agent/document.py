@@ -3,10 +3,8 @@
 The conversion changes field names from camelCase to snake_case, and inserts the decrypted keys. So
 a new field needs no code here, and the sidecar does the validation. A group that cannot be
 converted keeps its previous entry, while the other groups change (see
-``carp_protocol.config_agent``). This module does no IO.
+``carp_protocol.settings.agent``). This module does no IO.
 """
-
-__all__ = ["KeyName", "Settings", "encode", "keep_entries", "render_untrusted"]
 
 import json
 from collections.abc import Iterable, Mapping
@@ -15,7 +13,7 @@ from typing import Any
 
 from carp_agent.carpnode import CarpNode
 from carp_agent.errors import BadNode
-from carp_protocol.key_case import snake
+from carp_protocol.settings.key_case import snake
 
 KeyName = tuple[str, str]
 """Identifies a key by the UID of the CarpGroup that owns it, and its name in that group."""

@@ -1,7 +1,5 @@
 """Reads what egress needs from Kubernetes objects, and joins it for the detour's view. No IO."""
 
-__all__ = ["egress_entries", "group_addresses_untrusted", "node_networks_untrusted"]
-
 import contextlib
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Writes the file that tells the sidecar which addresses have egress."""
 
-__all__ = ["store_egress_addresses"]
-
 import contextlib
 from collections.abc import Iterable
 

@@ -4,8 +4,6 @@ None of them fails while the API server is down, because restarting the agent wo
 metrics include those of the detour, because the detour has no HTTP server of its own.
 """
 
-__all__ = ["Endpoints", "Stats", "handle_request"]
-
 import threading
 import time
 from collections.abc import Iterator, Mapping
@@ -22,7 +20,7 @@ from carp_common.detour_view import SLOTS
 from carp_common.logs import Log
 from carp_common.times import read_time
 from carp_common.webserver import HttpResponse, listen_when_possible
-from carp_protocol.host_port import parse_host_port
+from carp_protocol.settings.host_port import parse_host_port
 
 _HUNG_S = 60.0
 """After this time without an iteration, the main loop is considered hung. It wakes every 10 s."""

@@ -3,17 +3,6 @@
 Messages end up in logs and in Kubernetes objects, so they never contain a key or a token.
 """
 
-__all__ = [
-    "AgentError",
-    "ApiError",
-    "BadNode",
-    "BadResponse",
-    "ResponseTooLarge",
-    "SidecarGone",
-    "SidecarRefused",
-    "UsageError",
-]
-
 
 class AgentError(Exception):
     """The base class of all exceptions that this package raises on purpose."""

@@ -4,8 +4,6 @@ The main one is the configuration of the sidecar. It contains keys, so only the 
 of a file can read it.
 """
 
-__all__ = ["read", "remove", "replace", "sync_folder", "written_at"]
-
 import contextlib
 import os
 from pathlib import Path

@@ -7,8 +7,6 @@ We use netlink, because nothing else shows all next hops and all routing tables.
 capability, and we keep only one datagram in memory at a time.
 """
 
-__all__ = ["Gateways", "default_gateways"]
-
 import contextlib
 import socket
 import struct

@@ -5,8 +5,6 @@ stays there afterwards, so we must run each one only once, and never an old one.
 IO, and the caller passes in the time.
 """
 
-__all__ = ["HandoverRequest", "Handovers"]
-
 from collections.abc import Container
 from dataclasses import dataclass
 from typing import Any

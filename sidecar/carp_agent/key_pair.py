@@ -5,8 +5,6 @@ encrypts the keys of the node's CARP groups for that public key with HPKE (RFC 9
 needs no access to Secrets.
 """
 
-__all__ = ["open_untrusted", "private_key", "public_key"]
-
 import base64
 import json
 from pathlib import Path

@@ -8,8 +8,6 @@ elections. So the slower the response, the longer we wait for a burst of changes
 less often we poll while nothing changes.
 """
 
-__all__ = ["PollSchedule", "RateLimiter"]
-
 import math
 
 _BURST = 3.0

@@ -8,8 +8,6 @@ Optional fields of the sidecar's status are read with ``get()``, because sidecar
 releases lack them.
 """
 
-__all__ = ["StatusInput", "build_untrusted", "reported_faults", "unreadable_status"]
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from typing import Any

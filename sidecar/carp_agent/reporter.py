@@ -9,8 +9,6 @@ recreated object of the same name. A merge patch would keep the fields that we o
 apply would keep those that another manager once wrote.
 """
 
-__all__ = ["Report", "Reporter", "write"]
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any

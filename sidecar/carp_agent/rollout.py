@@ -5,8 +5,6 @@ groups stop. If the API server does not respond, nothing changes. This module do
 caller passes in the time.
 """
 
-__all__ = ["RetryTimer", "Rollout"]
-
 import math
 from collections.abc import Mapping
 from typing import Any

@@ -4,8 +4,6 @@ The operator encrypts ("seals") the keys with the node's public key, and stores 
 ``spec.keys.sealed`` of the node's CarpNode object. ``key_pair.py`` has the cryptography.
 """
 
-__all__ = ["KeyChain"]
-
 from collections.abc import Mapping
 from pathlib import Path
 

@@ -9,21 +9,6 @@ This module does no IO. The ``read_*_untrusted`` functions take an object as par
 ValueError, LookupError, TypeError or AttributeError for an object that should be skipped.
 """
 
-__all__ = [
-    "Service",
-    "Slice",
-    "endpoints_by_address",
-    "frontends",
-    "pod_count",
-    "read_group_untrusted",
-    "read_node_untrusted",
-    "read_reset_after_untrusted",
-    "read_service_untrusted",
-    "read_slice_untrusted",
-    "with_hosts",
-    "without_pods",
-]  # fmt: skip
-
 import json
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -33,7 +18,7 @@ from typing import Any, NamedTuple
 
 from carp_common.detour_view import PROTOCOLS, Endpoint, Frontend, Host, Rank, SkipReason, Spread
 from carp_common.egress import GRANT_CONDITION, Grant
-from carp_protocol.durations import parse_limit_s
+from carp_protocol.settings.durations import parse_limit_s
 
 _ASSIGNED_CONDITION = "kubecarp.io/AddressAssigned"
 _SLICE_CONTROLLER = "endpointslice-controller.k8s.io"

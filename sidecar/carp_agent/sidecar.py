@@ -5,8 +5,6 @@ sidecar's status. After each event it requests the whole status, so it does not 
 events. The manual describes the protocol under "The control socket".
 """
 
-__all__ = ["ControlConnection", "StatusFollower", "handover", "reload"]
-
 import math
 import threading
 import time

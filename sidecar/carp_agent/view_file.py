@@ -9,8 +9,6 @@ only the agent cannot read the objects, for example for lack of permission, the 
 A stale list would be dangerous then, because the addresses of pods get reused.
 """
 
-__all__ = ["ViewFile", "ViewStatus"]
-
 import contextlib
 import math
 import threading

@@ -1,7 +1,5 @@
 """Replaces files atomically, so that a reader sees either the old or the new content in full."""
 
-__all__ = ["replace_file", "sync_folder"]
-
 import contextlib
 import os
 from pathlib import Path

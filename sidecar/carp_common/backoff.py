@@ -1,7 +1,5 @@
 """Exponential backoff for retries. It only computes delays, and the caller does the waiting."""
 
-__all__ = ["Backoff", "jittered"]
-
 import os
 
 

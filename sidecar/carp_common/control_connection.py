@@ -5,8 +5,6 @@ both use this client. It imports only the standard library, so that neither prog
 other's dependencies.
 """
 
-__all__ = ["Connection"]
-
 import json
 import socket
 import time

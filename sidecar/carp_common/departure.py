@@ -5,8 +5,6 @@ upgrade, or whether kubecarp is being removed from the node. The file contains o
 below.
 """
 
-__all__ = ["DEPARTURE_FILE", "REMOVED", "REPLACED", "RUNNING"]
-
 DEPARTURE_FILE = "departure"
 """The name of the file, in a directory that the containers share."""
 REPLACED = b"replaced\n"

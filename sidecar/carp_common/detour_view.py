@@ -9,31 +9,6 @@ the changed lines. The file exists only as long as the pod in which both program
 and the reader always have the same version.
 """
 
-__all__ = [
-    "API_SERVICE",
-    "HEARTBEAT_FILE",
-    "HEARTBEAT_S",
-    "PROTOCOLS",
-    "REWRITE_S",
-    "SLOTS",
-    "STATUS_FILE",
-    "VIEW_FILE",
-    "Endpoint",
-    "Frontend",
-    "FrontendKey",
-    "Host",
-    "Rank",
-    "SkipReason",
-    "Spread",
-    "Subnet",
-    "View",
-    "address_length",
-    "decode_untrusted",
-    "encode",
-    "encode_frontend",
-    "packed",
-]
-
 import io
 import json
 import math

@@ -3,8 +3,6 @@
 ``carp_detour.egress`` explains the feature, and ``carp_operator.egress`` the way of these values.
 """
 
-__all__ = ["GRANT_CONDITION", "Block", "Egress", "EgressReason", "Grant"]
-
 import json
 from enum import StrEnum
 from functools import lru_cache

@@ -4,8 +4,6 @@ After a reboot, the sidecar runs before the agent has reached the API server, an
 detour has written any rule. This file tells the sidecar which addresses need those rules.
 """
 
-__all__ = ["EGRESS_FILE", "EGRESS_TABLE", "decode_untrusted", "encode"]
-
 import json
 from collections.abc import Iterable
 from ipaddress import ip_address

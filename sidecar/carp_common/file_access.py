@@ -3,8 +3,6 @@
 Both the systemd unit and the static pod run the sidecar in this way.
 """
 
-__all__ = ["closed_to_root", "resolution_steps"]
-
 import os
 import stat
 from collections.abc import Iterator

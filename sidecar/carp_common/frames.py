@@ -7,36 +7,6 @@ payload.
 The parsers raise ``BadPacket``. The ``GROUP_`` constants are CARP's multicast destinations.
 """
 
-__all__ = [
-    "BROADCAST_MAC",
-    "GROUP_IPV4",
-    "GROUP_IPV6",
-    "GROUP_MAC_IPV4",
-    "GROUP_MAC_IPV6",
-    "HOP_LIMIT",
-    "LOW_DELAY",
-    "PROTOCOL_CARP",
-    "AdvertHeader",
-    "ArpDefense",
-    "ArpReply",
-    "ArpRequest",
-    "Frame",
-    "NeighborAdvert",
-    "ReceivedAdvert",
-    "arp_request",
-    "decode_frame_untrusted",
-    "gratuitous_arp_reply",
-    "gratuitous_arp_request",
-    "ipv4_frame",
-    "mac_from_bytes",
-    "mac_to_bytes",
-    "neighbor_solicitation",
-    "neighbor_solicitation_message",
-    "unicast_advert",
-    "unsolicited_neighbor_advert",
-    "wrap_tunnel_packet",
-]
-
 import struct
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address, ip_address
@@ -44,7 +14,7 @@ from socket import AF_INET, AF_INET6, inet_ntop, inet_pton  # ten times faster t
 from typing import NamedTuple
 
 from carp_protocol.errors import BadPacket
-from carp_protocol.packet import checksum
+from carp_protocol.packets.header import checksum
 
 BROADCAST_MAC = "ff:ff:ff:ff:ff:ff"
 PROTOCOL_CARP = 112  # shared with VRRP

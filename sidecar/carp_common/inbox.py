@@ -4,8 +4,6 @@ An ``Inbox`` keeps only the latest message of each kind, so it cannot grow. A ``
 job at a time in a thread, and delivers each result to an inbox.
 """
 
-__all__ = ["Inbox", "Worker", "start_thread"]
-
 import threading
 from collections.abc import Callable
 from typing import Any

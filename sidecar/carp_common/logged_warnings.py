@@ -7,8 +7,6 @@ A warning normally describes a moment. One with the field ``condition`` describe
 lasts until a line of a lower level names the same condition, or until the program ends.
 """
 
-__all__ = ["LoggedWarnings"]
-
 import logging
 import re
 from typing import Any

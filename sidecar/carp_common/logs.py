@@ -4,8 +4,6 @@ A background thread writes the lines. So a slow consumer of the log, such as a f
 delay a CARP election or any other work.
 """
 
-__all__ = ["LEVELS", "BackgroundLogHandler", "JsonFormatter", "Log", "log_event"]
-
 import logging
 import threading
 from queue import Empty, Full, Queue

@@ -4,8 +4,6 @@ Text from users and from other hosts could otherwise inject control sequences in
 into a log, or commands into a shell. All kubecarp programs print through these functions.
 """
 
-__all__ = ["escape_unencodable", "json_text", "printable", "shell_quote", "write_document"]
-
 import codecs
 import io
 import os

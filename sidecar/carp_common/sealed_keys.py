@@ -5,8 +5,6 @@ algorithms X25519, HKDF-SHA-256 and ChaCha20-Poly1305. The plaintext is JSON of 
 ``{"UID of the CarpGroup": {"key-1": "..."}}``.
 """
 
-__all__ = ["sealing_context"]
-
 
 def sealing_context(node: str) -> bytes:
     """Return the ``info`` parameter of HPKE, which binds the ciphertext to one node."""

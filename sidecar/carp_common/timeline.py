@@ -7,8 +7,6 @@ programs may write to the same log. Each timestamp comes from the clock of the m
 it.
 """
 
-__all__ = ["Failover", "TimelineEvent", "groups_in", "last_failover"]
-
 import contextlib
 import json
 from collections.abc import Iterable, Iterator, Mapping

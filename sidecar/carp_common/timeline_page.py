@@ -3,8 +3,6 @@
 The page is a single file without scripts. It is readable in light mode, in dark mode and in print.
 """
 
-__all__ = ["timeline_page"]
-
 from html import escape
 
 from carp_common.timeline import Failover

@@ -1,7 +1,5 @@
 """Parses and formats RFC 3339 timestamps, and formats durations."""
 
-__all__ = ["format_duration", "read_time", "write_time"]
-
 from datetime import UTC, datetime
 
 _UNITS = ((86_400, "d"), (3600, "h"), (60, "m"), (1, "s"))

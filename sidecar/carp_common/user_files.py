@@ -1,11 +1,9 @@
 """Reads the files that users name, such as configurations and keys, with helpful error messages.
 
 This module handles everything that a path can turn out to be: a pipe, a device, a huge file or a
-file without permission. ``carp_protocol.user_text`` decodes the content. Reading may block, so the
-time-critical code of the CARP election never imports this module.
+file without permission. ``carp_protocol.settings.user_text`` decodes the content. Reading may
+block, so the time-critical code of the CARP election never imports this module.
 """
-
-__all__ = ["MB", "BadFile", "UnreadableFile", "read_bytes", "read_text"]
 
 import errno
 import os
@@ -16,7 +14,7 @@ from pathlib import Path
 
 from carp_common.output import shell_quote
 from carp_protocol.errors import ConfigError, Problem
-from carp_protocol.user_text import to_text
+from carp_protocol.settings.user_text import to_text
 
 MB = 1024 * 1024
 _CHUNK_BYTES = 64 * 1024

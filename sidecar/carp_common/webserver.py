@@ -10,8 +10,6 @@ addresses has a second socket for the loopback address, with limits of its own. 
 network then cannot block the kubelet's probes.
 """
 
-__all__ = ["HttpResponse", "WebServer", "listen_when_possible"]
-
 import contextlib
 import io
 import select

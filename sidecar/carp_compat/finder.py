@@ -14,8 +14,6 @@ that cleans up after a crash. To keep that process small, this module imports on
 needs for any import.
 """
 
-__all__ = ["OldImportFinder"]
-
 import sys
 from collections.abc import Sequence
 from importlib import import_module
@@ -81,8 +79,12 @@ def _exec_module(module: ModuleType) -> None:
     namespace = vars(module)
     loader = namespace["__spec__"].loader
     type(loader).exec_module(loader, module)
-    if "__all__" in namespace:
-        namespace["__all__"] = [*namespace["__all__"], *MOVED_NAMES.get(module.__name__, ())]
+    namespace["__all__"] = [*_public_names(module), *MOVED_NAMES.get(module.__name__, ())]
+
+
+def _public_names(module: ModuleType) -> list[str]:
+    namespace = vars(module)
+    return [name for name in namespace.get("__all__", namespace) if not name.startswith("_")]
 
 
 def _module_with_old_names(old_module: str) -> ModuleType:
@@ -96,7 +98,7 @@ def _look_up(old_module: str, name: str) -> object:
     moved_names = MOVED_NAMES.get(old_module, {})
     replacement = MOVED_MODULES.get(old_module)
     if name == "__all__":
-        current_names = import_module(replacement).__all__ if replacement else []
+        current_names = _public_names(import_module(replacement)) if replacement else []
         return sorted({*current_names, *moved_names})
     if name in moved_names:
         target = moved_names[name]

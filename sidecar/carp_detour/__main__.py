@@ -4,8 +4,6 @@ The agent (``carp-agent``), another container of the same pod, describes the clu
 files in a shared folder.
 """
 
-__all__ = ["build_parser", "main"]
-
 import argparse
 import gc
 import os
@@ -25,7 +23,7 @@ from carp_detour.loop import DetourLoop
 from carp_detour.part import Part
 from carp_detour.reset.resetter import Resetter
 from carp_detour.reset.waker import Waker
-from carp_protocol.durations import parse_limit_s
+from carp_protocol.settings.durations import parse_limit_s
 
 _DESCRIPTION = (
     "Routes new connections of Services around dead hosts, keeps open ones alive when an address "

@@ -9,17 +9,6 @@ The detour itself never imports this module. It is reached only through the tabl
 ``carp_compat/old_imports.py``.
 """
 
-__all__ = [
-    "Findings",
-    "Hosts",
-    "Loop",
-    "Prober",
-    "Silences",
-    "Verdicts",
-    "addresses_with_lost_connections",
-    "unambiguous_bits",
-]
-
 from collections import Counter
 from collections.abc import Iterable
 from typing import Any, NamedTuple, cast

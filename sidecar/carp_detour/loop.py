@@ -24,8 +24,6 @@ process hangs or is killed, the node falls back to plain kube-proxy. An error in
 reported in the status and retried, and never stops the other steps.
 """
 
-__all__ = ["DetourLoop"]
-
 import faulthandler
 import json
 import math

@@ -1,7 +1,5 @@
 """The interface between the detour's main loop and its parts."""
 
-__all__ = ["RENEW_S", "Part"]
-
 from typing import Any, Protocol
 
 from carp_common.detour_view import View

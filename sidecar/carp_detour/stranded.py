@@ -4,8 +4,6 @@ A frontend is *stranded* while it has no pod on a host that answers. A reset wou
 nothing, so their connections wait for a silent host for up to ``MAX_STRANDED_S``.
 """
 
-__all__ = ["stranded_frontends"]
-
 from carp_common.detour_view import FrontendKey, SkipReason, View
 from carp_detour.liveness.snapshot import HostSnapshot
 

@@ -1,7 +1,13 @@
 """The CARP protocol as a library that does no input or output.
 
 The caller passes in received bytes and the current time. It gets back packets to send, *effects* to
-carry out and the next deadline. Read ``engine.py`` first. ``api.py`` lists the public names.
+carry out and the next deadline. ``api.py`` lists the public names.
+
+    settings/    reads and validates the configuration of a group
+    packets/     encodes, signs and verifies adverts
+    election/    decides who is master; read its ``engine.py`` first
+
+The modules beside this one have the types that those packages share, such as the rank.
 
 CARP (Common Address Redundancy Protocol) lets the *members* of a group share virtual IP addresses.
 The VHID identifies the group. The *master* has the addresses and sends an *advert* in every

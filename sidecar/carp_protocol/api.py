@@ -58,21 +58,7 @@ __all__ = [
     "to_document",
 ]
 
-from .config import (
-    Authentication,
-    Detection,
-    Dialect,
-    GroupConfig,
-    Mode,
-    PeerMode,
-    Peers,
-    Preemption,
-    SidecarConfig,
-)
-from .config_reader import read_document, read_key
-from .config_writer import to_document
-from .counter import Identity
-from .effects import (
+from carp_protocol.effects import (
     AddAddresses,
     AddressConflict,
     AddressesFree,
@@ -98,11 +84,26 @@ from .effects import (
     SuccessorReady,
     TakeAddresses,
 )
-from .election import Demotions, Rank
-from .engine import Engine
-from .errors import BadPacket, CarpError, ConfigError, Problem
-from .failure_detector import ProbeAnswer
-from .fitness import Fitness
-from .messages import MasterSeen, Origin
-from .ownership import Ownership
-from .packet import PROTOCOL, Header, decode_untrusted
+from carp_protocol.election.engine import Engine
+from carp_protocol.election.failure_detector import ProbeAnswer
+from carp_protocol.election.ownership import Ownership
+from carp_protocol.election.rules import Demotions
+from carp_protocol.errors import BadPacket, CarpError, ConfigError, Problem
+from carp_protocol.fitness import Fitness
+from carp_protocol.packets.counter import Identity
+from carp_protocol.packets.header import PROTOCOL, Header, decode_untrusted
+from carp_protocol.packets.messages import MasterSeen, Origin
+from carp_protocol.rank import Rank
+from carp_protocol.settings.config import (
+    Authentication,
+    Detection,
+    Dialect,
+    GroupConfig,
+    Mode,
+    PeerMode,
+    Peers,
+    Preemption,
+    SidecarConfig,
+)
+from carp_protocol.settings.reader import read_document, read_key
+from carp_protocol.settings.writer import to_document

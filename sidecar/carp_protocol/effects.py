@@ -37,7 +37,7 @@ __all__ = [
 from dataclasses import dataclass
 from enum import Enum
 
-from .reason import Reason
+from carp_protocol.reason import Reason
 
 
 class State(Enum):

@@ -1,7 +1,5 @@
 """The exceptions of ``carp_protocol``, for bad packets and for bad configurations."""
 
-__all__ = ["BadPacket", "CarpError", "ConfigError", "Problem"]
-
 from dataclasses import dataclass
 
 

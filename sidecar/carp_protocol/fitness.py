@@ -16,15 +16,6 @@ the member has the worst of them. The packets of Strict mode carry the fitness. 
 and earlier versions of kubecarp do not send it, so only demotions are compared with such a member.
 """
 
-__all__ = [
-    "FAILING_DEMOTION",
-    "Fitness",
-    "fitness_of_checks",
-    "handover_error",
-    "is_fitter",
-    "worst",
-]
-
 from collections.abc import Iterable
 from enum import Enum
 from functools import cached_property

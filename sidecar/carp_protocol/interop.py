@@ -3,13 +3,11 @@
 This concerns only Compatible mode. Each warning states the cause and the remedy.
 """
 
-__all__ = ["interop_warnings", "rank_warnings"]
-
 from collections.abc import Iterator
 
-from .config import Dialect, GroupConfig, MacAddress, Mode, PeerMode
-from .election import DEMOTED_ADVSKEW
-from .messages import MasterSeen
+from carp_protocol.election.rules import DEMOTED_ADVSKEW
+from carp_protocol.packets.messages import MasterSeen
+from carp_protocol.settings.config import Dialect, GroupConfig, MacAddress, Mode, PeerMode
 
 
 def interop_warnings(config: GroupConfig) -> Iterator[tuple[str, str]]:

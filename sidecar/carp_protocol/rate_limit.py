@@ -1,7 +1,5 @@
 """Token buckets, mainly to limit the replies that received packets can trigger."""
 
-__all__ = ["KeyedTokenBucket", "TokenBucket"]
-
 from collections.abc import Hashable
 
 _MAX_BUCKETS = 256

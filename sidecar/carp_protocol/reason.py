@@ -4,8 +4,6 @@ This is separate from ``effects.py`` because the program ``carp-detour`` needs o
 importing the dataclasses of ``effects.py`` would cost it 1.4 MB of memory.
 """
 
-__all__ = ["Reason"]
-
 from enum import Enum
 
 

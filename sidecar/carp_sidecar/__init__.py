@@ -10,8 +10,6 @@ A *group* is a set of virtual IPs for which several hosts, its *members*, elect 
 that parses input from outside the process, and raises at most one type of exception.
 """
 
-__all__ = ["__version__"]
-
 import carp_compat  # noqa: F401 - old imports keep working
 
 __version__ = "0.5.0"

@@ -1,7 +1,5 @@
 """Entry point of ``carp-sidecar`` and ``python -m carp_sidecar``."""
 
-__all__ = ["main"]
-
 import sys
 
 

@@ -4,8 +4,6 @@ The commands are implemented elsewhere. Each is imported only when it runs, so t
 not load the code of the other commands.
 """
 
-__all__ = ["build_parser", "main"]
-
 import argparse
 import gc
 import os
@@ -14,8 +12,8 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 
 from carp_common.output import escape_unencodable, printable
-from carp_protocol.config import DEFAULT_CONTROL_SOCKET
 from carp_protocol.errors import CarpError, ConfigError
+from carp_protocol.settings.config import DEFAULT_CONTROL_SOCKET
 from carp_sidecar import __version__
 
 if TYPE_CHECKING:  # That module imports socket, which `key` and `check` do not need.

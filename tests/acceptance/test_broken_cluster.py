@@ -149,8 +149,13 @@ def without_rules(cluster, master, *command):
         wait_until(lambda: ask(cluster, ADDRESS), LIMIT_S, "another node answers", 0.3)
         assert master.name not in cluster.holders(ADDRESS)
     finally:
-        master.stop_program("kube-proxy")
-        master.start_program("kube-proxy")
+        master.run("nft", "add table ip kube-proxy; delete table ip kube-proxy")
+        restart_kube_proxy(master)
+
+
+def restart_kube_proxy(node):
+    node.stop_program("kube-proxy")
+    node.start_program("kube-proxy")
 
 
 def port_9112_is_closed(cluster, master):
@@ -206,8 +211,11 @@ def a_firewall_drops_forwarded_packets(cluster, master):
         yield "doctor", f"{ADDRESS}:80 does not answer .* the firewall of {master.name}"
 
 
-def the_table_of_kube_proxy_is_flushed(cluster, master):
+def kube_proxy_restarts_after_its_table_was_flushed(cluster, master):
+    """It leaves the chains of the endpoints empty."""
     with without_rules(cluster, master, "nft", "flush table ip kube-proxy"):
+        restart_kube_proxy(master)
+        wait_until(lambda: "vmap" in master.run("nft", "list chain ip kube-proxy services"), READY_S, "rules", 0.2)
         yield "status", f"{master.name} cannot reach the pods: kube-proxy runs, but has no rules"
 
 
@@ -251,7 +259,7 @@ BREAKS = [
     a_service_asks_for_an_address_outside_the_pool,
     forwarding_is_switched_off,
     a_firewall_drops_forwarded_packets,
-    the_table_of_kube_proxy_is_flushed,
+    kube_proxy_restarts_after_its_table_was_flushed,
     the_detour_hangs,
     pings_are_dropped,
     iptables_are_flushed,

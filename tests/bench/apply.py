@@ -7,8 +7,6 @@ Three nodes in network namespaces, a real API server, the operator, real agents 
 kubectl's process.
 """
 
-__all__ = ["main"]
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Shows the progress of a long measurement: a bar on a terminal, and plain lines elsewhere."""
 
-__all__ = ["Bar"]
-
 import sys
 import time
 from types import TracebackType

@@ -9,8 +9,6 @@ Every fault occurs in every round, so that a slow minute of the machine does not
 are written after each round.
 """
 
-__all__ = ["main"]
-
 import argparse
 import contextlib
 import os

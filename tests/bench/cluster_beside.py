@@ -3,8 +3,6 @@
 A fault is a list of phases; what was lost is told for each of them.
 """
 
-__all__ = ["FAULTS", "PHASES", "SERVICES", "SLOW", "measure", "measure_creation"]
-
 import contextlib
 import json
 import os

@@ -5,8 +5,6 @@ others are installed from their own manifests as these are: MetalLB's is a file 
 Only the names of images are ours.
 """
 
-__all__ = ["CONTENDERS", "WITHOUT_DETOUR", "Contender"]
-
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path

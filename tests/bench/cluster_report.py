@@ -1,7 +1,5 @@
 """Keeps the figures of `make bench-cluster` in build/bench/cluster.json, and writes their table."""
 
-__all__ = ["add_run", "describe", "keep", "summary"]
-
 import os
 import platform
 import statistics

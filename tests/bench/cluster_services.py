@@ -1,7 +1,5 @@
 """A thousand Services at once: when the last address answers, and what is written and computed afterwards."""
 
-__all__ = ["measure_services", "processor_s"]
-
 import os
 import socket
 import struct

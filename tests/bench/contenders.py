@@ -3,8 +3,6 @@
 Every contender is two members on two hosts, made alike, so that one pair serves many runs.
 """
 
-__all__ = ["CONTENDERS", "INTERVALS_S", "MANY", "WIDE", "Cell", "Contender", "cells", "decided_s", "kubecarp_member"]
-
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The faults that the outage benchmark causes on a master, each with a way to undo it and a description."""
 
-__all__ = ["FAULTS", "LOSS", "Fault", "Member"]
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """Computes medians and worst cases from the raw runs of ``outages``, and checks them against the goals."""
 
-__all__ = ["table"]
-
 from collections.abc import Iterable, Sequence
 from statistics import mean, median
 from typing import Any

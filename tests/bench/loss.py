@@ -14,8 +14,6 @@ harm when it covers the next adverts and lasts until T after the last one: (b / 
 uniform in U.
 """
 
-__all__ = ["burst_share", "dead_time_s", "false_per_advert"]
-
 from math import exp
 
 _PROBES, _REMINDERS = 4, 2

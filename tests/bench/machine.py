@@ -1,7 +1,5 @@
 """Describes the machine on which a measurement was made."""
 
-__all__ = ["machine"]
-
 import os
 import platform
 import subprocess

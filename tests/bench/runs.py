@@ -3,8 +3,6 @@
 Knows no contender and writes nothing.
 """
 
-__all__ = ["TAKEOVER_TIMEOUT_S", "Pair", "run"]
-
 import contextlib
 import random
 import time

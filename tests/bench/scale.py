@@ -7,8 +7,6 @@ Ten racks of ten nodes, each a network of its own with a hundred groups. Everyth
 etcd, the operator and the stub agents share its cores, so times are upper bounds.
 """
 
-__all__ = ["main"]
-
 import argparse
 import contextlib
 import os

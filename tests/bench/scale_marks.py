@@ -5,8 +5,6 @@
 The operator has the rights and the admission policy of the chart. The benchmark writes the reports of the nodes itself.
 """
 
-__all__ = ["main"]
-
 import contextlib
 import os
 import time

@@ -7,8 +7,6 @@ timers one after the other, one prober that merges probes, and one decision abou
 no promises.
 """
 
-__all__ = ["LAN", "Group", "Host", "Member", "Segment", "Weather"]
-
 import heapq
 import random
 from collections import Counter, deque
@@ -17,13 +15,13 @@ from dataclasses import dataclass, field
 from itertools import count
 from typing import Any
 
-from carp_protocol.config import GroupConfig
-from carp_protocol.counter import Identity
 from carp_protocol.effects import MasterDead, ProbeAddress, ProbeMaster, StateChanged
-from carp_protocol.engine import Engine
-from carp_protocol.failure_detector import ProbeAnswer
-from carp_protocol.messages import Origin
-from carp_protocol.strict import Peer
+from carp_protocol.election.engine import Engine
+from carp_protocol.election.failure_detector import ProbeAnswer
+from carp_protocol.packets.counter import Identity
+from carp_protocol.packets.messages import Origin
+from carp_protocol.packets.strict import Peer
+from carp_protocol.settings.config import GroupConfig
 
 BIN_S = 0.01
 """Traffic is counted in windows of so long."""

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from bench import crowd_program
 from carp_common.kernel.socket_buffers import enlarge_buffers
-from carp_protocol.messages import Kind
+from carp_protocol.packets.messages import Kind
 from lab.namespace import wait_until
 from lab.network import Lab
 from lab.sidecar import VIP4, Sidecar, group, start_cluster

@@ -6,8 +6,6 @@
 Everything is decided by seeds.
 """
 
-__all__ = ["main"]
-
 import hashlib
 import sys
 import time
@@ -20,7 +18,7 @@ from bench import results
 from bench.loss import burst_share, dead_time_s, false_per_advert
 from bench.segment import BIN_S, LAN, Group, Segment, Weather, windows
 from carp_operator.groups.ranks import rank_members
-from carp_protocol.config import Authentication, Detection, GroupConfig
+from carp_protocol.settings.config import Authentication, Detection, GroupConfig
 from simulation.members import make_config
 
 NODES, GROUPS = 100, 255

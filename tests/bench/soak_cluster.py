@@ -3,8 +3,6 @@
 Measures nothing; ``soak_samples`` looks at what it has become.
 """
 
-__all__ = ["PROBE_PORT", "Cluster", "Step"]
-
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Samples the resources of a host and its sidecar: memory, descriptors, sockets, queues and kernel objects."""
 
-__all__ = ["KERNEL", "PROCESS", "net_rows", "sample"]
-
 import os
 import time
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Computes how fast each resource grew during a soak test, with bounds, from the samples."""
 
-__all__ = ["Slope", "slope_of", "slopes", "table"]
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Measures how soon after its start a sidecar without peers answers for its address."""
 
-__all__ = ["start_to_answer_ms"]
-
 import time
 
 from bench.contenders import Cell, kubecarp_member

@@ -3,8 +3,6 @@
 Run it with ``make bench-hosts ARGS=successors``. A client pings the address every millisecond.
 """
 
-__all__ = ["Count", "measure"]
-
 import random
 import time
 from dataclasses import dataclass, field

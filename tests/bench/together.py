@@ -1,7 +1,5 @@
 """Measures when each address answers again after the death of a host that is master of many groups."""
 
-__all__ = ["all_die"]
-
 import time
 from typing import Any
 

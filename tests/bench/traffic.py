@@ -3,24 +3,22 @@
 Opens no socket, looks at no clock.
 """
 
-__all__ = ["Stream", "Watch", "forged"]
-
 import os
 from dataclasses import replace
 from ipaddress import ip_address
 from secrets import randbits
 
 from carp_common.frames import AdvertHeader, ReceivedAdvert, decode_frame_untrusted
-from carp_protocol.config import Authentication, GroupConfig, Mode
-from carp_protocol.counter import Identity
 from carp_protocol.effects import State
-from carp_protocol.election import Rank
-from carp_protocol.engine import Engine
+from carp_protocol.election.engine import Engine
+from carp_protocol.election.failure_detector import ProbeAnswer
 from carp_protocol.errors import BadPacket
-from carp_protocol.failure_detector import ProbeAnswer
-from carp_protocol.messages import Origin, Trust
-from carp_protocol.packet import HEADER_LENGTH, with_digest
-from carp_protocol.strict import StrictCodec
+from carp_protocol.packets.counter import Identity
+from carp_protocol.packets.header import HEADER_LENGTH, with_digest
+from carp_protocol.packets.messages import Origin, Trust
+from carp_protocol.packets.strict import StrictCodec
+from carp_protocol.rank import Rank
+from carp_protocol.settings.config import Authentication, GroupConfig, Mode
 
 MASTER, BACKUP = (Origin(address, "224.0.0.18", 255) for address in ("10.0.0.9", "10.0.0.8"))
 IP_HEADER = 34

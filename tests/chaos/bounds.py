@@ -3,13 +3,11 @@
 Pure.
 """
 
-__all__ = ["Bounds", "bounds_of"]
-
 from dataclasses import dataclass, replace
 from ipaddress import ip_address
 
-from carp_protocol.config import Authentication, GroupConfig, Mode
-from carp_protocol.timing import HANDOVER_LIMIT_S, timing_of, widest_rank_delay_s
+from carp_protocol.election.timing import HANDOVER_LIMIT_S, timing_of, widest_rank_delay_s
+from carp_protocol.settings.config import Authentication, GroupConfig, Mode
 from carp_sidecar.guardian.supervisor import LINGER_S
 
 REACTION_S = 0.15

@@ -3,8 +3,6 @@
 Needs no qdisc of the kernel.
 """
 
-__all__ = ["Cable"]
-
 import contextlib
 import heapq
 import random

@@ -1,7 +1,5 @@
 """Draws a round as SVG: who answered for each address when, and beneath it the faults."""
 
-__all__ = ["draw"]
-
 from collections.abc import Iterator, Sequence
 from xml.sax.saxutils import escape
 

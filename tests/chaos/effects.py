@@ -3,8 +3,6 @@
 One strike may miss, as when it deletes the address on a backup. A fault that always misses tests nothing.
 """
 
-__all__ = ["EFFECTS"]
-
 import contextlib
 import os
 import socket

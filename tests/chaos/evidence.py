@@ -1,7 +1,5 @@
 """Observations with which a fault shows that it took effect. A fault without effect would pass every check."""
 
-__all__ = ["arrivals", "reaches", "require"]
-
 import contextlib
 import socket
 import time

@@ -1,7 +1,5 @@
 """Injects a planned fault into the hosts of a scene, and returns the steps that end the fault."""
 
-__all__ = ["Step", "begin"]
-
 import contextlib
 import os
 import random

@@ -1,7 +1,5 @@
 """Faults that are everyday work on a host: what administrators, network managers and container runtimes change."""
 
-__all__ = ["CHANGES"]
-
 import socket
 import struct
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 It knows no log and no sidecar.
 """
 
-__all__ = ["OBSERVED_S", "RESOLUTION_S", "UNREPORTED", "UNREPORTED_S", "Violation", "check", "figures"]
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import combinations, pairwise

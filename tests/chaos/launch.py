@@ -7,16 +7,14 @@ The wall clock of a machine is everybody's, time namespaces do not shift it, and
 ``time.time``, is what is shifted.
 """
 
-__all__ = ["BUGS"]
-
 import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from carp_protocol.config import GroupConfig
-from carp_protocol.engine import Engine
+from carp_protocol.election.engine import Engine
+from carp_protocol.settings.config import GroupConfig
 from carp_sidecar.__main__ import main
 
 

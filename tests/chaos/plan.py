@@ -6,8 +6,6 @@ Victims are numbers, not hosts: 0 is the host that answers for the addresses whe
 order.
 """
 
-__all__ = ["FAULTS", "Fault", "Options", "Round", "Scenery", "Strike", "make_round", "make_scenery"]
-
 import random
 from dataclasses import dataclass
 from enum import Enum

@@ -1,7 +1,5 @@
 """Writes the results of a chaos run as JSON and Markdown."""
 
-__all__ = ["failures", "ineffective", "keep", "record", "write"]
-
 import json
 from collections import Counter
 from collections.abc import Mapping, Sequence

@@ -29,8 +29,6 @@ The report is in build/chaos, with a diagram of each round. A round with a viola
 also leaves its timeline, its packets and the logs there.
 """
 
-__all__ = ["main", "play"]
-
 import argparse
 import itertools
 import random

@@ -1,7 +1,5 @@
 """Runs rounds on one set of hosts: injects the planned faults on time, and passes the timeline to the checker."""
 
-__all__ = ["Result", "Scene"]
-
 import contextlib
 import time
 from collections.abc import Callable

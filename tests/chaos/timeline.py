@@ -1,7 +1,5 @@
 """The record of one round: the probes, the answers of each host, and the faults that were injected."""
 
-__all__ = ["Happening", "Interval", "Timeline", "clip", "common", "without"]
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

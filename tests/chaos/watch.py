@@ -1,7 +1,5 @@
 """Probes every address by ARP or NS, and records at the ports of the switch which hosts answer."""
 
-__all__ = ["Watch"]
-
 import contextlib
 import select
 import socket

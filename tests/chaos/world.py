@@ -1,7 +1,5 @@
 """The hosts, sidecars and configurations of a scene, and the operations of an administrator on them."""
 
-__all__ = ["ADDRESSES", "Member", "World"]
-
 import secrets
 import signal
 import sys

@@ -3,8 +3,6 @@
 What the tests render beside the defaults.
 """
 
-__all__ = ["ALL_OFF", "ALL_ON", "EXTREMES", "SERVICE_MONITORS"]
-
 from typing import Any
 
 ALERTS = (

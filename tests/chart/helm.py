@@ -3,8 +3,6 @@
 Knows nothing of what the chart holds.
 """
 
-__all__ = ["CHART", "NAMESPACE", "RELEASE", "Helm", "HelmError", "find_object", "one_of"]
-
 import copy
 import json
 import subprocess

@@ -9,7 +9,7 @@ import re
 
 import pytest
 
-from carp_protocol.config_table import GROUP, HEALTH_CHECK
+from carp_protocol.settings.table import GROUP, HEALTH_CHECK
 from chart.extremes import ALL_OFF, ALL_ON
 from chart.helm import NAMESPACE, HelmError, find_object, one_of
 from chart.test_install import install, upgrade

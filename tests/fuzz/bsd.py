@@ -1,7 +1,7 @@
 """Fuzz targets for the files of the BSDs, the firewalls and ucarp, which ``carp-sidecar import`` reads."""
 
 from carp_protocol.errors import ConfigError
-from carp_protocol.user_text import to_text
+from carp_protocol.settings.user_text import to_text
 from carp_sidecar.importer.bsd.command import convert
 from lab import bsd_files as files
 

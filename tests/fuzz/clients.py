@@ -7,7 +7,6 @@ import struct
 from carp_common.kernel import netlink
 from carp_sidecar.clients import stream
 from carp_sidecar.clients.noise import Session
-from carp_sidecar.clients.old_cipher import Cipher
 from carp_sidecar.clients.reports import parse_reports_untrusted
 from carp_sidecar.clients.stream import BadStream, Kind, Message
 from carp_sidecar.clients.table import AWAY, CLOSED, MASTER
@@ -37,15 +36,11 @@ def stream_seeds():
 
 def client_stream(data):
     """The input is tried as each part of the stream, and also as a message of a member that has the key."""
-    sender, receiver = (Cipher(b"key", bytes(32), 1, 1, from_master=True) for _ in range(2))
     for parse in (stream.parse_greeting_untrusted, stream.parse_header_untrusted):
         with contextlib.suppress(BadStream):
             parse(data)
     with contextlib.suppress(BadStream):
-        receiver.open_untrusted(data)
-        raise AssertionError("a frame without a signature was opened")
-    with contextlib.suppress(BadStream):
-        if message := receiver.open_untrusted(sender.seal(data[:10_000])[stream.HEADER_SIZE :]):
+        if data and (message := stream.parse_message_untrusted(data[:10_000])):
             assert stream.parse_message_untrusted(stream.encode(message)) == message
             assert message.text.isprintable()
             _use(message.records)

@@ -24,11 +24,11 @@ from carp_operator.cli.show.documents import as_text, status_document
 from carp_operator.cli.show.views import render_status
 from carp_operator.cli.snapshot import Snapshot, read_event, read_group_snapshot, read_operator
 from carp_operator.cli.terminal import Screen
-from carp_protocol.config import SidecarConfig
-from carp_protocol.config_agent import read_agent_document
-from carp_protocol.config_reader import read_document
-from carp_protocol.config_writer import key_texts, to_document
 from carp_protocol.errors import ConfigError
+from carp_protocol.settings.agent import read_agent_document
+from carp_protocol.settings.config import SidecarConfig
+from carp_protocol.settings.reader import read_document
+from carp_protocol.settings.writer import key_texts, to_document
 from carp_sidecar.importer.keepalived.command import convert
 from carp_sidecar.importer.keepalived.expansion import NotKeepalived
 from lab.keepalived_configurations import CONFIGURATIONS, read_toml

@@ -1,7 +1,5 @@
 """A hypothesis strategy that mutates sample inputs."""
 
-__all__ = ["mutated"]
-
 from hypothesis import strategies as st
 
 

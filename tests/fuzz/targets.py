@@ -4,8 +4,6 @@ Each target takes bytes, and raises an exception only if there is a bug. It catc
 raise on purpose, and asserts what the parser promises. Both atheris and hypothesis use these targets.
 """
 
-__all__ = ["TARGETS", "seeds"]
-
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 

@@ -7,13 +7,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from carp_protocol.auth import CompatibleDigest, StrictDigest
-from carp_protocol.claim import Claim
-from carp_protocol.config import Mode
 from carp_protocol.effects import State
-from carp_protocol.messages import Kind
-from carp_protocol.packet import HEADER_LENGTH, Header, checksum, signed_part
-from carp_protocol.strict import Extension
+from carp_protocol.packets.auth import CompatibleDigest, StrictDigest
+from carp_protocol.packets.header import HEADER_LENGTH, Header, checksum, signed_part
+from carp_protocol.packets.messages import Kind
+from carp_protocol.packets.strict import Extension
+from carp_protocol.rank import Claim
+from carp_protocol.settings.config import Mode
 from simulation.members import PASSWORD, STRICT_KEY, Member, make_config
 
 BYTE, U32, U64 = (

@@ -18,10 +18,10 @@ from carp_common.frames import (
     neighbor_solicitation,
     unsolicited_neighbor_advert,
 )
-from carp_protocol.config import Mode
 from carp_protocol.errors import BadPacket
-from carp_protocol.packet import HEADER_LENGTH, checksum, decode_untrusted, looks_like_vrrp_untrusted
-from carp_protocol.strict import Extension
+from carp_protocol.packets.header import HEADER_LENGTH, checksum, decode_untrusted, looks_like_vrrp_untrusted
+from carp_protocol.packets.strict import Extension
+from carp_protocol.settings.config import Mode
 from carp_sidecar.console.control import BadRequest, Request, parse_request_untrusted
 from carp_sidecar.health_checks.http import _parse_status_line_untrusted
 from fuzz.mutations import mutated

@@ -16,11 +16,11 @@ from carp_common.frames import (
     neighbor_solicitation,
     unsolicited_neighbor_advert,
 )
-from carp_protocol.auth import CompatibleDigest
-from carp_protocol.config import Mode
 from carp_protocol.errors import BadPacket
-from carp_protocol.messages import Origin
-from carp_protocol.packet import decode_untrusted, looks_like_vrrp_untrusted
+from carp_protocol.packets.auth import CompatibleDigest
+from carp_protocol.packets.header import decode_untrusted, looks_like_vrrp_untrusted
+from carp_protocol.packets.messages import Origin
+from carp_protocol.settings.config import Mode
 from carp_sidecar.health_checks.http import StatusParser
 from carp_sidecar.packets.probe import _DATAGRAM, Responder
 from simulation.members import GROUP_ADDRESS, PASSWORD, Member

@@ -4,8 +4,6 @@ Only the structural part: CEL rules are for tests with a real API server. Unknow
 because whoever writes one has forgotten it in the schema.
 """
 
-__all__ = ["Refused", "admit"]
-
 import copy
 import re
 from datetime import datetime

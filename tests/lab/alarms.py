@@ -1,7 +1,5 @@
 """Asserts that an ordinary operation in a real cluster causes no Warning Event, no Unserved and no alert."""
 
-__all__ = ["assert_no_alert", "no_alarms", "warnings"]
-
 import contextlib
 import http.client
 import json

@@ -3,8 +3,6 @@
 The pods read and watch a ConfigMap, to which the test writes the time twice a second.
 """
 
-__all__ = ["ApiClients"]
-
 import contextlib
 import math
 import shutil

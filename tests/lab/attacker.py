@@ -3,8 +3,6 @@
 Takes adverts off the wire, as anybody could.
 """
 
-__all__ = ["Flood", "altered", "forged", "overheard", "refitted", "sum_of"]
-
 import os
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 Knows kinds, not what they mean.
 """
 
-__all__ = ["Baseline"]
-
 import http.client
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass

@@ -8,7 +8,7 @@ import yaml
 from carp_operator.api.group import read_group
 from carp_operator.api.group_schema import group_crd
 from carp_operator.cli.static.schema_check import check, with_defaults
-from carp_protocol.config_reader import read_document
+from carp_protocol.settings.reader import read_document
 
 PASSWORD = "hunter2"
 SYSCTL_CONF = "kern.ipc.somaxconn=1024\nnet.inet.carp.preempt=1  # take the addresses back\n"

@@ -3,8 +3,6 @@
 Also puts frames back on a wire: recorded, altered or invented.
 """
 
-__all__ = ["Capture", "CarpFrame", "Frame", "gratuitous_arp", "inject", "kernel_time_s", "parse_carp"]
-
 import contextlib
 import select
 import socket

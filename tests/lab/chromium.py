@@ -1,7 +1,5 @@
 """Renders pages in headless Chromium, with a light or a dark theme, and measures how they look."""
 
-__all__ = ["Look", "look_at", "take_screenshot"]
-
 import json
 import re
 import subprocess

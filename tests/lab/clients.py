@@ -1,7 +1,5 @@
 """Clients in the subnet and behind a router, and what they reach."""
 
-__all__ = ["ROUTER", "add_router", "wait_answered_by", "who_answers"]
-
 import re
 from functools import partial
 

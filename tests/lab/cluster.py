@@ -4,8 +4,6 @@ Roles, bindings and the admission policy are those of the chart. Only the pods a
 here.
 """
 
-__all__ = ["Cluster", "KubeMember"]
-
 import contextlib
 import functools
 import json

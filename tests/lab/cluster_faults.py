@@ -3,8 +3,6 @@
 Each fault is done to the node that is master, and undone, while a client asks each millisecond.
 """
 
-__all__ = ["FAULTS", "ClusterFault", "Suffered", "suffer"]
-
 import time
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 They run as programs of the nodes, at their defaults. Each exception has its reason beside it.
 """
 
-__all__ = ["PLUGINS", "choose_network"]
-
 import json
 import os
 import shutil

@@ -5,8 +5,6 @@ API alone, unless it is made for kubelets (``lab.real_cluster``). Everything tha
 or with the process.
 """
 
-__all__ = ["ADDRESS", "PORT", "READY_S", "REMOTE_ETCD", "SERVER", "ControlPlane"]
-
 import contextlib
 import http.client
 import json

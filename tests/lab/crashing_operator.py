@@ -4,8 +4,6 @@
 Its last words are what it would write.
 """
 
-__all__ = ["EXIT_CODE", "LAST_WORDS"]
-
 import os
 import sys
 import threading

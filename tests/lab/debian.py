@@ -1,7 +1,5 @@
 """Clean Debian systems, each with the packages that a server has after its installation."""
 
-__all__ = ["debian"]
-
 import shutil
 import subprocess
 import time

@@ -6,8 +6,6 @@ The machine has one processor whose time is the number of instructions that it h
 when this host is busy. Its disk is the root folder of this host, which it can only read.
 """
 
-__all__ = ["run_python"]
-
 import shutil
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 apt uses the Debian mirror of this machine.
 """
 
-__all__ = ["RELEASES", "nft_command", "unpacked"]
-
 import re
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A real carp-detour on a host of the lab. The test plays its agent."""
 
-__all__ = ["Detour"]
-
 import contextlib
 import json
 import signal

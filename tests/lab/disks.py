@@ -3,8 +3,6 @@
 Both raise OSError where they cannot be made, as for an ordinary user.
 """
 
-__all__ = ["Disk", "disk", "hung_folder"]
-
 import ctypes
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The code blocks of the pages, so that a test runs what the page shows."""
 
-__all__ = ["code_blocks"]
-
 import re
 from pathlib import Path
 from textwrap import dedent

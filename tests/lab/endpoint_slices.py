@@ -1,7 +1,5 @@
 """Services with an address of kubecarp, and their EndpointSlices, as the API server has them."""
 
-__all__ = ["endpoint", "endpoint_slice", "publish", "selected_slice", "service"]
-
 from carp_operator.api.names import ASSIGNED_CONDITION
 
 

@@ -3,8 +3,6 @@
 ``make pictures`` shows it in the documentation.
 """
 
-__all__ = ["failover_page"]
-
 import subprocess
 import time
 from pathlib import Path

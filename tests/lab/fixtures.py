@@ -1,7 +1,5 @@
 """pytest fixtures of every layer that needs a network: a lab that ends with the test."""
 
-__all__ = ["lab", "real_root", "simple_lab"]
-
 import contextlib
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Forwards a local port into a namespace, so that a developer's kubectl reaches a control plane of the lab."""
 
-__all__ = ["Forward"]
-
 import contextlib
 import socket
 import threading

@@ -1,10 +1,5 @@
 """Helpers that read the CarpGroups of a cluster, and wait for their states."""
 
-__all__ = [
-    "CARP_NODE", "EVENT", "GROUP", "INTERFACES", "NODES", "SECRET",
-    "entries", "ready", "reasons_of_events", "wait_condition", "wait_ready",
-]  # fmt: skip
-
 from typing import Any
 
 from lab.kube_client import LONG_S, Json, KubeClient

@@ -1,7 +1,5 @@
 """The sidecar's netlink and packet sockets in the namespaces of a lab, as objects that tests can await."""
 
-__all__ = ["STATE_DIR", "TIMEOUT_S", "Ear", "Hands", "group", "inside", "until", "with_ears"]
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
@@ -10,7 +8,7 @@ from ipaddress import ip_address
 from typing import Self, TypeVar
 
 from carp_common import frames
-from carp_protocol.config import GroupConfig, MacAddress
+from carp_protocol.settings.config import GroupConfig, MacAddress
 from carp_sidecar.kernel import address_plan, macvlan
 from carp_sidecar.kernel.links import Change, ChangeKind, Link
 from carp_sidecar.kernel.macvlan import ArpSettings, DeviceAlias

@@ -1,7 +1,5 @@
 """The commands of the guide to ingress controllers, for a lab that reaches neither a registry nor GitHub."""
 
-__all__ = ["HOSTS", "STEPS", "script", "traefik_container"]
-
 import yaml
 
 from lab.documentation import code_blocks

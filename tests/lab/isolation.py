@@ -5,8 +5,6 @@ things. A test that needs such a leftover then fails everywhere, and not only on
 Nothing is created or changed outside that namespace.
 """
 
-__all__ = ["folders_to_hide", "isolated"]
-
 import os
 import shlex
 import subprocess

@@ -1,12 +1,10 @@
 """Sample configurations of keepalived, and what ``carp-sidecar import`` makes of them."""
 
-__all__ = ["CONFIGURATIONS", "convert_file", "read_toml"]
-
 import tomllib
 from pathlib import Path
 
-from carp_protocol.config import SidecarConfig
-from carp_protocol.config_reader import read_document
+from carp_protocol.settings.config import SidecarConfig
+from carp_protocol.settings.reader import read_document
 from carp_sidecar.importer.keepalived.command import convert
 from carp_sidecar.importer.keepalived.report import Report
 

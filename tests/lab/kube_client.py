@@ -4,8 +4,6 @@ Talks over a connection that somebody else opens, usually inside a namespace. A 
 ``kubecarp.io/v1alpha1/CarpGroup``; the server itself says which path belongs to it.
 """
 
-__all__ = ["LONG_S", "ApiError", "Json", "KubeClient", "kind_of"]
-
 import http.client
 import json
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """pytest fixtures for layers that need a Kubernetes API: one shared control plane, emptied after each test."""
 
-__all__ = ["api", "control_plane", "crds", "lab", "shared_control_plane"]
-
 import contextlib
 from collections.abc import Iterator
 

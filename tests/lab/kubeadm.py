@@ -5,8 +5,6 @@ configured it, and they restart it when it ends. kube-proxy is a program of the 
 cluster has no DNS.
 """
 
-__all__ = ["API_ADDRESS", "Computer", "KubeadmNode", "adapt_to_lab", "control_plane_images"]
-
 import contextlib
 import http.client
 import json

@@ -4,8 +4,6 @@ When its process 1 ends, the kernel kills every other process in it at once, wha
 remains.
 """
 
-__all__ = ["NEW", "Machine"]
-
 import contextlib
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """CarpGroups that the API server refuses, each with the expected error message."""
 
-__all__ = ["REFUSED_AT_APPLY", "REFUSED_CHANGES", "REFUSED_LATER", "Refused", "RefusedLater", "carp_group", "condition"]
-
 from dataclasses import dataclass, field
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Builds ready pods, EndpointSlices and reports of silent hosts in a cluster without kubelets."""
 
-__all__ = ["add_nodes", "add_ready_pod", "add_service", "marked_pods", "report", "set_ready", "wait_marking"]
-
 import time
 
 from carp_operator.api.group import format_time

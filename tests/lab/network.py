@@ -3,8 +3,6 @@
 Knows nothing of CARP. Every host answers with its own TTL, so that a prober can tell who answered.
 """
 
-__all__ = ["PREFIX", "TTL_BASE", "Host", "Lab", "Port", "Segment"]
-
 import contextlib
 import shutil
 import tempfile

@@ -4,8 +4,6 @@ Everything that it keeps over a power cut is on its disk. Facts that made this w
 explain.
 """
 
-__all__ = ["CONTAINERD", "CTR", "IMPORT_S", "IN_A_MACHINE", "LISTENS_S", "Node"]
-
 import json
 import signal
 import socket

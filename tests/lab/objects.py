@@ -3,8 +3,6 @@
 Sends nothing itself.
 """
 
-__all__ = ["namespace", "node", "pod", "ready_condition", "secret", "service_account"]
-
 from collections.abc import Mapping
 from typing import Any
 

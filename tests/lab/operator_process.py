@@ -1,7 +1,5 @@
 """The operator as a process beside the API server: start, stop, kill it, read its log and its figures."""
 
-__all__ = ["CRASHING", "NAMESPACE", "Operator"]
-
 import contextlib
 import http.client
 import json

@@ -3,8 +3,6 @@
 Both answer the same three questions: is it there, is it master, when did it become so.
 """
 
-__all__ = ["PASSWORD", "Keepalived", "Peer", "Ucarp", "version_of"]
-
 import re
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Builds the typed inputs of the operator's planner, with defaults for what a test does not care about."""
 
-__all__ = ["carp_node", "group", "interface", "node", "report", "world"]
-
 from collections.abc import Iterable, Mapping
 from typing import Any
 

@@ -3,8 +3,6 @@
 Knows no process.
 """
 
-__all__ = ["Authority", "kubeconfig"]
-
 import json
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta

@@ -3,8 +3,6 @@
 One kind is configured by an agent that runs as another user, and the other kind is a static pod.
 """
 
-__all__ = ["AGENT", "CONFIG", "FedSidecar", "StaticPod", "document"]
-
 import json
 import shutil
 import sys

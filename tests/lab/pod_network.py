@@ -3,8 +3,6 @@
 ``lab.cni_plugins`` has the networks that can take its place.
 """
 
-__all__ = ["DualStack", "Masquerading", "PodNetwork", "WithPolicies", "bridge", "ingress_policy", "kube_router"]
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Probes an address each millisecond from a client's namespace, and reports which probes were lost and when."""
 
-__all__ = ["Outage", "ProbeResult", "Prober"]
-
 import json
 import sys
 import tempfile

@@ -1,7 +1,5 @@
 """The files of earlier releases, from the history of the checkout. Only acceptance tests may need them."""
 
-__all__ = ["RELEASES", "unpack"]
-
 import subprocess
 from pathlib import Path
 

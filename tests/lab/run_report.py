@@ -1,7 +1,5 @@
 """Counts the results of test layers, keeps them between runs, and writes the report that ends a run."""
 
-__all__ = ["Row", "load_rows", "report", "save_rows"]
-
 import json
 import xml.etree.ElementTree as ET
 from dataclasses import asdict, dataclass, field

@@ -1,7 +1,5 @@
 """Encrypted keys, for tests that write CarpNodes themselves."""
 
-__all__ = ["PRIVATE_KEY", "PUBLIC_KEY", "seal_keys", "write_private_key"]
-
 import base64
 from collections.abc import Mapping
 from pathlib import Path

@@ -5,8 +5,6 @@ its name to a file: the program sees what it would see in a container, and a tes
 hide. Standard library and libseccomp alone.
 """
 
-__all__ = ["PROFILE", "number_of", "refused", "under"]
-
 import argparse
 import array
 import contextlib

@@ -3,8 +3,6 @@
 It applies whole rounds, or single writes to imitate an operator that crashes between two of them.
 """
 
-__all__ = ["ServiceWorld"]
-
 import copy
 from collections.abc import Callable, Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """CarpPools and Services of type LoadBalancer: written as a user writes them, and the addresses that they got."""
 
-__all__ = ["POOL", "SERVICE", "addresses_of", "assigned", "assignment", "carp_pool", "service"]
-
 from typing import Any
 
 from lab.kube_client import Json, KubeClient

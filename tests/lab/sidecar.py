@@ -8,27 +8,6 @@ line and the log.
 elections, and cleans up and restarts it if it dies.
 """
 
-__all__ = [
-    "BURST_S",
-    "CALM",
-    "ENVIRONMENT",
-    "NO_RETURN",
-    "PLANNED",
-    "PROGRAM",
-    "PROGRAM_TIMEOUT_S",
-    "STEADY",
-    "VIP4",
-    "VIP6",
-    "Sidecar",
-    "group",
-    "hand_over",
-    "start_cluster",
-    "stays",
-    "to_toml",
-    "wait_master",
-    "wait_single_master",
-]
-
 import contextlib
 import json
 import os

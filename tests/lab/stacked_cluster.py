@@ -5,8 +5,6 @@ away, and may take the leaders of etcd and of the controllers. The cluster is se
 so a static sidecar serves the address of its control plane.
 """
 
-__all__ = ["StackedCluster", "retry"]
-
 import base64
 import math
 import ssl

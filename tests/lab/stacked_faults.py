@@ -4,19 +4,6 @@ The Service `web` and Traefik share one address, so that one node has both. The 
 the same faults.
 """
 
-__all__ = [
-    "SOON_S",
-    "WATCH_S",
-    "count_failures",
-    "leader_dies",
-    "move_address_to_operator",
-    "two_nodes_die",
-    "wait_after_boot",
-    "wait_served",
-    "web_servers",
-    "workloads",
-]
-
 import contextlib
 import random
 import time

@@ -5,8 +5,6 @@ They report that every group runs, and that the member with the best rank is mas
 What the operator is measured and tested with where a hundred real nodes do not fit on one machine.
 """
 
-__all__ = ["StubAgents"]
-
 import contextlib
 import http.client
 import json

@@ -1,7 +1,5 @@
 """Pings many addresses in turn, and records when each one first answered, and from which host."""
 
-__all__ = ["Sweep"]
-
 import contextlib
 import select
 import socket

@@ -1,7 +1,5 @@
 """systemd as process 1 of a lab's host. Nothing outside its namespaces changes."""
 
-__all__ = ["NAME", "Systemd"]
-
 import subprocess
 import sys
 from pathlib import Path

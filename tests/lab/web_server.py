@@ -6,18 +6,6 @@ name of its node. At ``/open`` the connection stays open, and each byte is answe
 SIGTERM it serves on for some seconds, and then finishes its connections.
 """
 
-__all__ = [
-    "PORT",
-    "TRY_S",
-    "ask",
-    "connect",
-    "group_of",
-    "wait_served",
-    "wait_web_servers",
-    "web_server",
-    "web_service",
-]
-
 import contextlib
 import http.client
 import socket

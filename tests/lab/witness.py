@@ -6,8 +6,6 @@ The port tells hosts apart that share a virtual MAC. The one who asks is no clie
 cache.
 """
 
-__all__ = ["Sighting", "Witness", "listen"]
-
 import contextlib
 import ctypes
 import select

@@ -6,8 +6,6 @@ Every body goes through ``admit`` on its way in, so what the operator writes mus
 still until a test moves ``now``.
 """
 
-__all__ = ["KEY", "NAMESPACE", "NODES", "Agent", "Cluster", "Lost"]
-
 import base64
 import json
 from collections.abc import Callable, Iterable, Mapping
@@ -26,9 +24,9 @@ from carp_operator.groups.events import Event
 from carp_operator.groups.keys import keys_for
 from carp_operator.groups.planner import CarpNodeWrite, Plan, Planner
 from carp_operator.kube.bodies import carp_node_body, ring_body, status_body
-from carp_protocol.config import Mode, SidecarConfig
-from carp_protocol.config_reader import read_document
 from carp_protocol.errors import ConfigError
+from carp_protocol.settings.config import Mode, SidecarConfig
+from carp_protocol.settings.reader import read_document
 from lab.admission import admit
 
 Json = dict[str, Any]

@@ -127,7 +127,7 @@ def test_no_member_takes_the_own_address_of_another_one(lab, owner_is_first):
 
 FAULTY = """
 import os, runpy, sys
-from carp_protocol.engine import Engine
+from carp_protocol.election.engine import Engine
 flag, sound = sys.argv[1], Engine.handle_timer
 def handle_timer(self, now):
     if self.config.name == "web" and os.path.exists(flag):
@@ -160,7 +160,8 @@ def test_an_error_in_one_group_hands_over_that_group_alone(lab):
 @pytest.mark.acceptance
 def test_an_error_in_a_sync_group_stops_its_groups_alone(lab):
     faulty = FAULTY.replace(
-        "Engine.handle_timer = handle_timer", "import carp_protocol.sync_group as s; del s.SyncGroup.shared_demotions"
+        "Engine.handle_timer = handle_timer",
+        "import carp_protocol.election.sync_group as s; del s.SyncGroup.shared_demotions",
     )
     groups = [group(f"g{vhid}", vhid, addresses=[f"10.77.0.10{vhid}"], sync_group="router") for vhid in (2, 3)]
     member = Sidecar(lab, lab["a"], [group(**CALM), *groups]).start(under=[sys.executable, "-c", faulty, "no-flag"])

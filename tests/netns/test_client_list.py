@@ -449,13 +449,13 @@ def test_an_ipv6_client_on_the_new_master_is_reset_although_its_socket_has_cache
 
 @pytest.mark.acceptance
 @pytest.mark.parametrize("old", ["a", "b"])
-def test_a_group_with_a_member_of_0_4_0_wakes_the_clients_too(lab, clients, tmp_path, old):
-    under = {old: ["env", f"PYTHONPATH={unpack('5f5ab707', tmp_path)}/sidecar"]}
+def test_a_group_with_a_member_of_0_5_0_wakes_the_clients_too(lab, clients, tmp_path, old):
+    under = {old: ["env", f"PYTHONPATH={unpack('0afa4a69', tmp_path)}/sidecar"]}
     fields = STEADY | {"addresses": BOTH, "preemption": {"enabled": True}}
     a = Sidecar(lab, lab["a"], [group(**fields)]).start(under=under.get("a", []))
     wait_master(a)
     b = Sidecar(lab, lab["b"], [group(advskew=50, **fields)]).start(under=under.get("b", []))
-    assert ["refused" in one.group()["client_list"] for one in (a, b)] == [old != "a", old != "b"]
+    assert ["hold_s" in one.group() for one in (a, b)] == [old != "a", old != "b"]
     wait_rules(a)
     wait_rules(b)
     dead = clients.open(VIP4, QUIET)

@@ -8,7 +8,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from carp_protocol.failure_detector import ProbeAnswer
+from carp_protocol.election.failure_detector import ProbeAnswer
 from carp_sidecar.fencing import fence
 from carp_sidecar.kernel.requests import Sysctl, encode_address_add, encode_address_del, encode_device_sysctls
 from carp_sidecar.packets.probe import Prober, Responder

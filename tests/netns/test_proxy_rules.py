@@ -46,3 +46,12 @@ def test_a_flushed_or_deleted_nftables_table_counts(lab):
     for verb in ("flush", "delete"):
         node.run("nft", f"{verb} table ip kube-proxy")
         assert lacks_rules(node, IPV4)
+
+
+def test_the_empty_chain_of_an_endpoint_counts_unless_that_endpoint_has_gone(lab):
+    node = lab["a"].namespace
+    chains = "chain endpoint-gone { }; chain endpoint-a { counter; }; chain service-web { goto endpoint-a; }"
+    node.run("nft", f"table ip {NFTABLES}; table ip kube-proxy {{ {chains}; }}")
+    assert not lacks_rules(node, IPV4)
+    node.run("nft", "flush chain ip kube-proxy endpoint-a")
+    assert lacks_rules(node, IPV4)

@@ -12,7 +12,7 @@ import pytest
 
 from carp_operator.cli.main import main
 from carp_operator.cli.static.this_node import interface_note
-from carp_protocol.config import GroupConfig
+from carp_protocol.settings.config import GroupConfig
 from lab.namespace import wait_until
 from lab.sidecar import KEY, STEADY, VIP4, VIP6, Sidecar, group
 

@@ -8,7 +8,7 @@ import socket
 import pytest
 
 from carp_agent.report import StatusInput, build_untrusted
-from carp_protocol.key_case import snake
+from carp_protocol.settings.key_case import snake
 from lab.namespace import wait_until
 from lab.service_world import ServiceWorld
 from lab.sidecar import STEADY, Sidecar, hand_over, start_cluster, wait_single_master

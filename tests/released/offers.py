@@ -34,8 +34,8 @@ import carp_sidecar.cli
 from carp_operator.api import names
 from carp_operator.cli.main import carp
 from carp_operator.metrics import Metrics
-from carp_protocol.config_reader import Fields, read_document
 from carp_protocol.errors import ConfigError
+from carp_protocol.settings.reader import Fields, read_document
 from carp_sidecar.console.endpoints import Endpoints
 from carp_sidecar.runtime.measurements import Measurements
 from lab.namespace import wait_until

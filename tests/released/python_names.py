@@ -39,7 +39,7 @@ def members():
 
 
 def all_names():
-    """Every name in every ``__all__``, also those of constants."""
+    """Every public name of every module, also those of constants."""
     for package in ("carp_protocol", *PROGRAMS):
         for place, name, _ in _exported(package):
             yield place, name
@@ -53,8 +53,9 @@ def _exported(package):
     old = {place for place in (*MOVED_MODULES, *MOVED_NAMES) if place.startswith(f"{package}.")}
     for place in sorted(present | old):
         module = importlib.import_module(place)
-        for name in sorted({*getattr(module, "__all__", ()), *MOVED_NAMES.get(module.__name__, ())}):
-            yield place, name, getattr(module, name)
+        for name in sorted({*getattr(module, "__all__", vars(module)), *MOVED_NAMES.get(module.__name__, ())}):
+            if name == "__version__" or not name.startswith("_"):
+                yield place, name, getattr(module, name)
 
 
 def _members(exported):

@@ -3,8 +3,6 @@
 Unlike the kernels, they send in one family, have one dead time, and choose each counter by chance.
 """
 
-__all__ = ["BsdHost", "FreeBsd", "OpenBsd", "Ucarp"]
-
 import hashlib
 import hmac
 import math
@@ -13,7 +11,7 @@ import struct
 from dataclasses import dataclass
 
 from carp_protocol.effects import State
-from carp_protocol.packet import checksum
+from carp_protocol.packets.header import checksum
 from carp_sidecar.demo.simulated.host import Host
 
 

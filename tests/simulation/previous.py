@@ -1,15 +1,13 @@
 """A member of the previous version, which knows nothing of provisional masters and of fitness."""
 
-__all__ = ["PreviousEngine"]
-
 from collections.abc import Callable
 
-from carp_protocol.config import GroupConfig
-from carp_protocol.counter import Identity
-from carp_protocol.election import Rank
-from carp_protocol.engine import Engine
-from carp_protocol.messages import Kind, Message, Origin
-from carp_protocol.strict import StrictCodec
+from carp_protocol.election.engine import Engine
+from carp_protocol.packets.counter import Identity
+from carp_protocol.packets.messages import Kind, Message, Origin
+from carp_protocol.packets.strict import StrictCodec
+from carp_protocol.rank import Rank
+from carp_protocol.settings.config import GroupConfig
 
 
 class _PreviousCodec(StrictCodec):

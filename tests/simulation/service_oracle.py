@@ -4,14 +4,14 @@ The members decide with the real engine and the real pure functions. The oracle 
 inspects their hosts and services.
 """
 
-__all__ = ["LIMIT_S", "History", "Machine", "MixedHistory"]
-
 from collections import defaultdict
 from dataclasses import replace
 from random import Random
 
-from carp_protocol import health
-from carp_protocol.config import (
+from carp_protocol.effects import State
+from carp_protocol.election import health
+from carp_protocol.election.health import HealthStatus, Thresholds
+from carp_protocol.settings.config import (
     Authentication,
     Detection,
     Dialect,
@@ -23,8 +23,6 @@ from carp_protocol.config import (
     Preemption,
     TcpSocket,
 )
-from carp_protocol.effects import State
-from carp_protocol.health import HealthStatus, Thresholds
 from carp_sidecar.group.desired import HostSnapshot, desired_state
 from carp_sidecar.kernel.address_plan import NoInterface
 from carp_sidecar.kernel.links import Address, Link, Links

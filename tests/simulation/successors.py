@@ -1,7 +1,5 @@
 """Groups whose master leaves, and the record of who took over afterwards."""
 
-__all__ = ["LEAVES", "LOSSLESS", "established", "serves_throughout", "takeovers"]
-
 from carp_protocol.effects import State, StateChanged
 from carp_sidecar.demo.simulated.network import Impairments
 from simulation.members import make_config

@@ -4,10 +4,10 @@ from ipaddress import ip_address
 
 import pytest
 
-from carp_protocol.config import Authentication, Detection, Dialect, Mode, Preemption
 from carp_protocol.effects import SplitBrain, State
 from carp_protocol.fitness import Fitness
-from carp_protocol.messages import Origin
+from carp_protocol.packets.messages import Origin
+from carp_protocol.settings.config import Authentication, Detection, Dialect, Mode, Preemption
 from simulation.bsd_members import BsdHost, FreeBsd, OpenBsd
 from simulation.members import PASSWORD, Member, make_config
 from simulation.world import World

@@ -9,11 +9,11 @@ from typing import Any
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
 
-from carp_protocol.config import Detection, Mode, Preemption
-from carp_protocol.messages import Kind
-from carp_protocol.packet import HEADER_LENGTH, decode_untrusted
-from carp_protocol.strict import Extension
-from carp_protocol.timing import VERIFY_WAIT_S
+from carp_protocol.election.timing import VERIFY_WAIT_S
+from carp_protocol.packets.header import HEADER_LENGTH, decode_untrusted
+from carp_protocol.packets.messages import Kind
+from carp_protocol.packets.strict import Extension
+from carp_protocol.settings.config import Detection, Mode, Preemption
 from carp_sidecar.demo.simulated.host import Host, KernelBehaviour
 from simulation.members import make_config
 from simulation.previous import PreviousEngine

@@ -7,8 +7,8 @@ from types import ModuleType
 
 import pytest
 
-from carp_protocol.config import Preemption
 from carp_protocol.effects import PacketRejected
+from carp_protocol.settings.config import Preemption
 from lab.released import unpack
 from simulation.bsd_members import FreeBsd
 from simulation.successors import LEAVES, LOSSLESS, established, serves_throughout

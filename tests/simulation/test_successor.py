@@ -4,9 +4,9 @@ from ipaddress import ip_address
 
 import pytest
 
-from carp_protocol.config import Detection, Mode, Preemption
 from carp_protocol.effects import SplitBrain, State
 from carp_protocol.fitness import Fitness
+from carp_protocol.settings.config import Detection, Mode, Preemption
 from simulation.bsd_members import BsdHost, FreeBsd, OpenBsd, Ucarp
 from simulation.members import make_config
 from simulation.successors import LEAVES, LOSSLESS, established, serves_throughout, takeovers

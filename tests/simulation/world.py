@@ -8,9 +8,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any
 
-from carp_protocol.config import GroupConfig, Mode
 from carp_protocol.effects import State
-from carp_protocol.messages import Origin
+from carp_protocol.packets.messages import Origin
+from carp_protocol.settings.config import GroupConfig, Mode
 from carp_sidecar.demo.simulated import world
 from carp_sidecar.demo.simulated.host import Host, InvariantViolation
 from carp_sidecar.demo.simulated.network import Impairments

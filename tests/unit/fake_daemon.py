@@ -1,7 +1,5 @@
 """A fake daemon without a network. It has one status document, and records the commands that it receives."""
 
-__all__ = ["DEADLINE_S", "FakeDaemon", "group_status", "status_document", "transition", "until"]
-
 import asyncio
 from collections.abc import Callable, Collection, Mapping
 from typing import Any

@@ -14,7 +14,7 @@ from carp_operator.api.group_schema import group_crd
 from carp_operator.api.pool_schema import pool_crd
 from carp_operator.cli.main import carp
 from carp_operator.cli.static.schema_check import check, with_defaults
-from carp_protocol.config_reader import read_document
+from carp_protocol.settings.reader import read_document
 from carp_sidecar.cli import build_parser
 
 ROOT = Path(__file__).resolve().parents[2]

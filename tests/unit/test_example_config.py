@@ -6,9 +6,9 @@ import tomllib
 
 import pytest
 
-from carp_protocol.config import SidecarConfig
-from carp_protocol.config_reader import read_document
-from carp_protocol.config_table import ACTIONS
+from carp_protocol.settings.config import SidecarConfig
+from carp_protocol.settings.reader import read_document
+from carp_protocol.settings.table import ACTIONS
 from tools.example_config import example_config
 from tools.man_pages import man_pages
 from tools.settings import PROCESS

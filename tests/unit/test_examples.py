@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import yaml
 
-from carp_protocol.config import DEFAULT_CONTROL_SOCKET, DEFAULT_STATE_DIR, GroupConfig, SidecarConfig
+from carp_protocol.settings.config import DEFAULT_CONTROL_SOCKET, DEFAULT_STATE_DIR, GroupConfig, SidecarConfig
 from carp_sidecar import __version__
 from carp_sidecar.cli import main
 from carp_sidecar.daemon.config_file import DEFAULT_PATH, load

@@ -19,7 +19,7 @@ from carp_common.kernel.ip_rules import Copier
 from carp_detour.forward import slot_rules
 from carp_detour.kernel.features import Feature, Features
 from carp_detour.reset import tickles, waiting_rules
-from carp_protocol.ports import PortRange, ServicePorts
+from carp_protocol.settings.ports import PortRange, ServicePorts
 from carp_sidecar.clients.rules import Rules
 from carp_sidecar.clients.tickles import send_tickles
 from carp_sidecar.fencing.rules import HANDOVER, OPEN, FencedGroup, Tables

@@ -65,7 +65,7 @@ def test_an_installation_without_sources_has_the_old_names_too(tmp_path):
         f"import sys; sys.path.insert(0, '{tmp_path}'); "
         "from carp_protocol import election as m; print(m.Standing, m.__file__)"
     )
-    assert run(script) == f"<class 'carp_protocol.election.Rank'> {tmp_path}/carp_protocol/election.pyc"
+    assert run(script) == f"<class 'carp_protocol.rank.Rank'> {tmp_path}/carp_protocol/election/__init__.pyc"
 
 
 def test_the_old_and_the_new_path_give_the_same_module():
@@ -90,9 +90,7 @@ def test_a_module_imports_from_a_removed_folder():
 def test_an_old_name_is_logged_with_its_place(caplog):
     with caplog.at_level(logging.INFO, "carp_compat"):
         assert importlib.import_module("carp_protocol.election").Standing.__name__ == "Rank"
-    assert caplog.messages == [
-        "carp_protocol.election:Standing is an old name: import carp_protocol.election:Rank instead"
-    ]
+    assert caplog.messages == ["carp_protocol.election:Standing is an old name: import carp_protocol.rank:Rank instead"]
 
 
 @pytest.mark.parametrize("module", ["carp_protocol.election", "carp_protocol.heard", "carp_sidecar.daemon"])

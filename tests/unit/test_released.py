@@ -8,8 +8,8 @@ import tomli_w
 
 from carp_agent.carpnode import CarpNode
 from carp_agent.sealed_keys import KeyChain
-from carp_protocol.config import Detection, MacAddress
-from carp_protocol.config_reader import read_document
+from carp_protocol.settings.config import Detection, MacAddress
+from carp_protocol.settings.reader import read_document
 from carp_sidecar.daemon import config_file
 from carp_sidecar.host.state_file import StateDir
 from lab import world

@@ -3,8 +3,6 @@
 Each test gets a process of its own, so the results of finished tests survive an interrupted run.
 """
 
-__all__ = ["list_tests", "log_path", "run_tests"]
-
 import contextlib
 import json
 import re

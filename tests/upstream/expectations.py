@@ -1,7 +1,5 @@
 """Lists the tests of Kubernetes that cannot pass, and compares results with that list."""
 
-__all__ = ["CANNOT_PASS", "problem", "reason"]
-
 CANNOT_PASS = [
     (
         "should handle load balancer cleanup finalizer",

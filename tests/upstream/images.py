@@ -1,7 +1,5 @@
 """Builds stand-ins for the images that Kubernetes' tests start, because the nodes reach no registry."""
 
-__all__ = ["ALIASES", "archives"]
-
 import hashlib
 import re
 import shutil

@@ -1,7 +1,5 @@
 """A DNS server for the IPv4 addresses of Services, which the tests call by name. It forwards no query."""
 
-__all__ = ["DOMAIN", "name_server"]
-
 import contextlib
 import socket
 import socketserver

@@ -1,7 +1,5 @@
 """The parts of a run, and the cluster that each of them gets."""
 
-__all__ = ["PARTS", "cluster_for"]
-
 import contextlib
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Reads classic pcap files of Ethernet frames. Knows nothing of CARP."""
 
-__all__ = ["VECTORS", "frames", "ip_payloads"]
-
 import struct
 from collections.abc import Iterator
 from pathlib import Path

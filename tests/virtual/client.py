@@ -1,7 +1,5 @@
 """A client that pings one address all the time, and notes which host replies."""
 
-__all__ = ["Client"]
-
 from ipaddress import ip_address
 from itertools import groupby, pairwise
 
@@ -35,6 +33,8 @@ class Client:
         self.port = segment.add_port(number, f"02:00:00:00:c8:{len(segment.ports):02x}", self)
         self.is_sending = True
         """Whether the hosts notice the pings. If not, the client stands for one with an idle connection."""
+        self.connections = {}
+        """Those of ``tcp.py``, by key."""
         segment.clients.append(self)
         self._clock = clock
         self._mac = None
@@ -47,13 +47,15 @@ class Client:
     def forget_mac(self):
         self._mac = None
 
-    def look(self):
+    def receivers(self):
+        """The kernels that would answer a packet now."""
         segment = self.port.segment
         ports = segment.destinations(self.port, self._mac) if self._mac else []
         both_ways = [port for port in ports if segment.connects(self.port, port) and segment.connects(port, self.port)]
-        server = "".join(
-            port.receiver.name for port in both_ways if port.receiver.answers_packet(port, self._mac, self.address)
-        )
+        return [port.receiver for port in both_ways if port.receiver.answers_packet(port, self._mac, self.address)]
+
+    def look(self):
+        server = "".join(receiver.name for receiver in self.receivers())
         if server != self.server:
             self.history.append((self._clock.now, server))
 

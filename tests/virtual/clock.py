@@ -1,7 +1,5 @@
 """A clock that jumps to the next event, and an event loop for each process that runs on it."""
 
-__all__ = ["Clock", "Loop"]
-
 import asyncio
 import contextlib
 import heapq

@@ -12,6 +12,12 @@ def seed():
 
 
 @pytest.fixture
-def world(tmp_path, seed):
-    with World(tmp_path, seed) as made:
+def has_client_list():
+    """A module can replace it. The list takes time, and matters only to tests with connections."""
+    return False
+
+
+@pytest.fixture
+def world(tmp_path, seed, has_client_list):
+    with World(tmp_path, seed, has_client_list=has_client_list) as made:
         yield made

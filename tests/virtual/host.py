@@ -1,7 +1,5 @@
 """A host with a real sidecar on the virtual clock, and everything that a test can do to it."""
 
-__all__ = ["CHECK", "Call", "Host", "Program", "Refused"]
-
 import asyncio
 import json
 import os

@@ -3,8 +3,6 @@
 It carries out the same netlink requests as Linux. ``netns/test_contract.py`` checks that both behave alike.
 """
 
-__all__ = ["Kernel"]
-
 import errno
 import ipaddress
 import socket
@@ -20,6 +18,7 @@ from carp_sidecar.demo.simulated.host import KernelBehaviour as Mood
 from carp_sidecar.kernel.links import Address, Link, Links
 from carp_sidecar.kernel.requests import Sysctl
 from virtual.nftables import Nftables
+from virtual.tcp import Tcp
 
 NEWLINK, NEWADDR, DELADDR = 16, 20, 21
 IFA_LOCAL, IFA_CACHEINFO, IFA_FLAGS, IFA_PROTO = 2, 6, 8, 11
@@ -43,6 +42,7 @@ class Kernel:
         self.is_running = True
         self.links = Links()
         self.nftables = Nftables(clock)
+        self.tcp = Tcp()
         self.sysctls = {}
         """The values that differ from 0, by their path below /proc/sys/net."""
         self.default_routes = set()

@@ -3,13 +3,11 @@
 ``fencing/rules.py`` encodes the real rules, and ``netns/test_contract.py`` checks that they behave like these.
 """
 
-__all__ = ["Nftables", "Transactions"]
-
 import errno
 import math
 from functools import partial
 
-from carp_protocol.timing import HANDOVER_LIMIT_S, PARKED_S
+from carp_protocol.election.timing import HANDOVER_LIMIT_S, PARKED_S
 from carp_sidecar.fencing.rules import END_HOLD, HANDOVER, HOLD, OPEN, Tables
 
 HANDOVER_S = 1.25 * HANDOVER_LIMIT_S

@@ -1,7 +1,5 @@
 """An Ethernet switch in memory. The network of the simulated demo decides which frames arrive, and when."""
 
-__all__ = ["Port", "Segment"]
-
 from carp_sidecar.demo.simulated.network import Impairments, Network
 
 STEADY = Impairments(jitter_s=0.0)

@@ -1,7 +1,5 @@
 """The kinds of sockets that a sidecar needs for its elections, in memory. Filters and other options are ignored."""
 
-__all__ = ["Socket", "open_socket"]
-
 import errno
 import os
 import socket

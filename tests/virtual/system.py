@@ -6,8 +6,6 @@ the kinds of socket in ``sockets.py`` can be opened, and a thread or a subproces
 reach the machine.
 """
 
-__all__ = ["installed"]
-
 import asyncio
 import contextlib
 import errno
@@ -42,6 +40,7 @@ from carp_sidecar.packets.client_sensor import ClientSensor
 from carp_sidecar.runtime.subprocesses import run_program
 from carp_sidecar.runtime.timers import in_slices
 from carp_sidecar.virtual_mac import interface_scanner
+from virtual import tcp
 from virtual.nftables import Transactions
 from virtual.sockets import Socket, open_socket
 
@@ -112,7 +111,7 @@ class ControlWithoutSocket(ControlSocket):
 
 
 class NoClients(SilentClients):
-    """The kernel in memory has no TCP, so no group has a list of clients."""
+    """No group has a list of clients."""
 
     def configure(self, groups, port):
         pass
@@ -128,7 +127,7 @@ class SensorWithoutPackets(ClientSensor):
         port = kernel().ports.get(self._sockets.index)
         clients = port.segment.clients if port else []
         self._count += any(client.is_sending and kernel().name in client.server for client in clients)
-        return self._count
+        return self._count + kernel().tcp.packets
 
 
 def closing_thread(target, **_):
@@ -208,7 +207,6 @@ def stand_ins(clock, dice):
         (Tables, Transactions),
         (fence._exchange, exchange_with_nftables),
         (Exemptions, lambda _: SimpleNamespace(keep=lambda *_, **__: None)),
-        (SilentClients, NoClients),
         (ClientSensor, SensorWithoutPackets),
         (extend_transaction, lambda transaction, _: transaction),
         (read_host_ports, list),
@@ -217,9 +215,10 @@ def stand_ins(clock, dice):
 
 
 @contextlib.contextmanager
-def installed(clock, dice):
+def installed(clock, dice, *, has_client_list=False):
     """Apply ``stand_ins`` to every module that has imported those objects. All randomness comes from ``dice``."""
-    replacements = {id(original): stand_in for original, stand_in in stand_ins(clock, dice)}
+    of_client_list = tcp.stand_ins() if has_client_list else [(SilentClients, NoClients)]
+    replacements = {id(original): stand_in for original, stand_in in stand_ins(clock, dice) + of_client_list}
     # A module that has also been imported under an old name is listed twice.
     modules = {module for name, module in sys.modules.items() if name.startswith(PACKAGES)}
     namespaces = list(map(vars, modules))

@@ -84,7 +84,7 @@ OF_THE_PROCESS = (
 OF_THE_REST = ("unplug", "mute", "deaf", "partition", "bad weather", "service down", "address removed")
 
 
-def cause_faults(world):
+def cause_faults(world, keeps_process=None, boot_s=0.0):
     """Half of them hit a master.
 
     A process has one fault at a time, but those of its host and of the network come on top.
@@ -94,9 +94,9 @@ def cause_faults(world):
     for _ in range(FAULTS):
         masters = [host for host in world.hosts if host.name in world.masters()]
         host = dice.choice(masters if masters and dice.random() < 0.5 else world.hosts)
-        is_free = host.daemon is not None and world.now > free_at[host]
+        is_free = host.daemon is not None and world.now > free_at[host] and host is not keeps_process
         kind = dice.choice(OF_THE_REST + OF_THE_PROCESS * is_free)
-        length_s = dice.choice(LENGTHS_S)
+        length_s = max(dice.choice(LENGTHS_S), boot_s * (kind == "power cut"))
         log.info("FAULT: %s on %s for %g s", kind, host.name, length_s)
         if kind in OF_THE_PROCESS:
             free_at[host] = world.now + length_s + 2 * (kind == "SIGTERM") + 0.2

@@ -7,7 +7,7 @@ import contextlib
 
 import pytest
 
-from carp_protocol.sync_group import UNABLE_DEMOTION
+from carp_protocol.election.sync_group import UNABLE_DEMOTION
 from lab.sidecar import group
 from virtual.host import CHECK, Refused
 

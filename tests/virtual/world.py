@@ -9,8 +9,6 @@ so::
         assert world.watch(1) == ["", "b"]
 """
 
-__all__ = ["World"]
-
 import asyncio
 import contextlib
 import logging
@@ -31,8 +29,9 @@ class World(logging.Handler):
     An exception in a sidecar fails the test, also if the breaker of a group has caught it.
     """
 
-    def __init__(self, directory, seed=0):
+    def __init__(self, directory, seed=0, *, has_client_list=False):
         super().__init__()
+        self._has_client_list = has_client_list
         self.directory = directory
         self.dice = Random(seed)
         self.clock = Clock()
@@ -45,7 +44,7 @@ class World(logging.Handler):
         self.clock.after_instant = self._let_clients_look
 
     def __enter__(self):
-        self._exit.enter_context(installed(self.clock, self.dice))
+        self._exit.enter_context(installed(self.clock, self.dice, has_client_list=self._has_client_list))
         logger = logging.getLogger("carp_sidecar")
         self._exit.callback(logger.setLevel, logger.level)
         self._exit.callback(logger.removeHandler, self)

@@ -3,15 +3,6 @@
 In particular, ``lastTransitionTime`` changes only when the condition's status does.
 """
 
-__all__ = [
-    "CONDITION",
-    "CONDITION_LIST",
-    "Condition",
-    "find_condition",
-    "merge_conditions",
-    "storable_text",
-]
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any

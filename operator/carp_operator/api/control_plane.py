@@ -5,8 +5,6 @@ publishes it in the ConfigMap ``cluster-info``, and on every distribution it has
 certificate of the API server.
 """
 
-__all__ = ["ApiEndpoint", "ControlPlane", "parse_endpoint", "read_cluster_info"]
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

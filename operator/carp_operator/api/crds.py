@@ -3,8 +3,6 @@
 The files are generated, so that the code, the chart and the documentation always agree.
 """
 
-__all__ = ["CRDS", "crds_yaml"]
-
 import yaml
 
 from .group_schema import group_crd

@@ -1,7 +1,5 @@
 """The exceptions of the operator and of ``kubectl carp``."""
 
-__all__ = ["BadObject", "OperatorError"]
-
 
 class OperatorError(Exception):
     """The base class of all expected errors. The message is meant for the user."""

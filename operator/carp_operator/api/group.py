@@ -5,20 +5,6 @@ server has already validated the object against the schema. Any remaining error 
 ``BadObject``.
 """
 
-__all__ = [
-    "HANDOVER_TTL_S",
-    "CarpGroup",
-    "GroupStatus",
-    "HandoverRequest",
-    "MasterRecord",
-    "ServiceGroupInfo",
-    "format_time",
-    "parse_time",
-    "read_addresses",
-    "read_group",
-    "unreadable_group",
-]  # fmt: skip
-
 import contextlib
 import json
 from collections.abc import Iterable, Mapping
@@ -30,7 +16,7 @@ from typing import Any
 from carp_common.status.fields import PARSE_ERRORS
 from carp_common.status.reader import Reader
 from carp_common.times import read_time, write_time
-from carp_protocol.config import GroupConfig, Mode, PeerMode
+from carp_protocol.settings.config import GroupConfig, Mode, PeerMode
 
 from .conditions import storable_text
 from .errors import BadObject

@@ -1,15 +1,12 @@
 """The CustomResourceDefinition of CarpGroup.
 
 Users read its descriptions in ``kubectl explain`` and in the generated reference. Fields that also
-exist in the configuration file of the CARP daemon come from ``carp_protocol.config_table``.
+exist in the configuration file of the CARP daemon come from ``carp_protocol.settings.table``.
 The validation rules are in ``rules.py``, and the status is in ``group_status.py``.
 """
 
-__all__ = ["CONDITIONS", "FENCE_RULE", "GROUP_FIELDS", "group_crd"]
-
-
-from carp_protocol.config_kinds import Scope
-from carp_protocol.config_table import GROUP
+from carp_protocol.settings.kinds import Scope
+from carp_protocol.settings.table import GROUP
 
 from . import rules
 from .conditions import CONDITION_LIST

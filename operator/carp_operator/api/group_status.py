@@ -1,14 +1,5 @@
 """The status of a CarpGroup, with its members. ``carp_operator.groups.status`` computes it."""
 
-__all__ = [
-    "GROUP_STATUS",
-    "MAX_LISTED_MEMBERS",
-    "MEMBER",
-    "REPORTED_FIELDS",
-    "MemberSnapshot",
-    "read_members",
-]
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any

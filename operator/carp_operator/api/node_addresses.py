@@ -4,8 +4,6 @@ Their autodetection can pick a virtual IP by mistake, which breaks traffic betwe
 that address moves. The operator reports this in the status of the group.
 """
 
-__all__ = ["CALICO_REMEDY", "DetectedAddress", "read_detected"]
-
 import contextlib
 from collections.abc import Mapping, Sequence
 from ipaddress import ip_interface

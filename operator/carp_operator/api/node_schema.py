@@ -3,11 +3,9 @@
 ``carp_common.status.node`` defines its status.
 """
 
-__all__ = ["node_crd"]
-
 from carp_common.status.node import NODE_STATUS
-from carp_protocol.config_kinds import Scope
-from carp_protocol.config_table import GROUP
+from carp_protocol.settings.kinds import Scope
+from carp_protocol.settings.table import GROUP
 
 from .names import MAX_GROUPS_OF_A_NODE
 from .schema import (

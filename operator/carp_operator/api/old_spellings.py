@@ -1,25 +1,17 @@
 """Translates between the field names of the first release and the current ones.
 
 Objects in the old form still work, and nodes that still run the first release must get their
-configuration in that form. ``carp_protocol.config_table`` lists the old name of each setting. The
+configuration in that form. ``carp_protocol.settings.table`` lists the old name of each setting. The
 *first agent* is the agent of the first release.
 """
-
-__all__ = [
-    "entry_for_first_agent",
-    "read_old_handover",
-    "upgrade_entry",
-    "upgrade_spec",
-    "without_prefix",
-]
 
 import contextlib
 import json
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
-from carp_protocol.config_kinds import Table
-from carp_protocol.config_table import GROUP, HEALTH_CHECK
+from carp_protocol.settings.kinds import Table
+from carp_protocol.settings.table import GROUP, HEALTH_CHECK
 
 Json = Mapping[str, Any]
 

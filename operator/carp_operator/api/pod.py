@@ -4,17 +4,6 @@ When a host stops answering, the operator *marks* its pods: it sets their Ready 
 which takes them out of their Services.
 """
 
-__all__ = [
-    "MARK_REASON",
-    "Endpoint",
-    "Pod",
-    "ServicePort",
-    "read_endpoints",
-    "read_local_services",
-    "read_pod",
-    "read_unready_services",
-]
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, NamedTuple

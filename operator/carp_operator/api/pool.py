@@ -3,8 +3,6 @@
 A pool lists the addresses that LoadBalancer Services may get, and says which Services may use them.
 """
 
-__all__ = ["POOL_STATUS", "AddressRange", "CarpPool", "PoolUsage", "read_pool", "read_range"]
-
 import contextlib
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -19,7 +17,7 @@ from carp_common.status.fields import (
     Text,
 )
 from carp_common.status.reader import Reader
-from carp_protocol.routes import parse_reply_route, parse_subnet
+from carp_protocol.settings.routes import parse_reply_route, parse_subnet
 
 from .conditions import CONDITION_LIST
 from .errors import BadObject

@@ -1,7 +1,5 @@
 """The CustomResourceDefinition of CarpPool. Users read its descriptions in ``kubectl explain``."""
 
-__all__ = ["pool_crd"]
-
 from .group_schema import FENCE_RULE, GROUP_FIELDS
 from .names import SPREAD_OFF, SPREAD_ON
 from .pool import POOL_STATUS

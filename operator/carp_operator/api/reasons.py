@@ -6,16 +6,6 @@ Documentation, alerts and scripts rely on these values, so they must not change.
 meaning, and for a problem also a "Remedy:" or the section of the manual that has one.
 """
 
-__all__ = [
-    "ConditionType",
-    "EventReason",
-    "Note",
-    "PoolReason",
-    "Reason",
-    "ServiceReason",
-    "SpreadReason",
-]
-
 from enum import StrEnum
 
 

@@ -4,17 +4,15 @@ The API server evaluates CEL, the expression language of Kubernetes. ``kubectl c
 API server, and evaluates the Python form. Both forms may rely on the types of the fields.
 """
 
-__all__ = ["RULES", "RULES_ABOUT_CHANGES"]
-
 from collections import Counter
 from collections.abc import Callable, Mapping
 from ipaddress import IPv4Address, IPv6Address, ip_interface
 from typing import Any
 
-from carp_protocol.config import DEFAULT_INTERVAL_S, SHORTEST_FENCED_S, Mode
-from carp_protocol.config_kinds import Scope
-from carp_protocol.config_table import ACTIONS, HEALTH_CHECK
-from carp_protocol.document import parse_duration_s
+from carp_protocol.settings.config import DEFAULT_INTERVAL_S, SHORTEST_FENCED_S, Mode
+from carp_protocol.settings.document import parse_duration_s
+from carp_protocol.settings.kinds import Scope
+from carp_protocol.settings.table import ACTIONS, HEALTH_CHECK
 
 RULES: dict[str, Callable[[Any], bool]] = {}
 """The Python form of each rule by its message, because a schema can hold only JSON values."""

@@ -1,7 +1,5 @@
 """Label selectors with the semantics of Kubernetes' metav1.LabelSelector."""
 
-__all__ = ["Selector"]
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Self

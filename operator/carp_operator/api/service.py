@@ -3,15 +3,13 @@
 To ease a migration, the annotations of MetalLB, kube-vip and Cilium are read too.
 """
 
-__all__ = ["OUR_ANNOTATIONS", "EgressFields", "Service", "last_addresses_text", "read_service"]
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Any
 
 from carp_common.egress import GRANT_CONDITION, Grant
-from carp_protocol.ports import DEFAULT_NODE_PORTS
+from carp_protocol.settings.ports import DEFAULT_NODE_PORTS
 
 from .errors import BadObject
 from .group import read_addresses

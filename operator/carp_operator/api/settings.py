@@ -4,16 +4,14 @@ The spec is converted to the format of the daemon's configuration file first. Us
 guarantees that the operator accepts exactly what the nodes accept.
 """
 
-__all__ = ["read_config"]
-
 from collections.abc import Mapping
 from typing import Any
 
-from carp_protocol.config import GroupConfig
-from carp_protocol.config_kinds import Choice, Kind, ListOf, Scope, Table
-from carp_protocol.config_reader import read_group
-from carp_protocol.config_table import GROUP as GROUP_SCHEMA
-from carp_protocol.document import Fields, Problems
+from carp_protocol.settings.config import GroupConfig
+from carp_protocol.settings.document import Fields, Problems
+from carp_protocol.settings.kinds import Choice, Kind, ListOf, Scope, Table
+from carp_protocol.settings.reader import read_group
+from carp_protocol.settings.table import GROUP as GROUP_SCHEMA
 
 _PLACEHOLDER_KEYS = {"Strict": "01" * 32, "Compatible": "any"}
 """A valid key for each authentication mode.

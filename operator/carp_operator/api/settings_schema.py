@@ -1,4 +1,4 @@
-"""Generates schema fields of CarpGroup and CarpNode from ``carp_protocol.config_table``.
+"""Generates schema fields of CarpGroup and CarpNode from ``carp_protocol.settings.table``.
 
 That table describes each setting once, for both the configuration file and the Kubernetes API. A
 setting's ``Scope`` says in which kinds of objects it appears. The parameters named ``reach`` hold
@@ -10,7 +10,7 @@ __all__ = ["fields_of", "old_field"]
 from dataclasses import MISSING
 
 from carp_common.status.fields import old_field
-from carp_protocol.config_kinds import (
+from carp_protocol.settings.kinds import (
     Choice,
     Duration,
     Flag,
@@ -22,7 +22,7 @@ from carp_protocol.config_kinds import (
     Table,
     Text,
 )
-from carp_protocol.config_writer import write_value
+from carp_protocol.settings.writer import write_value
 
 from .schema import DURATION, Schema, boolean, integer, items, record, text
 

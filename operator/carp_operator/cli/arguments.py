@@ -3,8 +3,6 @@
 The names come from the API server. If it fails or is slow, nothing is offered.
 """
 
-__all__ = ["complete_groups", "complete_nodes"]
-
 import contextlib
 import signal
 from collections.abc import Callable, Iterable, Iterator

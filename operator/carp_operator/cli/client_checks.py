@@ -4,8 +4,6 @@ No program in the cluster sees a firewall or a NetworkPolicy that drops the pack
 the user's computer may have no route or no permission, so every result is only a note.
 """
 
-__all__ = ["check_services", "connect"]
-
 import errno
 import socket
 from collections.abc import Callable, Iterator, Mapping

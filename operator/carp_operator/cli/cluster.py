@@ -7,8 +7,6 @@ The plugin changes nothing directly. It sets an annotation or a condition, and t
 that. Every failure is an OperatorError with a message for the user.
 """
 
-__all__ = ["DEFAULT_NAMESPACE", "Cluster", "Requests"]
-
 import contextlib
 import re
 from collections.abc import Iterable, Mapping

@@ -8,14 +8,6 @@ together with the virtual IPs, the node gets an extra network device for them. W
 MAC, the virtual IPs are added to the node's own NIC.
 """
 
-__all__ = [
-    "check_calico",
-    "check_cilium",
-    "check_host_endpoints",
-    "check_kube_proxy",
-    "check_nodes",
-]
-
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from ipaddress import ip_address, ip_network
@@ -23,7 +15,7 @@ from typing import Any
 
 from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.node_addresses import CALICO_REMEDY
-from carp_protocol.config import MacAddress, PeerMode
+from carp_protocol.settings.config import MacAddress, PeerMode
 
 from .findings import Finding, Level
 from .snapshot import GroupSnapshot

@@ -3,8 +3,6 @@
 Only the table in ``carp_compat.old_imports`` refers to this module. New code does not use it.
 """
 
-__all__ = ["complete_kubectl"]
-
 import sys
 from collections.abc import Sequence
 

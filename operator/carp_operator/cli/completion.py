@@ -7,8 +7,6 @@ line, with a description after a tab. The last line is a directive for cobra, ku
 which says whether the shell should also offer file names.
 """
 
-__all__ = ["COMPLETE_COMMAND", "COMPLETE_VARIABLE", "command", "complete"]
-
 import sys
 from collections.abc import Sequence
 

@@ -10,8 +10,6 @@ Each result is a ``Finding``, whose ``word`` here names the program or object co
 ``sentence`` is the message.
 """
 
-__all__ = ["command"]
-
 import contextlib
 import functools
 import json

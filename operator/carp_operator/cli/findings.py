@@ -7,17 +7,6 @@ The status of a group can be out of date, because the operator may be slow or de
 evaluation corrects it with fresher evidence: the reports of the nodes, and the pings of the detour.
 """
 
-__all__ = [
-    "ClusterStatus",
-    "Finding",
-    "Level",
-    "egress_findings",
-    "evaluate",
-    "evaluate_pods",
-    "warning_findings",
-    "worst",
-]
-
 import functools
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -3,8 +3,6 @@
 In this module, ``word`` is that argument as the user has typed it.
 """
 
-__all__ = ["GROUP_HELP", "find_group", "groups_for", "look_up_group", "service_named"]
-
 from collections.abc import Collection, Iterable, Mapping
 from ipaddress import IPv4Address, IPv6Address
 

@@ -3,8 +3,6 @@
 Every failure ends with one message and an exit code, and never with a traceback.
 """
 
-__all__ = ["carp", "main"]
-
 import io
 import os
 import sys

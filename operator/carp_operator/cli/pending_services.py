@@ -4,8 +4,6 @@ The operator writes nothing to such a Service, because another load balancer may
 it. So ``kubectl carp`` has to explain why the Service has no address.
 """
 
-__all__ = ["NO_POOL", "is_unclaimed"]
-
 from carp_operator.api.names import LOAD_BALANCER_CLASS
 from carp_operator.api.service import Service
 

@@ -3,8 +3,6 @@
 Most of these settings are not in the Kubernetes API, so the results are only notes.
 """
 
-__all__ = ["check_platform"]
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any

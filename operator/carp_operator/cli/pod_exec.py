@@ -1,7 +1,5 @@
 """Runs ``carp-sidecar`` inside a pod, with ``kubectl exec``."""
 
-__all__ = ["error_output", "run_sidecar"]
-
 import subprocess
 from collections.abc import Sequence
 

@@ -5,8 +5,6 @@ follow. This command sets the reason ``Reassign`` in the Service's condition, an
 operator has replaced that reason with the result.
 """
 
-__all__ = ["command"]
-
 from collections.abc import Collection, Mapping, Sequence
 
 import click

@@ -4,8 +4,6 @@ The command sets an annotation, and the operator generates the key and rolls it 
 then follows the progress in the CarpNodes (see ``rotation_progress.py``). It never sees a key.
 """
 
-__all__ = ["command"]
-
 import secrets
 from collections.abc import Mapping
 

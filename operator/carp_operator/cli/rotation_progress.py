@@ -5,8 +5,6 @@ that are accepted. The CarpNode's status says which version of the entry the nod
 module sees only the names of keys, which are numbered in the order of their creation.
 """
 
-__all__ = ["Phase", "Rotation", "read_rotation"]
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import IntEnum

@@ -5,17 +5,6 @@ is made when a command first needs it, so help, completion of options and ``rend
 cluster.
 """
 
-__all__ = [
-    "DONE",
-    "FAILED",
-    "UNUSABLE",
-    "Session",
-    "cluster_options",
-    "output_option",
-    "timeout_option",
-    "wait_options",
-]
-
 import os
 import shlex
 import time
@@ -26,7 +15,7 @@ from typing import Any, TypeVar
 
 import click
 
-from carp_protocol.document import parse_duration_s
+from carp_protocol.settings.document import parse_duration_s
 
 from .cluster import DEFAULT_NAMESPACE, Cluster
 from .waiting import Clock

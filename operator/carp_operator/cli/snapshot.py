@@ -39,9 +39,9 @@ from carp_operator.api.reasons import ConditionType
 from carp_operator.api.service import Service
 from carp_operator.groups.shares import SpreadStatus, evaluate_spread
 from carp_operator.groups.successor import successor
-from carp_protocol.config import DEFAULT_INTERVAL_S, Dialect, MacAddress, Mode, PeerMode
-from carp_protocol.document import format_duration_s
 from carp_protocol.fitness import Fitness
+from carp_protocol.settings.config import DEFAULT_INTERVAL_S, Dialect, MacAddress, Mode, PeerMode
+from carp_protocol.settings.document import format_duration_s
 
 from .stuck_pods import PodProblem
 

@@ -4,8 +4,6 @@ This is the first thing that goes wrong in a new installation, and kubecarp's ow
 report it, because they do not run.
 """
 
-__all__ = ["PART_OF_KUBECARP", "PodProblem", "Workload", "find_pod_problems", "read_workload"]
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any

@@ -5,17 +5,6 @@ depend on the width of a window. Control characters in all text are escaped, bec
 comes from objects that other people have written.
 """
 
-__all__ = [
-    "CompactTable",
-    "Screen",
-    "WrappingTable",
-    "compact_table",
-    "fact_table",
-    "message_table",
-    "styled",
-    "wrapping_table",
-]
-
 import contextlib
 import os
 import sys

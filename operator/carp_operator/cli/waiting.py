@@ -4,8 +4,6 @@ The address that is being moved may be the one through which we reach the API se
 then breaks just when the result is due, so temporary errors are retried.
 """
 
-__all__ = ["Clock", "Deadline"]
-
 import time
 from collections.abc import Callable, Iterator
 from typing import Protocol, TypeVar

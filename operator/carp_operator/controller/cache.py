@@ -8,8 +8,6 @@ group, and the heartbeat of a kubelet affects nothing.
 This module does no IO, and does not depend on kopf, the operator framework.
 """
 
-__all__ = ["Cache", "Kind", "SeenVersions", "VersionedCache"]
-
 import logging
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping

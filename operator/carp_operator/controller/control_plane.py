@@ -4,8 +4,6 @@ The endpoint is the shared address through which clients reach any of the API se
 must not give one of these addresses to a Service, even if an address pool contains it.
 """
 
-__all__ = ["find_api_servers", "find_control_plane"]
-
 import asyncio
 import socket
 from http import HTTPStatus

@@ -8,17 +8,6 @@ other groups. As a result, kopf writes no finalizer and no annotation.
 ``watch.py`` starts kopf with one of the registries below.
 """
 
-__all__ = [
-    "CONNECT_TIMEOUT_S",
-    "GROUPS",
-    "QUORUM",
-    "RECONNECT_S",
-    "SECRET_FIELDS",
-    "SERVER_TIMEOUT_S",
-    "SERVICES",
-    "Memo",
-]
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any

@@ -4,8 +4,6 @@ The labels are written by a loop of their own, so that a missing permission to p
 nothing else.
 """
 
-__all__ = ["NodeLabels"]
-
 import asyncio
 import contextlib
 import logging

@@ -18,8 +18,6 @@ The order of the writes matters:
 - An Event comes before the status that records it, so that it is not lost if the operator dies.
 """
 
-__all__ = ["Reconciler"]
-
 import asyncio
 import contextlib
 import logging

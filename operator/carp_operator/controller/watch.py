@@ -9,18 +9,6 @@ kopf takes over the event loop in which it runs, so it gets a thread of its own.
 touches the cache is passed back to the main loop.
 """
 
-__all__ = [
-    "GROUPS",
-    "SERVICES",
-    "WatchError",
-    "Watches",
-    "check_definitions",
-    "fill_cache",
-    "refresh_api_servers",
-    "relist",
-    "relist_kind",
-]
-
 import asyncio
 import logging
 import threading

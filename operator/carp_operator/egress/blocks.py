@@ -5,8 +5,6 @@ the blocks are fixed: the first nodes get large ones, and small ones remain for 
 A node that needs more gets further blocks, and moves to a larger one as soon as that is free.
 """
 
-__all__ = ["LAYOUT", "BlockOwners"]
-
 from collections import defaultdict
 from collections.abc import Container, Hashable, Iterable, Sequence
 

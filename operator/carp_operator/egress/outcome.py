@@ -1,7 +1,5 @@
 """Sums up what the nodes report about the egress of one Service."""
 
-__all__ = ["Outcome", "ServiceReports"]
-
 from collections.abc import Container, Mapping, Sequence
 from typing import NamedTuple
 

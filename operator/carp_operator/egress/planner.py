@@ -1,7 +1,5 @@
 """Plans the grant and the condition ``kubecarp.io/Egress`` of each Service."""
 
-__all__ = ["EgressPlanner", "EgressWrite"]
-
 from collections.abc import Hashable, Mapping
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Address, IPv6Address, ip_address

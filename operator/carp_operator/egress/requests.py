@@ -1,7 +1,5 @@
 """Checks the annotations with which a Service asks for egress."""
 
-__all__ = ["Request", "read_request"]
-
 import contextlib
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import NamedTuple

@@ -5,8 +5,6 @@ ask for the same one, the oldest group gets it (by creation time, then by UID). 
 depends only on the objects in the cluster, and two operators reach the same result.
 """
 
-__all__ = ["Claim", "CurrentAllocation", "VhidCandidates", "allocate", "vhid_candidates"]
-
 import zlib
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence

@@ -4,8 +4,6 @@ The Node gets one Event when the first node begins to avoid it, and one when the
 stopped.
 """
 
-__all__ = ["Avoidance", "avoidance_events", "find_avoided"]
-
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 

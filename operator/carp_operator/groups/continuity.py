@@ -6,15 +6,6 @@ before a group moves to other nodes. ``services.groups`` checks the rule before 
 settings, and before an address moves to another group.
 """
 
-__all__ = [
-    "choose_members",
-    "desired_member_count",
-    "refuse_placement",
-    "refuse_unservable",
-    "substitute_members",
-    "working_nodes",
-]
-
 from collections.abc import Collection, Iterable, Mapping
 from enum import IntEnum
 from typing import Any
@@ -22,7 +13,7 @@ from typing import Any
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import Interface
 from carp_operator.api.reasons import Reason
-from carp_protocol.config import PeerMode
+from carp_protocol.settings.config import PeerMode
 
 from .entries import demotion_of
 from .membership import Membership

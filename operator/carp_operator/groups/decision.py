@@ -5,15 +5,13 @@ members of that version are not chosen anew, so if they fail, further nodes are 
 *substitutes*.
 """
 
-__all__ = ["Decision", "decide", "follow_leaders", "keep_running_version"]
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.reasons import Reason
-from carp_protocol.config import Mode
+from carp_protocol.settings.config import Mode
 
 from .continuity import choose_members, substitute_members
 from .entries import (

@@ -1,25 +1,10 @@
 """Builds the entries of a group: its configuration for each member.
 
-The agent passes the entries to the sidecar, whose format ``carp_protocol.config`` defines.
+The agent passes the entries to the sidecar, whose format ``carp_protocol.settings.config`` defines.
 
 Each entry has a ``version``, which is a digest of its content. The node reports the version that it
 runs, so the operator can tell when a change has arrived.
 """
-
-__all__ = [
-    "Entry",
-    "demotion_of",
-    "entries_for",
-    "entries_for_agent",
-    "has_valid_version",
-    "refresh_entry",
-    "refuse_invalid",
-    "source_address",
-    "with_addresses",
-    "with_handover",
-    "with_members",
-    "with_rank",
-]
 
 import hashlib
 import json
@@ -39,8 +24,8 @@ from carp_operator.api.names import (
 from carp_operator.api.node import CarpNode, Interface, Node
 from carp_operator.api.old_spellings import entry_for_first_agent, upgrade_entry
 from carp_operator.api.reasons import Reason
-from carp_protocol.config import Mode, PeerMode
-from carp_protocol.config_writer import camel, group_to_document
+from carp_protocol.settings.config import Mode, PeerMode
+from carp_protocol.settings.writer import camel, group_to_document
 
 from .node_ports import NodePortUsage
 from .world import KeyRing, Member, Refusal

@@ -4,15 +4,6 @@ The name of an Event is derived from its content. So a restarted operator, or a 
 the same object again and creates no duplicate.
 """
 
-__all__ = [
-    "Event",
-    "describe_cause",
-    "handover_events",
-    "key_events",
-    "transition_events",
-    "warning_events",
-]
-
 import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -4,13 +4,11 @@ The request is an annotation of the CarpGroup. It stays in the master's entry un
 responded, another node has become master, or the request has expired.
 """
 
-__all__ = ["HandoverPlan", "plan_handover"]
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 
 from carp_operator.api.group import HANDOVER_TTL_S, HandoverRequest
-from carp_protocol.config import Mode
+from carp_protocol.settings.config import Mode
 
 from .entries import Entry, source_address, with_handover
 from .events import Event, handover_events

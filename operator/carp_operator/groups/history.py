@@ -5,8 +5,6 @@ field says what is lost then. State that must survive belongs into the cluster's
 that only saves time belongs into ``planner_cache``.
 """
 
-__all__ = ["GroupHistory", "History"]
-
 from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass, field

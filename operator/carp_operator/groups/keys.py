@@ -12,8 +12,6 @@ old key signs, and ``send`` if the new key signs. An operator that restarts betw
 therefore continues where it stopped.
 """
 
-__all__ = ["KEY_FIELDS", "NodeKeys", "keys_for", "next_ring", "source_key"]
-
 import hashlib
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
@@ -22,10 +20,10 @@ from typing import Any
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.names import key_ring_name
 from carp_operator.api.reasons import Reason
-from carp_protocol.auth import PASSWORD_LENGTH
-from carp_protocol.config import Mode
-from carp_protocol.config_reader import read_key
-from carp_protocol.user_text import secret_bytes
+from carp_protocol.packets.auth import PASSWORD_LENGTH
+from carp_protocol.settings.config import Mode
+from carp_protocol.settings.reader import read_key
+from carp_protocol.settings.user_text import secret_bytes
 
 from .world import KeyRing, Refusal, World, key_number
 

@@ -17,16 +17,6 @@ claim, and compares only times from its own clock. The nodes' timestamps merely 
 appear at the same time, until a roll call settles the matter.
 """
 
-__all__ = [
-    "ROLL_CALL_TIMEOUT_S",
-    "SETTLE_S",
-    "SUCCESSOR_TIMEOUT_S",
-    "MasterClaims",
-    "MasterStatus",
-    "claims_from_status",
-    "find_masters",
-]
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 

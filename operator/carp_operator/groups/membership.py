@@ -6,8 +6,6 @@ network. An interface or a report that is missing for a while changes nothing, b
 daemon on the node knows its interfaces better than the operator's cache does.
 """
 
-__all__ = ["Membership", "runs_here", "select_members"]
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Address, IPv6Address

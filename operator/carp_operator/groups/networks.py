@@ -3,15 +3,6 @@
 The networks matter because a VHID has to be unique on each network, but not across networks.
 """
 
-__all__ = [
-    "Placement",
-    "find_interface",
-    "networks_of",
-    "placement_of",
-    "placement_of_entry",
-    "why_node_address_is_needed",
-]
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -20,8 +11,8 @@ from typing import Any
 
 from carp_operator.api.group import CarpGroup, read_addresses
 from carp_operator.api.node import Interface
-from carp_protocol.config import PeerMode
-from carp_protocol.config_reader import pattern_problem
+from carp_protocol.settings.config import PeerMode
+from carp_protocol.settings.reader import pattern_problem
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,8 +3,6 @@
 The labels follow the master in the status of each CarpGroup.
 """
 
-__all__ = ["label_changes"]
-
 from collections import defaultdict
 from collections.abc import Iterable
 

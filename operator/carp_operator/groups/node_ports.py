@@ -8,8 +8,6 @@ the start, and the nodes need no update for it. The API does not publish that ra
 default, and add ranges for any NodePorts that we find outside it.
 """
 
-__all__ = ["NodePortUsage", "exposure_warning", "has_closed_node_ports"]
-
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Address, IPv6Address
@@ -18,9 +16,9 @@ from typing import NamedTuple, Self
 
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.service import Service
-from carp_protocol.config import GroupConfig, NodePorts
-from carp_protocol.config_table import MAX_SERVICE_PORTS
-from carp_protocol.ports import DEFAULT_NODE_PORTS, PortRange, ServicePorts
+from carp_protocol.settings.config import GroupConfig, NodePorts
+from carp_protocol.settings.ports import DEFAULT_NODE_PORTS, PortRange, ServicePorts
+from carp_protocol.settings.table import MAX_SERVICE_PORTS
 
 
 class _OpenPorts(NamedTuple):

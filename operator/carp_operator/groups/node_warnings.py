@@ -3,8 +3,6 @@
 ``kubectl carp`` shows them, and the operator repeats them as Events of the Services.
 """
 
-__all__ = ["DETOUR_HANGS", "NodeWarning", "warnings_of"]
-
 from collections.abc import Container, Iterator
 from typing import NamedTuple
 

@@ -18,15 +18,13 @@ last results (``planner_cache``), so that it recomputes only the groups that a c
 never assumes that a write has succeeded: whatever one plan wrote is compared again in the next.
 """
 
-__all__ = ["CarpNodeWrite", "Plan", "Planner"]
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
 from carp_operator.api.group import CarpGroup, format_time, read_addresses
-from carp_protocol.config import Mode
+from carp_protocol.settings.config import Mode
 
 from .allocation import Claim, CurrentAllocation, allocate, vhid_candidates
 from .avoided_hosts import avoidance_events, find_avoided

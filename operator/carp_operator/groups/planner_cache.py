@@ -5,8 +5,6 @@ only one group. Without the cache, a plan takes longer and has the same result. 
 change the result belongs into ``history``.
 """
 
-__all__ = ["CachedGroup", "PlannerCache", "lacks_status"]
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

@@ -10,8 +10,6 @@ groups. The second rank is balanced in the same way, so that the groups of a fai
 distributed over the others.
 """
 
-__all__ = ["MAX_MEMBERS", "WIDEST_STEP", "RankBalancer", "rank_members", "shuffled"]
-
 import hashlib
 from collections import Counter
 from collections.abc import Iterable, Mapping

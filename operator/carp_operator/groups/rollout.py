@@ -6,8 +6,6 @@ condition ``Reconciling`` is true and fails if ``Stalled`` is true. We write bot
 ``Ready`` can stay true as long as the addresses work.
 """
 
-__all__ = ["has_rolled_out", "reconciling", "stalled", "with_rollout_condition"]
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -6,8 +6,6 @@ This module turns that report into percentages, and gives a reason for each node
 Both the operator and ``kubectl carp`` use it.
 """
 
-__all__ = ["Share", "SpreadStatus", "evaluate_spread"]
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any

@@ -4,8 +4,6 @@ The operator lists the eligible nodes in the group's status. The master then cho
 nodes, because it knows where the Service's pods are.
 """
 
-__all__ = ["spread_status"]
-
 from collections.abc import Iterable, Mapping
 from typing import Any
 

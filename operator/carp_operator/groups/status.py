@@ -4,8 +4,6 @@ The status says which node is master, which nodes could take over, and what is w
 their limits are in ``api/group_status.py``.
 """
 
-__all__ = ["StatusInput", "WarningKey", "build_status", "member_warnings", "outages_of"]
-
 import functools
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -18,7 +16,7 @@ from carp_operator.api.names import ENDPOINT_CHECK
 from carp_operator.api.node import CarpNode, GroupReport, Node
 from carp_operator.api.outages import Outage
 from carp_operator.api.reasons import ConditionType, Reason
-from carp_protocol.config import Exec, Fence, HostPorts, Mode
+from carp_protocol.settings.config import Exec, Fence, HostPorts, Mode
 
 from .decision import Decision
 from .masters import MasterStatus

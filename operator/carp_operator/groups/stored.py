@@ -4,8 +4,6 @@ An outdated CustomResourceDefinition silently drops new fields. The operator has
 it would repeat the same write forever.
 """
 
-__all__ = ["AlteredWrite", "compare"]
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any

@@ -4,14 +4,12 @@ The backups take over in the order of the ranks that they advertise, so the pred
 ranking as the election itself.
 """
 
-__all__ = ["successor"]
-
 import functools
 from collections.abc import Mapping
 
-from carp_protocol.config import Authentication, Dialect, GroupConfig, Mode
-from carp_protocol.election import own_rank
+from carp_protocol.election.rules import own_rank
 from carp_protocol.fitness import Fitness
+from carp_protocol.settings.config import Authentication, Dialect, GroupConfig, Mode
 
 
 def successor(

@@ -6,8 +6,6 @@ controller does it every time, and each write by either side wakes every watcher
 repeated writes get an exponential backoff.
 """
 
-__all__ = ["UndoneWrites", "undone_note"]
-
 from collections.abc import Hashable
 from dataclasses import dataclass
 

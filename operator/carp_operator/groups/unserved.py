@@ -7,8 +7,6 @@ status of the group. The conditions of Services, ``kubectl carp`` and the Promet
 that status, so they always agree.
 """
 
-__all__ = ["OutageDebouncer", "find_outages", "fitness_of", "unserved_condition"]
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from http import HTTPStatus
@@ -19,8 +17,8 @@ from carp_operator.api.names import ENDPOINT_CHECK, KUBE_PROXY_CHECK
 from carp_operator.api.node import GroupReport
 from carp_operator.api.outages import MAX_OUTAGES, Outage, read_outages
 from carp_operator.api.reasons import ConditionType, Reason
+from carp_protocol.election.timing import PARKED_S
 from carp_protocol.fitness import Fitness
-from carp_protocol.timing import PARKED_S
 
 _DEBOUNCE_S = 4.0
 """How long an outage has to last before it is reported. Health checks, reports and writes take up

@@ -3,8 +3,6 @@
 The module also defines the small value types that the other modules of this package share.
 """
 
-__all__ = ["Changes", "KeyRing", "Member", "Refusal", "World", "key_number"]
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any

@@ -6,18 +6,6 @@
 All requests block. In a coroutine, call them in a worker thread, or use ``async_api.py``.
 """
 
-__all__ = [
-    "PAGE_SIZE",
-    "SOCKET_OPTIONS",
-    "Api",
-    "ApiError",
-    "Json",
-    "Listing",
-    "make_tls_context",
-    "retry_after_s_untrusted",
-    "status_error_untrusted",
-]
-
 import contextlib
 import copy
 import json

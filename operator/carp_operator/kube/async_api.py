@@ -4,8 +4,6 @@ The reconciler can occupy all worker threads of the event loop with slow writes.
 its requests in threads of its own, and gives each request a deadline.
 """
 
-__all__ = ["AsyncApi", "open_async_api", "with_retries"]
-
 import asyncio
 import contextlib
 import time

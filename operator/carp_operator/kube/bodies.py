@@ -4,21 +4,6 @@ The Secret of a key ring has two keys during a rotation, and its entry ``sign`` 
 signs the group's CARP packets.
 """
 
-__all__ = [
-    "carp_node_body",
-    "egress_status_patch",
-    "event_body",
-    "group_body",
-    "pool_status_body",
-    "read_ring",
-    "read_secret",
-    "ring_body",
-    "service_status_patch",
-    "spread_status_patch",
-    "status_body",
-    "unserved_status_patch",
-]
-
 import base64
 import binascii
 from collections.abc import Mapping

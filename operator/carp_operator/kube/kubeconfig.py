@@ -6,8 +6,6 @@ like every other file that a user provides, with the same limits and error messa
 
 # mypy: allow-untyped-calls
 
-__all__ = ["load_kubeconfig"]
-
 from kubernetes.client import Configuration
 from kubernetes.config import kube_config
 from kubernetes.config.config_exception import ConfigException

@@ -5,8 +5,6 @@ give the same free VHID to two new groups. The Lease prevents that. The failover
 never depends on it.
 """
 
-__all__ = ["Lease"]
-
 import asyncio
 import contextlib
 import logging

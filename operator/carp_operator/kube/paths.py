@@ -1,35 +1,5 @@
 """The URL paths of objects and collections on the API server."""
 
-__all__ = [
-    "all_pods",
-    "api_servers",
-    "carp_group",
-    "carp_groups",
-    "carp_node",
-    "carp_nodes",
-    "carp_pool",
-    "carp_pools",
-    "cluster_info",
-    "config_maps",
-    "daemon_sets",
-    "deployments",
-    "endpoint_slices",
-    "events",
-    "gateway_classes",
-    "host_endpoints",
-    "ingress_classes",
-    "lease",
-    "leases",
-    "namespaces",
-    "network_policies",
-    "nodes",
-    "pods",
-    "secret",
-    "secrets",
-    "service",
-    "services",
-]
-
 from carp_operator.api.names import GROUP, VERSION
 
 _KUBECARP_API = f"/apis/{GROUP}/{VERSION}"

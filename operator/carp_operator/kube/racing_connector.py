@@ -7,8 +7,6 @@ intervals. As in Happy Eyeballs (RFC 8305), the earlier attempts continue, so a 
 slow is not abandoned.
 """
 
-__all__ = ["RacingConnector"]
-
 import asyncio
 from typing import Any
 

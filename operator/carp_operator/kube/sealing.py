@@ -5,8 +5,6 @@ read. So they are sealed (encrypted with HPKE, RFC 9180) for the public key that
 has reported there. ``carp_common.sealed_keys`` describes the format.
 """
 
-__all__ = ["seal"]
-
 import base64
 import binascii
 import json

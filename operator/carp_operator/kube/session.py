@@ -3,8 +3,6 @@
 It uses the server, the TLS settings, the proxy and the credentials of an ``Api``.
 """
 
-__all__ = ["open_session"]
-
 import socket
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial

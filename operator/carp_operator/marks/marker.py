@@ -9,8 +9,6 @@ Pods, Services and EndpointSlices are listed after a decision to mark, and are n
 they cost nothing while all hosts answer.
 """
 
-__all__ = ["marking"]
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """Chooses which pods of an unresponsive host to mark, and builds the Event about them."""
 
-__all__ = ["PodSelection", "choose_pods", "pods_marked_event"]
-
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
 

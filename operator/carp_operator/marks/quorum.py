@@ -4,8 +4,6 @@ Every replica of the operator needs the votes, but only the leader has the full 
 module runs watches of its own, with a cache that keeps only a few fields of each node.
 """
 
-__all__ = ["QuorumCache", "QuorumWatch"]
-
 import asyncio
 import logging
 import random

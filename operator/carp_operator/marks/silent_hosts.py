@@ -8,8 +8,6 @@ not fight with a live kubelet that sets them to ready again. The votes that exis
 replica starts count as used, because it cannot know what its predecessor did with them.
 """
 
-__all__ = ["MarkDecision", "Quorum", "SilenceTracker", "Vote", "votes_of"]
-
 import math
 from collections.abc import Collection, Mapping
 from typing import NamedTuple

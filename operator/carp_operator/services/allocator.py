@@ -3,8 +3,6 @@
 ``addresses`` uses these rules to assign addresses to LoadBalancer Services.
 """
 
-__all__ = ["AddressAllocator"]
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 

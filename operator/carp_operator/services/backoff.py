@@ -4,8 +4,6 @@ This module applies the exponential backoff of ``undone_writes`` to the status a
 Services.
 """
 
-__all__ = ["ServiceWriteBackoff", "StatusWrite"]
-
 from collections.abc import Hashable, Iterable
 from typing import TypeVar
 

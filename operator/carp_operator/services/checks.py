@@ -7,8 +7,6 @@ for kube-proxy itself. Both tolerate a restart of kube-proxy, so that a rolling 
 moves no address.
 """
 
-__all__ = ["ServiceChecks"]
-
 from collections import Counter
 from collections.abc import Collection, Mapping
 from typing import Any

@@ -5,8 +5,6 @@ plane's address to a Service would cut off the API server. The exception is a Se
 the API server is reached, which has to keep its address.
 """
 
-__all__ = ["closed_addresses", "requests_for_api"]
-
 from collections.abc import Iterable
 
 from carp_operator.api.control_plane import ControlPlane

@@ -1,7 +1,5 @@
 """Builds the Events of Services: warnings about addresses, reminders, and changes of the master."""
 
-__all__ = ["ServiceEvents", "first_pod_deadline", "service_event", "warning_events"]
-
 from collections.abc import Container, Iterable, Iterator, Mapping
 from typing import Any
 

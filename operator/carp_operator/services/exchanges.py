@@ -4,8 +4,6 @@ Each of them would wait forever for another one to release its address, so they 
 single step.
 """
 
-__all__ = ["Move", "find_exchanges"]
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address

@@ -5,8 +5,6 @@ a group that does exist, it also reads the group's status. This keeps an address
 group that would not run.
 """
 
-__all__ = ["FeasibilityCheck", "accepted_condition", "settings_of"]
-
 import json
 from collections.abc import Iterable, Mapping
 from dataclasses import replace

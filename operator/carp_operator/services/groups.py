@@ -33,8 +33,8 @@ from carp_operator.api.names import ENDPOINT_CHECK
 from carp_operator.api.reasons import Reason
 from carp_operator.groups.networks import find_interface, networks_of, placement_of
 from carp_operator.groups.world import World
-from carp_protocol.config import HttpGet
-from carp_protocol.config_table import MAX_ADDRESSES
+from carp_protocol.settings.config import HttpGet
+from carp_protocol.settings.table import MAX_ADDRESSES
 
 from .addresses import Address
 from .feasibility import FeasibilityCheck, accepted_condition, settings_of

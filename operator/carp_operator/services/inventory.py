@@ -1,12 +1,10 @@
 """Collects the pools, and the addresses in them that hosts, groups or the control plane use."""
 
-__all__ = ["collect_pools"]
-
 from collections.abc import Container, Iterable, Mapping
 
 from carp_operator.api.group import CarpGroup, read_addresses
 from carp_operator.groups.world import World
-from carp_protocol.config import HostPorts
+from carp_protocol.settings.config import HostPorts
 
 from .addresses import Address, Pools
 from .control_plane import closed_addresses, requests_for_api

@@ -4,8 +4,6 @@ The operator must never change or delete a group that a user wrote, even if that
 a generated one and has the same labels.
 """
 
-__all__ = ["own_addresses", "own_groups"]
-
 from collections.abc import Container, Iterable, Mapping
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ The status says how full the pool is, whether its addresses can be served, and w
 have an address that was removed from the pool.
 """
 
-__all__ = ["pool_rollout_condition", "pool_statuses"]
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from ipaddress import IPv4Address, IPv6Address

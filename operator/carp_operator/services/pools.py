@@ -1,7 +1,5 @@
 """Describes which addresses of the CarpPools are available to LoadBalancer Services."""
 
-__all__ = ["Address", "Pools", "address_at", "describe_ranges"]
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv6Address, summarize_address_range

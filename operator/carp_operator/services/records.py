@@ -10,8 +10,6 @@ the group's annotation. That annotation includes the UID of the group, so a grou
 UID must come from a backup.
 """
 
-__all__ = ["AddressRecord", "AddressRecords", "record_text"]
-
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace

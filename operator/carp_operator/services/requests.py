@@ -1,7 +1,5 @@
 """Parses which addresses a Service requests, in our annotations or another load balancer's."""
 
-__all__ = ["AddressProblem", "read_requests", "reassign_hint", "with_foreign_requests"]
-
 from dataclasses import dataclass, replace
 from ipaddress import ip_address
 

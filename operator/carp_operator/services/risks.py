@@ -1,7 +1,5 @@
 """Finds, for each Service, the warnings of the nodes that serve it or could take it over."""
 
-__all__ = ["ServiceRisks"]
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 

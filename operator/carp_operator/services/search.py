@@ -4,8 +4,6 @@ A Service that is deleted and created again should get the same address. So the 
 former address first, and then an address that is derived from its name.
 """
 
-__all__ = ["AddressSearch"]
-
 import hashlib
 from collections.abc import Sequence
 from ipaddress import ip_address

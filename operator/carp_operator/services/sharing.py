@@ -4,8 +4,6 @@ They need the same namespace, the same sharing key, different ports, and the sam
 externalTrafficPolicy.
 """
 
-__all__ = ["can_share", "common_port", "may_stay_together", "why_not_shared"]
-
 from carp_operator.api.names import SHARE_ANNOTATION
 from carp_operator.api.service import Service
 

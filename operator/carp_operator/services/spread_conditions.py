@@ -3,8 +3,6 @@
 The condition says whether the address is spread, and if not, why.
 """
 
-__all__ = ["SpreadConditions", "SpreadWrite"]
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any

@@ -4,8 +4,6 @@ The annotation of a Service overrides the setting of its pool. An address that S
 spread only if all of those Services ask for spreading.
 """
 
-__all__ = ["SpreadRequests"]
-
 from collections.abc import Iterable, Mapping
 
 from carp_operator.api.group import CarpGroup

@@ -5,8 +5,6 @@ The operator writes the list of addresses in the status, the condition
 a restore from a backup.
 """
 
-__all__ = ["ServiceWrite", "release_write", "status_write"]
-
 from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple

@@ -3,8 +3,6 @@
 The subnets tell where the address of a Service can be served, and which addresses are in use.
 """
 
-__all__ = ["Subnets"]
-
 from collections import Counter
 from collections.abc import Iterable
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network

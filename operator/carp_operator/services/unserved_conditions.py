@@ -4,8 +4,6 @@ A Service has this condition while the status of its CarpGroup lists an outage t
 Service.
 """
 
-__all__ = ["UnservedWrite", "plan_unserved"]
-
 from collections.abc import Container, Mapping
 from dataclasses import dataclass
 from typing import Any

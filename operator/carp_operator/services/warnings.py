@@ -4,8 +4,6 @@ The operator only warns about them. The remedy may be a different address, and o
 decide on that.
 """
 
-__all__ = ["find_warning"]
-
 from collections.abc import Iterator, Sequence
 
 from carp_operator.api.group import read_addresses

@@ -5,8 +5,6 @@ request and checks the CA file for every connection, so both can be rotated at a
 has a timeout, and every response has a size limit.
 """
 
-__all__ = ["REQUEST_TIMEOUT_S", "ApiHealth", "Connection", "Server"]
-
 import contextlib
 import json
 import os

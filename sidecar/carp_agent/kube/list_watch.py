@@ -4,8 +4,6 @@ It lists the objects, watches them from the resourceVersion of the list, and dec
 back off after a failure.
 """
 
-__all__ = ["WATCH_S", "ListWatch"]
-
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Iterator

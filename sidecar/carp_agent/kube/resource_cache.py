@@ -5,8 +5,6 @@ runs on every node, and whole Services or EndpointSlices would need too much mem
 reason, lists are read in pages of limited size.
 """
 
-__all__ = ["ResourceCache"]
-
 import contextlib
 import json
 import threading

@@ -5,8 +5,6 @@ the API server does not respond, the watcher reports nothing and keeps retrying.
 never mistaken for a deletion.
 """
 
-__all__ = ["Listener", "Watcher"]
-
 import threading
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """Works out to which pods this node passes the clients of each virtual IP. It does no IO."""
 
-__all__ = ["Backend", "Backends", "backends_of"]
-
 from collections import defaultdict
 from collections.abc import Container, Iterable, Mapping
 from ipaddress import ip_address

@@ -15,8 +15,6 @@ A needless move resets clients, so three rules limit what a fault can do:
   that begins or ends on all nodes at once moves nothing.
 """
 
-__all__ = ["Facts", "GroupForwarding", "Route", "network_problem_untrusted", "with_demotions"]
-
 from collections.abc import Callable, Container
 from dataclasses import dataclass, replace
 from enum import Enum, auto
@@ -100,8 +98,9 @@ class GroupForwarding:
     def _find(self, pods: frozenset[Backend], facts: Facts, nic: str) -> _Fault:
         if facts.lacks_rules:
             return _Fault(
-                "kube-proxy runs, but has no rules in the kernel; "
-                "restart it, and keep firewall scripts from flushing its tables"
+                "kube-proxy runs, but has no rules in the kernel; delete its nftables tables "
+                "`kube-proxy` if they exist, restart it, and keep firewall scripts from flushing "
+                "its tables"
             )
         if facts.uses_kube_proxy:
             if self._pods_in_rules - pods:

@@ -1,7 +1,5 @@
 """Asks the kernel whether it would forward a packet to a pod. This needs no capability."""
 
-__all__ = ["disabled_forwarding", "route_to"]
-
 import contextlib
 import errno
 import socket

@@ -1,7 +1,5 @@
 """Collects the facts from which ``forwarding.py`` decides whether this node reaches its pods."""
 
-__all__ = ["ForwardingMonitor"]
-
 import functools
 import math
 import threading

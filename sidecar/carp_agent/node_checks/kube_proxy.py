@@ -6,8 +6,6 @@ Otherwise the failure of all kube-proxies would remove the very check that shoul
 failure.
 """
 
-__all__ = ["KubeProxyDetector", "is_down", "writes_rules"]
-
 import http.client
 import socket
 import threading

@@ -4,22 +4,6 @@ A deletion always identifies exactly one connection. New kernels can delete by a
 kernel that does not support the filter may delete all connections of the host instead.
 """
 
-__all__ = [
-    "ASSURED",
-    "CLOSE",
-    "CLOSE_WAIT",
-    "ESTABLISHED",
-    "FIN_WAIT",
-    "SEEN_REPLY",
-    "TIME_WAIT",
-    "TRANSLATED",
-    "Connection",
-    "Direction",
-    "connections",
-    "delete_connections",
-    "stop_checking_windows",
-]
-
 import contextlib
 import socket
 import sys

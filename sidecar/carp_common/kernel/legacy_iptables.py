@@ -1,7 +1,5 @@
 """Reads the tables of iptables-legacy with ``getsockopt``, because netlink does not show them."""
 
-__all__ = ["LegacyRule", "legacy_rules", "legacy_table", "legacy_table_names"]
-
 import os
 import socket
 import struct

@@ -3,8 +3,6 @@
 A request may block while another program's transaction runs, so do not call it in an event loop.
 """
 
-__all__ = ["Netfilter"]
-
 import os
 import socket
 from collections.abc import Iterator, Sequence

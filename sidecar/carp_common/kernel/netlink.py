@@ -6,27 +6,6 @@ padded to 4 bytes. What netlink(7) calls the type is called ``kind`` here. The c
 linux/netlink.h.
 """
 
-__all__ = [
-    "ACK",
-    "APPEND",
-    "CREATE",
-    "DONE",
-    "DUMP",
-    "ERROR",
-    "HEADER",
-    "REPLACE",
-    "REQUEST",
-    "Message",
-    "acknowledgements",
-    "aligned",
-    "attribute",
-    "attributes",
-    "messages",
-    "nested",
-    "request",
-    "split",
-]
-
 import struct
 from collections.abc import Iterator
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Decodes the nftables rules and sets that the kernel lists, including those of iptables-nft."""
 
-__all__ = ["expressions", "iptables_match", "list_elements", "read_elements", "text", "value"]
-
 from collections.abc import Iterator
 
 from carp_common.kernel import nft_encoding as nft

@@ -98,6 +98,7 @@ TABLE_NAME = 1  # Chains, rules, sets and lists of elements use this type for th
 TABLE_USERDATA = 6
 CHAIN_NAME = 3
 CHAIN_HOOK = 4
+CHAIN_USE = 6
 CHAIN_TYPE = 7
 HOOK_HOOKNUM = 1
 HOOK_PRIORITY = 2
@@ -208,10 +209,8 @@ class Type(NamedTuple):
         return Type(self.code << 6 | other.code, aligned(self.size) + aligned(other.size))
 
 
-FAMILY = Type(2, 1)
 ADDRESS4 = Type(7, 4)
 ADDRESS6 = Type(8, 16)
-MAC = Type(9, 6)
 PROTOCOL = Type(12, 1)
 PORT = Type(13, 2)
 MARK = Type(19, 4)

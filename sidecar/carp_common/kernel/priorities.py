@@ -10,8 +10,6 @@ chain that gets another priority also needs another name.
 The marks that we put on packets are at the end of this file.
 """
 
-__all__ = ["reply_mark"]
-
 import struct
 
 # ---- ingress ----

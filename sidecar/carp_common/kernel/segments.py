@@ -5,8 +5,6 @@ provokes that packet. Like a keep-alive, it has no data, and a sequence number t
 already acknowledged, so it does not harm a working connection.
 """
 
-__all__ = ["Segment", "encode", "is_ours", "send", "tickle", "untrack"]
-
 import errno
 import socket
 import struct
@@ -18,7 +16,7 @@ from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.priorities import TICKLE_PRIORITY
 from carp_common.kernel.socket_buffers import enlarge_buffers
-from carp_protocol.packet import checksum
+from carp_protocol.packets.header import checksum
 
 _BUFFER_BYTES = 16 << 20
 """The size of the send buffer. Thousands of segments may be queued for the NIC at once."""

@@ -1,7 +1,5 @@
 """Enlarges socket buffers beyond the host's limits (net.core.rmem_max and wmem_max)."""
 
-__all__ = ["enlarge_buffers"]
-
 import contextlib
 import socket
 

@@ -4,8 +4,6 @@ The detour writes these fields to a file. The agent applies the limits when it r
 drops any field that is not listed here, and adds ``clusterIPs`` and ``cilium``.
 """
 
-__all__ = ["DETOUR_REPORT", "DetourReport", "SpreadReport", "read_detour_report"]
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any

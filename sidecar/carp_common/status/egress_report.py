@@ -1,7 +1,5 @@
 """What a node reports about egress, which is ``status.detour.egress`` of its CarpNode."""
 
-__all__ = ["EGRESS_REPORTS", "EgressReport", "read_egress_reports"]
-
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 

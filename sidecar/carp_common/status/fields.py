@@ -4,22 +4,6 @@ The API server rejects a whole status if one value exceeds its limit, so ``write
 and lists, and caps numbers. A value of the wrong type raises one of ``PARSE_ERRORS``.
 """
 
-__all__ = [
-    "ADDRESS",
-    "MAX_CIDR_LENGTH",
-    "MAX_JSON_INTEGER",
-    "MESSAGE",
-    "PARSE_ERRORS",
-    "Field",
-    "Flag",
-    "ListOf",
-    "Number",
-    "Record",
-    "Text",
-    "Time",
-    "old_field",
-]
-
 import re
 from collections.abc import Iterable, Mapping
 from itertools import islice

@@ -4,8 +4,6 @@ The agent fills each field from the field of the same name in the sidecar's stat
 ``carp_agent.report`` computes it.
 """
 
-__all__ = ["GROUP_REPORT", "MAX_OUTAGES", "ClientListState", "GroupReport", "read_group_report"]
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """The status of a CarpNode. ``carp_agent.report`` writes it, and the operator reads it."""
 
-__all__ = ["MAX_GROUPS_OF_A_NODE", "NODE_STATUS"]
-
 from .detour_report import DETOUR_REPORT
 from .fields import (
     ADDRESS,

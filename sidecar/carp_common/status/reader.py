@@ -4,8 +4,6 @@ Another release may have written the status. So unknown fields are ignored, limi
 and a missing field leaves its attribute at the default.
 """
 
-__all__ = ["Reader"]
-
 from collections.abc import Callable, Mapping
 from typing import Any, Generic, TypeVar
 

@@ -8,8 +8,6 @@ searches for those bytes and parses nothing. An accidental match only makes the 
 for longer than necessary.
 """
 
-__all__ = ["pods_in_rules"]
-
 import sys
 from collections.abc import Iterator
 

@@ -7,8 +7,6 @@ A silent host is *overdue* after more than a brief pause, and dead after the set
 Hosts are *out of reach* if most of them are silent at once.
 """
 
-__all__ = ["PROXY_LAG_S", "Plan", "Planner", "Target", "stale_flows"]
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from itertools import cycle, islice

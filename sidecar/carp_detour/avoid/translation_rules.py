@@ -29,19 +29,6 @@ packet on, we translate that client, by a hash of its address:
 In the comments below, KEY stands for ``ip daddr . meta l4proto . th dport``.
 """
 
-__all__ = [
-    "LEASE_S",
-    "MOVED",
-    "POD_LINKS",
-    "TABLE",
-    "build",
-    "encode_key",
-    "end_lease",
-    "leases",
-    "renew",
-    "translate_external",
-]
-
 import struct
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial

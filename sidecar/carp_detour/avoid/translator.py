@@ -4,8 +4,6 @@
 all hosts answer, the part has no rules in the kernel.
 """
 
-__all__ = ["Translator", "connections_to", "target_of"]
-
 import contextlib
 import threading
 import time
@@ -18,8 +16,9 @@ from carp_common.kernel.nft_decoding import read_elements
 from carp_detour.avoid import translation_rules as rules
 from carp_detour.avoid.proxy_pods import pods_in_rules
 from carp_detour.avoid.translation import PROXY_LAG_S, Plan, Planner, Target, stale_flows
+from carp_detour.kernel.access import LINUX, Kernel
 from carp_detour.kernel.forward_mark import forward_mark
-from carp_detour.kernel.leases import fingerprint, is_intact
+from carp_detour.kernel.table import KernelTable
 from carp_detour.liveness.snapshot import HostSnapshot
 
 _NO_FIB = (
@@ -40,19 +39,14 @@ class Translator:
     Open TCP connections are left to ``Resetter``.
     """
 
-    def __init__(self) -> None:
-        self._netfilter = Netfilter()
+    def __init__(self, kernel: Kernel = LINUX) -> None:
+        self._netfilter = kernel.connect()
+        self._table = KernelTable(self._netfilter, rules.TABLE)
         self._planner = Planner()
-        self._proxy = _ProxyReader()
+        self._proxy = _ProxyReader(kernel)
         self._view = View("")
         self._snapshot = HostSnapshot()
         self._applied = Plan()
-        self._in_kernel: tuple[Frontend, ...] | None = None
-        """The frontends in the kernel's table.
-
-        None if they are unknown, at the start or after an error.
-        """
-        self._fingerprint: list[bytes] = []
         self._lacks_fib = False
         self._lost: list[conntrack.Connection] = []
 
@@ -95,10 +89,10 @@ class Translator:
         """Return how many Services are translated, and which ones cannot be."""
         skipped = dict(self._applied.skipped).items()
         status: dict[str, Any] = {
-            "translatedServices": len({frontend.service for frontend in self._in_kernel or ()}),
+            "translatedServices": len({frontend.service for frontend in self._applied.translated}),
             "skippedServices": [{"name": name, "reason": reason.value} for name, reason in skipped],
         }
-        if self._lacks_fib and self._in_kernel:
+        if self._lacks_fib and self._applied.translated:
             status["problems"] = [_NO_FIB]
         return status
 
@@ -108,27 +102,18 @@ class Translator:
             self._write((), frozenset())
 
     def _write(self, frontends: tuple[Frontend, ...], unbound: frozenset[Target]) -> None:
-        before = self._in_kernel
-        self._in_kernel = None
-        if (
-            frontends
-            and frontends == before
-            and unbound == self._applied.unbound
-            and is_intact(self._netfilter, rules.TABLE, self._fingerprint)
-        ):
+        if frontends and self._table.has((frontends, unbound)):
             address_lengths = {len(frontend.address) for frontend in frontends}
             for lease in rules.leases():
                 lease.renew(self._netfilter, address_lengths)
         elif frontends:
             self._build(frontends, unbound)
-            self._fingerprint = fingerprint(self._netfilter, rules.TABLE)
-        elif before != ():
+        elif self._table.exists():
             # The table is removed in two steps, so that a packet that has just been translated is
             # still masqueraded.
             with contextlib.suppress(FileNotFoundError):
                 self._netfilter.commit(rules.end_lease())
-            self._netfilter.commit(rules.TABLE.remove())
-        self._in_kernel = frontends
+            self._table.remove()
 
     def _build(self, frontends: tuple[Frontend, ...], unbound: frozenset[Target]) -> None:
         """Write the table.
@@ -139,11 +124,12 @@ class Translator:
         mark = forward_mark(self._netfilter)
         failed = {target.address for target in unbound}
         moved = self._moved_clients(unbound)
+        content = frontends, unbound
         try:
-            self._netfilter.commit(rules.build(frontends, self._view.node, mark, failed, moved))
+            self._table.write(content, rules.build(frontends, self._view.node, mark, failed, moved))
         except FileNotFoundError:
             external = [frontend for frontend in frontends if frontend.external]
-            self._netfilter.commit(rules.build(external, self._view.node, mark, failed, moved))
+            self._table.write(content, rules.build(external, self._view.node, mark, failed, moved))
             self._lacks_fib = True
         else:
             self._lacks_fib = False
@@ -175,7 +161,8 @@ class _ProxyReader:
     It uses a thread, because the lease of our own rules could expire during a search.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, kernel: Kernel) -> None:
+        self._kernel = kernel
         self._read_at = 0.0
         self._thread: threading.Thread | None = None
         self._found = frozenset[bytes]()
@@ -201,7 +188,7 @@ class _ProxyReader:
 
     def _search(self, pods: frozenset[bytes]) -> None:
         # If the rules cannot be read, the translation ends after ``PROXY_LAG_S``.
-        with contextlib.closing(Netfilter()) as netfilter, contextlib.suppress(OSError):
+        with contextlib.closing(self._kernel.connect()) as netfilter, contextlib.suppress(OSError):
             self._found = pods_in_rules(netfilter, pods)
 
 

@@ -1,7 +1,5 @@
 """Counts and deletes the conntrack entries of pods with egress. Both can raise OSError."""
 
-__all__ = ["Count", "count", "delete_flows"]
-
 import os
 import re
 import socket

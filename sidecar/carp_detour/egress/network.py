@@ -1,7 +1,5 @@
 """Finds the way from this node to the outside, and sends the probes. Both can raise OSError."""
 
-__all__ = ["Network"]
-
 import contextlib
 import socket
 from collections.abc import Collection, Container, Iterable

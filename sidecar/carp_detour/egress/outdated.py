@@ -6,8 +6,6 @@ entry stays for as long as its replies arrive. A UDP flow, a ping and a TCP conn
 no reply go on, so they always follow the rules.
 """
 
-__all__ = ["Flow", "is_outdated", "outdating_facts"]
-
 from collections.abc import Callable, Container, Iterable
 from functools import lru_cache
 from ipaddress import ip_address, ip_network

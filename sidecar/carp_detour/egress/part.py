@@ -1,9 +1,6 @@
 """The part of the detour that writes the rules of egress, probes, and reports the results."""
 
-__all__ = ["EgressPart"]
-
 import contextlib
-import threading
 import time
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
@@ -34,14 +31,14 @@ from carp_detour.egress.plan import (
 from carp_detour.egress.port_meter import PortMeter
 from carp_detour.egress.probes import Answer, Way, missing_answers
 from carp_detour.egress.proofs import Proofs
+from carp_detour.kernel.access import LINUX, Kernel
 from carp_detour.kernel.features import Feature, Features
-from carp_detour.kernel.leases import fingerprint
 from carp_detour.kernel.proxy import runs_cilium
-from carp_detour.kernel.uplink import local_addresses
+from carp_detour.kernel.table import KernelTable
 from carp_detour.liveness.snapshot import HostSnapshot
 from carp_detour.part import RENEW_S
+from carp_detour.worker import Worker
 
-_JOIN_TIMEOUT_S = 5.0
 _CILIUM = "Cilium's masquerading can bypass the rules of kubecarp; use its own egress gateway"
 
 
@@ -52,18 +49,17 @@ class EgressPart:
     would break open connections, and the agent or kube-proxy may be back in a moment.
     """
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, kernel: Kernel = LINUX) -> None:
         self._folder = folder
-        self._netfilter = Netfilter()
+        self._kernel = kernel
+        self._netfilter = kernel.connect()
         self._tables = {size: _Table(self._netfilter, size) for size in rules.TABLES}
         self._inputs: tuple[View, dict[int, Plan]] = View(""), {}
         self._peers = frozenset[str]()
         """The addresses of the other nodes whose detours answer."""
         self._own_addresses: list[str] = []
         self._problems: list[str] = []
-        self._is_closed = False
-        self._changed = threading.Event()
-        self._thread = threading.Thread(target=self._run, name="egress", daemon=True)
+        self._worker = Worker("egress", self._step)
 
     def update(self, view: View, verdicts: HostSnapshot) -> None:
         """Plan again if the view has changed for egress."""
@@ -74,9 +70,7 @@ class EgressPart:
             return
         sizes = {address_length(entry.address) for entry in view.egress}
         self._inputs = view, {size: plan_egress(view, size) for size in sizes}
-        if self._thread.ident is None:
-            self._thread.start()
-        self._changed.set()
+        self._worker.wake()
 
     def renew(self) -> None:
         """Do nothing, because the thread has its own timer."""
@@ -98,26 +92,18 @@ class EgressPart:
 
     def close(self, view: View | None) -> None:  # noqa: ARG002
         """Stop the thread, and remove the rules unless another pod will replace this one."""
-        self._is_closed = True
-        self._changed.set()
-        if self._thread.is_alive():
-            self._thread.join(_JOIN_TIMEOUT_S)
+        self._worker.stop()
         with contextlib.closing(self._netfilter):
             tables = [table for table in self._tables.values() if table.exists()]
             if tables and not is_replaced(self._folder):
                 for table in tables:
                     table.remove()
 
-    def _run(self) -> None:
-        while True:
-            self._changed.clear()
-            if self._is_closed:
-                return
-            view, plans = self._inputs
-            self._changed.wait(None if view.problem else self._step(view, plans))
-
-    def _step(self, view: View, plans: dict[int, Plan]) -> float | None:
+    def _step(self) -> float | None:
         """Reconcile both tables, and return the time until the next step, if one is needed."""
+        view, plans = self._inputs
+        if view.problem:
+            return None
         problems = []
         waits_s = []
         peers = [packed(address) for address in self._peers]
@@ -132,7 +118,8 @@ class EgressPart:
                 table.refuse(plans[size].translations if size in plans else [], str(error))
                 waits_s.append(RENEW_S)
         with contextlib.suppress(OSError):  # The tables have reported the same error.
-            self._own_addresses = own_addresses(view, (one for _, one in local_addresses()))
+            addresses = (one for _, one in self._kernel.local_addresses())
+            self._own_addresses = own_addresses(view, addresses)
         self._problems = problems
         return min(waits_s, default=None)
 
@@ -148,7 +135,7 @@ class _Table:
         self._table = rules.TABLES[size]
         self._features = Features(netfilter, size)
         self._proofs: Proofs | None = None
-        self._written: tuple[Plan, rules.Local, list[bytes]] | None = None
+        self._in_kernel = KernelTable(netfilter, self._table)
         # The pods and virtual IPs that conntrack entries may have, also from earlier rules.
         self._pods: set[bytes] = set()
         self._virtual_ips: set[bytes] = set()
@@ -158,12 +145,12 @@ class _Table:
         self._meter = PortMeter(netfilter)
 
     def exists(self) -> bool:
-        return self._netfilter.finds(self._table.find())
+        return self._in_kernel.exists()
 
     def remove(self) -> None:
         if self.exists():
             self._inherit_pods()
-            self._netfilter.commit(self._table.remove())
+            self._in_kernel.remove()
         connections.delete_flows(
             self._netfilter, self._pods, lambda flow: flow.address in self._virtual_ips
         )
@@ -242,17 +229,15 @@ class _Table:
         rules_only = plan._replace(findings={})
         try:
             local = rules.Local(active, self._features.copier(), is_strict)
-            found = fingerprint(self._netfilter, self._table)
-            if (rules_only, local, found) == self._written:
+            if self._in_kernel.has((rules_only, local)):
                 rules.LEASES[self._size].renew(self._netfilter, [self._size])
                 return
-            self._netfilter.commit(rules.build(self._size, plan, local))
+            if not self._in_kernel.is_intact():
+                self._facts = None  # Without our rules, pods may have connected from the node.
+            self._in_kernel.write((rules_only, local), rules.build(self._size, plan, local))
         except OSError as error:
             needed = Feature.DUP, Feature.FIB, Feature.REJECT
             raise OSError(self._features.explain(error, *needed)) from error
-        if not self._written or self._written[2] != found:
-            self._facts = None  # Without our rules, pods may have connected from the node.
-        self._written = rules_only, local, fingerprint(self._netfilter, self._table)
 
     def _inherit_pods(self) -> None:
         """Note whom the table translates, because a pod can lose its address between processes."""

@@ -1,18 +1,5 @@
 """Decides which pods this node translates, where it passes replies, and what it reports. No IO."""
 
-__all__ = [
-    "Finding",
-    "Observations",
-    "Plan",
-    "PortReport",
-    "Ports",
-    "Source",
-    "Translation",
-    "own_addresses",
-    "plan_egress",
-    "report",
-]
-
 from collections.abc import Container, Iterable, Mapping
 from functools import lru_cache
 from ipaddress import ip_address, ip_network

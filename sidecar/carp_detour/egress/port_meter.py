@@ -1,7 +1,5 @@
 """Counts the ports that the pods of this node take, for the rules and for the reports."""
 
-__all__ = ["PortMeter"]
-
 import time
 from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -6,8 +6,6 @@ No range then fills up before all do, even if the first was half full when the o
 Adjacent blocks stay separate ranges, because the older one could fill up unnoticed.
 """
 
-__all__ = ["Peak", "Share", "Shares", "Usage", "has_changed", "percent_of", "wanted_ports"]
-
 import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterable

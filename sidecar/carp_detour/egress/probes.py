@@ -12,8 +12,6 @@ If the node has no address in the network of the virtual IP, the way out and the
 and a router may take the packets for forged ones. The node then pings that router instead.
 """
 
-__all__ = ["Answer", "Way", "for_router", "for_witness", "missing_answers"]
-
 import socket
 import struct
 from collections.abc import Collection
@@ -23,7 +21,7 @@ from typing import NamedTuple
 
 from carp_common.kernel import ip_rules as ip
 from carp_detour.liveness.probe_rules import FOREIGN
-from carp_protocol.packet import checksum
+from carp_protocol.packets.header import checksum
 
 _IPV4 = struct.Struct("!B7xBB2x4s4s")  # The kernel fills in the length and the checksum.
 _IPV6 = struct.Struct("!B3xHBB16s16s")

@@ -1,7 +1,5 @@
 """Decides from the probes for which of its blocks the replies reach this node. No IO."""
 
-__all__ = ["PATIENCE_S", "Proofs"]
-
 from collections.abc import Iterable
 
 from carp_detour.egress.plan import Source

@@ -16,8 +16,6 @@ Three base chains do the work:
 The other chains send probes, turn them around, and record their answers (``probes.py``).
 """
 
-__all__ = ["LEASES", "PODS", "PROVEN", "TABLES", "Active", "Local", "build"]
-
 import socket
 import struct
 from collections.abc import Iterable, Iterator, Mapping, Sequence

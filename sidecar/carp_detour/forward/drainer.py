@@ -3,8 +3,6 @@
 ``ring.py`` computes the ring, and ``ring_rules.py`` explains the forwarding.
 """
 
-__all__ = ["Drainer"]
-
 import contextlib
 import math
 import threading
@@ -21,12 +19,14 @@ from carp_detour.forward import ring_rules
 from carp_detour.forward.draining_counter import DrainingCounter
 from carp_detour.forward.ring import Ring, handover_warnings, ring_of
 from carp_detour.forward.slots import spread_candidates
+from carp_detour.kernel.access import LINUX, Kernel
 from carp_detour.kernel.features import Feature, Features
-from carp_detour.kernel.leases import fingerprint, is_intact
-from carp_detour.kernel.uplink import Uplink, address_changes, find_uplink, local_addresses
+from carp_detour.kernel.table import KernelTable
+from carp_detour.kernel.uplink import Uplink
 from carp_detour.liveness import claims, probe_rules
 from carp_detour.liveness.snapshot import HostSnapshot
 from carp_detour.part import RENEW_S
+from carp_detour.worker import Worker
 
 _LISTEN_S = 0.9
 """How long the first rules wait until all nodes have reported their claims and been probed.
@@ -34,7 +34,6 @@ _LISTEN_S = 0.9
 Rules that skipped a node would reset the connections that it is draining.
 """
 _LISTEN_POLL_S = 0.1
-_JOIN_TIMEOUT_S = 5.0
 
 
 class Drainer:
@@ -44,11 +43,12 @@ class Drainer:
     not wait for that.
     """
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, kernel: Kernel = LINUX) -> None:
         self._folder = folder
-        self._netfilter = Netfilter()
+        self._kernel = kernel
+        self._netfilter = kernel.connect()
         self._tables = {
-            address_length: _RingTable(self._netfilter, address_length)
+            address_length: _RingTable(kernel, self._netfilter, address_length)
             for address_length in ring_rules.TABLES
         }
         self._counter = DrainingCounter(self._netfilter)
@@ -62,9 +62,8 @@ class Drainer:
         self._status: dict[str, Any] = {}
         self._warnings: list[str] = []
         self._warning_inputs: tuple[object, ...] = ()
-        self._is_closed = self._has_counted = False
-        self._wakeup = threading.Event()
-        self._thread = threading.Thread(target=self._run, name="drainer", daemon=True)
+        self._has_counted = False
+        self._worker = Worker("drainer", self._step, self._write_final_rules)
 
     @property
     def rings(self) -> list[Ring]:
@@ -74,14 +73,14 @@ class Drainer:
     def update(self, view: View, verdicts: HostSnapshot) -> None:
         """Pass a new view or new states of the hosts to the thread, starting it if necessary."""
         self._inputs = view, verdicts
-        if self._thread.ident is None:
-            self._thread.start()
+        is_first = not self._worker.has_started
+        self._worker.wake()
+        if is_first:
             threading.Thread(target=self._watch_addresses, name="addresses", daemon=True).start()
-        self._wakeup.set()
 
     def renew(self) -> None:
         """Wake the thread, which renews the rules."""
-        self._wakeup.set()
+        self._worker.wake()
 
     def status(self) -> dict[str, Any]:
         """Return the status from the thread's last run."""
@@ -94,34 +93,24 @@ class Drainer:
         addresses over.
         """
         del view
-        self._is_closed = True
-        self._wakeup.set()
-        if self._thread.is_alive():
-            self._thread.join(_JOIN_TIMEOUT_S)
+        self._worker.stop()
         self._netfilter.close()
-        with contextlib.closing(Netfilter()) as netfilter:
-            tables = [_RingTable(netfilter, address_length) for address_length in ring_rules.TABLES]
+        # The thread may still be using the other connection.
+        with contextlib.closing(self._kernel.connect()) as netfilter:
+            tables = [KernelTable(netfilter, table) for table in ring_rules.TABLES.values()]
             if any(table.exists() for table in tables) and not is_replaced(self._folder):
                 for table in tables:
                     table.remove()
 
-    def _run(self) -> None:
-        while True:
-            is_listening = any(table.is_listening for table in self._tables.values())
-            self._wakeup.wait(_LISTEN_POLL_S if is_listening else None)
-            # ``close`` sets the flag and then the event, so the flag is read after the clearing.
-            self._wakeup.clear()
-            if self._is_closed:
-                break
-            try:
-                self._status = self._reconcile(*self._inputs, time.monotonic())
-            except Exception as error:  # noqa: BLE001
-                # The status shows the error, and the next renewal tries again.
-                problems = [f"open connections may break in a handover: {error}"]
-                self._status = {"problems": problems, "handoverWarnings": problems}
-        # If this fails, the existing rules are nearly as good.
-        with contextlib.suppress(OSError):
-            self._write_final_rules()
+    def _step(self) -> float | None:
+        try:
+            self._status = self._reconcile(*self._inputs, time.monotonic())
+        except Exception as error:  # noqa: BLE001
+            # The status shows the error, and the next renewal tries again.
+            problems = [f"open connections may break in a handover: {error}"]
+            self._status = {"problems": problems, "handoverWarnings": problems}
+        is_listening = any(table.is_listening for table in self._tables.values())
+        return _LISTEN_POLL_S if is_listening else None
 
     def _watch_addresses(self) -> None:
         """Update the rules as soon as this node gains or loses an address.
@@ -130,13 +119,13 @@ class Drainer:
         """
         # If this fails, the periodic ``renew`` still notices the change within a second.
         with contextlib.suppress(OSError):
-            for _ in address_changes():
-                self._wakeup.set()
+            for _ in self._kernel.address_changes():
+                self._worker.wake()
 
     def _reconcile(self, view: View, snapshot: HostSnapshot, now: float) -> dict[str, Any]:
         """Update the rules and the count of connections, and return the status."""
         self._plan(view, snapshot)
-        addresses = local_addresses() if self._rings else []
+        addresses = self._kernel.local_addresses() if self._rings else []
         local_vips = self._services.intersection(address for _, address in addresses)
         # The rules are written before the count, because clients are waiting and a count can take
         # long. Until it has finished, this node keeps its previous claims.
@@ -214,9 +203,11 @@ class Drainer:
         """
         view, snapshot = self._inputs
         self._rings = _rings_of(view, snapshot, is_last=True)
-        addresses = local_addresses()
-        local_vips = self._services.intersection(address for _, address in addresses)
-        self._reconcile_tables(addresses, local_vips, time.monotonic())
+        # If this fails, the existing rules are nearly as good.
+        with contextlib.suppress(OSError):
+            addresses = self._kernel.local_addresses()
+            local_vips = self._services.intersection(address for _, address in addresses)
+            self._reconcile_tables(addresses, local_vips, time.monotonic())
 
 
 def _rings_of(view: View, snapshot: HostSnapshot, *, is_last: bool = False) -> dict[int, Ring]:
@@ -241,15 +232,14 @@ def _addresses_shared_with_this_node(view: View) -> set[bytes]:
 class _RingTable:
     """The nftables table of one address family. All methods can raise OSError."""
 
-    def __init__(self, netfilter: Netfilter, address_length: int) -> None:
+    def __init__(self, kernel: Kernel, netfilter: Netfilter, address_length: int) -> None:
         self.ring: Ring | None = None
         """The ring that is in the kernel."""
         self.features = Features(netfilter, address_length)
-        self._written: tuple[Ring, Uplink, claims.Claims] | None = None
+        self._kernel = kernel
         self._netfilter = netfilter
         self._address_length = address_length
-        self._table = ring_rules.TABLES[address_length]
-        self._fingerprint: list[bytes] = []
+        self._table = KernelTable(netfilter, ring_rules.TABLES[address_length])
         self._begin_at = math.inf
         self._test_firewall_at = 0.0
 
@@ -257,16 +247,6 @@ class _RingTable:
     def is_listening(self) -> bool:
         """Whether the first rules are not due yet."""
         return time.monotonic() < self._begin_at + _LISTEN_POLL_S < math.inf
-
-    def exists(self) -> bool:
-        return self._netfilter.finds(self._table.find())
-
-    def remove(self) -> None:
-        self.ring = None
-        self._written = None
-        self._begin_at = math.inf
-        if self.exists():
-            self._netfilter.commit(self._table.remove())
 
     def reconcile(
         self,
@@ -280,7 +260,9 @@ class _RingTable:
         If ``ring`` is None, the rules are removed.
         """
         if ring is None:
-            self.remove()
+            self.ring = None
+            self._begin_at = math.inf
+            self._table.remove()
             return
         # At first this node only probes the others, and the rules of the previous pod keep working.
         if self._begin_at == math.inf:
@@ -288,23 +270,21 @@ class _RingTable:
             self._begin_at = now + _LISTEN_S
         if now < self._begin_at:
             return
-        self._write(ring, find_uplink(ring.own, addresses), claimed)
+        self._write(ring, self._kernel.find_uplink(ring.own, addresses), claimed)
         if ring.neighbor and now >= self._test_firewall_at:
             self._test_firewall(ring, ring.neighbor, now)
 
     def _write(self, ring: Ring, uplink: Uplink, claimed: claims.Claims) -> None:
         desired = ring, uplink, claimed
-        if desired == self._written and is_intact(self._netfilter, self._table, self._fingerprint):
+        if self._table.has(desired):
             ring_rules.LEASES[self._address_length].renew(self._netfilter, [self._address_length])
             if ring.awaited or ring.stranded:
                 ring_rules.AWAITING[self._address_length].renew(
                     self._netfilter, [self._address_length]
                 )
             return
-        self._netfilter.commit(ring_rules.build(ring, uplink, claimed, self.features.copier()))
+        self._table.write(desired, ring_rules.build(ring, uplink, claimed, self.features.copier()))
         self.ring = ring
-        self._written = desired
-        self._fingerprint = fingerprint(self._netfilter, self._table)
 
     def _test_firewall(self, ring: Ring, neighbor: bytes, now: float) -> None:
         """Test whether the local firewall drops forwarded packets (``probe_rules.py``).

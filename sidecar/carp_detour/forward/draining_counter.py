@@ -8,8 +8,6 @@ the same ports for a new connection through another node. If a packet of that co
 forwarded here, it would match the old entry, and our pod would reset it.
 """
 
-__all__ = ["DrainingCounter"]
-
 import time
 from collections.abc import Iterable
 

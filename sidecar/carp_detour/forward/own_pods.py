@@ -6,8 +6,6 @@ the master has assigned to this node, which its TTL shows. So kube-proxy still c
 inside the cluster, and while the master serves alone.
 """
 
-__all__ = ["LEASE", "TABLE", "OwnPodsTable", "build"]
-
 from collections.abc import Sequence
 
 from carp_common.detour_view import Frontend
@@ -18,7 +16,8 @@ from carp_common.kernel.netfilter import Netfilter
 from carp_detour.avoid.translation_rules import translate_external
 from carp_detour.forward.slot_rules import ASSIGNED_TTLS, LEASE_S
 from carp_detour.kernel.forward_mark import forward_mark
-from carp_detour.kernel.leases import Lease, fingerprint, is_intact
+from carp_detour.kernel.leases import Lease
+from carp_detour.kernel.table import KernelTable
 
 TABLE = nft.Table(nft.INET, "kubecarp-own-pods")
 LEASE = Lease(TABLE, "lease", LEASE_S, b"carp-own")
@@ -50,21 +49,13 @@ class OwnPodsTable:
 
     def __init__(self, netfilter: Netfilter) -> None:
         self._netfilter = netfilter
-        self._in_kernel: Sequence[Frontend] | None = None
-        """The frontends in the table. None if they are unknown, at the start or after an error."""
-        self._fingerprint: list[bytes] = []
+        self._table = KernelTable(netfilter, TABLE)
 
     def reconcile(self, frontends: Sequence[Frontend]) -> None:
         """Write the rules if they differ, and otherwise restart their timeout. Raises OSError."""
-        netfilter = self._netfilter
-        is_unchanged = frontends == self._in_kernel
-        self._in_kernel = None
         if not frontends:
-            if not is_unchanged and netfilter.finds(TABLE.find()):
-                netfilter.commit(TABLE.remove())
-        elif is_unchanged and is_intact(netfilter, TABLE, self._fingerprint):
-            LEASE.renew(netfilter, {len(frontend.address) for frontend in frontends})
+            self._table.remove()
+        elif self._table.has(frontends):
+            LEASE.renew(self._netfilter, {len(frontend.address) for frontend in frontends})
         else:
-            netfilter.commit(build(frontends, forward_mark(netfilter)))
-            self._fingerprint = fingerprint(netfilter, TABLE)
-        self._in_kernel = frontends
+            self._table.write(frontends, build(frontends, forward_mark(self._netfilter)))

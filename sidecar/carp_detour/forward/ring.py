@@ -39,8 +39,6 @@ dropped then, and the client retransmits it. The connections of the claimants ar
 A node that has rebooted answers without claims, so nothing waits for it.
 """
 
-__all__ = ["Ring", "handover_warnings", "ring_of"]
-
 import math
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cache

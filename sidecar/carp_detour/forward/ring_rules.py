@@ -29,8 +29,6 @@ through its NIC, so it passes every filter there. A SYN is never forwarded. Nor 
 local pod, because its copy would bypass the pod's NetworkPolicies.
 """
 
-__all__ = ["AWAITING", "LEASES", "LEASE_S", "RETURN_TTL", "ROUND_TTLS", "TABLES", "build", "listen"]
-
 import socket
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple

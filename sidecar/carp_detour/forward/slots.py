@@ -14,18 +14,6 @@ UDP flows and clients with session affinity get another pod when their slot move
 the equal shares, which do not change with the number of pods.
 """
 
-__all__ = [
-    "MAX_HOPS",
-    "ExclusionReason",
-    "SlotAssignment",
-    "SpreadCandidates",
-    "assign_slots",
-    "owners",
-    "ready_pods",
-    "spread_candidates",
-    "weighted_owners",
-]
-
 from array import array
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping

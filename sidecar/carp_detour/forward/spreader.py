@@ -5,8 +5,6 @@
 rules in the kernel.
 """
 
-__all__ = ["Spreader"]
-
 import contextlib
 from collections import Counter, defaultdict
 from functools import cache, partial
@@ -28,9 +26,10 @@ from carp_detour.forward.slots import (
     ready_pods,
     spread_candidates,
 )
+from carp_detour.kernel.access import LINUX, Kernel
 from carp_detour.kernel.features import Feature, Features
-from carp_detour.kernel.leases import fingerprint, is_intact
-from carp_detour.kernel.uplink import Uplink, find_uplink, has_smaller_mtu, local_addresses
+from carp_detour.kernel.table import KernelTable
+from carp_detour.kernel.uplink import Uplink
 from carp_detour.liveness.snapshot import HostSnapshot
 
 _MAX_REPORTS = 256
@@ -55,8 +54,9 @@ class _CannotSpread(Exception):
 class Spreader:
     """The ``Part`` that forwards the clients of spread addresses to the owners of their slots."""
 
-    def __init__(self) -> None:
-        self._netfilter = Netfilter()
+    def __init__(self, kernel: Kernel = LINUX) -> None:
+        self._kernel = kernel
+        self._netfilter = kernel.connect()
         self._tables = {length: _SlotTable(self._netfilter, length) for length in rules.TABLES}
         self._own_pods = OwnPodsTable(self._netfilter)
         self._served_here: list[Frontend] = []
@@ -95,10 +95,10 @@ class Spreader:
     def renew(self) -> None:
         """Bring the rules of both address families up to date, and restart their timeout."""
         assignments = dict(self._assignments)
-        addresses = local_addresses() if assignments else []
+        addresses = self._kernel.local_addresses() if assignments else []
         for length, table in self._tables.items():
             try:
-                kept = _apply(table, addresses)
+                kept = _apply(self._kernel, table, addresses)
             except _CannotSpread as error:
                 for address in assignments:
                     if address_length(address) == length:
@@ -133,16 +133,16 @@ class Spreader:
             self._own_pods.reconcile([])
 
 
-def _apply(table: "_SlotTable", addresses: list[tuple[int, bytes]]) -> set[str]:
+def _apply(kernel: Kernel, table: "_SlotTable", addresses: list[tuple[int, bytes]]) -> set[str]:
     """Write the desired routes of the table to the kernel, or raise ``_CannotSpread``.
 
     Returns the addresses whose UDP ports stay with the master. The kernel sets "don't fragment" in
     the copy of an IPv4 packet, so a datagram that exceeds the MTU of a pod would be lost.
     """
-    uplink = find_uplink(packed(table.own), addresses) if table.desired else Uplink()
+    uplink = kernel.find_uplink(packed(table.own), addresses) if table.desired else Uplink()
     is_bridge = uplink.is_bridge
     kept = {key for key in table.desired if len(key[0]) == 4 and key[1] == PROTOCOLS["UDP"]}
-    if kept and not has_smaller_mtu(uplink):
+    if kept and not kernel.has_smaller_mtu(uplink):
         kept = set()
     routes = {key: route for key, route in table.desired.items() if key not in kept}
     try:
@@ -214,13 +214,7 @@ class _SlotTable:
         self.features = Features(netfilter, length)
         self._netfilter = netfilter
         self._address_length = length
-        self._table = rules.TABLES[length]
-        self._in_kernel: _Routes | None = None
-        """The routes in the kernel's table.
-
-        None if they are unknown, at the start or after an error.
-        """
-        self._fingerprint: list[bytes] = []
+        self._table = KernelTable(netfilter, rules.TABLES[length])
         self._chains: dict[rules.Route, str] = {}
         self._gateways = set[bytes]()
         """The nodes that already have their own chain, which kernels without ``dup`` need."""
@@ -231,26 +225,21 @@ class _SlotTable:
 
         Raises OSError.
         """
-        before = self._in_kernel
-        self._in_kernel = None
-        if routes:
-            has_table = bool(before) and is_intact(self._netfilter, self._table, self._fingerprint)
-            if not has_table or routes != before:
-                self._write(routes, has_table=has_table)
-                self._fingerprint = fingerprint(self._netfilter, self._table)
-            rules.LEASES[self._address_length].renew(self._netfilter, [self._address_length])
-        elif before != {} and self._netfilter.finds(self._table.find()):
-            self._netfilter.commit(self._table.remove())
-        self._in_kernel = routes
+        if not routes:
+            self._table.remove()
+            return
+        if not self._table.has(routes):
+            self._write(routes)
+        rules.LEASES[self._address_length].renew(self._netfilter, [self._address_length])
 
-    def _write(self, routes: _Routes, *, has_table: bool) -> None:
+    def _write(self, routes: _Routes) -> None:
         """Change the table in one transaction.
 
         Unchanged chains stay, because there may be hundreds.
         """
         copier = self.features.copier()
         messages = []
-        if not has_table:
+        if not self._table.is_intact():
             messages += rules.create_table(self._address_length)
             self._chains = {}
             self._gateways = set()
@@ -273,5 +262,5 @@ class _SlotTable:
         messages += rules.set_frontends(
             self._address_length, {key: self._chains[route] for key, route in routes.items()}
         )
-        messages += map(self._table.remove_chain, unused.values())
-        self._netfilter.commit(messages)
+        messages += map(rules.TABLES[self._address_length].remove_chain, unused.values())
+        self._table.write(routes, messages)

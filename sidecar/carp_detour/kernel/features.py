@@ -5,8 +5,6 @@ feature is therefore tested alone, in a table that the same transaction removes 
 message can then name exactly what is missing.
 """
 
-__all__ = ["Feature", "Features"]
-
 import time
 from enum import Enum, auto
 

@@ -5,8 +5,6 @@ of kube-proxy while a node is dead, has to set the same mark. This concerns only
 iptables mode. An administrator can change the mark, so it is read from kube-proxy's rule.
 """
 
-__all__ = ["forward_mark"]
-
 import sys
 
 from carp_common.kernel import nft_decoding as decode

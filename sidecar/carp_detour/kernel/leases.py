@@ -9,8 +9,6 @@ rules. The detour therefore sends a UDP datagram to its own node, and a rule tha
 renews the element.
 """
 
-__all__ = ["RENEWAL_PORT", "Lease", "fingerprint", "is_intact"]
-
 import socket
 import struct
 from collections.abc import Iterable

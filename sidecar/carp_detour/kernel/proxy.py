@@ -4,14 +4,15 @@ All rules of the detour rely on Services being translated by NAT with conntrack,
 does in its modes ``nftables`` and ``iptables``.
 """
 
-__all__ = ["runs_cilium", "unsupported_reason"]
-
 import socket
 from collections.abc import Collection
 from itertools import islice
 
+from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.legacy_iptables import legacy_rules, legacy_table
 from carp_common.kernel.netfilter import Netfilter
+from carp_common.kernel.netlink import attributes
+from carp_common.kernel.nft_decoding import text
 from carp_common.kernel.nft_encoding import IPV4, IPV6, Table
 
 _NEEDED = "the detour needs kube-proxy in the mode nftables or iptables"
@@ -72,10 +73,32 @@ def _has_nftables_rules(netfilter: Netfilter, family: int) -> bool | None:
     table = Table(family, "kube-proxy")
     if not netfilter.finds(table.find()):
         return None
-    return not any(
+    is_flushed = any(
         netfilter.finds(table.find_chain(chain)) and _is_empty(netfilter, table, chain)
         for chain in ("nat-prerouting", "services")
     )
+    if is_flushed:
+        return False
+    # A kube-proxy that restarts after a flush fills all chains but those of the existing endpoints.
+    endpoint = _oldest_endpoint_chain(netfilter, table)
+    return not (endpoint and _is_empty(netfilter, table, endpoint))
+
+
+def _oldest_endpoint_chain(netfilter: Netfilter, table: Table) -> str:
+    """Return the name of the oldest chain of an endpoint that is in use, or "" if there is none.
+
+    kube-proxy also empties the chain of an endpoint that has gone, but no rule leads there then.
+    """
+    try:
+        for reply in netfilter.dump(table.request(nft.GETCHAIN, nft.DUMP)):
+            fields = dict(attributes(reply))
+            name = text(fields[nft.CHAIN_NAME])
+            is_in_table = text(fields[nft.TABLE_NAME]) == table.name
+            if is_in_table and name.startswith("endpoint-") and any(fields[nft.CHAIN_USE]):
+                return name
+        return ""
+    finally:
+        netfilter.close()  # That discards the rest of the dump.
 
 
 def _has_iptables_rules(netfilter: Netfilter, family: int) -> bool | None:

@@ -4,17 +4,6 @@ The uplink is the network device that has the node's InternalIP. The nftables ru
 which forward the packets of clients between nodes, depend on its properties.
 """
 
-__all__ = [
-    "Uplink",
-    "address_changes",
-    "find_uplink",
-    "has_smaller_mtu",
-    "known_neighbors",
-    "local_addresses",
-    "next_hop",
-    "own_subnets",
-]
-
 import contextlib
 import socket
 import struct

@@ -5,16 +5,6 @@ address is represented by one of 512 bits. The addresses of a pool are consecuti
 get different bits. If two addresses do share a bit, a packet may visit a node needlessly.
 """
 
-__all__ = [
-    "CLAIMS_BYTES",
-    "EVERYTHING",
-    "Claims",
-    "bit_of",
-    "decode_untrusted",
-    "encode",
-    "of_addresses",
-]
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

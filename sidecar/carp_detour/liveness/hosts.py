@@ -19,8 +19,6 @@ A host is *away* only for as long as this node has contact with the network. So 
 switch, or a fault of this node's own port, ends no connection however long it lasts.
 """
 
-__all__ = ["RESET_AFTER_S", "DueProbes", "HostMonitor", "hold_s"]
-
 import math
 from bisect import bisect_right
 from collections.abc import Iterator
@@ -34,7 +32,7 @@ from carp_detour.liveness.snapshot import (
     HostStatus,
     Silence,
 )
-from carp_protocol.failure_detector import FailureDetector
+from carp_protocol.election.failure_detector import FailureDetector
 
 RESET_AFTER_S = 3.0
 """The default of ``resetAfter``."""

@@ -30,18 +30,6 @@ In the parameters, ``own`` is the packed InternalIP of this node, and ``sources`
 from which it sends path probes. The sets of the same names hold the same addresses.
 """
 
-__all__ = [
-    "BOTH_WAYS",
-    "FOREIGN",
-    "HAS_CLAIMS",
-    "ON_LINK_TTL",
-    "answer_probes",
-    "firewall_test_segment",
-    "has_answered_recently",
-    "hooks",
-    "send_probes",
-]
-
 import socket
 import struct
 from collections.abc import Iterable, Iterator

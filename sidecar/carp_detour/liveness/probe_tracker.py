@@ -9,8 +9,6 @@ This module only decides which probes to send, and evaluates the replies. A path
 hosts that may get the packets of clients.
 """
 
-__all__ = ["PATH_PROBE", "PROBE_ACK", "RING_PROBE", "Probe", "ProbeTracker"]
-
 import math
 from collections import defaultdict
 from collections.abc import Iterator

@@ -8,8 +8,6 @@ kube-proxy, and pings must not be delayed.
 can be forwarded. Each of them requests probes of its own.
 """
 
-__all__ = ["HostProber"]
-
 import math
 import time
 from collections.abc import Callable

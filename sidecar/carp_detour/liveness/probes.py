@@ -4,8 +4,6 @@
 that ignores pings is still alive.
 """
 
-__all__ = ["NeighborProbes", "Pings", "Reply"]
-
 import contextlib
 import errno
 import os
@@ -22,7 +20,7 @@ from carp_detour.liveness import claims
 from carp_detour.liveness.probe_rules import BOTH_WAYS, HAS_CLAIMS, ON_LINK_TTL
 from carp_detour.liveness.probe_tracker import PATH_PROBE, PROBE_ACK, RING_PROBE, Probe
 from carp_protocol.errors import BadPacket
-from carp_protocol.packet import checksum
+from carp_protocol.packets.header import checksum
 
 _ECHO = struct.Struct(f"!BxH4s16x4s8s4s{claims.CLAIMS_BYTES}s")
 """The layout of a ping: type, checksum, identifier and sequence number, and then the data that

@@ -3,8 +3,6 @@
 The status appears in the CarpNode resource of this node.
 """
 
-__all__ = ["HostReport"]
-
 from typing import Any
 
 from carp_detour.liveness.snapshot import HostSnapshot, HostState

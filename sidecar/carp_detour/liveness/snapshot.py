@@ -5,16 +5,6 @@ snapshot has one ``HostStatus`` for each host. The detour makes all its decision
 such as which pods to avoid.
 """
 
-__all__ = [
-    "MAX_STRANDED_S",
-    "HostSnapshot",
-    "HostState",
-    "HostStatus",
-    "PathResults",
-    "ProbeResults",
-    "Silence",
-]
-
 from collections.abc import Callable, Mapping
 from enum import Enum, IntEnum
 from types import MappingProxyType

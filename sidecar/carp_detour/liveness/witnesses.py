@@ -4,8 +4,6 @@ Either the other nodes have died, or this node is cut off. A *witness* tells the
 is the gateway, or another neighbor in the network of the nodes, and gets a neighbor probe.
 """
 
-__all__ = ["Witnesses"]
-
 import contextlib
 import math
 from collections.abc import Iterator

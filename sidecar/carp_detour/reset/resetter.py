@@ -6,8 +6,6 @@ host is gone. If the whole network was down and no client could be reached, the 
 therefore continue.
 """
 
-__all__ = ["Resetter"]
-
 import contextlib
 import math
 import time
@@ -19,8 +17,9 @@ from carp_common.kernel import conntrack
 from carp_common.kernel.netfilter import Netfilter
 from carp_detour.avoid.translation import Target
 from carp_detour.avoid.translator import Translator, connections_to
+from carp_detour.kernel.access import LINUX, Kernel
 from carp_detour.kernel.features import Feature, Features
-from carp_detour.kernel.leases import fingerprint
+from carp_detour.kernel.table import KernelTable
 from carp_detour.liveness.snapshot import HostSnapshot
 from carp_detour.reset import tickles
 from carp_detour.reset import waiting_rules as rules
@@ -42,9 +41,9 @@ class Resetter:
     and uses its plan, so a client that reconnects gets a living pod.
     """
 
-    def __init__(self, translator: Translator) -> None:
+    def __init__(self, translator: Translator, kernel: Kernel = LINUX) -> None:
         self._translator = translator
-        self._netfilter = Netfilter()
+        self._netfilter = kernel.connect()
         self._tables = {
             address_length: _ResetTable(self._netfilter, address_length)
             for address_length in rules.TABLES
@@ -127,31 +126,24 @@ class _ResetTable:
         """Whether the firewall has refused the tickles of clients that are still to be reset."""
         self._netfilter = netfilter
         self._address_length = address_length
-        self._table = rules.TABLES[address_length]
-        self._watched = frozenset[bytes]()
+        self._table = KernelTable(netfilter, rules.TABLES[address_length])
         self._dead: frozenset[Target] | None = None
         """The targets whose connections the table resets, or None if that is unknown."""
         self._to_reset: dict[bytes, conntrack.Connection] = {}
         """The connections that have not been reset yet, by their key in the table's sets."""
         self._retry_at = 0.0
         self._retry_s = _FIRST_RETRY_S
-        self._fingerprint: list[bytes] = []
 
     def reconcile(self, watched: frozenset[bytes], dead: frozenset[Target]) -> None:
         """Track the clients of the addresses ``watched``, and reset those of ``dead`` targets."""
-        current_fingerprint = fingerprint(self._netfilter, self._table)
-        if current_fingerprint != self._fingerprint:
-            self._watched = frozenset()
-            self._dead = None
         if not watched:
             self.is_refused = False
-            if current_fingerprint:
-                self._netfilter.commit(self._table.remove())
+            self._table.remove()
             return
-        if watched != self._watched:
-            self._netfilter.commit(rules.build(self._address_length, watched))
-            self._fingerprint = fingerprint(self._netfilter, self._table)
-            self._watched = watched
+        if not self._table.has(watched):
+            if not self._table.is_intact():
+                self._dead = None  # The marks have gone with the table.
+            self._table.write(watched, rules.build(self._address_length, watched))
         if self._to_reset:
             rules.LEASES[self._address_length].renew(self._netfilter, [self._address_length])
             self._delete_connections(

@@ -1,7 +1,5 @@
 """Makes silent TCP clients send a packet, so that those whose connection is lost get a reset."""
 
-__all__ = ["REFUSED", "elements", "for_connections", "waiting_clients", "wake"]
-
 import contextlib
 import struct
 import threading

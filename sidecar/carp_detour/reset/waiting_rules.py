@@ -20,21 +20,6 @@ REMEMBER(TIME) stands for ``update @unanswered { CLIENT timeout TIME }`` and the
 maps.
 """
 
-__all__ = [
-    "ACK_NUMBERS",
-    "ENDED",
-    "LEASES",
-    "LEASE_S",
-    "NUMBERS",
-    "TABLES",
-    "WAITING",
-    "build",
-    "count_as_waiting",
-    "key_of",
-    "mark_for_reset",
-    "renew",
-]
-
 import socket
 import struct
 from collections.abc import Iterable, Iterator

@@ -5,22 +5,19 @@ connection with current sequence numbers, even those that have been silent since
 came here. Where the sidecar has no list, the detour tickles the clients that it has seen lately.
 """
 
-__all__ = ["Waker"]
-
 import contextlib
-import threading
 import time
 from ipaddress import ip_address
 from typing import Any
 
 from carp_common.control_connection import Connection
 from carp_common.detour_view import View, packed
-from carp_common.kernel.netfilter import Netfilter
 from carp_detour.forward.drainer import Drainer
-from carp_detour.kernel.uplink import local_addresses
+from carp_detour.kernel.access import LINUX, Kernel
 from carp_detour.liveness.snapshot import HostSnapshot
 from carp_detour.reset import tickles
 from carp_detour.reset.waking import WakePlanner
+from carp_detour.worker import Worker
 
 _STEP_S = 0.1
 """How often the planner runs while a round of tickles is scheduled."""
@@ -34,27 +31,26 @@ _REPORT_S = 600.0
 class Waker:
     """The ``Part`` that wakes clients. It has its own thread, because the sidecar may be slow."""
 
-    def __init__(self, drainer: Drainer, control_socket: str, reset_after_s: float) -> None:
+    def __init__(
+        self, drainer: Drainer, control_socket: str, reset_after_s: float, kernel: Kernel = LINUX
+    ) -> None:
+        self._kernel = kernel
         self._drainer = drainer
         self._control_socket = control_socket
         self._planner = WakePlanner(reset_after_s)
         self._inputs = View(""), HostSnapshot()
         self._problem = ""
         self._report_until = 0.0
-        self._is_closed = False
-        self._changed = threading.Event()
-        self._thread = threading.Thread(target=self._run, name="waker", daemon=True)
+        self._worker = Worker("waker", self._step)
 
     def update(self, view: View, verdicts: HostSnapshot) -> None:
         """Pass a new view or new states of the hosts to the thread, starting it if necessary."""
         self._inputs = view, verdicts
-        if self._thread.ident is None:
-            self._thread.start()
-        self._changed.set()
+        self._worker.wake()
 
     def renew(self) -> None:
         """Let the thread look at the ring again."""
-        self._changed.set()
+        self._worker.wake()
 
     def status(self) -> dict[str, Any]:
         """Return the error of the last round."""
@@ -62,22 +58,20 @@ class Waker:
 
     def close(self, view: View | None) -> None:  # noqa: ARG002
         """Stop the thread."""
-        self._is_closed = True
-        self._changed.set()
+        self._worker.stop(timeout_s=0)
 
-    def _run(self) -> None:
-        while not self._is_closed:
-            self._changed.clear()
-            try:
-                self._step(*self._inputs)
-            except Exception as error:  # noqa: BLE001 - the next loss needs this thread
-                self._report(f"silent clients of a dead node were not reset: {error}")
-            self._changed.wait(_STEP_S if self._planner.is_waiting else None)
+    def _step(self) -> float | None:
+        try:
+            self._wake_due(*self._inputs)
+        except Exception as error:  # noqa: BLE001 - the next loss needs this thread
+            self._report(f"silent clients of a dead node were not reset: {error}")
+        return _STEP_S if self._planner.is_waiting else None
 
-    def _step(self, view: View, snapshot: HostSnapshot) -> None:
+    def _wake_due(self, view: View, snapshot: HostSnapshot) -> None:
         rings = self._drainer.rings
         needs_addresses = self._planner.is_waiting or any(ring.lost for ring in rings)
-        held = frozenset(address for _, address in (local_addresses() if needs_addresses else ()))
+        addresses = self._kernel.local_addresses() if needs_addresses else []
+        held = frozenset(address for _, address in addresses)
         if due := self._planner.step(view, snapshot, rings, held, time.monotonic()):
             self._report_until = 0.0
             self._wake_recent_clients(due - self._ask_sidecar(due))
@@ -101,7 +95,7 @@ class Waker:
 
     def _wake_recent_clients(self, addresses: frozenset[bytes]) -> None:
         for address_length in set(map(len, addresses)):
-            with contextlib.closing(Netfilter()) as netfilter:
+            with contextlib.closing(self._kernel.connect()) as netfilter:
                 recent = tickles.waiting_clients(netfilter, address_length).values()
             if tickles.wake(address_length, [one for one in recent if one.source in addresses]):
                 self._report(tickles.REFUSED)

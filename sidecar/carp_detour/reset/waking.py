@@ -15,8 +15,6 @@ While such a node may still return, the reply of one of its clients would be res
 the address waits until that is decided.
 """
 
-__all__ = ["WakePlanner"]
-
 import math
 from collections.abc import Mapping, Sequence
 

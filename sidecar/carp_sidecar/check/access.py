@@ -6,8 +6,6 @@ that stops the daemon. The final target alone does not decide: a symlink in /hom
 it leads to /etc.
 """
 
-__all__ = ["access_problem", "first_hidden_folder", "first_inaccessible", "permission_problem"]
-
 import os
 import stat
 from pathlib import Path

@@ -3,15 +3,13 @@
 Typical mistakes are an address that was copied from an example, and the host's own address.
 """
 
-__all__ = ["address_notes", "read_links"]
-
 import asyncio
 import sys
 from collections.abc import Iterable, Iterator, Sequence
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address
 
-from carp_protocol.config import GroupConfig, LinkUp, Ping
 from carp_protocol.errors import Problem
+from carp_protocol.settings.config import GroupConfig, LinkUp, Ping
 from carp_sidecar.group.desired import HostSnapshot, receives_adverts
 from carp_sidecar.kernel.address_plan import (
     NoInterface,

@@ -5,8 +5,6 @@ is the sandbox of the unit file that comes with kubecarp. A "side effect" is a c
 daemon would make to the host, such as a sysctl.
 """
 
-__all__ = ["check"]
-
 import json
 import os
 import shutil
@@ -17,9 +15,9 @@ from dataclasses import replace
 from pathlib import Path
 
 from carp_common.output import printable
-from carp_protocol.config import SidecarConfig
-from carp_protocol.config_notes import setting_notes
 from carp_protocol.errors import ConfigError, Problem
+from carp_protocol.settings.config import SidecarConfig
+from carp_protocol.settings.notes import setting_notes
 from carp_sidecar.check.addresses import address_notes, read_links
 from carp_sidecar.check.programs import program_problems
 from carp_sidecar.check.service import start_problems, unit_notes

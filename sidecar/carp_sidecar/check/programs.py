@@ -4,8 +4,6 @@ The service would still start. But a health check that always fails keeps this h
 the virtual IPs. A hook is a program that the daemon runs when its state changes.
 """
 
-__all__ = ["commands", "program_problems"]
-
 import os
 import re
 import shutil
@@ -13,8 +11,8 @@ import stat
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from carp_protocol.config import Exec, GroupConfig, SidecarConfig
 from carp_protocol.errors import Problem
+from carp_protocol.settings.config import Exec, GroupConfig, SidecarConfig
 from carp_sidecar.check.access import access_problem, first_hidden_folder, first_inaccessible
 from carp_sidecar.runtime.sandbox import HOMES, Sandbox, folder_around, paths_in
 

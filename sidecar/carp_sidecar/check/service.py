@@ -4,8 +4,6 @@ In several places this module uses ``os.path``, because the methods of ``Path`` 
 lack permission for a directory.
 """
 
-__all__ = ["start_problems", "unit_notes"]
-
 import contextlib
 import os
 import socket
@@ -15,8 +13,8 @@ from itertools import filterfalse
 from pathlib import Path
 
 from carp_common.output import shell_quote
-from carp_protocol.config import DEFAULT_CONTROL_SOCKET, DEFAULT_STATE_DIR, SidecarConfig
 from carp_protocol.errors import Problem
+from carp_protocol.settings.config import DEFAULT_CONTROL_SOCKET, DEFAULT_STATE_DIR, SidecarConfig
 from carp_sidecar.check.access import access_problem, first_hidden_folder, permission_problem
 from carp_sidecar.check.unit import Unit
 from carp_sidecar.console.control import SOCKET_PATH_BYTES

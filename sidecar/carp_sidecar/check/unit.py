@@ -1,7 +1,5 @@
 """Reads from systemd how the installed unit ``carp-sidecar.service`` runs the daemon."""
 
-__all__ = ["Unit", "installed_unit"]
-
 import posixpath
 import re
 import subprocess

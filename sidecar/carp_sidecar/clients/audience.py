@@ -3,8 +3,6 @@
 Only the two backups that would take over first get a copy. The others are on standby.
 """
 
-__all__ = ["Audience", "Subscriber"]
-
 import asyncio
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
@@ -45,7 +43,6 @@ class Subscriber:
     copy: _CopyState = _CopyState.NONE
     sending: asyncio.Task[None] | None = None
     """The task that sends the initial copy of the list."""
-    knows_homes: bool = False
     held: set[bytes] = field(default_factory=set)
     """The connections of its ``HELD`` messages so far."""
 
@@ -191,7 +188,7 @@ class Audience:
 
 
 def _messages(records: Sequence[Record]) -> Iterator[Message]:
-    """Give outgoing connections a message of their own, because 0.4.0 would list them."""
+    """Yield the messages for these records. Outgoing connections have their own kind."""
     if listed := [record for record in records if record[1] != OUTGOING]:
         yield Message(Kind.RECORDS, listed)
     if len(listed) < len(records):

@@ -5,21 +5,21 @@ connection, and each group has a *channel* on it: its own encrypted stream of me
 defines the wire format.
 """
 
-__all__ = ["BROKEN", "Channel", "Connection", "load_cryptography"]
-
 import asyncio
 import os
 import socket
 import sys
 from collections.abc import Callable, Sequence
 from functools import cached_property
-from typing import Protocol
+from typing import TYPE_CHECKING
 
 from carp_sidecar.clients import stream
-from carp_sidecar.clients.old_cipher import OldSession
 from carp_sidecar.clients.stream import BadStream, Header, Kind, Message
 from carp_sidecar.clients.table import Record
 from carp_sidecar.clients.tasks import Tasks, in_batches, take_handshake_turn
+
+if TYPE_CHECKING:
+    from carp_sidecar.clients.noise import Session
 
 BROKEN = (OSError, EOFError, BadStream)
 """The exceptions that mean that a connection has failed. A timeout is an OSError too."""
@@ -33,10 +33,7 @@ A backup that falls further behind loses its connection, and gets the whole list
 """
 _READ_AHEAD = 1 << 14
 _KNOWS_NOISE = b"Noiz"
-"""Ends the nonce of every member after 0.4.0, like the downgrade marker of TLS 1.3.
-
-Both ciphers authenticate both nonces. So if the marker is removed on the way, no channel opens.
-"""
+"""Ends the nonce of every member after 0.4.0, which had another cipher."""
 
 
 def load_cryptography() -> str:
@@ -71,7 +68,6 @@ class Connection:
     ) -> None:
         self.is_master = is_master
         self.nonces = b""
-        self.uses_old_cipher = False
         self.handshakes = Tasks("a handshake with a master")
         self._reader = reader
         self._writer = writer
@@ -88,7 +84,7 @@ class Connection:
         return cls(reader, writer, is_master=is_master)
 
     async def greet(self) -> None:
-        """Exchange the random nonces, which also choose the cipher.
+        """Exchange the random nonces. Raises BadStream.
 
         The backup sends first, so a port scanner receives nothing. The caller has to apply a
         timeout.
@@ -101,7 +97,8 @@ class Connection:
         )
         if self.is_master:
             self.write(stream.greeting(own_nonce))
-        self.uses_old_cipher = not peer_nonce.endswith(_KNOWS_NOISE)
+        if not peer_nonce.endswith(_KNOWS_NOISE):
+            raise BadStream("it offers only the cipher of 0.4.0; upgrade that host")
         self.nonces = peer_nonce + own_nonce if self.is_master else own_nonce + peer_nonce
 
     async def read(self) -> tuple[Header, bytes]:
@@ -142,18 +139,11 @@ class Connection:
         self._writer.transport.abort()
 
 
-class _Session(Protocol):
-    def seal(self, plain: bytes) -> bytes: ...
-
-    def open_untrusted(self, sealed: bytes) -> bytes: ...
-
-
 class Channel:
     """The messages of one group on a connection.
 
     A backup's first message begins the handshake, and the others wait until the master has proved
-    that it has the key. A master of 0.4.0 may stay silent until it is asked, so there the waiting
-    begins with the first message that names clients.
+    that it has the key.
     """
 
     def __init__(self, connection: Connection, number: int, vhid: int, key: bytes) -> None:
@@ -175,16 +165,13 @@ class Channel:
         return bool(self._waiting)
 
     @cached_property
-    def _session(self) -> _Session:
-        nonces = self.connection.nonces
-        is_master = self.connection.is_master
-        if self.connection.uses_old_cipher:
-            return OldSession(self.key, nonces, self.number, self._vhid, is_master=is_master)
+    def _session(self) -> "Session":
         # The daemon has to start without the library too. See ``load_cryptography``.
         from carp_sidecar.clients import noise
 
-        prologue = stream.prologue(nonces, self.number, self._vhid)
-        return noise.Session(noise.derive_psk(self.key), prologue, is_initiator=not is_master)
+        prologue = stream.prologue(self.connection.nonces, self.number, self._vhid)
+        is_backup = not self.connection.is_master
+        return noise.Session(noise.derive_psk(self.key), prologue, is_initiator=is_backup)
 
     def send(self, message: Message) -> None:
         """Encode, encrypt and send a message."""
@@ -192,9 +179,9 @@ class Channel:
 
     def send_encoded(self, plain: bytes) -> None:
         """Encrypt and send a message that ``stream.encode`` has already encoded."""
-        if self._may_send(plain):
+        if self.is_authenticated:
             self._write(plain)
-        elif self._has_begun or self.connection.uses_old_cipher:
+        elif self._has_begun:
             self._waiting.append(plain)
             self._waiting_bytes += len(plain)
             if self._waiting_bytes > _MAX_UNSENT_BYTES:
@@ -202,11 +189,6 @@ class Channel:
         else:
             self._has_begun = True
             self.connection.handshakes.start(self._begin_handshake(plain))
-
-    def _may_send(self, plain: bytes) -> bool:
-        if self.is_authenticated:
-            return True
-        return self.connection.uses_old_cipher and not (self._waiting or stream.has_records(plain))
 
     async def _begin_handshake(self, plain: bytes) -> None:
         # After a failover, all groups subscribe in one iteration of the event loop.
@@ -225,8 +207,7 @@ class Channel:
 
     def accept(self) -> None:
         """Complete the handshake from the master's side. Raises BadStream."""
-        if not self.connection.uses_old_cipher:
-            self._write(b"")
+        self._write(b"")
 
     def refuse(self) -> None:
         """Close the channel from the master's side. The connection's other channels stay open."""

@@ -5,8 +5,6 @@ encrypted stream of messages. If the backup takes over, it uses the list to make
 the failover.
 """
 
-__all__ = ["Endpoint", "Follower", "Subscription"]
-
 import asyncio
 import errno
 import os
@@ -58,8 +56,6 @@ class Subscription:
         self.request = request
         """The ``SUBSCRIBE`` message."""
         self.receive = receive
-        self.lacks_noise: Callable[[], bool] | None = None
-        """Says whether the master runs 0.4.0 now, which its unsigned greeting cannot prove."""
         self.channel: Channel | None = None
         self.problem = ""
         """A message that describes the last failure.
@@ -145,13 +141,6 @@ class _MasterConnection:
     def add(self, subscription: Subscription) -> None:
         self.subscriptions[subscription] = None
         if subscription.channel or not self._connection:
-            return
-        lacks_noise = subscription.lacks_noise
-        if self._connection.uses_old_cipher and lacks_noise and not lacks_noise():
-            subscription.problem = (
-                f"{self._endpoint.address} offers only the cipher of 0.4.0, but its adverts are "
-                f"newer; find out what answers or alters TCP port {self._endpoint.port}"
-            )
             return
         self._last_channel += 1
         self._by_channel[self._last_channel] = subscription

@@ -1,7 +1,5 @@
 """The phase after a planned handover: the former master says which connections cannot continue."""
 
-__all__ = ["SUCCESSOR_TIMEOUT_S", "FormerMaster"]
-
 import asyncio
 from collections.abc import Collection
 
@@ -67,12 +65,8 @@ class FormerMaster:
         unsettled = await select(self._unsettled, self._needs_waking)
         if successor.sending:
             await asyncio.wait([successor.sending])
-        will_return = self._reclaims_above is not None and successor.rank > self._reclaims_above
-        gets_grace = will_return and successor.knows_homes
-        is_in_doubt = successor.knows_homes and self._awaited_host not in (
-            None,
-            home_at(successor.peer),
-        )
+        gets_grace = self._reclaims_above is not None and successor.rank > self._reclaims_above
+        is_in_doubt = self._awaited_host not in (None, home_at(successor.peer))
         at_once = Message(Kind.DEAD)
         after_limit = Message(Kind.HOME, home=NOWHERE)
         after_grace = Message(Kind.HOME, home=AWAY)

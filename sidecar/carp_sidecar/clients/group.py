@@ -16,8 +16,8 @@ import asyncio
 from collections.abc import Callable, Collection, Sequence
 from typing import Any
 
-from carp_protocol.config import GroupConfig
-from carp_protocol.hold import Turnout
+from carp_protocol.election.hold import Turnout
+from carp_protocol.settings.config import GroupConfig
 from carp_sidecar.clients.audience import Subscriber
 from carp_sidecar.clients.backup import Backup
 from carp_sidecar.clients.connection import Channel
@@ -149,15 +149,7 @@ class GroupClients:
             "woken": member.woken,
             "unanswered": member.unanswered,
             "evicted": member.table.evicted,
-            "old_cipher": self._peers_with_old_cipher(),
         }
-
-    def _peers_with_old_cipher(self) -> list[str]:
-        peers = {channel: one.peer for channel, one in self._member.audience.subscribers.items()}
-        if (subscription := self._upstream.subscription) and subscription.channel:
-            peers[subscription.channel] = subscription.endpoint.address
-        old = [channel for channel in peers if channel.connection.uses_old_cipher]
-        return sorted({peers[channel] for channel in old if channel.is_authenticated})
 
     # ---- from other members ----------------------------------------------------------------------
 
@@ -185,8 +177,6 @@ class GroupClients:
                 self._member.audience.remove(subscriber.channel)
                 if isinstance(self._phase, Master):
                     self._member.audience.choose()
-            case Kind.KNOWS_HOMES:
-                subscriber.knows_homes = True
             case Kind.ASK:
                 self.review()
                 self._member.audience.successor = subscriber

@@ -1,7 +1,5 @@
 """Finds out which connections this host has, and whether it is connected to its network."""
 
-__all__ = ["KernelInspector"]
-
 import asyncio
 import contextlib
 import socket

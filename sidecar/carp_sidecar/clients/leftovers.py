@@ -4,8 +4,6 @@ The packets of their clients go to the new master now, which resets them. Closin
 the server release what it keeps for those clients, such as the locks of a database.
 """
 
-__all__ = ["Leftovers"]
-
 from collections.abc import Sequence
 
 from carp_sidecar.clients.member import Member

@@ -1,11 +1,9 @@
 """The phase of a master: it keeps the client list, and watches the hosts that clients depend on."""
 
-__all__ = ["Master"]
-
 import asyncio
 from collections.abc import Collection, Sequence
 
-from carp_protocol.hold import Turnout
+from carp_protocol.election.hold import Turnout
 from carp_sidecar.clients.audience import Subscriber
 from carp_sidecar.clients.member import Member, pause
 from carp_sidecar.clients.new_master import NewMaster

@@ -1,13 +1,11 @@
 """What the phases of one group's client list share: the list, the role, and the host's IO."""
 
-__all__ = ["Host", "Inspector", "Member", "Role", "pause"]
-
 import asyncio
 from collections.abc import Callable, Collection, Sequence
 from ipaddress import ip_address
 from typing import NamedTuple, Protocol
 
-from carp_protocol.config import SHORTEST_RESET_AFTER_S, Detection, GroupConfig
+from carp_protocol.settings.config import SHORTEST_RESET_AFTER_S, Detection, GroupConfig
 from carp_sidecar.clients.audience import Audience
 from carp_sidecar.clients.follower import Endpoint, Subscription
 from carp_sidecar.clients.stream import MAX_RECORDS
@@ -45,8 +43,6 @@ class Role(NamedTuple):
     """The addresses of two masters, while this backup hears both."""
     has_only_advert_link: bool = False
     """Whether the clients' interface has no carrier, while that of the adverts has one."""
-    lacks_noise: Callable[[str], bool] | None = None
-    """Says whether an address sends the adverts of 0.4.0. Compatible adverts do not tell."""
     holds_until: float | None = None
     """When this master stops dropping the resets for unknown connections. None if it drops none."""
     may_return: bool = False

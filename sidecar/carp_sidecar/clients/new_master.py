@@ -1,7 +1,5 @@
 """The phase after a takeover: the new master finds out what has become of its predecessor."""
 
-__all__ = ["NewMaster"]
-
 import asyncio
 import contextlib
 from collections.abc import Sequence

@@ -9,8 +9,6 @@ messages, in which both sides prove that they have the pre-shared key:
 All but the first message have forward secrecy. This module does no IO.
 """
 
-__all__ = ["Session", "derive_psk", "self_test"]
-
 import hashlib
 
 from cryptography.exceptions import InvalidTag

@@ -4,8 +4,6 @@ This module installs the nftables table that ``rules.py`` defines, restores it i
 removes it, and reads the packet headers that the table logs through NFLOG.
 """
 
-__all__ = ["Batch", "Reports", "parse_batch_untrusted", "parse_reports_untrusted"]
-
 import asyncio
 import contextlib
 import errno

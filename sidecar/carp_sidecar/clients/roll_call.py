@@ -9,15 +9,13 @@ latest clients at once. It is in the *minority* while the clients that stay sile
 connections than those that are here. A gateway that answers counts for all of them.
 """
 
-__all__ = ["RollCall"]
-
 import asyncio
 import math
 from collections import Counter
 from collections.abc import Sequence
 from itertools import count
 
-from carp_protocol.hold import DOUBT_S, Turnout
+from carp_protocol.election.hold import DOUBT_S, Turnout
 from carp_sidecar.clients.member import Member, pause
 from carp_sidecar.clients.stream import MAX_RECORDS
 from carp_sidecar.clients.table import Record, client_of, home_at

@@ -14,8 +14,6 @@ The comment above each rule is what ``nft list`` prints for IPv4. CLIENT stands 
 sport . ip daddr . tcp dport``, and TO_CLIENT for the same with both ends exchanged.
 """
 
-__all__ = ["REPORTED_BYTES", "Rules"]
-
 import hashlib
 import socket
 from collections.abc import Collection, Iterator

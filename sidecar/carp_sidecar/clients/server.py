@@ -5,8 +5,6 @@ channel with a group's key. Unauthenticated connections are limited in number, r
 a flood of them costs little.
 """
 
-__all__ = ["Publisher", "Server"]
-
 import asyncio
 import contextlib
 import errno

@@ -4,8 +4,6 @@ This module keeps one ``GroupClients`` for each CARP group, and connects them to
 the kernel's reports of connections, the server for backups, and the connections to masters.
 """
 
-__all__ = ["SilentClients"]
-
 import asyncio
 import logging
 import math
@@ -17,8 +15,8 @@ from ipaddress import IPv4Address, IPv6Address
 from typing import Any
 
 from carp_common.logs import log_event
-from carp_protocol.config import GroupConfig
-from carp_protocol.hold import Turnout
+from carp_protocol.election.hold import Turnout
+from carp_protocol.settings.config import GroupConfig
 from carp_sidecar.clients import sockets
 from carp_sidecar.clients.connection import load_cryptography
 from carp_sidecar.clients.follower import Endpoint, Follower, Subscription
@@ -154,7 +152,7 @@ class SilentClients:
             "refused": 0,
             "evicted": 0,
             "unprotected": [],
-            "old_cipher": [],
+            "old_cipher": [],  # 0.5.0 had this field.
         }
         if group := self._groups.get(config.name):
             status |= group.status()

@@ -4,8 +4,6 @@ A former master uses this for the connections that it can no longer serve. All f
 The kernel identifies a socket by its *handle*, which is an interface index and a cookie.
 """
 
-__all__ = ["close_sockets", "find_sockets", "listening_ports"]
-
 import contextlib
 import errno
 import socket

@@ -5,25 +5,6 @@ frame belongs to a *channel*, which a backup opens for one CARP group. ``noise``
 PROTOCOL.md beside this file specifies the format. This module does no IO.
 """
 
-__all__ = [
-    "GREETING_SIZE",
-    "HEADER_SIZE",
-    "MAX_RECORDS",
-    "BadStream",
-    "Header",
-    "Kind",
-    "Message",
-    "encode",
-    "encode_frame",
-    "encode_refusal",
-    "greeting",
-    "has_records",
-    "parse_greeting_untrusted",
-    "parse_header_untrusted",
-    "parse_message_untrusted",
-    "prologue",
-]
-
 import struct
 from collections.abc import Sequence
 from enum import IntEnum
@@ -67,7 +48,7 @@ class Kind(IntEnum):
     RESET = 4
     """These connections of an earlier master have ended while I was master."""
     KNOWS_HOMES = 5
-    """I understand ``HOME``, which 0.4.0 does not. This precedes ``ASK``."""
+    """A master of 0.5.0 sends ``HOME`` only after this. It precedes ``ASK``."""
     HELD = 6
     """I am back after a fault or a start, and can still answer these clients."""
     ALL_HELD = 7
@@ -173,11 +154,6 @@ def encode(message: Message) -> bytes:
         for key, numbers in message.records
     ]
     return b"".join(parts)
-
-
-def has_records(plain: bytes) -> bool:
-    """Return whether an encoded message is of a kind that names clients."""
-    return plain[0] in (*_WITH_RECORDS, Kind.HOME)
 
 
 def parse_message_untrusted(plain: bytes) -> Message | None:

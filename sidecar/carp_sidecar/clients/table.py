@@ -4,23 +4,6 @@ Keys and numbers are stored as the packet's raw bytes, because plain bytes take 
 This module does no IO.
 """
 
-__all__ = [
-    "AWAY",
-    "CLOSED",
-    "MASTER",
-    "MAX_CONNECTIONS",
-    "NOWHERE",
-    "OUTGOING",
-    "UNKNOWN",
-    "Quota",
-    "Record",
-    "Table",
-    "client_of",
-    "home_at",
-    "is_ipv4",
-    "server_of",
-]
-
 from collections.abc import Iterable
 from ipaddress import ip_address
 from itertools import islice

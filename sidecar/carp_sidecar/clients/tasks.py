@@ -4,8 +4,6 @@ That work is less important than the CARP election in the same event loop. So it
 not make the daemon exit, and it must not delay adverts.
 """
 
-__all__ = ["Tasks", "in_batches", "select", "take_handshake_turn", "take_turn"]
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Coroutine, Sequence

@@ -4,8 +4,6 @@ After a failover, the new master answers the reply with a reset, and so an idle 
 its connection is gone.
 """
 
-__all__ = ["encode_tickle", "send_tickles"]
-
 import contextlib
 import socket
 import struct

@@ -1,9 +1,6 @@
 """One group's subscription to the client list of another member."""
 
-__all__ = ["Upstream"]
-
 from collections.abc import Callable, Sequence
-from functools import partial
 
 from carp_sidecar.clients.follower import Subscription
 from carp_sidecar.clients.member import Member, Role
@@ -41,8 +38,6 @@ class Upstream:
         elif self.subscription.request != request:
             self.subscription.request = request
             self.subscription.send(request)
-        lacks_noise = role.lacks_noise
-        self.subscription.lacks_noise = partial(lacks_noise, self.master) if lacks_noise else None
         member.host.subscribe(self.subscription)
 
     def unsubscribe(self) -> None:

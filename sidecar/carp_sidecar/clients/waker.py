@@ -5,8 +5,6 @@ living connections too, and reset them. So no tickle is sent while a backup hear
 None is sent during a hold either, because the reply would get no reset.
 """
 
-__all__ = ["Waker"]
-
 import asyncio
 import math
 from collections.abc import Sequence

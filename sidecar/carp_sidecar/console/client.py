@@ -4,8 +4,6 @@ They send requests over the daemon's control socket, and block until the respons
 takes the parsed command line and returns the exit code. ``views`` formats the output.
 """
 
-__all__ = ["Client", "CommandFailed", "act", "handover", "reload", "status", "watch"]
-
 import contextlib
 import os
 import shutil

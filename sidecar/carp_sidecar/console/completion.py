@@ -1,7 +1,5 @@
 """Generates completion scripts for bash and zsh from the argparse parsers of the subcommands."""
 
-__all__ = ["script"]
-
 import argparse
 
 _BASH = """\

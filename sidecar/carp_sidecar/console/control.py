@@ -5,20 +5,6 @@ The protocol is newline-delimited JSON over a Unix socket. Each request gets one
 mode 0600, or 0660 if it is shared with the agent.
 """
 
-__all__ = [
-    "DEFAULT_DEMOTION",
-    "SOCKET_PATH_BYTES",
-    "BadRequest",
-    "Callback",
-    "ControlSocket",
-    "ControlSocketError",
-    "Daemon",
-    "Request",
-    "StatusSource",
-    "groups_in_steps",
-    "parse_request_untrusted",
-]
-
 import asyncio
 import contextlib
 import json

@@ -8,12 +8,10 @@ decide whether to take over, and this host does not know everything about them. 
 states the condition under which the addresses move.
 """
 
-__all__ = ["demotion_effects"]
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from carp_protocol.election import DEMOTED_ADVSKEW
+from carp_protocol.election.rules import DEMOTED_ADVSKEW
 
 _Group = Mapping[str, Any]
 _MAX_LISTED_ADDRESSES = 3

@@ -4,8 +4,6 @@ They are served from threads of their own, so that a slow client cannot delay an
 request fetches its data from the event loop, and gets status 503 if the loop hangs.
 """
 
-__all__ = ["Endpoints", "LoopHangs", "ServedDaemon", "parse_address"]
-
 import asyncio
 import concurrent.futures
 import logging
@@ -19,7 +17,7 @@ from typing import Any, Protocol, TypeVar
 from carp_common.logs import log_event
 from carp_common.webserver import HttpResponse, listen_when_possible
 from carp_protocol.errors import ConfigError, Problem
-from carp_protocol.host_port import parse_host_port
+from carp_protocol.settings.host_port import parse_host_port
 from carp_sidecar.console.control import StatusSource, groups_in_steps
 from carp_sidecar.console.metrics import render
 from carp_sidecar.runtime.measurements import Measurements

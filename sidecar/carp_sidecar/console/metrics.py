@@ -1,7 +1,5 @@
 """Renders the daemon's status document and its measurements as Prometheus metrics."""
 
-__all__ = ["render"]
-
 import platform
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace

@@ -6,11 +6,9 @@ MAC that moves with the addresses. It needs a macvlan device, whose name begins 
 The commands ``check`` and ``status`` show these messages.
 """
 
-__all__ = ["side_effects"]
-
 from collections.abc import Iterator, Sequence
 
-from carp_protocol.config import GroupConfig, MacAddress
+from carp_protocol.settings.config import GroupConfig, MacAddress
 
 
 def side_effects(

@@ -1,7 +1,5 @@
 """The command ``carp-sidecar timeline``, which shows the last failover from the members' logs."""
 
-__all__ = ["timeline"]
-
 import socket
 import subprocess
 import sys

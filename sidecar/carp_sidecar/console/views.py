@@ -3,24 +3,12 @@
 The status may come from a daemon of an earlier release, so newer fields are treated as optional.
 """
 
-__all__ = [
-    "change_line",
-    "check_table",
-    "expected_side_effects",
-    "group_detail",
-    "missing_client_lists",
-    "paint_status",
-    "status_table",
-    "vhid_list",
-    "vhids_of_others",
-]
-
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from carp_common.output import printable
-from carp_protocol.config import GroupConfig, MacAddress
+from carp_protocol.settings.config import GroupConfig, MacAddress
 from carp_sidecar.console.side_effects import side_effects
 from carp_sidecar.console.tables import format_duration, format_interval, format_table
 from carp_sidecar.runtime.event_text import describe_change, describe_reason
@@ -244,8 +232,6 @@ def group_detail(status: Mapping[str, Any], group: _Group) -> list[str]:
         facts.append(("Reset after", "Never" if limit_s is None else f"{limit_s:g}s"))
         facts.append(("Clients", _clients_detail(group["client_list"])))
         facts += [("Unprotected", text) for text in group["client_list"].get("unprotected", ())]
-        if peers := group["client_list"].get("old_cipher"):
-            facts.append(("Old cipher", f"in use until you upgrade {', '.join(peers)}"))
     lines = [f"{name + ':':<14}{printable(value)}" for name, value in facts]
     lines += _section(
         f"Addresses ({held} of {len(group['addresses'])} held)",

@@ -4,15 +4,13 @@ That package tracks the TCP clients of a virtual IP, so that idle clients can be
 failover. It must not import the election code, so the daemon gives it these read-only functions.
 """
 
-__all__ = ["missing_addresses", "role_of"]
-
 import asyncio
 import struct
 from collections.abc import Collection
 from ipaddress import ip_address
 
 from carp_protocol.effects import Reason
-from carp_protocol.ownership import AddressState
+from carp_protocol.election.ownership import AddressState
 from carp_sidecar.clients.group import Role
 from carp_sidecar.group.runner import GroupRunner
 from carp_sidecar.kernel.links import Links
@@ -50,7 +48,6 @@ def role_of(runner: GroupRunner | None, snapshot: Links) -> Role:
         predecessor=engine.predecessor.source if is_master and engine.predecessor else "",
         rivals=_rivals(runner),
         has_only_advert_link=_has_only_advert_link(runner),
-        lacks_noise=engine.strict.lacks_noise if engine.strict else None,
         holds_until=runner.hold_keeper.ends_at,
         may_return=engine.may_return,
     )

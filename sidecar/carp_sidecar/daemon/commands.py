@@ -1,12 +1,10 @@
 """The commands of the control socket that move addresses: handover, demote, undemote and resign."""
 
-__all__ = ["Commands"]
-
 import asyncio
 from collections.abc import Callable, Mapping
 
 from carp_protocol.effects import State
-from carp_protocol.sync_group import UNABLE_DEMOTION
+from carp_protocol.election.sync_group import UNABLE_DEMOTION
 from carp_sidecar.daemon.running_groups import MANUAL, RESIGNED
 from carp_sidecar.daemon.sync_groups import SyncGroups
 from carp_sidecar.group.runner import GroupRunner

@@ -4,8 +4,6 @@ This module reads and parses the files, checks their permissions, and limits the
 settings themselves are validated by ``carp_protocol``.
 """
 
-__all__ = ["DEFAULT_PATH", "load", "load_from_agent"]
-
 import contextlib
 import json
 import re
@@ -20,12 +18,18 @@ from typing import Any
 
 from carp_common.output import shell_quote
 from carp_common.user_files import MB, BadFile, read_bytes
-from carp_protocol.config import GroupConfig, Mode, SidecarConfig
-from carp_protocol.config_agent import AgentConfigResult, read_agent_document
-from carp_protocol.config_reader import how_to_get_a_key, read_document, read_key
 from carp_protocol.errors import ConfigError, Problem
 from carp_protocol.interop import interop_warnings
-from carp_protocol.user_text import MAX_DEPTH, odd_characters, secret_bytes, secret_warning, to_text
+from carp_protocol.settings.agent import AgentConfigResult, read_agent_document
+from carp_protocol.settings.config import GroupConfig, Mode, SidecarConfig
+from carp_protocol.settings.reader import how_to_get_a_key, read_document, read_key
+from carp_protocol.settings.user_text import (
+    MAX_DEPTH,
+    odd_characters,
+    secret_bytes,
+    secret_warning,
+    to_text,
+)
 
 DEFAULT_PATH = "/etc/kubecarp/sidecar.toml"
 
@@ -93,8 +97,8 @@ def load_from_agent(
 ) -> AgentConfigResult:
     """Load a configuration that the agent wrote.
 
-    An invalid group does not keep the others from running (see ``carp_protocol.config_agent``). So
-    this raises ConfigError only if the file as a whole is unusable.
+    An invalid group does not keep the others from running (see ``carp_protocol.settings.agent``).
+    So this raises ConfigError only if the file as a whole is unusable.
     """
     document, permission_errors, _ = _read_document(path)
     if permission_errors:

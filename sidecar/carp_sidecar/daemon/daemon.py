@@ -29,8 +29,6 @@ Kubernetes pod that is being replaced while no backup can serve. Its addresses a
 stay in the kernel for the next daemon (see ``group/parking.py``).
 """
 
-__all__ = ["Daemon"]
-
 import asyncio
 import contextlib
 import gc
@@ -44,7 +42,7 @@ from typing import Any
 
 from carp_common.kernel.nft_encoding import extend_transaction
 from carp_common.logs import log_event
-from carp_protocol.config import GroupConfig, SidecarConfig
+from carp_protocol.settings.config import GroupConfig, SidecarConfig
 from carp_sidecar import __version__
 from carp_sidecar.clients.service import SilentClients
 from carp_sidecar.console.control import Callback, ControlSocket

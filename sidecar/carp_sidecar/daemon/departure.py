@@ -5,8 +5,6 @@ Only the agent can ask Kubernetes. It writes the answer to a file next to the co
 this module reads that file.
 """
 
-__all__ = ["REPORT_LIMIT_S", "Departure"]
-
 import asyncio
 from pathlib import Path
 

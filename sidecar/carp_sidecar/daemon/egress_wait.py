@@ -6,8 +6,6 @@ lacks them is demoted by the smallest amount, and takes the address from no equa
 them. If it becomes master nevertheless, it drops those resets, and the connections only pause.
 """
 
-__all__ = ["EgressWait"]
-
 import asyncio
 import contextlib
 import hashlib

@@ -6,13 +6,11 @@ false positive only costs a little time, but a false negative makes a group miss
 make ``group/desired.py`` depend on something new, add it here too.
 """
 
-__all__ = ["GroupIndex"]
-
 import re
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 
-from carp_protocol.config import GroupConfig, LinkUp
+from carp_protocol.settings.config import GroupConfig, LinkUp
 from carp_sidecar.kernel.links import Address, Change, Link, Links
 from carp_sidecar.kernel.macvlan import DEVICE_PREFIX, DeviceAlias
 

@@ -8,8 +8,6 @@ A hook may stop the service, which would end its connections. So the calls for a
 interrupted wait for ``reset_after``, and are dropped if it returns in that time.
 """
 
-__all__ = ["HookCalls"]
-
 import asyncio
 import logging
 from collections.abc import Mapping, Sequence
@@ -17,9 +15,9 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from carp_common.logs import log_event
-from carp_protocol.config import GroupConfig
 from carp_protocol.effects import State
-from carp_protocol.preparation import PREPARE_LIMIT_S
+from carp_protocol.election.preparation import PREPARE_LIMIT_S
+from carp_protocol.settings.config import GroupConfig
 from carp_sidecar.group.hooks import QUEUE_LIMIT_S, HookRunner
 from carp_sidecar.group.runner import GroupRunner
 from carp_sidecar.guardian.link import GuardianLink

@@ -4,8 +4,6 @@ It also maintains two things that depend on the host as a whole: the list of int
 status, and the set of the host's own addresses.
 """
 
-__all__ = ["HostChanges"]
-
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial

@@ -4,8 +4,6 @@ The operator has to know which VHIDs are in use on a network before it assigns o
 So the sockets of the node's interfaces stay open even if no group runs on them.
 """
 
-__all__ = ["Listeners"]
-
 import contextlib
 from collections.abc import Sequence
 

@@ -4,8 +4,6 @@ It also decides what happens after an unexpected exception outside of any group:
 and its parent, the guardian, cleans up and restarts it.
 """
 
-__all__ = ["run"]
-
 import asyncio
 import gc
 import logging
@@ -20,8 +18,8 @@ from typing import Any, NoReturn
 
 from carp_common.logs import log_event
 from carp_common.output import printable
-from carp_protocol.config import SidecarConfig
 from carp_protocol.errors import CarpError, ConfigError
+from carp_protocol.settings.config import SidecarConfig
 from carp_sidecar.console.control import ControlSocketError
 from carp_sidecar.daemon.config_file import load, load_from_agent
 from carp_sidecar.daemon.daemon import Daemon

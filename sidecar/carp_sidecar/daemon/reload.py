@@ -1,7 +1,5 @@
 """Reads the configuration again while the daemon runs. An invalid one changes nothing."""
 
-__all__ = ["Reloader"]
-
 import asyncio
 import contextlib
 import logging
@@ -10,9 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from carp_common.logs import log_event
-from carp_protocol.config import SidecarConfig
-from carp_protocol.config_agent import AgentConfigResult
 from carp_protocol.errors import ConfigError
+from carp_protocol.settings.agent import AgentConfigResult
+from carp_protocol.settings.config import SidecarConfig
 from carp_sidecar.daemon.config_file import load, load_from_agent
 from carp_sidecar.daemon.group_index import GroupIndex
 from carp_sidecar.runtime.logs import iso_time

@@ -4,14 +4,12 @@ At a reload, a group whose fixed settings have changed restarts, and all others 
 There may be hundreds of groups, so the work is done in steps, between which adverts can pass.
 """
 
-__all__ = ["MANUAL", "RESIGNED", "RunningGroups"]
-
 import asyncio
 from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 
-from carp_protocol.config import GroupConfig, SidecarConfig
-from carp_protocol.health import HealthStatus
+from carp_protocol.election.health import HealthStatus
+from carp_protocol.settings.config import GroupConfig, SidecarConfig
 from carp_sidecar.daemon.departure import REPORT_LIMIT_S, Departure
 from carp_sidecar.daemon.hook_calls import HookCalls
 from carp_sidecar.daemon.sync_groups import SyncGroups

@@ -8,26 +8,17 @@ addresses, and its ``advert_link`` is the one for adverts. Its ``wanted`` is the
 the kernel, and its ``plan`` lists the addresses to install.
 """
 
-__all__ = [
-    "fence_status",
-    "group_status",
-    "interface_status",
-    "interfaces",
-    "sorted_interfaces",
-    "vhids_in_use",
-]
-
 import math
 import time
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from carp_protocol.config import SHORTEST_FENCED_S, Fence, GroupConfig, MacAddress
 from carp_protocol.effects import State
+from carp_protocol.election.preemption import Suspension
 from carp_protocol.fitness import Fitness
 from carp_protocol.interop import rank_warnings
-from carp_protocol.messages import MasterSeen
-from carp_protocol.preemption import Suspension
+from carp_protocol.packets.messages import MasterSeen
+from carp_protocol.settings.config import SHORTEST_FENCED_S, Fence, GroupConfig, MacAddress
 from carp_sidecar.console.side_effects import side_effects
 from carp_sidecar.group.runner import GroupRunner
 from carp_sidecar.group.statistics import Sighting
@@ -188,40 +179,33 @@ def _side_effects(runner: GroupRunner) -> list[str]:
     return [*side_effects(runner.config, desired.link.name, other_interfaces)]
 
 
-def _preemption_suspended(runner: GroupRunner, now: float) -> str:
-    """Return the field ``preemption_suspended``, which is "" unless preemption is suspended.
+_SUSPENDED_BECAUSE = {
+    Suspension.HANDOVER: (
+        "this host handed the group over on request; `carp-sidecar undemote {group}` resumes it"
+    ),
+    Suspension.ADDRESS_FAILED: "this host could not hold the addresses or send adverts",
+    Suspension.OVERLOAD: "a health check has timed out on one master after another",
+    Suspension.DELAY: "of `preemption.delay`",
+    Suspension.MAC_TEST: "the master may still change its MAC",
+    Suspension.SYNC_GROUP: "another host has the first group of the sync group",
+}
 
-    The message completes the sentence "preemption is suspended because ...". The engine's
-    ``hold_off`` tracks the reasons why a better backup must not take over yet.
-    """
+
+def _preemption_suspended(runner: GroupRunner, now: float) -> str:
+    """Return the end of the sentence "preemption is suspended because", or "" if it is not."""
     preemption = runner.config.preemption
-    hold_off = runner.engine.hold_off
-    if not preemption.enabled or runner.engine.state is not State.BACKUP:
+    engine = runner.engine
+    if not preemption.enabled or engine.state is not State.BACKUP:
         return ""
-    match hold_off.suspension(preemption.delay_s, now):
-        case Suspension.HANDOVER:
-            return (
-                "this host handed the group over on request; "
-                f"`carp-sidecar undemote {runner.config.name}` resumes it"
-            )
-        case Suspension.ADDRESS_FAILED:
-            return (
-                "this host could not hold the addresses or send adverts; "
-                f"it resumes in {hold_off.refused_until - now:.0f} s"
-            )
-        case Suspension.OVERLOAD:
-            return (
-                "a health check has timed out on one master after another; "
-                f"it resumes in {hold_off.damping.no_preemption_until - now:.0f} s"
-            )
-        case Suspension.DELAY:
-            # The reader sees "... because of `preemption.delay`".
-            return (
-                "of `preemption.delay`; "
-                f"it resumes in {hold_off.steady_since + preemption.delay_s - now:.0f} s"
-            )
-        case None:
-            return ""
+    suspension = engine.hold_off.suspension(preemption.delay_s, now)
+    # The last two apply to ordinary backups as well, which would not preempt anyway.
+    is_better = engine.master is not None and engine.rank.advskew < engine.master.rank.advskew
+    is_ordinary = suspension in (Suspension.MAC_TEST, Suspension.SYNC_GROUP) and not is_better
+    if suspension is None or is_ordinary:
+        return ""
+    cause = _SUSPENDED_BECAUSE[suspension].format(group=runner.config.name)
+    remaining_s = engine.hold_off.ends_at(suspension, preemption.delay_s) - now
+    return cause if math.isinf(remaining_s) else f"{cause}; it resumes in {remaining_s:.0f} s"
 
 
 def fence_status(config: GroupConfig, fence_problem: str) -> dict[str, str]:

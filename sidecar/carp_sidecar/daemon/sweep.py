@@ -1,13 +1,11 @@
 """Removes the addresses, routes and devices that an earlier run has left in the kernel."""
 
-__all__ = ["sweep"]
-
 import logging
 from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 
 from carp_common.logs import log_event
-from carp_protocol.config import GroupConfig
+from carp_protocol.settings.config import GroupConfig
 from carp_sidecar.group.device import apply_settings
 from carp_sidecar.group.runner import GroupRunner
 from carp_sidecar.host.host_services import HostServices

@@ -1,11 +1,9 @@
 """Keeps the CARP groups of each sync group together on one host.
 
 If one group cannot serve on this host, the others are demoted here too.
-``carp_protocol.sync_group`` computes those demotions. This module applies them, and coordinates the
-handovers and shutdowns of the groups.
+``carp_protocol.election.sync_group`` computes those demotions. This module applies them, and
+coordinates the handovers and shutdowns of the groups.
 """
-
-__all__ = ["SyncGroups"]
 
 import asyncio
 from collections import defaultdict
@@ -13,8 +11,13 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import partial
 
 from carp_protocol.effects import Reason, State
+from carp_protocol.election.sync_group import (
+    UNABLE_DEMOTION,
+    SyncedGroupState,
+    SyncGroup,
+    shared_fitness,
+)
 from carp_protocol.fitness import Fitness
-from carp_protocol.sync_group import UNABLE_DEMOTION, SyncedGroupState, SyncGroup, shared_fitness
 from carp_sidecar.group.runner import SYNC_GROUP, GroupRunner
 from carp_sidecar.runtime.timers import IdleQueue
 
@@ -162,9 +165,8 @@ class SyncGroups:
         are_all_strict = all(runner.engine.strict is not None for runner in runners)
         for runner in runners:
             runner.engine.count_fitness(are_all_strict)
-            runner.engine.hold_off.waits_for_first = (
-                runner is not runners[0] and not states[0].is_master
-            )
+            is_elsewhere = runner is not runners[0] and not states[0].is_master
+            runner.engine.hold_off.follow_first_group(is_elsewhere=is_elsewhere)
         amounts = sync_group.shared_demotions(states, interval_s, now)
         _apply_demotions(runners, amounts, shared_fitness(states))
         _share_clients(runners, now)

@@ -1,7 +1,5 @@
 """The entry point of ``carp-sidecar demo``."""
 
-__all__ = ["demo"]
-
 import contextlib
 import os
 import platform

@@ -6,8 +6,6 @@ In a ``Story``, ``strip`` is the timeline of the pings, and ``answering`` is the
 replies. A host's ``trouble`` is the fault that the demo has injected.
 """
 
-__all__ = ["COLUMNS", "ROWS", "paint", "render_frame"]
-
 from collections.abc import Iterator
 
 from carp_sidecar.demo.story import DEMO_SOURCE, LOST, SOME_LOST, Outcome, Story

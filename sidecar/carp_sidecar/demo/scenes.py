@@ -5,20 +5,6 @@ to expect. A ``Stage`` provides three hosts, ``a``, ``b`` and ``c``, each with a
 is a planned change of master.
 """
 
-__all__ = [
-    "ADDRESS",
-    "ADVSKEWS",
-    "GROUP",
-    "INTERVAL_S",
-    "SCENES",
-    "TIMEOUT_S",
-    "Scene",
-    "SceneFailed",
-    "Stage",
-    "Unavailable",
-    "new_story",
-]
-
 import random
 import time
 from abc import ABC, abstractmethod

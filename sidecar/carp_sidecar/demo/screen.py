@@ -4,8 +4,6 @@ On a terminal, the display is redrawn in place. Anywhere else, such as in a pipe
 one line for each event.
 """
 
-__all__ = ["Display", "LogDisplay", "TerminalDisplay", "choose_display", "wants_colour"]
-
 import os
 import shutil
 from typing import Protocol, TextIO

@@ -4,17 +4,6 @@ It holds the state of the hosts, the result of each probe, the outcome of each s
 events. Several threads add to it, and the display reads it. This module does no IO.
 """
 
-__all__ = [
-    "DEMO_SOURCE",
-    "LOST",
-    "PROBE_EVERY_S",
-    "SOME_LOST",
-    "Event",
-    "HostStatus",
-    "Outcome",
-    "Story",
-]
-
 import time
 from collections import deque
 from collections.abc import Callable, Sequence

@@ -4,13 +4,11 @@ The master keeps a list of its clients' TCP connections, and the backups fetch a
 failover, the new master uses the copy to tell idle clients that their connection is dead.
 """
 
-__all__ = ["check_client_port"]
-
 import socket
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from carp_protocol.config import SidecarConfig
+from carp_protocol.settings.config import SidecarConfig
 
 _PORT = SidecarConfig.probe_port
 _CONNECT_TIMEOUT_S = 2.0

@@ -3,8 +3,6 @@
 The user runs it at the same time on all members, and passes the group's future virtual IP.
 """
 
-__all__ = ["doctor"]
-
 import json
 import socket
 import sys

@@ -4,8 +4,6 @@ Each member reports which test frames it has received. The message for a problem
 and what to change. The manual says more about each hypervisor and switch.
 """
 
-__all__ = ["VIRTUAL_MACS", "FrameKind", "Report", "diagnose"]
-
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -8,8 +8,6 @@ The test uses the virtual MAC of VHID 0. No group can have that VHID, so the tes
 running group.
 """
 
-__all__ = ["exchange", "interface_ioctl"]
-
 import contextlib
 import fcntl
 import json

@@ -7,8 +7,6 @@ The fence fails open. Without nftables, the addresses of a master that hangs sta
 lifetime ends, and groups that require a fence do not become master.
 """
 
-__all__ = ["Fence"]
-
 import asyncio
 import contextlib
 import errno

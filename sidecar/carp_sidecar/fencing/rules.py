@@ -53,8 +53,8 @@ from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel import priorities
 from carp_common.kernel.netlink import acknowledgements
-from carp_protocol.ports import PROTOCOL_NUMBERS, PortRange
-from carp_protocol.timing import HANDOVER_LIMIT_S, PARKED_S
+from carp_protocol.election.timing import HANDOVER_LIMIT_S, PARKED_S
+from carp_protocol.settings.ports import PROTOCOL_NUMBERS, PortRange
 from carp_sidecar.kernel.fenced_group import FencedGroup
 from carp_sidecar.kernel.macvlan import DEVICE_PREFIX
 from carp_sidecar.kernel.requests import PROTOCOL_CARP

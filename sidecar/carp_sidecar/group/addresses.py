@@ -8,8 +8,6 @@ an address before the kernel adds it, and forget it only after the kernel has re
 address is left behind, no matter when the daemon dies.
 """
 
-__all__ = ["Addresses"]
-
 import errno
 import logging
 from collections.abc import Sequence
@@ -17,7 +15,7 @@ from functools import partial
 from ipaddress import ip_address
 
 from carp_protocol.effects import AddAddresses, State
-from carp_protocol.ownership import AddressState
+from carp_protocol.election.ownership import AddressState
 from carp_protocol.rate_limit import TokenBucket
 from carp_sidecar.group.lease import Lease
 from carp_sidecar.group.own_source import OwnSource

@@ -6,8 +6,6 @@ addresses to another host. After a pause, it starts again from scratch. Leaving 
 ordinary, well-tested code paths, whereas special recovery code would rarely run.
 """
 
-__all__ = ["Breaker", "contained"]
-
 import asyncio
 import logging
 from collections.abc import Callable

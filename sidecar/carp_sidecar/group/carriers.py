@@ -15,13 +15,11 @@ been interrupted too, so masters keep probing. If another host then answers, the
 over without adverts steps down, and the other master announces the addresses again.
 """
 
-__all__ = ["CARRIER", "CarrierMonitor", "LinkStatus"]
-
 import asyncio
 from collections.abc import Callable
 from typing import NamedTuple
 
-from carp_protocol.config import GroupConfig
+from carp_protocol.settings.config import GroupConfig
 from carp_sidecar.kernel.links import Link
 
 CARRIER = "carrier"

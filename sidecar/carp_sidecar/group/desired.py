@@ -15,24 +15,14 @@ A finding has one of three severities:
 - A warning, in ``DesiredState.notes``: the group works, but the user should know something.
 """
 
-__all__ = [
-    "DesiredState",
-    "HostSnapshot",
-    "OwnAddress",
-    "desired_state",
-    "mac_clash",
-    "receives_adverts",
-    "without_addresses",
-]
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address
 from itertools import chain
 from typing import NamedTuple
 
-from carp_protocol.config import GroupConfig, MacAddress, PeerMode
 from carp_protocol.fitness import Fitness
+from carp_protocol.settings.config import GroupConfig, MacAddress, PeerMode
 from carp_sidecar.group.subnet import Subnet, lost_subnet, own_networks, usual_subnets
 from carp_sidecar.kernel import address_plan
 from carp_sidecar.kernel.address_plan import NoInterface

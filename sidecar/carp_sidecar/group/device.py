@@ -5,8 +5,6 @@ Linux answers ARP for any local address on any interface, so the parent and othe
 network also need ARP settings that keep them from answering with their own MAC.
 """
 
-__all__ = ["Device", "apply_settings"]
-
 import asyncio
 import errno
 import logging
@@ -17,7 +15,7 @@ from functools import partial
 from typing import Any
 
 from carp_common.logs import log_event
-from carp_protocol.config import GroupConfig
+from carp_protocol.settings.config import GroupConfig
 from carp_sidecar.group.breaker import Breaker
 from carp_sidecar.host.host_services import HostServices
 from carp_sidecar.kernel import macvlan

@@ -6,17 +6,15 @@ request for one *directly* too. A member that receives a direct packet sends cop
 packets back for a while. The receiver ignores whichever copy arrives second.
 """
 
-__all__ = ["DirectPath"]
-
 from collections import deque
 from collections.abc import Sequence
 from typing import NamedTuple
 
 from carp_common.frames import GROUP_IPV4, GROUP_IPV6, unicast_advert
-from carp_protocol.config import PeerMode
 from carp_protocol.effects import State
-from carp_protocol.messages import Origin
+from carp_protocol.packets.messages import Origin
 from carp_protocol.rate_limit import TokenBucket
+from carp_protocol.settings.config import PeerMode
 from carp_sidecar.group.sender import Sender
 from carp_sidecar.group.state import GroupState
 

@@ -1,17 +1,15 @@
-"""Carries out the *hold* of a new master, which ``carp_protocol.hold`` explains.
+"""Carries out the *hold* of a new master, which ``carp_protocol.election.hold`` explains.
 
 The fence's nftables table drops the resets. This module switches that on and off, and notifies the
 election when the host is in contact with its network.
 """
-
-__all__ = ["HoldKeeper"]
 
 import logging
 from functools import partial
 from ipaddress import ip_address
 
 from carp_protocol.effects import State
-from carp_protocol.ownership import AddressState
+from carp_protocol.election.ownership import AddressState
 from carp_sidecar.group.sender import Sender
 from carp_sidecar.group.state import GroupState
 

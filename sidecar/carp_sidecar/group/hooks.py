@@ -4,8 +4,6 @@
 slow programs do not pile up.
 """
 
-__all__ = ["HOOK_TIMEOUT_S", "QUEUE_LIMIT_S", "HookRunner"]
-
 import asyncio
 import logging
 from collections import deque

@@ -8,8 +8,6 @@ kernel prevent that, and this module renews both timeouts:
   fence, and short otherwise.
 """
 
-__all__ = ["Lease"]
-
 from carp_protocol.effects import State
 from carp_sidecar.group.state import GroupState
 from carp_sidecar.kernel.address_plan import AddressPlan

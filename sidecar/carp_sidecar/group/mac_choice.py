@@ -15,15 +15,13 @@ and forth, a group that has fallen back does not return to the virtual MAC when 
 This rule also keeps the virtual MAC free for a router that is rebooting.
 """
 
-__all__ = ["UNVERIFIED", "MacChoice", "MacDecision", "MacResult"]
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import replace
 from enum import Enum, auto
 from typing import NamedTuple, Self
 
-from carp_protocol.config import GroupConfig, MacAddress
+from carp_protocol.settings.config import GroupConfig, MacAddress
 from carp_sidecar.host.interface import Interface
 from carp_sidecar.host.vhid_users import LISTEN_S, VhidUser, VhidUsers
 from carp_sidecar.kernel.address_plan import advert_source

@@ -6,15 +6,13 @@ this module runs it in small steps when the event loop is idle, and keeps the re
 for the status.
 """
 
-__all__ = ["MismatchAnalyzer"]
-
 import logging
 from collections.abc import Iterator
 from itertools import islice
 
-from carp_protocol.compatible import ROLLOUT_S
-from carp_protocol.messages import Origin
-from carp_protocol.mismatch import has_two_digests, search_untrusted
+from carp_protocol.packets.compatible import ROLLOUT_S
+from carp_protocol.packets.messages import Origin
+from carp_protocol.packets.mismatch import has_two_digests, search_untrusted
 from carp_sidecar.group.state import GroupState
 
 _SEARCH_INTERVAL_S = 10.0

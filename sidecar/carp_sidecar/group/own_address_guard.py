@@ -14,15 +14,14 @@ Two kinds of packets carry the objection: *solicitations*, which ask whether the
 (``question`` in the code), and replies to the challenges of other members.
 """
 
-__all__ = ["OwnAddressGuard"]
-
 import contextlib
 from ipaddress import IPv4Address, IPv6Address
 
-from carp_protocol.election import Rank, own_rank
+from carp_protocol.election.rules import own_rank
+from carp_protocol.election.sync_group import UNABLE_DEMOTION
 from carp_protocol.errors import BadPacket
-from carp_protocol.messages import Kind, Origin
-from carp_protocol.sync_group import UNABLE_DEMOTION
+from carp_protocol.packets.messages import Kind, Origin
+from carp_protocol.rank import Rank
 from carp_sidecar.group.desired import OwnAddress
 from carp_sidecar.group.sender import Sender
 from carp_sidecar.group.state import GroupState

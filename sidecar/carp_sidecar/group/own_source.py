@@ -4,8 +4,6 @@
 group's plan, so whoever removes the addresses removes the routes too.
 """
 
-__all__ = ["OwnSource"]
-
 import logging
 import os
 from collections.abc import Sequence

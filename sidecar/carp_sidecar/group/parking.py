@@ -22,17 +22,15 @@ While the addresses are parked, no process is there to step down if a backup tak
 fence gets a rule that silences the addresses when the new master announces them.
 """
 
-__all__ = ["Parking"]
-
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from ipaddress import ip_address
 
 from carp_protocol.effects import State
+from carp_protocol.election.ownership import AddressState
+from carp_protocol.election.timing import HANDOVER_LIMIT_S, PARKED_S
 from carp_protocol.fitness import FAILING_DEMOTION, Fitness
-from carp_protocol.ownership import AddressState
-from carp_protocol.timing import HANDOVER_LIMIT_S, PARKED_S
 from carp_sidecar.group.state import GroupState
 from carp_sidecar.kernel.requests import encode_address_add
 

@@ -12,19 +12,17 @@ calling it again. So there is no order of events to get right, and the state aft
 the same as after a fresh start.
 """
 
-__all__ = ["HOST", "Placement"]
-
 import asyncio
 import logging
 import math
 from collections import deque
 from dataclasses import replace
 
-from carp_protocol.config import GroupConfig, HostPorts, MacAddress, NodePorts, PeerMode
 from carp_protocol.effects import State
+from carp_protocol.election.ownership import AddressState
+from carp_protocol.election.timing import first_start_delay_s
 from carp_protocol.fitness import Fitness
-from carp_protocol.ownership import AddressState
-from carp_protocol.timing import first_start_delay_s
+from carp_protocol.settings.config import GroupConfig, HostPorts, MacAddress, NodePorts, PeerMode
 from carp_sidecar.group.addresses import Addresses
 from carp_sidecar.group.carriers import CARRIER, CarrierMonitor
 from carp_sidecar.group.desired import (
@@ -392,7 +390,7 @@ class Placement:
         """Let the member preempt again, unless some program removes its device again and again."""
         earlier, latest = self._device_lost_at
         if earlier + _REPEATED_LOSS_S < latest:
-            self._group.engine.hold_off.refused_until = 0.0
+            self._group.engine.hold_off.forgive_refusal()
 
     # ---- choosing the MAC, if mac_address is Auto ------------------------------------------------
 
@@ -461,7 +459,7 @@ class Placement:
         if result.fallback_reason == UNVERIFIED:
             # The master may still change its MAC. This member must see the change before it
             # preempts.
-            group.engine.hold_off.patient_until = group.now() + _MAC_SWITCH_S
+            group.engine.hold_off.await_mac(group.now() + _MAC_SWITCH_S)
         choice.current = result
         self.reconcile()
 

@@ -3,8 +3,6 @@
 The events go to the log, to the user's hooks and to ``carp-sidecar watch``.
 """
 
-__all__ = ["EventReporter"]
-
 import logging
 from functools import partial
 from typing import Any

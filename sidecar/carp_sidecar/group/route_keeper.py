@@ -3,8 +3,6 @@
 A route that the kernel rejects causes a warning and retries, but never a failover.
 """
 
-__all__ = ["RouteKeeper"]
-
 import errno
 import logging
 from collections.abc import Sequence

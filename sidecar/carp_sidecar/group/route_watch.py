@@ -5,8 +5,6 @@ their subnet, and that the host has not lost its default route. ``desired.py`` r
 in the election if a route is missing.
 """
 
-__all__ = ["RouteWatch"]
-
 from collections.abc import Callable
 
 from carp_protocol.effects import State

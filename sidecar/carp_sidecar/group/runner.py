@@ -12,8 +12,6 @@ Each input method is wrapped in ``@contained``, so that the group's circuit brea
 exception and pauses only this group.
 """
 
-__all__ = ["FENCE", "SYNC_GROUP", "GroupRunner"]
-
 import asyncio
 import logging
 import math
@@ -22,15 +20,15 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from carp_protocol import effects
-from carp_protocol.config import Fence, GroupConfig
-from carp_protocol.counter import Identity
 from carp_protocol.effects import State
-from carp_protocol.engine import Engine
-from carp_protocol.failure_detector import ProbeAnswer
+from carp_protocol.election.engine import Engine
+from carp_protocol.election.failure_detector import ProbeAnswer
+from carp_protocol.election.health import HealthStatus, health_demotions, health_fitness
+from carp_protocol.election.ownership import AddressState, Ownership
 from carp_protocol.fitness import Fitness
-from carp_protocol.health import HealthStatus, health_demotions, health_fitness
-from carp_protocol.messages import Origin
-from carp_protocol.ownership import AddressState, Ownership
+from carp_protocol.packets.counter import Identity
+from carp_protocol.packets.messages import Origin
+from carp_protocol.settings.config import Fence, GroupConfig
 from carp_sidecar.group.addresses import Addresses
 from carp_sidecar.group.breaker import Breaker, contained
 from carp_sidecar.group.desired import DesiredState
@@ -222,7 +220,7 @@ class GroupRunner:
         self._last_sync_state = ()
         if not config.sync_group:
             self.engine.set_demotion(SYNC_GROUP, 0, self._now())
-            self.engine.hold_off.waits_for_first = False
+            self.engine.hold_off.follow_first_group(is_elsewhere=False)
         self.health.update(config.health_checks)
         self._apply_health()
         self.engine.reconfigure(self.config, self._now())

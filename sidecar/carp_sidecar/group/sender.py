@@ -4,14 +4,12 @@ Announcements are gratuitous ARP for IPv4, and unsolicited neighbor advertisemen
 frames are encoded in advance, so that a takeover does not have to wait for the encoding.
 """
 
-__all__ = ["Sender"]
-
 from collections.abc import Iterable
 
 from carp_common.frames import AdvertHeader, unsolicited_neighbor_advert
-from carp_protocol.compatible import ROLLOUT_S
-from carp_protocol.config import Mode, PeerMode
 from carp_protocol.effects import MasterDead, State
+from carp_protocol.packets.compatible import ROLLOUT_S
+from carp_protocol.settings.config import Mode, PeerMode
 from carp_sidecar.group.state import GroupState
 from carp_sidecar.host.interface import Interface, Member
 from carp_sidecar.kernel.links import Link

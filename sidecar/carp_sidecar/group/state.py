@@ -3,16 +3,14 @@
 ``GroupRunner`` creates one ``GroupState`` and passes it to the other classes of this package.
 """
 
-__all__ = ["GroupState"]
-
 import logging
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from carp_common.logs import log_event
-from carp_protocol.config import GroupConfig
-from carp_protocol.engine import Engine
-from carp_protocol.ownership import Ownership
+from carp_protocol.election.engine import Engine
+from carp_protocol.election.ownership import Ownership
+from carp_protocol.settings.config import GroupConfig
 from carp_sidecar.group.breaker import Breaker
 from carp_sidecar.group.desired import DesiredState
 from carp_sidecar.group.statistics import Statistics

@@ -1,7 +1,5 @@
 """The counters of one CARP group since the daemon started. The status and the metrics show them."""
 
-__all__ = ["Sighting", "Statistics"]
-
 import time
 from collections import Counter, deque
 from dataclasses import dataclass, field

@@ -6,12 +6,10 @@ interface's history does. So the daemon remembers the subnet of each group, also
 This module does no IO.
 """
 
-__all__ = ["Subnet", "lost_subnet", "own_networks", "usual_subnets"]
-
 from collections.abc import Sequence
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
 
-from carp_protocol.config import GroupConfig
+from carp_protocol.settings.config import GroupConfig
 from carp_sidecar.kernel.address_plan import own_subnets
 from carp_sidecar.kernel.links import Link, Links
 

@@ -5,16 +5,14 @@ show which members are there and which of them can serve. If the group has a ``p
 the master then asks the successor to run it.
 """
 
-__all__ = ["Succession"]
-
 import asyncio
 from collections.abc import Callable, Iterable
 
-from carp_protocol.counter import is_same_host
 from carp_protocol.effects import State, SuccessorReady
+from carp_protocol.election.preparation import PREPARE_LIMIT_S
 from carp_protocol.fitness import handover_error
-from carp_protocol.preparation import PREPARE_LIMIT_S
-from carp_protocol.strict import Peer
+from carp_protocol.packets.counter import is_same_host
+from carp_protocol.packets.strict import Peer
 from carp_sidecar.group.state import GroupState
 
 _SOLICITATIONS = 8

@@ -4,8 +4,6 @@ This module keeps the guardian's cleanup instructions up to date, and notices wh
 itself dies. ``Connection.orders`` is the shared memory that holds those instructions.
 """
 
-__all__ = ["GuardianLink"]
-
 import asyncio
 import logging
 import time

@@ -15,8 +15,6 @@ The guardian must use little memory. So it imports few modules, and it forks bef
 program is imported.
 """
 
-__all__ = ["Cleanup", "CleanupStore", "Connection", "close_early", "supervise"]
-
 import array
 import contextlib
 import fcntl

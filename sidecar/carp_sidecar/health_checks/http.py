@@ -4,13 +4,11 @@ People copy their health checks from the probes of their pods. So this module fo
 server that passes the kubelet's probe should pass our check.
 """
 
-__all__ = ["StatusParser", "request", "server_name"]
-
 import re
 from collections.abc import Container
 
-from carp_protocol.config import HttpGet
 from carp_protocol.errors import BadPacket
+from carp_protocol.settings.config import HttpGet
 
 _STATUS_LINE_BYTES = 8192
 """The status code has to be within this many bytes. The rest of a longer line is ignored."""

@@ -1,7 +1,5 @@
 """Runs the health checks of one CARP group, and reports when their results change."""
 
-__all__ = ["CheckState", "HealthChecker", "OnChange"]
-
 import asyncio
 import contextlib
 import logging
@@ -11,9 +9,9 @@ import ssl
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-from carp_protocol.config import Exec, HealthCheck, HttpGet, LinkUp, Ping, TcpSocket
+from carp_protocol.election.health import HealthStatus, Thresholds
 from carp_protocol.errors import BadPacket
-from carp_protocol.health import HealthStatus, Thresholds
+from carp_protocol.settings.config import Exec, HealthCheck, HttpGet, LinkUp, Ping, TcpSocket
 from carp_sidecar.health_checks.http import StatusParser, request, server_name
 from carp_sidecar.health_checks.ping import ping
 from carp_sidecar.health_checks.resolver import look_up

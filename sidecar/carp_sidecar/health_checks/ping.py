@@ -1,13 +1,11 @@
 """An asynchronous ICMP ping for health checks, because the container image has no ping program."""
 
-__all__ = ["ping"]
-
 import asyncio
 import secrets
 import socket
 import struct
 
-from carp_protocol.packet import checksum
+from carp_protocol.packets.header import checksum
 from carp_sidecar.health_checks.resolver import look_up
 
 _HEADER = struct.Struct("!BBHHH")  # type, code, checksum, identifier, sequence number

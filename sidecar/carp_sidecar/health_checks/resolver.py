@@ -5,8 +5,6 @@ occupies one of them for many seconds, and then other names, even those in /etc/
 have to wait too.
 """
 
-__all__ = ["look_up"]
-
 import asyncio
 import socket
 from concurrent.futures import Future, ThreadPoolExecutor

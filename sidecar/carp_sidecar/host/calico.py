@@ -22,8 +22,6 @@ address. A DHCP client may remove the node's address and add it again. The maste
 order of the addresses, which also works on a host without IPv6.
 """
 
-__all__ = ["DecoyInterface", "vips_before_node_address", "virtual_mac_error"]
-
 import asyncio
 import contextlib
 import logging
@@ -39,7 +37,7 @@ from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.legacy_iptables import legacy_table
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.logs import log_event
-from carp_protocol.config import GroupConfig, MacAddress
+from carp_protocol.settings.config import GroupConfig, MacAddress
 from carp_sidecar.host.state_file import State, StateStore
 from carp_sidecar.kernel import macvlan
 from carp_sidecar.kernel.address_plan import advert_source

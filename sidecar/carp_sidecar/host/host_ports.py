@@ -8,8 +8,6 @@ are read from the node's NAT rules. ``legacy`` means that a rule is in iptables-
 cannot close the port for virtual IPs.
 """
 
-__all__ = ["HostPorts"]
-
 import asyncio
 import contextlib
 from typing import Any

@@ -1,14 +1,12 @@
 """The bundle of services that the daemon passes to each of its CARP groups."""
 
-__all__ = ["HostServices"]
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-from carp_protocol.config import GroupConfig
-from carp_protocol.hold import Turnout
+from carp_protocol.election.hold import Turnout
+from carp_protocol.settings.config import GroupConfig
 from carp_sidecar.fencing.fence import Fence
 from carp_sidecar.guardian.link import GuardianLink
 from carp_sidecar.host.interface import Interface

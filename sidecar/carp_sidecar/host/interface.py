@@ -9,8 +9,6 @@ In this file, a ``Member`` is a local group that uses the interface. A host *cla
 announcing it or answering for it with ARP or neighbor discovery.
 """
 
-__all__ = ["Interface", "Member"]
-
 import asyncio
 import logging
 import socket
@@ -28,9 +26,9 @@ from carp_common.frames import (
     mac_from_bytes,
 )
 from carp_protocol.effects import MasterDead
+from carp_protocol.election.failure_detector import ProbeAnswer
 from carp_protocol.errors import BadPacket
-from carp_protocol.failure_detector import ProbeAnswer
-from carp_protocol.messages import Origin
+from carp_protocol.packets.messages import Origin
 from carp_protocol.rate_limit import KeyedTokenBucket
 from carp_sidecar.host.vhid_users import VhidUsers
 from carp_sidecar.kernel.links import Link

@@ -7,8 +7,6 @@ number, and so does keepalived 2.0. So we keep a file with the netlink requests 
 routes.
 """
 
-__all__ = ["RouteRecord"]
-
 import asyncio
 import logging
 import struct

@@ -14,8 +14,6 @@ stays readable after a rollback.
 4. The fourth adds ``subnets`` and ``parked``.
 """
 
-__all__ = ["State", "StateDir", "StateDirInUse", "StateStore"]
-
 import asyncio
 import errno
 import fcntl
@@ -33,9 +31,9 @@ from typing import Any
 
 from carp_common.atomic_files import replace_file, sync_folder
 from carp_common.logs import log_event
-from carp_protocol.config import MacAddress, SidecarConfig
-from carp_protocol.counter import Identity
 from carp_protocol.errors import CarpError
+from carp_protocol.packets.counter import Identity
+from carp_protocol.settings.config import MacAddress, SidecarConfig
 from carp_sidecar.host.route_record import RouteRecord
 
 _log = logging.getLogger("carp_sidecar.state_file")

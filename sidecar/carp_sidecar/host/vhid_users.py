@@ -12,15 +12,13 @@ only once, when it becomes master. During that time, silence does not prove that
 A *member* is a host that has our group's key. This module does no IO and reads no clock.
 """
 
-__all__ = ["LISTEN_S", "VhidUser", "VhidUsers"]
-
 import math
 from collections import defaultdict
 from collections.abc import Callable
 from typing import Any, Literal, NamedTuple
 
 from carp_common.frames import GROUP_IPV4, HOP_LIMIT, ReceivedAdvert
-from carp_protocol.packet import BOW_OUT, HEADER_LENGTH, looks_like_vrrp_untrusted
+from carp_protocol.packets.header import BOW_OUT, HEADER_LENGTH, looks_like_vrrp_untrusted
 
 LISTEN_S = 1.5
 """How long we listen before we conclude that no foreign router uses a VHID.

@@ -4,8 +4,6 @@ It reads the user's files, detects their format, and passes them to the converte
 to the one for the BSDs and ucarp.
 """
 
-__all__ = ["import_files"]
-
 import re
 from argparse import Namespace
 

@@ -1,7 +1,5 @@
 """The source location that ``carp-sidecar import`` attaches to each statement it reads."""
 
-__all__ = ["Line"]
-
 from typing import NamedTuple
 
 

@@ -4,8 +4,6 @@ These are the new configuration, the password files, and a report on standard er
 statements which were not translated exactly.
 """
 
-__all__ = ["tie_warning", "write_configuration", "write_report", "write_secret"]
-
 import itertools
 import sys
 from collections.abc import Collection, Iterable

@@ -3,8 +3,6 @@
 The file may be meant for another host, so we do not report what is merely missing on this one.
 """
 
-__all__ = ["review"]
-
 import contextlib
 import os
 import tomllib
@@ -13,11 +11,11 @@ from dataclasses import replace
 from pathlib import Path
 
 from carp_common.output import shell_quote
-from carp_protocol.auth import STRICT_KEY_LENGTH
-from carp_protocol.config import Detection, GroupConfig, Mode
-from carp_protocol.config_notes import group_notes
-from carp_protocol.config_reader import read_document
 from carp_protocol.errors import ConfigError
+from carp_protocol.packets.auth import STRICT_KEY_LENGTH
+from carp_protocol.settings.config import Detection, GroupConfig, Mode
+from carp_protocol.settings.notes import group_notes
+from carp_protocol.settings.reader import read_document
 from carp_sidecar.check.access import access_problem, permission_problem
 from carp_sidecar.check.programs import commands
 from carp_sidecar.runtime.sandbox import SHIPPED, Sandbox

@@ -4,8 +4,6 @@ The standard library cannot write TOML, and users will edit the result. So this 
 comments, and chooses the most readable form of each list and string. It does no IO.
 """
 
-__all__ = ["Group", "write_groups"]
-
 import json
 from collections.abc import Iterable
 from dataclasses import dataclass, field

@@ -7,28 +7,6 @@ interface. Any other group puts them on the interface itself.
 This module also finds what a killed sidecar has left in the kernel. It does no I/O.
 """
 
-__all__ = [
-    "VIRTUAL_MAC_PREFIX",
-    "AddressPlan",
-    "Leftovers",
-    "NoInterface",
-    "advert_source",
-    "choose_advert_interface",
-    "choose_interface",
-    "config_changes_interface",
-    "find_device",
-    "find_leftovers",
-    "held_addresses",
-    "others_in_subnet",
-    "own_subnets",
-    "parked_removals",
-    "plan_addresses",
-    "routes_of",
-    "should_switch_interface",
-    "subnet_of",
-    "takeover_error",
-]
-
 import errno
 import os
 import re
@@ -46,9 +24,9 @@ from ipaddress import (
     ip_interface,
 )
 
-from carp_protocol.config import GroupConfig, HostPorts, MacAddress, NodePorts, PeerMode
-from carp_protocol.routes import Route
-from carp_protocol.timing import timing_of
+from carp_protocol.election.timing import timing_of
+from carp_protocol.settings.config import GroupConfig, HostPorts, MacAddress, NodePorts, PeerMode
+from carp_protocol.settings.routes import Route
 from carp_sidecar.kernel import source_routes
 from carp_sidecar.kernel.fenced_group import FencedGroup
 from carp_sidecar.kernel.links import Address, Link, Links

@@ -9,8 +9,6 @@ the sidecar that removes the last one restores them. The alias (the free-text de
 macvlan records the original values.
 """
 
-__all__ = ["ArpSysctls"]
-
 from collections.abc import Collection, Mapping
 
 from carp_sidecar.kernel.links import Link, Links

@@ -1,10 +1,8 @@
 """Describes a group to the nftables rules of the fence."""
 
-__all__ = ["FencedGroup"]
-
 from typing import NamedTuple
 
-from carp_protocol.ports import PortRange, ServicePorts
+from carp_protocol.settings.ports import PortRange, ServicePorts
 from carp_sidecar.kernel.macvlan import device_name
 
 

@@ -7,8 +7,6 @@ the check of the TCP window off for these entries. The kernel does the same for 
 it picks up in the middle, and conntrackd for those that it copies.
 """
 
-__all__ = ["ForwardedConnections"]
-
 import asyncio
 import contextlib
 import logging

@@ -8,8 +8,6 @@ A rule that excludes a destination is ignored, because an administrator has adde
 keep the hostPorts away from the virtual IPs.
 """
 
-__all__ = ["HostPort", "read_host_ports"]
-
 import contextlib
 import struct
 from collections.abc import Iterator

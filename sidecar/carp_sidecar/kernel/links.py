@@ -4,8 +4,6 @@ This module holds only data. ``carp_sidecar.kernel.netlink`` keeps the snapshot 
 each resulting ``Change`` to the rest of the daemon.
 """
 
-__all__ = ["Address", "Change", "ChangeKind", "Link", "Links"]
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, field

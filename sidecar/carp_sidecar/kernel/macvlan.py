@@ -8,22 +8,6 @@ the process, and every sidecar of the host can read it.
 The functions that take ``routes``, a pyroute2 socket, block. They run in the netlink thread.
 """
 
-__all__ = [
-    "DEVICE_PREFIX",
-    "SYSCTLS",
-    "ArpSettings",
-    "DeviceAlias",
-    "device_name",
-    "interface_of",
-    "is_ours",
-    "make",
-    "make_decoy",
-    "owner",
-    "remove",
-    "remove_if_alias_matches",
-    "set_down",
-]
-
 import errno
 import hashlib
 import re

@@ -3,8 +3,6 @@
 The daemon keeps no copy of the routing table, because a router may have a million routes.
 """
 
-__all__ = ["default_gateway", "default_interfaces", "destinations_over", "lacks_ipv4_route"]
-
 import os
 import socket
 import struct

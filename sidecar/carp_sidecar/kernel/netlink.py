@@ -20,8 +20,6 @@ drop notifications, the thread reads all links and addresses again.
 The module ``reports`` decodes the kernel's notifications and dumps.
 """
 
-__all__ = ["Netlink", "NetlinkFailed", "Task"]
-
 import asyncio
 import contextlib
 import errno

@@ -17,8 +17,6 @@ an address and a comment, because iptables refuses a whole table if it cannot pa
 We create no table and no chain.
 """
 
-__all__ = ["IPTABLES_CHAIN", "NFTABLES_CHAIN", "Chain", "Exemptions"]
-
 import contextlib
 import re
 from collections.abc import Iterable

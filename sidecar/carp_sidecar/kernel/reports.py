@@ -5,19 +5,6 @@ may have thousands. pyroute2 decodes every attribute of a message, which takes t
 reading the few that we need.
 """
 
-__all__ = [
-    "DECODE_ERRORS",
-    "DELADDR",
-    "DELLINK",
-    "NEWADDR",
-    "NEWLINK",
-    "address_of",
-    "destination_of",
-    "kind_of",
-    "link_of",
-    "settings_index_of",
-]
-
 import socket
 import struct
 from ipaddress import IPv4Network, IPv6Network, ip_network

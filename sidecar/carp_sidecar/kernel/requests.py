@@ -5,23 +5,6 @@ become master of a thousand addresses. So we encode these few messages by hand, 
 long before they need them.
 """
 
-__all__ = [
-    "FENCED_LIFETIME_S",
-    "LIFETIME_S",
-    "PROTOCOL_CARP",
-    "Sysctl",
-    "effective_errno",
-    "encode_address_add",
-    "encode_address_del",
-    "encode_device_sysctls",
-    "encode_link_down",
-    "encode_link_mtu",
-    "encode_link_up",
-    "encode_tentative_add",
-    "encode_tentative_del",
-    "join_requests",
-]
-
 import errno
 import socket
 import struct

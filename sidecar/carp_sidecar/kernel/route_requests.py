@@ -11,8 +11,6 @@ Kubernetes Service still has the address of its pod when it is routed. So nftabl
 ``carp_sidecar.fencing.rules``) gives such a reply the number of the table as its firewall mark.
 """
 
-__all__ = ["NO_ROUTES", "RoutePlan", "plan_routes", "reply_table"]
-
 import errno
 import os
 import socket
@@ -28,8 +26,8 @@ from pyroute2.netlink.rtnl.fibmsg import FR_ACT_TO_TBL, fibmsg
 from pyroute2.netlink.rtnl.rtmsg import rtmsg
 
 from carp_common.kernel.priorities import reply_mark
-from carp_protocol.config import GroupConfig
-from carp_protocol.routes import MAIN_TABLE, RULE_PRIORITY, Route, Rule
+from carp_protocol.settings.config import GroupConfig
+from carp_protocol.settings.routes import MAIN_TABLE, RULE_PRIORITY, Route, Rule
 from carp_sidecar.kernel.links import Link, Links
 from carp_sidecar.kernel.requests import PROTOCOL_CARP
 

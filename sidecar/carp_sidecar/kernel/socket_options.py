@@ -5,18 +5,6 @@ accumulator A and an index register X. ``_when`` builds an if statement, so that
 has to be counted by hand.
 """
 
-__all__ = [
-    "attach",
-    "client_filter",
-    "doctor_filter",
-    "drop_all",
-    "frame_filter",
-    "kernel_change_filter",
-    "receive_mac",
-    "reply_filter",
-    "tunnel_filter",
-]
-
 import array
 import socket
 import struct

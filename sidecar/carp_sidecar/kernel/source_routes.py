@@ -15,8 +15,6 @@ A policy rule would have to precede the rule for the local table, at the priorit
 change the priorities which the kernel chooses for the rules of other programs.
 """
 
-__all__ = ["choose_source", "encode_add", "encode_del", "routed_addresses"]
-
 import socket
 import struct
 from functools import lru_cache
@@ -24,7 +22,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from itertools import chain
 
 from carp_common.kernel.netlink import ACK, CREATE, REPLACE, attribute, request
-from carp_protocol.config import GroupConfig, HostPorts
+from carp_protocol.settings.config import GroupConfig, HostPorts
 from carp_sidecar.kernel.links import Link, Links
 from carp_sidecar.kernel.macvlan import is_ours
 from carp_sidecar.kernel.requests import PROTOCOL_CARP

@@ -3,8 +3,6 @@
 The kernel sends no notification when most of them change, so callers have to poll.
 """
 
-__all__ = ["Sysctls", "read_sysctl"]
-
 import os
 
 _LONGEST_NUMBER = 32  # bytes

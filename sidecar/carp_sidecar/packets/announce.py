@@ -4,8 +4,6 @@ An announcement is a gratuitous ARP or an unsolicited neighbor advertisement. Af
 master sends a burst of them, and from then on it repeats them every minute.
 """
 
-__all__ = ["Announcer"]
-
 import asyncio
 from bisect import bisect
 from collections.abc import Callable, Collection, Mapping, Sequence

@@ -8,8 +8,6 @@ The NIC's own counters would not do, because a blocked switch port still sends s
 and hosts that are cut off together still talk to each other.
 """
 
-__all__ = ["ClientSensor"]
-
 import logging
 import socket
 import struct

@@ -7,16 +7,6 @@ our macvlans that has the same MAC as the sender. Raw IP sockets send unicast ad
 Nothing here blocks, and sending or receiving never raises an exception for a network error.
 """
 
-__all__ = [
-    "GROUP_MACS",
-    "CannotListen",
-    "PacketSockets",
-    "check_file_limit",
-    "close_in_background",
-    "join_solicited_nodes",
-    "open_sampler",
-]
-
 import asyncio
 import contextlib
 import errno

@@ -3,8 +3,6 @@
 The virtual MAC is a MAC that moves from master to master together with the group's addresses.
 """
 
-__all__ = ["FrameTemplates", "backup_templates", "forwards_ipv6", "make_templates"]
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
@@ -14,7 +12,7 @@ from carp_common.frames import (
     gratuitous_arp_request,
     unsolicited_neighbor_advert,
 )
-from carp_protocol.config import GroupConfig, Mode
+from carp_protocol.settings.config import GroupConfig, Mode
 from carp_sidecar.kernel.address_plan import AddressPlan, advert_source
 from carp_sidecar.kernel.links import Link, Links
 from carp_sidecar.kernel.sysctls import read_sysctl

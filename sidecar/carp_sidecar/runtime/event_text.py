@@ -4,8 +4,6 @@ An event, or "change", is a JSON object of the control socket's change stream. I
 gives its type.
 """
 
-__all__ = ["WARNING_EVENTS", "describe_change", "describe_reason"]
-
 from collections.abc import Mapping
 from typing import Any
 

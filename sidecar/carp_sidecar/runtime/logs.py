@@ -4,8 +4,6 @@ The handler that writes the lines is in ``carp_common.logs``. This module adds t
 logging of the daemon's events, and rate limiting for messages about rejected packets.
 """
 
-__all__ = ["WARNINGS", "RejectedPackets", "configure", "iso_time", "log_change"]
-
 import json
 import logging
 import sys

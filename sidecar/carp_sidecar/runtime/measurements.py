@@ -3,8 +3,6 @@
 ``console/metrics.py`` exports them to Prometheus.
 """
 
-__all__ = ["Histogram", "Measurements", "Step"]
-
 from bisect import bisect_left
 from dataclasses import dataclass, field
 from typing import Literal, get_args

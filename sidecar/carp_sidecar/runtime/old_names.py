@@ -5,8 +5,6 @@ the current names. The *fence*, formerly the "gate", is the mechanism that silen
 daemon hangs.
 """
 
-__all__ = ["FIRST_METRICS_ADDRESS", "OLD_METRICS", "current_fence_name", "with_old_fields"]
-
 from typing import Any
 
 FIRST_METRICS_ADDRESS = "127.0.0.1:9120"

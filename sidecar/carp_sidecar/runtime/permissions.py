@@ -5,8 +5,6 @@ members of one Unix group, and the files are given to that group. This needs no 
 the owner of a file may give it to any group that the owner is in.
 """
 
-__all__ = ["CannotShare", "give_to_group", "share_folder"]
-
 import contextlib
 import os
 import stat

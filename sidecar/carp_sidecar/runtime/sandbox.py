@@ -5,17 +5,6 @@ the import of keepalived.conf use the model to warn about files that the service
 write. This module does no IO.
 """
 
-__all__ = [
-    "HOMES",
-    "SHIPPED",
-    "SYSTEM",
-    "TEMPORARY",
-    "Sandbox",
-    "folder_around",
-    "paths_in",
-    "read_sandbox",
-]
-
 import posixpath
 import re
 from collections.abc import Iterable, Mapping

@@ -4,8 +4,6 @@ The program runs in its own session and with a timeout. Only the end of its outp
 leaves no zombie process behind.
 """
 
-__all__ = ["Outcome", "run_program"]
-
 import asyncio
 import os
 import signal

@@ -13,16 +13,6 @@ Python. With 255 groups, an asyncio timer was measured at 20 us per advert, and 
 at 2 us.
 """
 
-__all__ = [
-    "URGENT_SLICE_S",
-    "IdleQueue",
-    "TimerOwner",
-    "Timers",
-    "Urgency",
-    "in_slices",
-    "new_loop",
-]
-
 import asyncio
 import contextlib
 import selectors

@@ -3,8 +3,6 @@
 /proc/net does not show the binding, so we use sock_diag(7).
 """
 
-__all__ = ["BoundSocket", "bound_sockets"]
-
 import contextlib
 import socket
 import struct

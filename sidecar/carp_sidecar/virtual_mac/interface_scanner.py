@@ -4,8 +4,6 @@ A scan can take a second on a Kubernetes node. It runs in its own thread, so tha
 the event loop nor the netlink thread, both of which a failover needs.
 """
 
-__all__ = ["InterfaceScanner"]
-
 import logging
 import time
 import weakref

@@ -12,8 +12,6 @@ default gateway. Some routers ignore ARP probes, so a missing reply from the gat
 only if it answers the same probe from the interface's own MAC.
 """
 
-__all__ = ["NO_OTHER_MEMBER", "check_virtual_macs", "gateway_replies"]
-
 import asyncio
 import contextlib
 import secrets

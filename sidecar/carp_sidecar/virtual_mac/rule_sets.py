@@ -3,8 +3,6 @@
 All functions that read from the kernel block, and raise OSError.
 """
 
-__all__ = ["Nftables", "Pattern", "RuleSet", "legacy_iptables", "patterns_of", "policy_rules"]
-
 import contextlib
 import os
 import re

@@ -23,13 +23,11 @@ Most TCP servers are not affected, but the following are:
   addresses on the loopback or on a dummy device.
 """
 
-__all__ = ["ServerInspector", "udp_ports"]
-
 import math
 from collections.abc import Callable, Collection, Iterator
 from ipaddress import IPv4Address, ip_address
 
-from carp_protocol.config import GroupConfig, HostPorts
+from carp_protocol.settings.config import GroupConfig, HostPorts
 from carp_sidecar.kernel.address_plan import own_subnets
 from carp_sidecar.kernel.links import Link, Links
 from carp_sidecar.kernel.macvlan import device_name

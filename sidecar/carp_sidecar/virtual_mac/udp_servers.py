@@ -6,8 +6,6 @@ port: a socket is a server if its port is outside the ephemeral range, from whic
 ports to clients.
 """
 
-__all__ = ["ClientPorts", "UdpServer", "udp_servers"]
-
 import re
 import struct
 from collections.abc import Iterator

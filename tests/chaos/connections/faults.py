@@ -3,8 +3,6 @@
 Each fault raises LabError unless it can show that it took effect.
 """
 
-__all__ = ["Faults"]
-
 import contextlib
 import json
 import math

@@ -1,7 +1,5 @@
 """Runs the real sidecars and detours of a round, and plays their agents."""
 
-__all__ = ["Members"]
-
 import contextlib
 import json
 import math

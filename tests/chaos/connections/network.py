@@ -1,7 +1,5 @@
 """Sets up what surrounds kubecarp in a round: servers, pods, clients, NAT, and a stand-in for kube-proxy."""
 
-__all__ = ["ADVERT_INTERFACE", "GROUPS", "MEMBERS", "OUTSIDE", "PORT", "TESTED", "TWIN", "VERSIONS", "Network"]
-
 import itertools
 import time
 from collections import Counter

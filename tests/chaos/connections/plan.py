@@ -1,7 +1,5 @@
 """Generates from a seed the setup and the faults of a round with connections. It does no I/O."""
 
-__all__ = ["FAULTS", "SETUPS", "Plan", "Setup", "Step", "make_plan"]
-
 import random
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Plays one round with connections on new hosts, and describes its result."""
 
-__all__ = ["play_round"]
-
 import contextlib
 import dataclasses
 import json

@@ -19,20 +19,6 @@ Spread. A connection from outside to a spread address depends only on the node o
 The egress connection of a pod needs no comparison. It survives every fault that leaves its own node running.
 """
 
-__all__ = [
-    "DUE_S",
-    "NOWHERE_S",
-    "Absence",
-    "Connection",
-    "Move",
-    "Record",
-    "StepDown",
-    "Violation",
-    "check",
-    "fixed_twins_of",
-    "twins_of",
-]
-
 import math
 from dataclasses import dataclass, field
 from typing import NamedTuple

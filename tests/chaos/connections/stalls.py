@@ -1,7 +1,5 @@
 """Measures for how long a busy machine keeps the programs of a round from running."""
 
-__all__ = ["Stalls"]
-
 import contextlib
 import time
 from pathlib import Path

@@ -4,8 +4,6 @@ The sockets have no keep-alive and no timeout. A client first sends its number, 
 to it through any NAT. Every later message is one byte.
 """
 
-__all__ = ["KINDS", "Traffic"]
-
 import contextlib
 import selectors
 import socket

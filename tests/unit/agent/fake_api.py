@@ -1,7 +1,5 @@
 """A fake API server with one CarpNode, over real TLS. It supports list, watch, status patches and outages."""
 
-__all__ = ["NODE", "FakeApi", "group"]
-
 import contextlib
 import json
 import queue

@@ -1,7 +1,5 @@
 """A fake sidecar: the real control socket in a thread, backed by a fake daemon that reads the agent's file."""
 
-__all__ = ["FakeSidecar"]
-
 import asyncio
 import json
 import threading

@@ -14,8 +14,8 @@ from carp_agent import __version__, cli
 from carp_agent.agent import Agent
 from carp_agent.cli import build_parser, main
 from carp_agent.document import render_untrusted
-from carp_protocol import config
-from carp_protocol.config_reader import read_document
+from carp_protocol.settings import config
+from carp_protocol.settings.reader import read_document
 
 SOURCES = Path(__file__).resolve().parents[3] / "sidecar"
 FILES = ["--token-file", "t", "--ca-file", "c"]

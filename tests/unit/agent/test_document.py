@@ -8,10 +8,10 @@ from hypothesis import strategies as st
 
 from carp_agent.carpnode import CarpNode
 from carp_agent.document import KeyName, Settings, encode, render_untrusted
-from carp_protocol import config_writer
-from carp_protocol.config import Detection, Dialect, HttpGet, MacAddress, Mode
-from carp_protocol.config_reader import read_document
-from carp_protocol.key_case import camel, snake
+from carp_protocol.settings import writer as config_writer
+from carp_protocol.settings.config import Detection, Dialect, HttpGet, MacAddress, Mode
+from carp_protocol.settings.key_case import camel, snake
+from carp_protocol.settings.reader import read_document
 from unit.agent.fake_api import group
 
 SETTINGS = Settings("router-003", metrics_address="127.0.0.1:10112", probe_port=9112)

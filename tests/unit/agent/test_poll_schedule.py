@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from carp_agent.poll_schedule import PollSchedule, RateLimiter
-from carp_protocol.timing import HANDOVER_LIMIT_S
+from carp_protocol.election.timing import HANDOVER_LIMIT_S
 
 
 def answered(took_s: float = 0.002) -> PollSchedule:

@@ -1,7 +1,5 @@
 """A TLS server in the test process, which can respond byte by byte, late, wrongly or not at all."""
 
-__all__ = ["DEADLINE_S", "Handler", "Request", "TlsServer", "answer", "chunk", "chunked", "read_request", "wait_for"]
-
 import contextlib
 import functools
 import socket

@@ -1,25 +1,5 @@
 """A fake cluster in a dictionary and a fake clock, for the unit tests of ``kubectl carp``."""
 
-__all__ = [
-    "NODES",
-    "NOW",
-    "FakeApi",
-    "FakeClock",
-    "Refused",
-    "ago",
-    "carp_node",
-    "entry",
-    "event",
-    "group",
-    "lease",
-    "member",
-    "members",
-    "node",
-    "report",
-    "run",
-    "service",
-]
-
 import copy
 import io
 import re

@@ -12,8 +12,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from carp_protocol.auth import PASSWORD_LENGTH, CompatibleDigest, StrictDigest
-from carp_protocol.packet import decode_untrusted
+from carp_protocol.packets.auth import PASSWORD_LENGTH, CompatibleDigest, StrictDigest
+from carp_protocol.packets.header import decode_untrusted
 from vectors.pcap import VECTORS, ip_payloads
 
 DATA: dict[str, list[dict[str, Any]]] = json.loads((VECTORS / "vectors.json").read_text())

@@ -9,11 +9,11 @@ from ipaddress import ip_address
 import pytest
 
 from carp_common.frames import ArpDefense, decode_frame_untrusted
-from carp_protocol.compatible import CompatibleCodec
-from carp_protocol.config import Authentication, Dialect, Mode
-from carp_protocol.election import Rank
-from carp_protocol.messages import Origin
-from carp_protocol.packet import decode_untrusted
+from carp_protocol.packets.compatible import CompatibleCodec
+from carp_protocol.packets.header import decode_untrusted
+from carp_protocol.packets.messages import Origin
+from carp_protocol.rank import Rank
+from carp_protocol.settings.config import Authentication, Dialect, Mode
 from simulation.bsd_members import FreeBsd, OpenBsd
 from simulation.members import PASSWORD, make_config
 from vectors.pcap import VECTORS, frames, ip_payloads

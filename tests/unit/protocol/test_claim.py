@@ -2,10 +2,10 @@
 
 from itertools import combinations, product
 
-from carp_protocol.claim import Claim
-from carp_protocol.config import Dialect, Mode
 from carp_protocol.effects import State
-from carp_protocol.election import Rank, should_step_down
+from carp_protocol.election.rules import should_step_down
+from carp_protocol.rank import Claim, Rank
+from carp_protocol.settings.config import Dialect, Mode
 from simulation.members import Member
 
 CLAIMS = (Claim(-2), Claim(-1), Claim(1), Claim(2), Claim(1, is_busy=True), Claim(2, is_busy=True))

@@ -10,14 +10,14 @@ from typing import Any
 
 import pytest
 
-from carp_protocol.auth import CompatibleDigest
-from carp_protocol.compatible import CompatibleCodec
-from carp_protocol.config import Authentication, GroupConfig, Mode, PeerMode, Peers
 from carp_protocol.effects import State
-from carp_protocol.election import Rank
 from carp_protocol.errors import BadPacket
-from carp_protocol.messages import Kind, Message, Trust
-from carp_protocol.packet import Header, checksum, decode_untrusted
+from carp_protocol.packets.auth import CompatibleDigest
+from carp_protocol.packets.compatible import CompatibleCodec
+from carp_protocol.packets.header import Header, checksum, decode_untrusted
+from carp_protocol.packets.messages import Kind, Message, Trust
+from carp_protocol.rank import Rank
+from carp_protocol.settings.config import Authentication, GroupConfig, Mode, PeerMode, Peers
 from simulation.members import PASSWORD, Member, make_config, origin_of
 
 V1 = bytes.fromhex("2101000700019912775b60296dca1fb203eed267d437f26a6c12e6385884f018d526d3da")

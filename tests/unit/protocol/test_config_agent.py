@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from carp_protocol.config import Exec, Fence, GroupConfig
-from carp_protocol.config_agent import AgentConfigResult, read_agent_document
+from carp_protocol.settings.agent import AgentConfigResult, read_agent_document
+from carp_protocol.settings.config import Exec, Fence, GroupConfig
 
 
 def entry(name: str, number: int, **fields: Any) -> dict[str, Any]:

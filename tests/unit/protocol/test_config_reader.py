@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from carp_protocol.config_reader import read_document
 from carp_protocol.errors import ConfigError
+from carp_protocol.settings.reader import read_document
 
 
 def read(*groups: dict[str, Any]) -> None:

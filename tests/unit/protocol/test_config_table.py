@@ -4,11 +4,11 @@ from dataclasses import fields
 
 import pytest
 
-from carp_protocol.config_agent import read_agent_document
-from carp_protocol.config_kinds import Table
-from carp_protocol.config_reader import read_document
-from carp_protocol.config_table import GROUP
 from carp_protocol.errors import ConfigError
+from carp_protocol.settings.agent import read_agent_document
+from carp_protocol.settings.kinds import Table
+from carp_protocol.settings.reader import read_document
+from carp_protocol.settings.table import GROUP
 
 WEB = {"name": "web", "vhid": 7, "addresses": ["10.0.0.1"], "authentication": {"key": "9f" * 32}}
 

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from carp_protocol.config import (
+from carp_protocol.settings.config import (
     SHORTEST_FENCED_S,
     Authentication,
     Detection,
@@ -29,10 +29,10 @@ from carp_protocol.config import (
     SidecarConfig,
     TcpSocket,
 )
-from carp_protocol.config_reader import read_document
-from carp_protocol.config_writer import camel, group_to_document, key_texts, snake, to_document
-from carp_protocol.document import format_duration_s, parse_duration_s
-from carp_protocol.routes import parse_route, parse_rule
+from carp_protocol.settings.document import format_duration_s, parse_duration_s
+from carp_protocol.settings.reader import read_document
+from carp_protocol.settings.routes import parse_route, parse_rule
+from carp_protocol.settings.writer import camel, group_to_document, key_texts, snake, to_document
 
 names = st.from_regex(r"[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?", fullmatch=True)
 texts = st.text(st.characters(codec="utf-8", exclude_characters="\0"), max_size=20)

@@ -3,9 +3,9 @@
 from types import SimpleNamespace
 from typing import cast
 
-from carp_protocol.conflict import DEFEND_INTERVAL_S, ConflictDetector
 from carp_protocol.effects import State
-from carp_protocol.engine import Engine
+from carp_protocol.election.conflict import DEFEND_INTERVAL_S, ConflictDetector
+from carp_protocol.election.engine import Engine
 
 MAC, OTHER = "02:00:00:00:00:09", "02:00:00:00:00:08"
 

@@ -3,8 +3,8 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from carp_protocol.counter import Counter, Identity
-from carp_protocol.election import Demotions
+from carp_protocol.election.rules import Demotions
+from carp_protocol.packets.counter import Counter, Identity
 from carp_protocol.rate_limit import KeyedTokenBucket, TokenBucket
 
 EPOCH = 1 << 32

@@ -6,11 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from carp_protocol.config import Authentication, Dialect, Mode
 from carp_protocol.effects import Reason, State
-from carp_protocol.election import (
+from carp_protocol.election.rules import (
     TRANSITIONS,
-    Rank,
     is_valid_transition,
     next_state,
     own_rank,
@@ -19,6 +17,8 @@ from carp_protocol.election import (
     takeover_reason,
 )
 from carp_protocol.fitness import Fitness
+from carp_protocol.rank import Rank
+from carp_protocol.settings.config import Authentication, Dialect, Mode
 from simulation.members import make_config
 
 COMMON, OPENBSD = Dialect.COMMON, Dialect.OPENBSD

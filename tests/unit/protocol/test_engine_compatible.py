@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from carp_protocol.compatible import CompatibleCodec
-from carp_protocol.config import Authentication, Dialect, Mode, Preemption
 from carp_protocol.effects import Announce, ProbeMaster, Reason, ReleaseAddresses, SplitBrain, State, TakeAddresses
-from carp_protocol.election import Rank
-from carp_protocol.failure_detector import ProbeAnswer
-from carp_protocol.packet import Header, decode_untrusted
+from carp_protocol.election.failure_detector import ProbeAnswer
+from carp_protocol.packets.compatible import CompatibleCodec
+from carp_protocol.packets.header import Header, decode_untrusted
+from carp_protocol.rank import Rank
+from carp_protocol.settings.config import Authentication, Dialect, Mode, Preemption
 from simulation.members import PASSWORD, Member, make_config, origin_of, run_together, talk
 
 COMMON, OPENBSD = Dialect.COMMON, Dialect.OPENBSD

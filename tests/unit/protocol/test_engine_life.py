@@ -5,7 +5,6 @@ from dataclasses import replace
 
 import pytest
 
-from carp_protocol.config import Detection, Mode, Preemption
 from carp_protocol.effects import (
     AddressConflict,
     Announce,
@@ -18,11 +17,12 @@ from carp_protocol.effects import (
     StateChanged,
     TakeAddresses,
 )
-from carp_protocol.messages import Kind
-from carp_protocol.packet import decode_untrusted
-from carp_protocol.preemption import PreemptionHoldOff, Suspension
-from carp_protocol.sync_group import APART_DEMOTION, UNABLE_DEMOTION
-from carp_protocol.timing import HANDOVER_LIMIT_S
+from carp_protocol.election.preemption import PreemptionHoldOff, Suspension
+from carp_protocol.election.sync_group import APART_DEMOTION, UNABLE_DEMOTION
+from carp_protocol.election.timing import HANDOVER_LIMIT_S
+from carp_protocol.packets.header import decode_untrusted
+from carp_protocol.packets.messages import Kind
+from carp_protocol.settings.config import Detection, Mode, Preemption
 from simulation.members import Member, cluster, parse, run_together, talk
 
 BOTH = pytest.mark.parametrize("mode", Mode)
@@ -158,7 +158,7 @@ def test_an_exclusion_that_is_lifted_during_the_handover_keeps_the_master() -> N
 def test_exclusion_ends_a_takeover_that_was_planned() -> None:
     member = Member.make(advskew=100).start()
     member.advance(0.06)
-    assert member.engine._schedule.takeover is not None
+    assert member.engine._schedule._takeover is not None
     member.engine.set_demotion("web", None, member.now)
     member.advance(30)
     assert member.state() is State.BACKUP
@@ -353,9 +353,9 @@ def test_a_link_that_breaks_during_the_handover_ends_it() -> None:
 
 def test_reload_of_something_else_restarts_nothing() -> None:
     one, other = pair()
-    dead_at = other.engine._schedule.dead_at
+    dead_at = other.engine._schedule._dead_at
     other.engine.reconfigure(replace(other.engine.config, hook=("/bin/true",)), other.now)
-    assert other.engine._schedule.dead_at == dead_at
+    assert other.engine._schedule._dead_at == dead_at
     assert talk(one, other) == 0
     idle = Member.make()
     idle.engine.reconfigure(replace(idle.engine.config, advskew=7), 0.0)

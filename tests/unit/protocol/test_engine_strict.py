@@ -7,10 +7,10 @@ from itertools import pairwise
 
 import pytest
 
-from carp_protocol.config import Detection, Preemption
 from carp_protocol.effects import MasterDead, ProbeMaster, Reason, State, StateChanged, TakeAddresses
-from carp_protocol.failure_detector import ProbeAnswer
-from carp_protocol.messages import Kind
+from carp_protocol.election.failure_detector import ProbeAnswer
+from carp_protocol.packets.messages import Kind
+from carp_protocol.settings.config import Detection, Preemption
 from simulation.members import Member, cluster, parse, run_together, talk
 
 HOST, PROCESS, REFUSED = ProbeAnswer.HOST_ANSWERED, ProbeAnswer.PROCESS_ANSWERED, ProbeAnswer.PORT_UNREACHABLE
@@ -132,7 +132,7 @@ def test_a_false_alarm_ends_with_the_advert() -> None:
     while ProbeMaster("10.0.0.1") not in backup.effects():
         backup.advance(0.005)
     backup.advance(0.041)
-    assert backup.engine._schedule.takeover is not None
+    assert backup.engine._schedule._takeover is not None
     master.now = backup.now
     master.engine.handle_timer(master.now)
     talk(master, backup)
@@ -160,9 +160,9 @@ def test_the_death_of_a_master_is_news_for_other_groups_that_followed_it() -> No
     assert (dead.source, dead.reason) == ("10.0.0.1", Reason.MASTER_HOST_DEAD)
     _, other_group = watched()
     other_group.engine.learn_of_death(replace(dead, source="10.0.0.7"), other_group.now)
-    assert other_group.engine._schedule.takeover is None
+    assert other_group.engine._schedule._takeover is None
     other_group.engine.learn_of_death(replace(dead, silent_since=other_group.now - 60), other_group.now)
-    assert other_group.engine._schedule.takeover is None, "heard since"
+    assert other_group.engine._schedule._takeover is None, "heard since"
     other_group.engine.learn_of_death(dead, other_group.now)
     other_group.advance(0.06)
     assert other_group.state() is State.MASTER
@@ -173,7 +173,7 @@ def test_the_death_of_a_master_is_news_for_other_groups_that_followed_it() -> No
 
 def test_a_takeover_says_when_its_cause_was_noticed() -> None:
     _, backup = watched()
-    while backup.engine._schedule.takeover is None:
+    while backup.engine._schedule._takeover is None:
         backup.advance(0.001)
     noticed_at = backup.now
     backup.advance(0.5)
@@ -198,7 +198,7 @@ def test_after_a_bow_out_the_ranks_act_one_after_the_other() -> None:
     for member in members[1:]:
         member.hear(bow_out, 1)
     delays = [
-        member.engine._schedule.takeover.at - member.now for member in members[1:] if member.engine._schedule.takeover
+        member.engine._schedule._takeover.at - member.now for member in members[1:] if member.engine._schedule._takeover
     ]
     assert delays == pytest.approx([100 * 0.128 / 256, 16 * 0.128 / 256, 200 * 0.128 / 256])
     run_together(members, 0.1)
@@ -311,7 +311,7 @@ def test_a_takeover_that_became_needless_is_called_off() -> None:
     one, other = cluster(0, 100)
     one.engine.set_demotion("web", 1, one.now)
     other.hear(one.packets()[0], 1)
-    assert other.engine._schedule.takeover is not None
+    assert other.engine._schedule._takeover is not None
     one.engine.set_demotion("web", 0, one.now)
     other.hear(one.packets()[0], 1)
-    assert other.engine._schedule.takeover is None
+    assert other.engine._schedule._takeover is None

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from carp_protocol.config import Authentication, Detection, PeerMode, Peers
 from carp_protocol.effects import Announce, IdentityChanged, SplitBrain, State
-from carp_protocol.packet import decode_untrusted
+from carp_protocol.packets.header import decode_untrusted
+from carp_protocol.settings.config import Authentication, Detection, PeerMode, Peers
 from simulation.members import STRICT_KEY, Member, cluster, parse, run_together, talk
 
 # ---- two masters ----------------------------------------------------------------------------------------------
@@ -90,10 +90,10 @@ def test_a_replay_is_challenged_within_a_budget_and_changes_nothing() -> None:
     for packet in recorded:
         other.hear(packet, 1)
     other.effects()
-    dead_at, master, peers = other.engine._schedule.dead_at, other.engine.master, dict(other.engine.strict.peers)
+    dead_at, master, peers = other.engine._schedule._dead_at, other.engine.master, dict(other.engine.strict.peers)
     for _ in range(200):
         other.hear(recorded[0], 1)
-    assert (other.engine._schedule.dead_at, other.engine.master) == (dead_at, master)
+    assert (other.engine._schedule._dead_at, other.engine.master) == (dead_at, master)
     assert dict(other.engine.strict.peers) == peers  # type: ignore[union-attr]
     assert len(other.packets()) <= 5
     assert set(other.rejections()) == {"replay"}
@@ -136,8 +136,8 @@ def test_an_unverified_advert_postpones_a_takeover_once_and_keeps_the_ranks_apar
         member.hear(bow_out, 1)
         for _ in range(5):
             member.hear(recorded[0], 1)
-        assert member.engine._schedule.takeover is not None
-        plans.append(member.engine._schedule.takeover.at - member.now)
+        assert member.engine._schedule._takeover is not None
+        plans.append(member.engine._schedule._takeover.at - member.now)
     assert plans == pytest.approx([0.02 + 16 * 0.128 / 256, 0.02 + 32 * 0.128 / 256])
 
 

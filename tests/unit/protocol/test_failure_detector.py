@@ -3,7 +3,7 @@
 import pytest
 
 from carp_protocol.effects import Reason
-from carp_protocol.failure_detector import FailureDetector, ProbeAnswer
+from carp_protocol.election.failure_detector import FailureDetector, ProbeAnswer
 
 HOST, PROCESS, REFUSED = ProbeAnswer.HOST_ANSWERED, ProbeAnswer.PROCESS_ANSWERED, ProbeAnswer.PORT_UNREACHABLE
 

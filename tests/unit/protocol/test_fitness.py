@@ -4,15 +4,15 @@ from dataclasses import replace
 
 import pytest
 
-from carp_protocol.config import HealthCheck, Mode, Preemption, TcpSocket
-from carp_protocol.counter import Identity
 from carp_protocol.effects import State
-from carp_protocol.election import Rank
+from carp_protocol.election.health import HealthStatus, health_demotions, health_fitness
+from carp_protocol.election.preemption import FORCED_S
+from carp_protocol.election.sync_group import SyncedGroupState, shared_fitness
+from carp_protocol.election.timing import HANDOVER_LIMIT_S, timing_of
 from carp_protocol.fitness import Fitness, handover_error
-from carp_protocol.health import HealthStatus, health_demotions, health_fitness
-from carp_protocol.preemption import FORCED_S
-from carp_protocol.sync_group import SyncedGroupState, shared_fitness
-from carp_protocol.timing import HANDOVER_LIMIT_S, timing_of
+from carp_protocol.packets.counter import Identity
+from carp_protocol.rank import Rank
+from carp_protocol.settings.config import HealthCheck, Mode, Preemption, TcpSocket
 from simulation.members import Member, cluster, make_config, run_together
 from simulation.previous import PreviousEngine
 

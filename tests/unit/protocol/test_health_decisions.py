@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from carp_protocol.config import HealthCheck, TcpSocket
-from carp_protocol.health import HealthStatus, Thresholds, health_demotions
+from carp_protocol.election.health import HealthStatus, Thresholds, health_demotions
+from carp_protocol.settings.config import HealthCheck, TcpSocket
 
 P, F, R, U = HealthStatus.PASSING, HealthStatus.FAILING, HealthStatus.RECOVERING, HealthStatus.UNKNOWN
 

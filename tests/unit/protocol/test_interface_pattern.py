@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from carp_protocol.config_reader import pattern_problem
+from carp_protocol.settings.reader import pattern_problem
 
 
 @pytest.mark.parametrize(

@@ -9,8 +9,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from carp_protocol.compatible import CompatibleCodec
-from carp_protocol.config import (
+from carp_protocol.interop import interop_warnings, rank_warnings
+from carp_protocol.packets.compatible import CompatibleCodec
+from carp_protocol.packets.header import Header
+from carp_protocol.packets.messages import MasterSeen
+from carp_protocol.packets.mismatch import search_untrusted
+from carp_protocol.rank import Rank
+from carp_protocol.settings.config import (
     Authentication,
     Dialect,
     HealthCheck,
@@ -21,11 +26,6 @@ from carp_protocol.config import (
     Preemption,
     TcpSocket,
 )
-from carp_protocol.election import Rank
-from carp_protocol.interop import interop_warnings, rank_warnings
-from carp_protocol.messages import MasterSeen
-from carp_protocol.mismatch import search_untrusted
-from carp_protocol.packet import Header
 from simulation.members import PASSWORD, Member, make_config, origin_of
 
 OPENBSD = {"dialect": Dialect.OPENBSD}

@@ -18,7 +18,7 @@ from carp_protocol.effects import (
     State,
     StateChanged,
 )
-from carp_protocol.ownership import TRANSITIONS, AddressState, Ownership
+from carp_protocol.election.ownership import TRANSITIONS, AddressState, Ownership
 from simulation.members import Member, cluster, talk
 
 V4, V6 = "10.0.0.100", "fd00::100"

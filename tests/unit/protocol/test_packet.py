@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from carp_protocol.errors import BadPacket
-from carp_protocol.packet import (
+from carp_protocol.packets.header import (
     HEADER_LENGTH,
     PROTOCOL,
     Header,

@@ -3,10 +3,10 @@
 import pytest
 
 from carp_protocol.effects import Prepare, State, SuccessorReady
+from carp_protocol.election.preparation import PREPARE_LIMIT_S
 from carp_protocol.errors import BadPacket
-from carp_protocol.messages import Kind, Message, Origin
-from carp_protocol.preparation import PREPARE_LIMIT_S
-from carp_protocol.strict import StrictCodec
+from carp_protocol.packets.messages import Kind, Message, Origin
+from carp_protocol.packets.strict import StrictCodec
 from simulation.members import Member, cluster, run_together
 
 PROGRAM = ("/usr/local/bin/start-database",)

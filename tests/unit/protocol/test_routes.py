@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
-from carp_protocol.routes import parse_route, parse_rule
+from carp_protocol.settings.routes import parse_route, parse_rule
 
 
 @pytest.mark.parametrize(

@@ -12,15 +12,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from carp_protocol.auth import StrictDigest
-from carp_protocol.claim import Claim
-from carp_protocol.config import Authentication
-from carp_protocol.counter import Identity
-from carp_protocol.election import Rank
 from carp_protocol.errors import BadPacket
-from carp_protocol.messages import Kind, Message, Trust
-from carp_protocol.packet import HEADER_LENGTH, checksum, decode_untrusted, signed_part
-from carp_protocol.strict import Extension, StrictCodec
+from carp_protocol.packets.auth import StrictDigest
+from carp_protocol.packets.counter import Identity
+from carp_protocol.packets.header import HEADER_LENGTH, checksum, decode_untrusted, signed_part
+from carp_protocol.packets.messages import Kind, Message, Trust
+from carp_protocol.packets.strict import Extension, StrictCodec
+from carp_protocol.rank import Claim, Rank
+from carp_protocol.settings.config import Authentication
 from simulation.members import STRICT_KEY, make_config, origin_of, parse
 
 MINE = Rank(1, 100)
@@ -131,29 +130,6 @@ def test_no_byte_can_be_altered(at: int) -> None:
 def test_a_truncated_packet_is_rejected(length: int) -> None:
     packet = make_codec(2).advert(MINE, 0, 0)
     assert reason_of(make_codec(), packet[:length]) in ("short", "checksum", "bad-digest")
-
-
-def test_only_the_latest_fresh_packet_of_an_address_shows_that_it_lacks_noise() -> None:
-    codec = make_codec()
-    master = make_codec(2)
-    source = origin_of(2).source
-
-    def old_advert() -> bytes:
-        return signed(master.advert(MINE, 0, 0)[:92] + bytes(2))
-
-    recorded = old_advert()
-    receive(codec, recorded)
-    assert not codec.lacks_noise(source), "an unknown sender"
-    acquainted(codec, master)
-    receive(codec, recorded)
-    assert not codec.lacks_noise(source), "a replay from before the upgrade"
-    receive(codec, old_advert())
-    assert codec.lacks_noise(source), "a rollback"
-    assert not codec.lacks_noise(origin_of(3).source)
-    reinstalled = make_codec(3)
-    acquainted(codec, reinstalled)
-    receive(codec, reinstalled.advert(MINE, 0, 0), now=1)
-    assert not codec.lacks_noise(source), "an upgrade with a new sender ID"
 
 
 def test_a_packet_with_extra_bytes_is_rejected() -> None:

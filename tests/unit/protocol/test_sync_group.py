@@ -1,6 +1,6 @@
 """What the groups of a sync group demote one another by."""
 
-from carp_protocol.sync_group import UNABLE_DEMOTION, SyncedGroupState, SyncGroup
+from carp_protocol.election.sync_group import UNABLE_DEMOTION, SyncedGroupState, SyncGroup
 from simulation.members import Member
 
 FINE = SyncedGroupState(demotions={}, unable=False, is_master=True, follows=False)

@@ -5,9 +5,9 @@ from itertools import pairwise
 
 import pytest
 
-from carp_protocol.config import Authentication, Dialect, GroupConfig, Mode
-from carp_protocol.election import Rank
-from carp_protocol.timing import HANDOVER_LIMIT_S, timing_of, widest_rank_delay_s
+from carp_protocol.election.timing import HANDOVER_LIMIT_S, timing_of, widest_rank_delay_s
+from carp_protocol.rank import Rank
+from carp_protocol.settings.config import Authentication, Dialect, GroupConfig, Mode
 from simulation.members import make_config
 
 

@@ -3,8 +3,6 @@
 It plans which groups should get another master, and then runs one handover after the other.
 """
 
-__all__ = ["Move", "command", "plan_moves"]
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
@@ -14,7 +12,7 @@ from carp_operator.cli.session import DONE, Session, cluster_options, wait_optio
 from carp_operator.cli.show.views import addresses
 from carp_operator.cli.snapshot import GroupSnapshot
 from carp_operator.cli.terminal import Screen, compact_table
-from carp_protocol.config import Mode
+from carp_protocol.settings.config import Mode
 
 from .handover import TIMEOUT_S, hand_over
 

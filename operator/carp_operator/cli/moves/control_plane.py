@@ -5,8 +5,6 @@ control-plane node runs the sidecar from a configuration file. No object describ
 query it with ``kubectl exec``.
 """
 
-__all__ = ["StaticSidecar", "drain_note"]
-
 import json
 import subprocess
 

@@ -8,8 +8,6 @@ The open connections are counted by the detour, which keeps forwarding them afte
 moved. Its report calls them ``older_connections``, because they are older than the move.
 """
 
-__all__ = ["command"]
-
 from collections.abc import Iterator
 from dataclasses import asdict
 from typing import Any

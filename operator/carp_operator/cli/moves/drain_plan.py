@@ -4,8 +4,6 @@ The simulation uses the reported state of the members, and the order in which th
 (``groups/successor.py``). ``drain.py`` prints the result.
 """
 
-__all__ = ["ONLY_POD", "Drain", "LostShare", "Move", "Stay", "simulate"]
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

@@ -6,9 +6,6 @@ bows out: it sends a last CARP packet that tells the successor to take over at o
 tracks these steps, so that a timeout can say where the request is stuck.
 """
 
-__all__ = ["TIMEOUT_S", "command", "hand_over"]
-
-
 import click
 
 from carp_operator.api.errors import OperatorError
@@ -28,7 +25,7 @@ from carp_operator.cli.snapshot import GroupSnapshot, MemberSnapshot
 from carp_operator.cli.terminal import Screen
 from carp_operator.cli.text import clean, listed, unknown
 from carp_operator.cli.waiting import Clock, Deadline
-from carp_protocol.config import Mode
+from carp_protocol.settings.config import Mode
 
 TIMEOUT_S = 15
 """The default timeout.

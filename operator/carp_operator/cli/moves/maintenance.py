@@ -5,8 +5,6 @@ any other healthy member wins. The command waits for that, and reports the group
 member can take over.
 """
 
-__all__ = ["command"]
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 

@@ -3,8 +3,6 @@
 This module reads the objects, and ``detail.py`` lays them out.
 """
 
-__all__ = ["command"]
-
 from dataclasses import replace
 
 import click

@@ -1,7 +1,5 @@
 """Lays out the output of ``kubectl carp describe`` for one group. No IO."""
 
-__all__ = ["Detail", "capture_command", "render_detail"]
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from ipaddress import ip_address
@@ -24,7 +22,7 @@ from carp_operator.cli.terminal import fact_table, message_table, styled, wrappi
 from carp_operator.cli.text import age, clean, count, listed
 from carp_operator.groups.events import describe_cause
 from carp_operator.groups.shares import SpreadStatus
-from carp_protocol.config import MacAddress, PeerMode
+from carp_protocol.settings.config import MacAddress, PeerMode
 
 from .egress import NodeEgress, ServiceEgress
 from .views import LEVEL_STYLES

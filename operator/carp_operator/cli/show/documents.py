@@ -4,15 +4,6 @@ Scripts depend on these documents, so a field may be added, but never renamed or
 manual's reference of commands describes them.
 """
 
-__all__ = [
-    "as_text",
-    "egress_documents",
-    "event_documents",
-    "group_document",
-    "spread_documents",
-    "status_document",
-]
-
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict
 from typing import Any

@@ -1,7 +1,5 @@
 """Collects what ``kubectl carp describe`` shows about egress. No IO."""
 
-__all__ = ["NodeEgress", "ServiceEgress", "find_egress"]
-
 from collections.abc import Iterable, Iterator
 from itertools import product
 from typing import NamedTuple

@@ -7,8 +7,6 @@ ones, and keeps open connections alive during a handover. With ``markPods``, the
 respects.
 """
 
-__all__ = ["Protection", "Protections", "State", "find_protections", "ingress_remedy"]
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from enum import StrEnum

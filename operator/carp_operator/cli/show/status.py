@@ -4,8 +4,6 @@ This module polls the cluster. ``findings.py`` evaluates each snapshot, and ``vi
 the result.
 """
 
-__all__ = ["command"]
-
 import contextlib
 from collections import deque
 from collections.abc import Iterator, Sequence

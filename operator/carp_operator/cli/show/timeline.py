@@ -6,8 +6,6 @@ from them.
 The timeline includes the Events about pods that the operator has marked.
 """
 
-__all__ = ["command"]
-
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 

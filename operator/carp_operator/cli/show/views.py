@@ -4,8 +4,6 @@ The input is a ``Snapshot`` of the cluster, and the ``ClusterStatus`` in which `
 lists what is wrong with it.
 """
 
-__all__ = ["LEVEL_STYLES", "addresses", "differences", "group_line", "render_status"]
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 

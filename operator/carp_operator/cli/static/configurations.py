@@ -7,8 +7,6 @@ differ. Here they follow from the names of the group and the nodes alone, becaus
 priorities are stored.
 """
 
-__all__ = ["Rendered", "StaticSettings", "render_static"]
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Network, IPv6Network
@@ -21,11 +19,11 @@ from carp_operator.cli.text import listed
 from carp_operator.groups.membership import select_members
 from carp_operator.groups.planner import Planner
 from carp_operator.groups.world import Changes, World
-from carp_protocol.config import Mode, SidecarConfig
-from carp_protocol.config_notes import group_notes
-from carp_protocol.config_reader import read_document
-from carp_protocol.config_writer import snake
 from carp_protocol.errors import ConfigError, Problem
+from carp_protocol.settings.config import Mode, SidecarConfig
+from carp_protocol.settings.notes import group_notes
+from carp_protocol.settings.reader import read_document
+from carp_protocol.settings.writer import snake
 
 from .manifests import Manifest
 from .node_list import NodeAddress, StaticNode

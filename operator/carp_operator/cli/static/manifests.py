@@ -3,8 +3,6 @@
 Each error names the file, the object and the field.
 """
 
-__all__ = ["Document", "Manifest", "read_documents", "read_groups"]
-
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Network, IPv6Network, ip_network

@@ -4,8 +4,6 @@ The name of a node's interface is optional. Without it, the daemon on the node f
 by its subnet.
 """
 
-__all__ = ["StaticNode", "parse_node", "read_node_documents"]
-
 import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field

@@ -5,21 +5,10 @@ server, so it needs neither a ServiceAccount token nor the agent, the container 
 chart's pod to Kubernetes.
 """
 
-__all__ = [
-    "CONFIG_FOLDER",
-    "MANIFEST_FOLDER",
-    "METRICS_ADDRESS",
-    "POD_FILE",
-    "PROBE_PORT",
-    "STATE_DIR",
-    "PodSettings",
-    "static_pod",
-]
-
 from dataclasses import dataclass
 from typing import Any
 
-from carp_protocol.host_port import parse_host_port
+from carp_protocol.settings.host_port import parse_host_port
 
 Json = dict[str, Any]
 

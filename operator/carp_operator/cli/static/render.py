@@ -4,8 +4,6 @@ Each node gets a configuration for its sidecar, and optionally a static pod that
 module has the options and the output.
 """
 
-__all__ = ["command"]
-
 import re
 import unicodedata
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -22,8 +20,8 @@ from carp_operator.api.errors import OperatorError
 from carp_operator.cli.session import DONE, UNUSABLE
 from carp_operator.cli.terminal import Screen, compact_table
 from carp_operator.cli.text import clean, count, listed, unknown
-from carp_protocol.config import MacAddress, Mode
 from carp_protocol.errors import ConfigError, Problem
+from carp_protocol.settings.config import MacAddress, Mode
 
 from .configurations import Rendered, StaticSettings, render_static
 from .manifests import Manifest, read_documents, read_groups

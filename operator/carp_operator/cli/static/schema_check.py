@@ -4,8 +4,6 @@ It supports only the keywords that our own schemas use. It reports all problems,
 of its field. The CEL rules of the schemas are in ``api/rules.py``. No IO.
 """
 
-__all__ = ["check", "with_defaults"]
-
 import difflib
 import re
 from collections.abc import Iterator, Mapping

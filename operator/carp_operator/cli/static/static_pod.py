@@ -4,8 +4,6 @@ The command runs on each control-plane node. It writes a configuration for the s
 manifest of a static pod that runs it.
 """
 
-__all__ = ["command"]
-
 import os
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -22,11 +20,11 @@ from carp_operator import __version__
 from carp_operator.api.errors import OperatorError
 from carp_operator.cli.session import DONE, UNUSABLE
 from carp_operator.cli.text import clean
-from carp_protocol.config import SidecarConfig
-from carp_protocol.config_notes import setting_notes
-from carp_protocol.config_reader import read_document
 from carp_protocol.errors import ConfigError
-from carp_protocol.user_text import secret_bytes
+from carp_protocol.settings.config import SidecarConfig
+from carp_protocol.settings.notes import setting_notes
+from carp_protocol.settings.reader import read_document
+from carp_protocol.settings.user_text import secret_bytes
 
 from .pod import (
     CONFIG_FOLDER,

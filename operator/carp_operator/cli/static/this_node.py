@@ -1,7 +1,5 @@
 """Predicts what would keep the static pod from working on the node on which the command runs."""
 
-__all__ = ["interface_note", "unusable_in_pod"]
-
 import os
 import socket
 import stat
@@ -14,7 +12,7 @@ from pathlib import Path
 from carp_common.file_access import closed_to_root, resolution_steps
 from carp_common.kernel import netlink
 from carp_common.output import shell_quote
-from carp_protocol.config import GroupConfig
+from carp_protocol.settings.config import GroupConfig
 
 # linux/rtnetlink.h, linux/if_addr.h
 _NEWADDR = 20

@@ -3,8 +3,6 @@
 Each demo host sends with its own TTL, so the TTL of a reply shows which host sent it.
 """
 
-__all__ = ["TTLS", "pinging"]
-
 import contextlib
 import socket
 import struct
@@ -12,7 +10,7 @@ import threading
 from collections.abc import Iterator
 from itertools import cycle
 
-from carp_protocol.packet import checksum
+from carp_protocol.packets.header import checksum
 from carp_sidecar.demo.real.namespace import Namespace
 from carp_sidecar.demo.scenes import ADVSKEWS
 from carp_sidecar.demo.story import PROBE_EVERY_S, Story

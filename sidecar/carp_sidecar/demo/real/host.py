@@ -4,8 +4,6 @@ A veth pair connects the host to the demo's switch. The daemon (the sidecar) run
 production, as the child of a guardian process that cleans up if it crashes.
 """
 
-__all__ = ["Host"]
-
 import contextlib
 import json
 import os

@@ -7,15 +7,6 @@ registered under /run/netns, so nothing can be left behind. However our process 
 closes the pipe, the holder exits, and the namespace disappears.
 """
 
-__all__ = [
-    "COMMAND_TIMEOUT_S",
-    "Namespace",
-    "NamespaceError",
-    "enter_user_namespace",
-    "leave_network",
-    "wait_until",
-]
-
 import contextlib
 import ctypes
 import json

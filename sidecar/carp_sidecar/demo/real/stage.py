@@ -5,8 +5,6 @@ network. If the machine cannot provide them, ``Unavailable`` tells the user why,
 back on a simulation.
 """
 
-__all__ = ["real_stage"]
-
 import contextlib
 import os
 import shlex

@@ -9,16 +9,12 @@ The caller passes in the time. A stalled (frozen) host gets neither packets nor 
 wakes up, it gets the queued packets first.
 """
 
-__all__ = ["Host", "InvariantViolation", "KernelBehaviour"]
-
 import random
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import Enum
 
-from carp_protocol.config import GroupConfig
-from carp_protocol.counter import Identity
 from carp_protocol.effects import (
     AddAddresses,
     AddressesHeld,
@@ -30,9 +26,11 @@ from carp_protocol.effects import (
     State,
     StateChanged,
 )
-from carp_protocol.engine import Engine
-from carp_protocol.ownership import AddressState, Ownership
-from carp_protocol.packet import HEADER_LENGTH, decode_untrusted
+from carp_protocol.election.engine import Engine
+from carp_protocol.election.ownership import AddressState, Ownership
+from carp_protocol.packets.counter import Identity
+from carp_protocol.packets.header import HEADER_LENGTH, decode_untrusted
+from carp_protocol.settings.config import GroupConfig
 
 Input = Callable[[Engine, float], object]
 

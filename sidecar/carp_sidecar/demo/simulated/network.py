@@ -3,14 +3,12 @@
 Hosts are identified by number.
 """
 
-__all__ = ["Impairments", "Network", "address_of", "origin_of"]
-
 import random
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from carp_protocol.messages import Origin
+from carp_protocol.packets.messages import Origin
 
 
 @dataclass(frozen=True, slots=True)

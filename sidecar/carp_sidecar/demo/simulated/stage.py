@@ -4,8 +4,6 @@ The simulation is slowed down to real time, so that the user can watch it. Each 
 what the real daemon (the sidecar) or its host would do.
 """
 
-__all__ = ["SimulatedStage"]
-
 import os
 import time
 from collections.abc import Callable
@@ -13,8 +11,8 @@ from dataclasses import replace
 from ipaddress import ip_address
 from operator import itemgetter
 
-from carp_protocol.config import Authentication, GroupConfig, Mode, Preemption
 from carp_protocol.effects import Effect, SplitBrain, StateChanged
+from carp_protocol.settings.config import Authentication, GroupConfig, Mode, Preemption
 from carp_sidecar.demo.scenes import (
     ADDRESS,
     ADVSKEWS,

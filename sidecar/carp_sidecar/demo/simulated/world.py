@@ -9,19 +9,17 @@ network. The guardian is the process that supervises a daemon, and cleans up aft
 
 # ruff: noqa: S311 - the random numbers decide delays and losses, not secrets
 
-__all__ = ["CLIENT", "World"]
-
 import heapq
 from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import count
 from random import Random
 
-from carp_protocol.config import GroupConfig
-from carp_protocol.counter import Identity
 from carp_protocol.effects import AddAddresses, ProbeAddress, ProbeMaster, RemoveAddresses
-from carp_protocol.engine import Engine
-from carp_protocol.failure_detector import ProbeAnswer
+from carp_protocol.election.engine import Engine
+from carp_protocol.election.failure_detector import ProbeAnswer
+from carp_protocol.packets.counter import Identity
+from carp_protocol.settings.config import GroupConfig
 from carp_sidecar.demo.simulated.host import Host, KernelBehaviour
 from carp_sidecar.demo.simulated.network import Impairments, Network, address_of, origin_of
 

@@ -1,14 +1,12 @@
 """Runs ``carp-sidecar import`` for the CARP settings of a BSD, OPNsense, pfSense or ucarp."""
 
-__all__ = ["convert", "import_bsd"]
-
 from argparse import Namespace
 from collections.abc import Mapping
 from pathlib import Path, PurePath
 
 from carp_common.output import printable
-from carp_protocol.config import Mode
 from carp_protocol.errors import ConfigError, Problem
+from carp_protocol.settings.config import Mode
 from carp_sidecar.importer.bsd.documents import Documents, for_host, for_kubernetes
 from carp_sidecar.importer.bsd.formats import read_host
 from carp_sidecar.importer.bsd.host import Host, System, Vhid

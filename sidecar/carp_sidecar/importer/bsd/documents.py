@@ -3,8 +3,6 @@
 A ``Member`` holds the settings of one imported group.
 """
 
-__all__ = ["Documents", "for_host", "for_kubernetes"]
-
 import base64
 import json
 from dataclasses import dataclass, field

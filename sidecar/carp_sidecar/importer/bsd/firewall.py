@@ -3,8 +3,6 @@
 It mirrors how the firewalls' script ``interfaces.inc`` passes the settings to ifconfig.
 """
 
-__all__ = ["read_firewall"]
-
 import re
 
 from carp_sidecar.importer.bsd.host import Host, System, UnreadableFile, Vhid

@@ -4,14 +4,12 @@ The format is detected from the content and not from the file name, because user
 copies.
 """
 
-__all__ = ["Format", "read_host", "recognize"]
-
 import re
 from collections.abc import Mapping
 from enum import Enum
 
 from carp_common.user_files import MB
-from carp_protocol.user_text import odd_characters
+from carp_protocol.settings.user_text import odd_characters
 from carp_sidecar.importer.bsd import shell, ucarp
 from carp_sidecar.importer.bsd.firewall import read_firewall
 from carp_sidecar.importer.bsd.host import UNKNOWN, Host, UnreadableFile

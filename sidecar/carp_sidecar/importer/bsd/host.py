@@ -6,17 +6,6 @@ exactly, each with advice for the user.
 The report is the attribute ``left``, as in "left to the user".
 """
 
-__all__ = [
-    "UNKNOWN",
-    "UNKNOWN_VALUE",
-    "Address",
-    "Host",
-    "System",
-    "UnreadableFile",
-    "Vhid",
-    "read_address",
-]
-
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field

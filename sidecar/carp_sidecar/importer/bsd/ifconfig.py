@@ -4,13 +4,11 @@ The network files of the BSDs consist of such arguments. ``parse()`` reads them,
 adds the result to a ``Vhid``.
 """
 
-__all__ = ["Call", "apply", "parse"]
-
 import re
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address
 
-from carp_protocol.config_table import MAX_ADDRESSES
+from carp_protocol.settings.table import MAX_ADDRESSES
 from carp_sidecar.importer.bsd.host import (
     UNKNOWN,
     UNKNOWN_VALUE,

@@ -3,8 +3,6 @@
 The stanzas may contain the settings of ucarp.
 """
 
-__all__ = ["Entry", "Stanza", "read_stanzas"]
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 Each line of these files contains the arguments of one ifconfig call.
 """
 
-__all__ = ["has_interface_name", "read_calls", "read_interface_file"]
-
 import re
 from collections.abc import Iterable, Iterator
 from pathlib import PurePath

@@ -3,8 +3,6 @@
 It mirrors how ``/etc/network.subr`` passes the settings to ifconfig.
 """
 
-__all__ = ["read_rc_conf"]
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple

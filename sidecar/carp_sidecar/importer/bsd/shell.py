@@ -5,8 +5,6 @@ quoting, assignments and simple expansions. A value that only a real shell could
 the output of a command, is replaced with the placeholder ``UNKNOWN``.
 """
 
-__all__ = ["Command", "Variable", "read_script", "split"]
-
 import re
 from collections.abc import Callable, Iterator
 from typing import NamedTuple

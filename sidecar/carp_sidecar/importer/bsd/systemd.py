@@ -8,8 +8,6 @@ variables apply to all commands wherever they are set. See systemd.syntax(7) and
 A value that the files do not determine becomes the placeholder ``UNKNOWN``.
 """
 
-__all__ = ["Unit", "read_environment_file"]
-
 import re
 from collections.abc import Iterator, Mapping
 from itertools import takewhile

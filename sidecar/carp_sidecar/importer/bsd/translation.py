@@ -3,17 +3,15 @@
 A host that has a fault demotes itself by sending a higher advskew in its adverts.
 """
 
-__all__ = ["NO_PASSWORD", "Member", "translate"]
-
 import re
 from collections import Counter
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv6Address
 
-from carp_protocol.auth import PASSWORD_LENGTH
-from carp_protocol.config_table import MAX_ADDRESSES
-from carp_protocol.election import DEMOTED_ADVSKEW
-from carp_protocol.user_text import secret_warning
+from carp_protocol.election.rules import DEMOTED_ADVSKEW
+from carp_protocol.packets.auth import PASSWORD_LENGTH
+from carp_protocol.settings.table import MAX_ADDRESSES
+from carp_protocol.settings.user_text import secret_warning
 from carp_sidecar.importer.bsd.host import UNKNOWN, Address, Host, System, Vhid
 
 _ADVSKEW_STEP = 16

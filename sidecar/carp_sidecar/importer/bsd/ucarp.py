@@ -4,8 +4,6 @@ The options come from a command line, or from the configuration files that the p
 Red Hat and FreeBSD turn into a command line. Each ucarp process becomes one VHID of the ``Host``.
 """
 
-__all__ = ["read_command", "read_debian", "read_rc_variables", "read_vip_file"]
-
 import re
 from collections.abc import Iterable, Mapping
 from pathlib import PurePath

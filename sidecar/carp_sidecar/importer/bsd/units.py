@@ -4,8 +4,6 @@ The user passes a flat list of files, so this module first matches each drop-in 
 to its unit.
 """
 
-__all__ = ["read_units"]
-
 from collections.abc import Mapping
 from pathlib import PurePath
 

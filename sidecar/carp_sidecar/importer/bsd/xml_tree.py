@@ -5,15 +5,13 @@ ElementTree, because our warnings need line numbers, and because we limit the me
 use.
 """
 
-__all__ = ["Element", "read_xml"]
-
 import html
 import re
 from collections.abc import Collection
 from dataclasses import dataclass, field
 from xml.parsers import expat
 
-from carp_protocol.user_text import MAX_DEPTH
+from carp_protocol.settings.user_text import MAX_DEPTH
 from carp_sidecar.importer.bsd.host import UnreadableFile
 from carp_sidecar.importer.lines import Line
 

@@ -1,7 +1,5 @@
 """Converts keepalived's ``vrrp_script`` and ``vrrp_track_process`` blocks to health checks."""
 
-__all__ = ["Check", "read_process", "read_script"]
-
 from dataclasses import dataclass
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Runs ``carp-sidecar import`` for a keepalived configuration."""
 
-__all__ = ["NO_INSTANCE", "NoInstance", "convert", "import_keepalived", "import_text"]
-
 import glob
 import os
 import socket
@@ -11,8 +9,8 @@ from pathlib import Path
 
 from carp_common.output import printable
 from carp_common.user_files import read_text
-from carp_protocol.config import Mode
-from carp_protocol.user_text import odd_characters
+from carp_protocol.settings.config import Mode
+from carp_protocol.settings.user_text import odd_characters
 from carp_sidecar.importer.keepalived.expansion import (
     MAX_CHARACTERS,
     Line,

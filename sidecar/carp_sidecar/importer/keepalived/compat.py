@@ -3,8 +3,6 @@
 Only the table in ``carp_compat.old_imports`` refers to this module. New code does not use it.
 """
 
-__all__ = ["demotion_of_weight"]
-
 from collections.abc import Sequence
 
 from carp_sidecar.importer.keepalived import values

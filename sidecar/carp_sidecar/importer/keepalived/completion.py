@@ -5,8 +5,6 @@ these rules, so that the new CARP group behaves like the old instance did. In VR
 the host with priority 255.
 """
 
-__all__ = ["complete"]
-
 from carp_sidecar.importer.keepalived.instance import OWNER_PRIORITY, Instance, link_track
 
 

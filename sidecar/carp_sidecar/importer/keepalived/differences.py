@@ -4,8 +4,6 @@ Some are simply not needed. For the others, this module has the advice that ``ca
 prints in its report.
 """
 
-__all__ = ["explain", "is_unneeded"]
-
 import re
 
 _UNNEEDED = re.compile(

@@ -13,9 +13,9 @@ from dataclasses import dataclass, field, replace
 from itertools import chain
 from typing import Any
 
-from carp_protocol.config_table import MAX_ADDRESSES
-from carp_protocol.document import format_duration_s, is_name
-from carp_protocol.routes import Route
+from carp_protocol.settings.document import format_duration_s, is_name
+from carp_protocol.settings.routes import Route
+from carp_protocol.settings.table import MAX_ADDRESSES
 from carp_sidecar.importer.keepalived import scripts
 from carp_sidecar.importer.keepalived.expansion import NotKeepalived
 from carp_sidecar.importer.keepalived.instance import Instance

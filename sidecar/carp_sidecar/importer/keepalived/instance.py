@@ -6,14 +6,12 @@ already have stored the usable part of the statement. The message goes into the 
 continues.
 """
 
-__all__ = ["OWNER_PRIORITY", "Instance", "Track", "link_track"]
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, NamedTuple
 
-from carp_protocol.routes import Route
+from carp_protocol.settings.routes import Route
 from carp_sidecar.importer.keepalived import scripts, values
 from carp_sidecar.importer.keepalived.checks import Check
 from carp_sidecar.importer.keepalived.expansion import Line

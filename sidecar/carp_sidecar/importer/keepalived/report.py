@@ -1,7 +1,5 @@
 """Collects the keepalived statements that ``carp-sidecar import`` does not translate exactly."""
 
-__all__ = ["Report"]
-
 import re
 
 from carp_sidecar.importer.keepalived.differences import explain, is_unneeded

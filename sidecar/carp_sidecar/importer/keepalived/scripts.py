@@ -4,8 +4,6 @@
 sidecar runs in a systemd sandbox, so this module also warns about commands that would fail there.
 """
 
-__all__ = ["STATES", "action", "check_user", "command", "hook", "process_runs"]
-
 import posixpath
 import re
 import shlex

@@ -3,8 +3,6 @@
 It recognizes only words and braces. The other modules give the keywords their meaning.
 """
 
-__all__ = ["Statement", "parse"]
-
 import re
 import shlex
 from collections.abc import Iterable, Iterator

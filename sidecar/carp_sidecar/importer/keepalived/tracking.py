@@ -10,8 +10,6 @@ both rules give the same result. So we warn the user with ``leave()``, and state
 another host would need.
 """
 
-__all__ = ["apply_tracks"]
-
 from carp_sidecar.importer.keepalived.instance import OWNER_PRIORITY, Instance, Track
 
 

@@ -6,8 +6,6 @@ A "track" is a script, process or interface that an instance monitors. It become
 The ``notify`` scripts become a hook.
 """
 
-__all__ = ["translate"]
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

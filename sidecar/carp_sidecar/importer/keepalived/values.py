@@ -4,26 +4,13 @@ For a value that it cannot translate, each function raises ValueError with a mes
 ``carp-sidecar import`` shows to the user.
 """
 
-__all__ = [
-    "Address",
-    "integer",
-    "interface",
-    "number",
-    "read_address",
-    "read_peer",
-    "read_route",
-    "read_rule",
-    "seconds",
-    "weight",
-]
-
 import re
 from collections.abc import Sequence
 from ipaddress import IPv4Interface, IPv6Interface, ip_interface
 from typing import NamedTuple
 
-from carp_protocol.document import format_duration_s
-from carp_protocol.routes import Route, Rule, parse_route, parse_rule
+from carp_protocol.settings.document import format_duration_s
+from carp_protocol.settings.routes import Route, Rule, parse_route, parse_rule
 
 _INTERFACE = re.compile(r"[^\s/$<>{}]{1,15}")
 _NUMBER = re.compile(r"[-+]?[0-9]{1,9}(\.[0-9]{0,6})?", re.ASCII)

@@ -19,7 +19,7 @@ from carp_operator.api.group import (
     read_group,
 )
 from carp_operator.api.selector import Selector
-from carp_protocol.config import (
+from carp_protocol.settings.config import (
     Detection,
     Dialect,
     Exec,

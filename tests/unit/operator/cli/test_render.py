@@ -16,7 +16,7 @@ from carp_operator.api.group_schema import group_crd
 from carp_operator.api.rules import RULES, RULES_ABOUT_CHANGES
 from carp_operator.cli.main import main
 from carp_operator.cli.static.schema_check import check, with_defaults
-from carp_protocol.config import Detection, MacAddress, Mode, PeerMode, SidecarConfig
+from carp_protocol.settings.config import Detection, MacAddress, Mode, PeerMode, SidecarConfig
 from carp_sidecar.daemon import config_file
 from lab.manifests import REFUSED_AT_APPLY, Refused
 

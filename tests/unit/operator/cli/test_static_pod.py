@@ -9,7 +9,7 @@ import yaml
 
 from carp_operator.api.group import read_group
 from carp_operator.cli.main import main
-from carp_protocol.config_reader import read_document
+from carp_protocol.settings.reader import read_document
 
 KEY = "42" * 32
 CONFIG = "etc/kubecarp/sidecar.toml"

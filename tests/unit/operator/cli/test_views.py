@@ -13,7 +13,7 @@ import yaml
 from carp_operator.cli.show.detail import capture_command
 from carp_operator.cli.snapshot import read_group_snapshot
 from carp_operator.groups.successor import successor
-from carp_protocol.config import Dialect, Mode
+from carp_protocol.settings.config import Dialect, Mode
 from unit.operator.fake_cluster import (
     NODES,
     FakeApi,

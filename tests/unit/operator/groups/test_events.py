@@ -9,7 +9,7 @@ from carp_operator.api.reasons import EventReason
 from carp_operator.controller.cache import Kind
 from carp_operator.groups.events import Event, transition_events
 from carp_protocol.effects import State
-from carp_protocol.election import TRANSITIONS
+from carp_protocol.election.rules import TRANSITIONS
 from lab.pieces import group, report
 from lab.world import KEY, Cluster
 

@@ -7,8 +7,8 @@ import pytest
 
 from carp_operator.api.service import read_service
 from carp_operator.groups.node_ports import NodePortUsage
-from carp_protocol.config_table import MAX_SERVICE_PORTS
-from carp_protocol.ports import parse_port_range, parse_service_ports
+from carp_protocol.settings.ports import parse_port_range, parse_service_ports
+from carp_protocol.settings.table import MAX_SERVICE_PORTS
 from lab.service_world import ServiceWorld
 from unit.operator.groups.test_unserved import carp, words
 

@@ -21,9 +21,9 @@ from carp_operator.groups.entries import (
     with_handover,
 )
 from carp_operator.groups.world import KeyRing, Member, Refusal
-from carp_protocol.config import GroupConfig
-from carp_protocol.config_reader import read_document
-from carp_protocol.key_case import snake
+from carp_protocol.settings.config import GroupConfig
+from carp_protocol.settings.key_case import snake
+from carp_protocol.settings.reader import read_document
 from lab.admission import admit
 from lab.pieces import group, interface, node
 

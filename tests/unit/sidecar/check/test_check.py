@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from carp_protocol.config import Exec, GroupConfig, HealthCheck, SidecarConfig
+from carp_protocol.settings.config import Exec, GroupConfig, HealthCheck, SidecarConfig
 from carp_sidecar.check.addresses import address_notes, read_links
 from carp_sidecar.check.programs import program_problems
 from carp_sidecar.check.service import start_problems

@@ -1,7 +1,6 @@
-"""The handshake between a backup and a master, and their choice of a cipher, over pairs of Unix sockets."""
+"""The handshake between a backup and a master, over pairs of Unix sockets."""
 
 import asyncio
-import os
 import socket
 from collections import Counter
 from types import SimpleNamespace
@@ -12,11 +11,8 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from carp_sidecar.clients import follower, noise, stream
 from carp_sidecar.clients.connection import Channel, Connection, load_cryptography
 from carp_sidecar.clients.follower import Endpoint, Follower, Subscription
-from carp_sidecar.clients.member import Role
-from carp_sidecar.clients.old_cipher import Cipher
 from carp_sidecar.clients.server import _Session
 from carp_sidecar.clients.stream import Kind, Message
-from carp_sidecar.clients.upstream import Upstream
 from fuzz.clients import RECORDS
 
 KEY = b"key"
@@ -119,39 +115,11 @@ async def test_the_handshakes_of_255_groups_take_one_step_in_each_iteration_of_t
     assert list(steps.values()) == [1] * 3 * 255
 
 
-@pytest.mark.parametrize("damaged", ["backup", "master", "backup master"])
-async def test_a_greeting_that_loses_its_marker_opens_no_channel_and_reveals_no_client(ends, damaged, monkeypatch):
-    with monkeypatch.context() as patch:
-        for name in damaged.split():
-            end = getattr(ends, name)
-            patch.setattr(end, "write", lambda data, write=end.write: write(data[:-4] + bytes(4)))
-        await asyncio.gather(ends.backup.greet(), ends.master.greet())
-    channel = Channel(ends.backup, 1, 1, KEY)
-    channel.send(REQUEST)
-    channel.send(HELD)
-    await _Session(ends.master, "backup", lambda _: [Group()]).receive()
-    assert await ends.backup.read() == ((1, 1, 0), b"")
-    ends.backup.abort()
-    with pytest.raises(EOFError):
-        await ends.master.read()
-
-
-async def test_a_master_of_0_4_0_is_asked_at_once_and_gets_records_after_its_first_frame(ends):
-    ends.master.write(stream.greeting(os.urandom(12) + bytes(4)))
-    await ends.backup.greet()
-    await ends.master._reader.readexactly(stream.GREETING_SIZE)
-    sending, receiving = (Cipher(KEY, ends.backup.nonces, 1, 1, from_master=side) for side in (True, False))
-
-    async def receive(count):
-        return [receiving.open_untrusted((await ends.master.read())[1]) for _ in range(count)]
-
-    channel = Channel(ends.backup, 1, 1, KEY)
-    messages = [REQUEST, Message(Kind.ASK), HELD, Message(Kind.ALL_HELD)]
-    for message in messages:
-        channel.send(message)
-    assert await receive(2) == messages[:2]
-    assert channel.open_untrusted(sending.seal(bytes([Kind.BEGIN]))[stream.HEADER_SIZE :]) == Message(Kind.BEGIN)
-    assert await receive(2) == messages[2:]
+@pytest.mark.parametrize("side, other", [("backup", "master"), ("master", "backup")])
+async def test_a_greeting_of_0_4_0_is_refused(ends, side, other):
+    getattr(ends, other).write(stream.greeting(bytes(16)))
+    with pytest.raises(stream.BadStream, match="upgrade that host"):
+        await getattr(ends, side).greet()
 
 
 def test_an_algorithm_that_the_library_refuses_is_reported(monkeypatch):
@@ -161,30 +129,6 @@ def test_an_algorithm_that_the_library_refuses_is_reported(monkeypatch):
     assert load_cryptography() == ""
     monkeypatch.setattr(noise, "ChaCha20Poly1305", refuse)
     assert "not in this OpenSSL" in load_cryptography()
-
-
-@pytest.mark.parametrize("is_old", [True, False], ids=["rollback", "upgrade"])
-async def test_the_old_cipher_depends_on_the_version_of_the_master_when_it_greets(ends, monkeypatch, is_old):
-    async def connect(endpoint):
-        return ends.backup
-
-    monkeypatch.setattr(follower, "_connect", connect)
-    member = SimpleNamespace(
-        host=Follower(),
-        endpoint=lambda _: Endpoint("192.0.2.1", 1),
-        config=SimpleNamespace(vhid=1, authentication=SimpleNamespace(key=KEY)),
-        addresses=REQUEST.addresses,
-    )
-    upstream = Upstream(member, print)
-    upstream.master = "192.0.2.1"
-    lacks_noise = {upstream.master: not is_old}
-    upstream.subscribe(Role(lacks_noise=lacks_noise.get))
-    lacks_noise[upstream.master] = is_old
-    ends.master.write(stream.greeting(bytes(16)))
-    subscription = upstream.subscription
-    await until(lambda: subscription.channel or subscription.problem)
-    member.host.close()
-    assert bool(subscription.channel) == is_old
 
 
 async def test_a_recorded_frame_does_not_open_its_channel_again(ends, monkeypatch):

@@ -8,8 +8,8 @@ from ipaddress import ip_address
 
 import pytest
 
-from carp_protocol.config import Authentication, GroupConfig
-from carp_protocol.hold import Turnout
+from carp_protocol.election.hold import Turnout
+from carp_protocol.settings.config import Authentication, GroupConfig
 from carp_sidecar.clients.group import NO_PASSWORD, GroupClients, Role
 from carp_sidecar.clients.member import Inspector
 from carp_sidecar.clients.stream import Kind, Message, encode, parse_message_untrusted
@@ -61,7 +61,6 @@ class Pipe:
     """Stands for a channel and its connection. A member that is cut off sends and receives nothing."""
 
     key = CONFIG.authentication.key
-    uses_old_cipher = False
 
     def __init__(self, ends, deliver):
         self.connection = self

@@ -8,13 +8,13 @@ from types import SimpleNamespace
 import pytest
 
 from carp_detour.forward import ring_rules
-from carp_protocol.config_agent import read_agent_document
-from carp_protocol.config_reader import read_document
-from carp_protocol.config_writer import group_to_document
 from carp_protocol.errors import ConfigError
-from carp_protocol.packet import checksum
+from carp_protocol.packets.header import checksum
+from carp_protocol.settings.agent import read_agent_document
+from carp_protocol.settings.reader import read_document
+from carp_protocol.settings.writer import group_to_document
 from carp_sidecar.clients import reports, stream
-from carp_sidecar.clients.old_cipher import Cipher
+from carp_sidecar.clients.compat import Cipher
 from carp_sidecar.clients.reports import parse_reports_untrusted
 from carp_sidecar.clients.service import SilentClients
 from carp_sidecar.clients.stream import BadStream, Kind, Message

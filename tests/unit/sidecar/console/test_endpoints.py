@@ -13,8 +13,8 @@ from contextlib import asynccontextmanager
 import pytest
 
 from carp_common import webserver
-from carp_protocol.config_reader import read_document
 from carp_protocol.errors import ConfigError
+from carp_protocol.settings.reader import read_document
 from carp_sidecar.console import endpoints
 from carp_sidecar.console.endpoints import Endpoints, parse_address
 from carp_sidecar.runtime.measurements import Measurements

@@ -6,7 +6,7 @@ from ipaddress import ip_address
 from types import SimpleNamespace
 from typing import cast
 
-from carp_protocol.config import GroupConfig
+from carp_protocol.settings.config import GroupConfig
 from carp_sidecar.group.carriers import CarrierMonitor, LinkStatus
 from carp_sidecar.kernel.links import Link
 

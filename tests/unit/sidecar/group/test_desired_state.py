@@ -6,9 +6,9 @@ from ipaddress import ip_interface, ip_network
 
 import pytest
 
-from carp_protocol.config import MacAddress, PeerMode, Peers
 from carp_protocol.fitness import Fitness
-from carp_protocol.routes import Route
+from carp_protocol.settings.config import MacAddress, PeerMode, Peers
+from carp_protocol.settings.routes import Route
 from carp_sidecar.group.desired import DesiredState, HostSnapshot, desired_state
 from unit.sidecar.kernel.test_address_plan import ETH0, STATE_DIR, address, group, link, macvlan, snapshot
 

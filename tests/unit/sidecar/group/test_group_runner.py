@@ -15,14 +15,23 @@ from typing import Any, cast
 import pytest
 
 from carp_common.frames import gratuitous_arp_reply
-from carp_protocol import ownership
-from carp_protocol.config import Authentication, Detection, GroupConfig, HostPorts, MacAddress, Mode, PeerMode, Peers
-from carp_protocol.counter import Identity
 from carp_protocol.effects import State
-from carp_protocol.engine import Engine
-from carp_protocol.hold import Turnout
-from carp_protocol.messages import Origin
-from carp_protocol.strict import Peer
+from carp_protocol.election import ownership
+from carp_protocol.election.engine import Engine
+from carp_protocol.election.hold import Turnout
+from carp_protocol.packets.counter import Identity
+from carp_protocol.packets.messages import Origin
+from carp_protocol.packets.strict import Peer
+from carp_protocol.settings.config import (
+    Authentication,
+    Detection,
+    GroupConfig,
+    HostPorts,
+    MacAddress,
+    Mode,
+    PeerMode,
+    Peers,
+)
 from carp_sidecar.daemon.status import group_status
 from carp_sidecar.group.runner import GroupRunner
 from carp_sidecar.guardian.supervisor import Cleanup

@@ -2,7 +2,7 @@
 
 import pytest
 
-from carp_protocol.config import HostPorts
+from carp_protocol.settings.config import HostPorts
 from unit.sidecar.group.test_group_runner import COMPATIBLE, Host, config
 
 pytestmark = pytest.mark.usefixtures("virtual_time")

@@ -10,8 +10,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from carp_protocol.ownership import YIELDING_S
-from carp_protocol.timing import HANDOVER_LIMIT_S
+from carp_protocol.election.ownership import YIELDING_S
+from carp_protocol.election.timing import HANDOVER_LIMIT_S
 from carp_sidecar.guardian import supervisor
 from carp_sidecar.guardian.supervisor import LINGER_S, SUCCESSOR_LIMIT_S, Cleanup, CleanupStore
 

@@ -20,9 +20,9 @@ from typing import Any
 
 import pytest
 
-from carp_protocol.config import Action, Exec, HealthCheck, HttpGet, LinkUp, Ping, TcpSocket
+from carp_protocol.election.health import HealthStatus
 from carp_protocol.errors import BadPacket
-from carp_protocol.health import HealthStatus
+from carp_protocol.settings.config import Action, Exec, HealthCheck, HttpGet, LinkUp, Ping, TcpSocket
 from carp_sidecar.health_checks import monitor as health
 from carp_sidecar.health_checks.http import _parse_status_line_untrusted
 from carp_sidecar.health_checks.monitor import HealthChecker

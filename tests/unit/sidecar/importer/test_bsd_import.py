@@ -16,9 +16,9 @@ from hypothesis import strategies as st
 
 from carp_common.user_files import MB
 from carp_operator.groups.ranks import rank_members
-from carp_protocol.auth import CompatibleDigest
-from carp_protocol.config import Dialect, MacAddress, Mode
 from carp_protocol.errors import ConfigError
+from carp_protocol.packets.auth import CompatibleDigest
+from carp_protocol.settings.config import Dialect, MacAddress, Mode
 from carp_sidecar.cli import main
 from carp_sidecar.daemon.config_file import load
 from carp_sidecar.importer.bsd.command import convert

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from carp_protocol.config import Fence, GroupConfig, MacAddress, PeerMode, Peers
-from carp_protocol.routes import parse_route
+from carp_protocol.settings.config import Fence, GroupConfig, MacAddress, PeerMode, Peers
+from carp_protocol.settings.routes import parse_route
 from carp_sidecar.daemon.status import interfaces
 from carp_sidecar.kernel import address_plan, requests
 from carp_sidecar.kernel.links import Address, Change, ChangeKind, Link, Links

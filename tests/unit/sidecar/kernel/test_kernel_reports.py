@@ -9,8 +9,8 @@ from ipaddress import ip_address, ip_network
 
 import pytest
 
-from carp_protocol.config import Authentication, GroupConfig, HealthCheck, LinkUp
-from carp_protocol.routes import Route
+from carp_protocol.settings.config import Authentication, GroupConfig, HealthCheck, LinkUp
+from carp_protocol.settings.routes import Route
 from carp_sidecar.daemon.group_index import GroupIndex
 from carp_sidecar.kernel.links import Address, ChangeKind, Link, Links
 from carp_sidecar.kernel.netlink import Netlink

@@ -3,8 +3,8 @@
 import errno
 from ipaddress import ip_interface, ip_network
 
-from carp_protocol.config import GroupConfig
-from carp_protocol.routes import parse_route, parse_rule
+from carp_protocol.settings.config import GroupConfig
+from carp_protocol.settings.routes import parse_route, parse_rule
 from carp_sidecar.kernel.links import Link, Links
 from carp_sidecar.kernel.route_requests import RoutePlan, plan_routes
 

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from carp_protocol.config import HostPorts
-from carp_protocol.routes import Rule
+from carp_protocol.settings.config import HostPorts
+from carp_protocol.settings.routes import Rule
 from carp_sidecar.virtual_mac import interface_scanner, servers
 from carp_sidecar.virtual_mac.bound_sockets import BoundSocket
 from carp_sidecar.virtual_mac.rule_sets import RuleSet

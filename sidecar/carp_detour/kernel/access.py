@@ -1,0 +1,22 @@
+"""The ways in which a part reaches the kernel. A test passes in its own."""
+
+from collections.abc import Callable, Iterable
+from typing import NamedTuple
+
+from carp_common.kernel.netfilter import Netfilter
+from carp_detour.kernel import uplink
+from carp_detour.kernel.uplink import Uplink
+
+
+class Kernel(NamedTuple):
+    """``uplink.py`` describes the functions. All can raise OSError."""
+
+    connect: Callable[[], Netfilter] = Netfilter
+    """Returns a new connection to nftables and conntrack, because each thread needs its own."""
+    local_addresses: Callable[[], list[tuple[int, bytes]]] = uplink.local_addresses
+    address_changes: Callable[[], Iterable[object]] = uplink.address_changes
+    find_uplink: Callable[[bytes, list[tuple[int, bytes]]], Uplink] = uplink.find_uplink
+    has_smaller_mtu: Callable[[Uplink], bool] = uplink.has_smaller_mtu
+
+
+LINUX = Kernel()

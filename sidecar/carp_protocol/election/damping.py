@@ -1,0 +1,78 @@
+"""Slows the moves of a group down if a health check times out on one master after another.
+
+An overloaded server answers its check too late, and recovers as soon as its clients have moved to
+the next host, which is then overloaded in turn. Each backup looks healthy, but a move to it only
+resets the clients. So every member counts the masters that have timed out in a row. The first is
+replaced at once. Each further one keeps the addresses for a pause of 20 s, and no member preempts
+meanwhile.
+
+Only timeouts count, because a slow server still serves some clients. A master that is dead, or
+whose check fails in any other way, is always replaced at once.
+"""
+
+import math
+
+from carp_protocol.fitness import Fitness
+from carp_protocol.rank import Rank
+
+_PAUSE_S = 20.0
+_FORGET_S = 600.0
+"""The count starts again when no master has timed out for this long."""
+
+
+class Damping:
+    """One member's record of the masters whose checks have timed out."""
+
+    def __init__(self) -> None:
+        self._pause_s = 0.0
+        self._master_id: int | None = None
+        self._former_ids: set[int | None] = set()
+        """The masters that have timed out, and have been replaced since."""
+        self._has_recurred = False
+        self._demotion = 0
+        self._timed_out_at = -math.inf
+        self._has_timed_out_here = False
+        self.no_preemption_until = -math.inf
+
+    def observe(self, master: Rank, now: float, *, is_own: bool) -> None:
+        """Record an advert that this member has received as a backup, or has sent."""
+        if master.sender_id != self._master_id:
+            self._former_ids.add(self._master_id)
+        if master.fitness is not Fitness.TIMING_OUT:
+            return
+        if now - self._timed_out_at > _FORGET_S:
+            self._pause_s = 0.0
+            self._has_timed_out_here = False
+            self._former_ids.clear()
+            self._has_recurred = False
+        elif master.sender_id != self._master_id:
+            self._pause_s = _PAUSE_S
+        self._master_id = master.sender_id
+        self._demotion = master.demotion
+        self._timed_out_at = now
+        self._has_timed_out_here |= is_own
+        # One stall of something that all members share lets each of them time out once. Only a
+        # master that times out for the second time shows that preemption would fail again.
+        self._has_recurred |= master.sender_id in self._former_ids
+        if self._pause_s:
+            self.no_preemption_until = now + (_FORGET_S if self._has_recurred else self._pause_s)
+
+    def lift(self) -> None:
+        """Allow preemption again, until the next timeout."""
+        self.no_preemption_until = -math.inf
+
+    def pause_s(self, master: Rank, now: float) -> float:
+        """Return for how long after its takeover this master keeps the addresses, or 0."""
+        # An overloaded server passes a check now and then. A larger demotion has another cause.
+        is_recovering = master.fitness is Fitness.RECOVERING and master.demotion <= self._demotion
+        is_slow = master.fitness is Fitness.TIMING_OUT or is_recovering
+        return self._pause_s if is_slow and now < self._timed_out_at + _FORGET_S else 0.0
+
+    def delays_takeover(self, master: Rank, master_for_s: float, now: float) -> bool:
+        """Return whether this backup leaves the addresses with the master for now.
+
+        A member that has not timed out itself may be able to carry the load. It waits half as long,
+        so that it goes first.
+        """
+        pause_s = self.pause_s(master, now)
+        return master_for_s < (pause_s if self._has_timed_out_here else pause_s / 2)

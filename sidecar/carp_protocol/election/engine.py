@@ -1,0 +1,696 @@
+"""The election engine: runs CARP for one member of one group, without any input or output.
+
+Theory of operation
+===================
+
+The engine has no sockets and reads no clock. The caller passes in each event together with the
+current time, and then does three things in this order:
+
+- It carries out the effects from ``next_effect()``, such as adding the addresses.
+- It sends the packets from ``packets_to_send()``.
+- It sets one timer for ``next_timer()``, and calls ``handle_timer()`` no earlier than that.
+
+A backup takes over in three steps. First it notices that the master is gone: the master sends a
+bow-out, its host fails the probes of ``failure_detector.py``, or no advert arrives for the dead
+time of about three intervals. Then the backup waits for its *turn*, which comes earlier the better
+its rank is (``turns.py``). Finally, unless an advert of a better backup has arrived in the
+meantime, it becomes master.
+
+A process can be paused at any moment, for example during a snapshot of its virtual machine. The
+engine therefore never trusts a late timer. A backup that is late listens for a while longer,
+because adverts may be waiting in its socket. A master that is late continues only if a successor
+would still spare its connections (``hold.py``). Otherwise it steps down before it does anything
+else.
+
+The engine itself changes the state and runs the timers in order. The docstring of this package
+lists the parts that do the rest.
+"""
+
+from collections.abc import Callable, Sequence
+from operator import attrgetter
+from typing import Any
+
+from carp_protocol.effects import (
+    AddressConflict,
+    Announce,
+    DemotionChanged,
+    Effect,
+    MasterDead,
+    PacketRejected,
+    Reason,
+    ReleaseAddresses,
+    ReportProblem,
+    State,
+    StateChanged,
+    TakeAddresses,
+)
+from carp_protocol.election.absence import Absence
+from carp_protocol.election.advertiser import PAUSE_CAUSES, Advertiser
+from carp_protocol.election.failure_detector import ProbeAnswer
+from carp_protocol.election.follower import Follower
+from carp_protocol.election.hold import ResetHold
+from carp_protocol.election.member import Member
+from carp_protocol.election.overlap import Overlap
+from carp_protocol.election.preemption import PROVISIONAL_S, PreemptionHoldOff
+from carp_protocol.election.preparations import Preparations
+from carp_protocol.election.rules import Demotions, is_valid_transition, next_state
+from carp_protocol.election.schedule import TakeoverSchedule
+from carp_protocol.election.search import MasterSearch
+from carp_protocol.election.timing import HANDOVER_LIMIT_S, PARKED_S
+from carp_protocol.election.verification import Verifier
+from carp_protocol.errors import BadPacket
+from carp_protocol.fitness import Fitness
+from carp_protocol.packets.counter import Identity
+from carp_protocol.packets.header import decode_untrusted
+from carp_protocol.packets.messages import Kind, MasterSeen, Message, Origin, Trust
+from carp_protocol.packets.strict import StrictCodec
+from carp_protocol.rank import Rank
+from carp_protocol.settings.config import GroupConfig
+
+# A multicast advert with a lower TTL has passed a router, so it is not from this network segment
+# (CARP.md 1.4, row 3).
+_MULTICAST_TTL = 255
+_LISTEN_INTERVALS = 3
+_MISSED_TIMER_S = 0.01
+"""A timer that fires more than this late shows that the process was paused."""
+_ELECTION_KINDS = (Kind.ADVERT, Kind.SOLICIT, Kind.NOTICE)
+_REASONS_OF_SILENCE = (
+    Reason.MASTER_TIMED_OUT,
+    Reason.MASTER_HOST_DEAD,
+    Reason.MASTER_PROCESS_DEAD,
+    Reason.NOBODY_THERE,
+)
+"""A backup that takes over for these reasons may itself be the host that is cut off."""
+
+
+def _kept_in(part: str, name: str) -> Any:
+    """Return a property that reads and writes an attribute of one of the engine's parts."""
+
+    def write(engine: object, value: object) -> None:
+        setattr(getattr(engine, part), name, value)
+
+    return property(attrgetter(f"{part}.{name}"), write)
+
+
+class Engine:
+    """Runs the election of one group for one member.
+
+    The engine never blocks and is not thread-safe. ``now`` is always a reading of a monotonic clock
+    in seconds. ``random_bits(n)`` returns n random bits, and should come from the operating system
+    except in tests.
+    """
+
+    config: GroupConfig = _kept_in("_member", "config")
+    state: State = _kept_in("_member", "state")
+    reason: Reason = _kept_in("_member", "reason")
+    since: float = _kept_in("_member", "since")
+    """When this member entered its current state."""
+    master: MasterSeen | None = _kept_in("_member", "master")
+    """The master that this backup follows. None if none is known or this member is master."""
+    demotions: Demotions = _kept_in("_member", "demotions")
+    hold_off: PreemptionHoldOff = _kept_in("_member", "hold_off")
+    restraint: PreemptionHoldOff = hold_off
+    """Another name for ``hold_off``, which earlier releases used."""
+    hold: ResetHold = _kept_in("_member", "hold")
+    """Tell it when this master has contact with its network. ``hold_ends_at`` has its result."""
+    strict: StrictCodec | None = _kept_in("_member", "strict")
+    """The codec of a Strict group, which also knows the peers. None in Compatible mode."""
+    rival: MasterSeen | None = _kept_in("_overlap", "rival")
+    """The last other master whose advert arrived while this member was master."""
+    overlap_ends_at: float = _kept_in("_overlap", "ends_at")
+    """When ``rival`` counts as gone, because it has stepped down or has been silent."""
+    sources: Sequence[str] = _kept_in("_overlap", "sources")
+    """The IP addresses from which this member sends. They break ties in Compatible mode."""
+
+    def __init__(
+        self, config: GroupConfig, identity: Identity, random_bits: Callable[[int], int]
+    ) -> None:
+        self._member = Member(config, identity, random_bits)
+        self._advertiser = Advertiser(self._member)
+        self._overlap = Overlap(self._member, self._advertiser)
+        self._schedule = TakeoverSchedule(self._member)
+        self._search = MasterSearch(self._member, self._schedule)
+        self._verifier = Verifier(self._member, self._schedule)
+        self._absence = Absence(self._member)
+        self._follower = Follower(self._member, self._schedule, self._advertiser, self._absence)
+        self._preparations = Preparations(self._member)
+        self.noticed_at = 0.0
+        """When this member noticed the cause of its last takeover, before its turn came."""
+        self.predecessor: MasterSeen | None = None
+        """The master that this member last replaced. None if there was none, or if it bowed out."""
+        self.asked_since: float | None = None
+        """When this member began to probe the host of ``predecessor``, or None if it did not."""
+        self.signed_packet_at: float | None = None
+        """When the last packet with a valid signature arrived. It may have been a replay."""
+        self._handover_until: float | None = None
+        self._is_closing = False
+        self._took_over_despite_conflict = False
+        """Whether this member took over although another host answered for the addresses."""
+
+    def start(self, now: float, up_since: float | None = None) -> None:
+        """Enter the election as a backup.
+
+        A Strict member asks whether there is a master. A Compatible member listens for one dead
+        time. If the host joined the network before this group was created, pass the time at which
+        it joined as ``up_since``.
+        """
+        self._join_network(now if up_since is None else up_since)
+        self._enter_backup(Reason.STARTED, now)
+        self._search.start(now)
+
+    def link_changed(self, up: bool, now: float) -> None:
+        """Handle the loss or the return of the interface's carrier.
+
+        Without a carrier, the member leaves the election and releases the addresses at once. A
+        Strict master takes them back afterwards, unless its successor has reset the clients.
+        """
+        member = self._member
+        if not up and member.state is not State.INIT:
+            self._absence.interrupt(now)
+            self._change_state(Reason.LINK_DOWN, now)
+        elif up and member.state is State.INIT and not self._is_closing:
+            if not self._absence.keeps_standing(now):
+                self._join_network(now)
+            self._enter_backup(Reason.LINK_UP, now)
+            if self._absence.is_brief(now) or member.config.advert_interface:
+                self._start_search(now)
+            elif self._absence.is_interrupted:
+                # Its port may not forward yet, so it listens, but for less long than a backup.
+                listen_s = _LISTEN_INTERVALS * member.timing.interval_s
+                self._schedule.plan(Reason.NOBODY_THERE, now, listen_s)
+
+    def receive_packet(self, data: bytes, origin: Origin, now: float) -> None:
+        """Handle a received CARP packet. ``data`` is the payload of the IP packet."""
+        member = self._member
+        if member.state is State.INIT:
+            return
+        self._step_down_if_stalled(now)
+        try:
+            # Unicast peers may be behind a router, so the TTL of their adverts proves nothing.
+            is_multicast = not member.config.peers.addresses
+            if is_multicast and origin.ttl != _MULTICAST_TTL:
+                raise BadPacket("ttl", str(origin.ttl))
+            message = member.codec.receive_untrusted(data, origin, now)
+        except BadPacket as error:
+            member.effects.append(PacketRejected(error.reason, origin.source, error.detail))
+            return
+        self.signed_packet_at = now
+        # A packet that is not fresh may be a replay.
+        is_fresh = message.trust is Trust.FRESH
+        if is_fresh and (member.hold.began_at is not None or member.hold.lacks_contact):
+            self._absence.receive_as_master(message, origin)
+        if member.strict:
+            if message.kind not in _ELECTION_KINDS:
+                if is_fresh:
+                    self._preparations.receive(member.strict, message, origin, now)
+                return
+            if message.challenge or not is_fresh:
+                self._verifier.receive(member.strict, message, origin, now)
+        if not is_fresh:
+            return
+        if message.kind is Kind.ADVERT:
+            self._receive_advert(message, origin, now)
+        elif message.kind is Kind.NOTICE and message.master_for_s and member.state is State.MASTER:
+            self._overlap.receive_notice(message, origin, now)
+        elif message.is_bid:
+            self._schedule.receive_bid(message.rank, now)
+
+    def packets_sent(self, now: float) -> None:
+        """Tell the engine that the packets of a master have been sent.
+
+        If the process was paused between signing and sending, an outdated advert has just been
+        sent. A successor may step down because of that advert, so a bow-out follows, which makes
+        the successor take over again.
+        """
+        if self._member.state is State.MASTER and self._advertiser.is_stalled(now):
+            self._advertiser.send_bow_out(now, 0)
+            self._step_down_if_stalled(now)
+
+    def is_signed_untrusted(self, data: bytes, source: str, destination: str) -> bool:
+        """Return whether the packet was signed with one of the group's keys.
+
+        The packet may still be a replay. This method changes no state.
+        """
+        try:
+            return self._member.codec.has_signed(
+                decode_untrusted(data, source=source, destination=destination), data
+            )
+        except BadPacket:
+            return False
+
+    def receive_probe_answer(self, answer: ProbeAnswer, source: str, now: float) -> None:
+        """Handle an answer to ``ProbeMaster``, from the master's host or its CARP process."""
+        self._follower.receive_probe_answer(answer, source, now)
+
+    def questions_changed(self) -> None:
+        """Forget which probes the master answers. Call this if their source or port has changed."""
+        if self._follower.detector:
+            self._follower.detector.forget_answers()
+
+    def learn_of_death(self, dead: MasterDead, now: float) -> None:
+        """Use the finding of another group on this host that a master is dead.
+
+        If this group's master is on the same host and has been silent for as long, the takeover
+        begins without further probes.
+        """
+        detector = self._follower.detector
+        if detector is None or detector.source != dead.source:
+            return
+        if detector.confirms(dead.reason, dead.silent_since):
+            self._schedule.plan(dead.reason, now)
+
+    def address_answered(self, owner: str) -> None:
+        """Note that the host with the MAC ``owner`` answers for an address of the group.
+
+        That host may be a master or a host without CARP. A member that is searching for a master
+        therefore waits for the whole dead time before it takes over.
+        """
+        self._search.address_answered(owner)
+
+    @property
+    def sends_claim(self) -> bool:
+        """Whether this member is a master whose clients count if it meets another master.
+
+        They do not with preemption, or in a sync group with a Compatible group. The priority would
+        move the addresses afterwards anyway.
+        """
+        return self._member.sends_claim
+
+    @property
+    def may_be_cut_off(self) -> bool:
+        """Whether this master has replaced a silent one, to which it would still give way."""
+        member = self._member
+        return member.sends_claim and self.predecessor is not None and member.claim.is_tentative
+
+    def client_seen(self, now: float) -> None:
+        """Note that clients have reached this master. Call this at least once a second if so."""
+        self._member.hold.note_contact(now)
+        if self._member.sends_claim:
+            self._member.claim.client_seen(now)
+
+    def hold_ends_at(self, now: float) -> float | None:
+        """Return until when this master must not reset connections that it does not know.
+
+        The result is None if it may reset them. It can change with any input.
+        """
+        return self._member.hold_ends_at(now)
+
+    @property
+    def rank(self) -> Rank:
+        """How good a candidate this member is."""
+        return self._member.rank
+
+    @property
+    def has_direct_path(self) -> bool:
+        """Whether there are other members, and all can ask a master on the clients' network."""
+        peers = self._member.strict.peers.values() if self._member.strict else ()
+        return bool(peers) and all(peer.knows_hold for peer in peers)
+
+    @property
+    def may_return(self) -> bool:
+        """Whether this member was master until an interruption, and may still continue."""
+        return self._absence.is_interrupted
+
+    def damping_pause_s(self, now: float) -> float:
+        """Return the pause between moves while a check times out on every master, or 0."""
+        member = self._member
+        return member.hold_off.damping.pause_s(
+            member.master.rank if member.master else member.rank, now
+        )
+
+    def would_yield(self, now: float) -> bool:
+        """Return whether this master would give way to a host that answers without adverts.
+
+        That host may have *parked* them: it keeps serving while its CARP process is replaced. Such
+        a host serves clients better than a master that cannot serve. Parking has a time limit. So a
+        claim counts as an address conflict instead if this member has been master for longer than
+        that, or if the other host has already outlasted the limit.
+        """
+        member = self._member
+        is_strict_master = member.state is State.MASTER and member.strict is not None
+        is_unable = member.demotions.fitness.is_unable
+        may_move_alone = not member.config.sync_group
+        may_be_parked = now - member.since < PARKED_S and not self._took_over_despite_conflict
+        return is_strict_master and is_unable and may_move_alone and may_be_parked
+
+    def solicit_other_masters(self, now: float) -> None:
+        """Ask any other Strict master to advertise at once."""
+        member = self._member
+        if member.strict:
+            member.packets.append(member.strict.question(member.rank, now))
+
+    def yield_to(self, owner: str, now: float) -> None:
+        """Step down for the host with the MAC ``owner``, for as long as a parking can last.
+
+        The last advert announces that pause as its interval. Otherwise the next backup that cannot
+        serve would take over, and its gratuitous ARP would silence the parked host.
+        """
+        self._advertiser.announce_pause(now)
+        self._change_state(Reason.PARKED_ELSEWHERE, now)
+        self._search.yield_to(owner)
+
+    def addresses_failed(self, now: float) -> None:
+        """Step down, because the kernel of this host cannot keep the addresses."""
+        if is_valid_transition(self._member.state, Reason.ADDRESS_FAILED):
+            self._advertiser.send_bow_out(now, 0)
+            # Without a hold-off, the member would take over and fail again and again.
+            self._member.hold_off.refused(now)
+            self._change_state(Reason.ADDRESS_FAILED, now)
+
+    def addresses_lost(self, now: float) -> None:
+        """Add the addresses again after another program removed one.
+
+        A master that has been paused for too long steps down instead.
+        """
+        self._step_down_if_stalled(now)
+        if self._member.state is State.MASTER:
+            self._member.effects.append(TakeAddresses())
+
+    def lease_ends_at(self, now: float) -> float | None:
+        """Return when the fence blocks the addresses, unless this member advertises first.
+
+        The result is None if the member does not have the addresses, or has just stepped down
+        because it was paused.
+        """
+        self._step_down_if_stalled(now)
+        if not self._member.state.holds_addresses:
+            return None
+        return self._advertiser.advertised_at + self._member.timing.lease_s(self._member.state)
+
+    def call_backups(self, now: float) -> None:
+        """As a Strict master, ask which backups could take over.
+
+        The answers update ``strict.peers``. They do not start a handover.
+        """
+        self._preparations.call_backups(now)
+
+    def prepare(self, now: float, successor_id: int = 0, demotion: int | None = None) -> None:
+        """Let the successor of a Strict master prepare for a planned handover.
+
+        The effect ``SuccessorReady`` follows within 30 s. Pass ``demotion`` if the master will not
+        leave, but be demoted by this amount. Then only members that would take over from the
+        demoted master prepare.
+        """
+        self._step_down_if_stalled(now)
+        self._preparations.start(now, successor_id, demotion)
+
+    def prepared(self, *, ready: bool) -> None:
+        """Report the result of the program that the effect ``Prepare`` started."""
+        self._preparations.prepared(ready=ready)
+
+    def handover(self, now: float, successor_id: int = 0, *, force: bool = False) -> bool:
+        """Give the addresses to ``successor_id``, or by default to the best backup.
+
+        Returns False if this member is not master. The member takes the addresses back from a
+        successor that is less able to serve. With ``force``, it waits for 30 s before it does so.
+        """
+        self._step_down_if_stalled(now)
+        if self._member.state is not State.MASTER:
+            return False
+        self._member.hold_off.hand_over(now, force=force)
+        self._bow_out(Reason.REQUESTED, now, successor_id)
+        return True
+
+    def count_fitness(self, counts: bool) -> None:
+        """Set whether the member's fitness (``fitness.py``) is part of its rank.
+
+        Compatible groups compare only demotions. A Strict group in the same sync group has to do
+        the same, or the two groups could end up on different hosts.
+        """
+        if counts != self._member.is_fitness_ranked:
+            self._member.is_fitness_ranked = counts
+            self._member.update_derived_settings()
+
+    def use_sender_id(self, sender_id: int) -> None:
+        """Continue under another sender ID, which the other members verify like a new member."""
+        member = self._member
+        if member.strict:
+            member.strict.sender_id = sender_id
+            member.identity_changed(member.strict.counter.epoch, twin=False)
+
+    def set_demotion(
+        self, name: str, amount: int | None, now: float, fitness: Fitness = Fitness.ABLE
+    ) -> None:
+        """Set or change the demotion with this name.
+
+        An amount of 0 removes the demotion, and None takes the member out of the election.
+        ``fitness`` says what the cause of the demotion means for the ability to serve. A master
+        that leaves because it is ``UNREACHABLE`` is only interrupted, as by a lost carrier.
+        """
+        member = self._member
+        self._step_down_if_stalled(now)
+        could_be_master = member.may_be_master
+        if member.demotions.set(name, amount, fitness):
+            member.effects.append(
+                DemotionChanged(member.demotions.total, member.demotions.excluded)
+            )
+            member.update_derived_settings()
+            self._rank_changed(could_be_master, now)
+
+    def reconfigure(self, config: GroupConfig, now: float) -> None:
+        """Apply new settings without leaving the current state.
+
+        The VHID, the interface and the mode cannot be changed this way.
+        """
+        self._step_down_if_stalled(now)
+        could_be_master = self._member.may_be_master
+        self._member.reconfigure(config, now)
+        self._rank_changed(could_be_master, now)
+
+    def close(self, now: float, successor_id: int = 0) -> None:
+        """Leave the election permanently.
+
+        A master first hands the addresses over. ``closed`` becomes true when the member has left.
+        """
+        self._step_down_if_stalled(now)
+        self._is_closing = True
+        if self._member.state is State.MASTER:
+            self._bow_out(Reason.CLOSED, now, successor_id)
+        elif self._member.state is State.BACKUP:
+            self._change_state(Reason.CLOSED, now)
+
+    def handle_timer(self, now: float) -> None:
+        """Run all timers that are due. ``now`` must not be earlier than ``next_timer()``."""
+        # Several timers may be due, and one step may cancel or set the timers of later steps. Each
+        # timer is therefore read only just before its step.
+        self._step_down_if_stalled(now)
+        if self._was_paused(now):
+            self._schedule.note_pause(now)
+        if self._handover_until is not None and now >= self._handover_until:
+            self._end_handover(self._handover_until, now)
+        if self._advertiser.due_at is not None and now >= self._advertiser.due_at:
+            if self._overlap.tie.is_open(now):
+                # An equal master steps down for this advert without telling us, and clients may
+                # still have its MAC.
+                self._member.effects.append(Announce())
+            self._advertiser.send_next(now)
+        if self._search.due_at is not None and now >= self._search.due_at:
+            self._search.solicit(now)
+        self._preparations.handle_timer(now)
+        if self._member.state is State.BACKUP:
+            self._follower.handle_timer(now)
+        is_parked = self._search.leaves_parked_addresses(now)
+        if takeover := self._schedule.handle_timer(now, keeps_listening=is_parked):
+            self._take_over(takeover.reason, takeover.noticed_at, now)
+
+    def next_timer(self) -> float | None:
+        """Return when ``handle_timer`` is due, or None if no timer is running."""
+        due = self._schedule.next_timer()
+        for timer in (
+            self._advertiser.due_at,
+            self._handover_until,
+            self._search.due_at,
+            self._follower.next_timer(),
+            self._preparations.next_timer(),
+        ):
+            if timer is not None and (due is None or timer < due):
+                due = timer
+        return due
+
+    def packets_to_send(self) -> list[bytes]:
+        """Remove and return the IP payloads that have to be sent now, in order."""
+        packets = self._member.packets
+        self._member.packets = []
+        return packets
+
+    def next_effect(self) -> Effect | None:
+        """Remove and return the oldest pending effect, or None if there is none."""
+        return self._member.effects.popleft() if self._member.effects else None
+
+    def presigned_bow_out(self) -> bytes:
+        """Return a bow-out that is signed in advance.
+
+        A watchdog process (the guardian) sends it if this process is killed.
+        """
+        return self._member.codec.presigned_bow_out(self._member.rank)
+
+    def presigned_bow_outs(self, now: float) -> list[bytes]:
+        """Return the presigned bow-out, and copies for members with an older address list."""
+        return self._advertiser.with_rollout_copies(self.presigned_bow_out(), now)
+
+    def provisional_s(self, now: float) -> int:
+        """Return for how many more seconds the group's master is provisional, or 0.
+
+        ``rules.py`` explains provisional masters.
+        """
+        return self._member.provisional_s(now)
+
+    @property
+    def closed(self) -> bool:
+        """Whether the member has left the election after ``close()``."""
+        return self._is_closing and self._member.state is State.INIT
+
+    def _receive_advert(self, message: Message, origin: Origin, now: float) -> None:
+        member = self._member
+        self._search.found_master()
+        if member.state is State.MASTER and not message.rank.is_bow_out:
+            self._resolve_two_masters(message, origin, now)
+        elif member.state is State.HANDOVER and not (message.rank.is_bow_out or message.is_delayed):
+            member.hold_off.succeeded_by(
+                message.rank.demotion, is_synced=bool(member.config.sync_group)
+            )
+            self._change_state(Reason.SUCCESSOR_HEARD, now)
+        if member.state is State.BACKUP:
+            self._follower.receive_advert(message, origin, now, was_paused=self._was_paused(now))
+
+    def _was_paused(self, now: float) -> bool:
+        """Return whether this backup has missed a timer while it followed a master."""
+        due = self.next_timer() if self._member.master else None
+        return due is not None and now - due > _MISSED_TIMER_S
+
+    def _resolve_two_masters(self, message: Message, origin: Origin, now: float) -> None:
+        if self._overlap.resolve(message, origin, now):
+            self._absence.give_way(now)
+            self._change_state(Reason.BETTER_MASTER, now)
+
+    def _step_down_if_stalled(self, now: float) -> None:
+        """Step down if this master has not advertised for too long to simply continue."""
+        if self._advertiser.is_stalled(now):
+            silent_s = now - self._advertiser.advertised_at
+            self._absence.interrupt(now)
+            self._change_state(Reason.STALLED, now)
+            pause = f"this host sent no advert for {silent_s:.1f} s, which is too long to continue"
+            self._member.effects.append(ReportProblem(f"{pause}; {PAUSE_CAUSES}"))
+
+    def _start_search(self, now: float) -> None:
+        self._search.start(now, goes_first=self._absence.is_interrupted)
+
+    def _take_over(self, reason: Reason, noticed_at: float, now: float) -> None:
+        member = self._member
+        self.noticed_at = noticed_at
+        if not member.may_be_master:
+            member.master = None
+            return
+        self._took_over_despite_conflict = bool(self._search.foreign_mac)
+        if self._search.foreign_mac:
+            member.effects.append(AddressConflict(self._search.foreign_mac))
+        self.predecessor = member.master
+        detector = self._follower.detector
+        self.asked_since = detector.silent_since if detector else None
+        after_silence = reason in _REASONS_OF_SILENCE or self._absence.is_unplugged
+        member.claim.take_over(now, after_silence=after_silence)
+        self._absence.take_over(reason, now, has_conflict=self._took_over_despite_conflict)
+        self._change_state(reason, now)
+
+    def _change_state(self, reason: Reason, now: float) -> None:
+        """Make the transition for ``reason``, and set up what the new state needs."""
+        member = self._member
+        old = member.state
+        new = next_state(old, reason)
+        member.state = new
+        member.reason = reason
+        # After a handover that found no successor, this member has had the addresses all the time.
+        stays_master = old is State.HANDOVER and new is State.MASTER
+        if not stays_master:
+            member.since = now
+        member.effects.append(StateChanged(old, new, reason))
+        # No timer outlives its state. The new state sets those that it needs.
+        self._handover_until = None
+        self._advertiser.reset()
+        self._overlap.reset()
+        self._schedule.reset()
+        self._search.reset()
+        self._follower.reset()
+        self._preparations.reset()
+        if old.holds_addresses and not new.holds_addresses:
+            member.hold.end()
+            member.effects.append(ReleaseAddresses())
+        if new is State.MASTER:
+            self._become_master(now)
+        elif new is State.BACKUP:
+            if reason is Reason.STALLED:
+                member.master = None
+            self._schedule.start_dead_time(member.timing.interval_s, now)
+            if self._is_closing:  # ``close`` has only waited for the end of the handover.
+                self._change_state(Reason.CLOSED, now)
+            elif reason is Reason.STALLED:
+                # The other hosts may have been paused too, so there may be no master.
+                self._start_search(now)
+        elif new is State.INIT:
+            member.master = None
+
+    def _become_master(self, now: float) -> None:
+        member = self._member
+        member.master = None
+        self._search.found_master()
+        self._overlap.end(now)
+        member.hold_off.became_master()
+        member.provisional_until = max(
+            member.provisional_until, member.hold_off.doubtful_until(member.reason, now)
+        )
+        member.effects.append(TakeAddresses())
+        self._advertiser.advertise(now, again=True)
+
+    def _join_network(self, up_since: float) -> None:
+        self._member.hold_off.join_network(up_since)
+        self._member.provisional_until = up_since + PROVISIONAL_S
+
+    def _enter_backup(self, reason: Reason, now: float) -> None:
+        self._member.hold_off.restart_delay(now)
+        self._change_state(reason, now)
+
+    def _bow_out(self, reason: Reason, now: float, successor_id: int = 0) -> None:
+        """Send a bow-out, and keep serving clients until the successor advertises."""
+        self._change_state(reason, now)
+        self._advertiser.send_bow_outs(successor_id, now)
+        self._handover_until = now + HANDOVER_LIMIT_S
+
+    def _end_handover(self, due: float, now: float) -> None:
+        """End a handover in which no successor took over.
+
+        A member that has to leave does so anyway. A member that was only asked to hand over stays
+        master.
+        """
+        if now - due > HANDOVER_LIMIT_S / 4:
+            # This process was paused, so adverts of the successor may be waiting to be read.
+            self._handover_until = now + HANDOVER_LIMIT_S / 4
+        elif self._is_closing:
+            self._change_state(Reason.CLOSED, now)
+        else:
+            self._change_state(
+                Reason.NO_SUCCESSOR if self._member.may_be_master else Reason.EXCLUDED, now
+            )
+
+    def _rank_changed(self, could_be_master: bool, now: float) -> None:
+        """React to a change of this member's own rank.
+
+        A master advertises the new rank at once, so that a better member can take over. A master
+        that is now excluded from the election bows out.
+        """
+        member = self._member
+        member.hold_off.restart_delay(now)
+        if member.state is State.MASTER:
+            if member.may_be_master:
+                self._advertiser.advertise(now, again=True)
+            else:
+                if member.rank.fitness is Fitness.UNREACHABLE:
+                    self._absence.interrupt(now)
+                self._bow_out(Reason.EXCLUDED, now)
+        elif not member.may_be_master:
+            self._schedule.withdraw()
+            self._follower.reset()
+            self._search.reset()
+        elif member.state is State.BACKUP and member.master is None and not could_be_master:
+            self._start_search(now)
+        elif member.state is State.BACKUP and member.master:
+            self._follower.compare_with_pausing(member.master, now)

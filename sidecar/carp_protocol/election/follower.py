@@ -1,0 +1,235 @@
+"""Follows the master as a backup, and decides whether to replace it.
+
+The master is replaced if it bows out, fails its probes, or is worse than this member.
+``schedule.py`` then decides when.
+"""
+
+from carp_protocol.effects import AskMaster, MasterDead, ProbeMaster, Reason, State
+from carp_protocol.election.absence import Absence
+from carp_protocol.election.advertiser import Advertiser
+from carp_protocol.election.failure_detector import FailureDetector, ProbeAnswer
+from carp_protocol.election.member import Member, sender_of_advert
+from carp_protocol.election.preemption import PROVISIONAL_S
+from carp_protocol.election.rules import step_down_reason
+from carp_protocol.election.schedule import TakeoverSchedule
+from carp_protocol.election.timing import widest_rank_delay_s
+from carp_protocol.fitness import is_fitter
+from carp_protocol.packets.messages import MasterSeen, Message, Origin
+from carp_protocol.rank import Rank
+from carp_protocol.rate_limit import TokenBucket
+
+_REASONS_WITHOUT_PREEMPTION = (Reason.MASTER_BOWED_OUT, Reason.MASTER_DEMOTED)
+"""For these reasons a backup takes over even if preemption is switched off."""
+_REQUEST_INTERVALS = (2.25, 2.75)
+"""When a Strict backup asks for an advert, in intervals after the last one.
+
+Two adverts are missing by then, and the dead time has not ended yet.
+"""
+
+
+class Follower:
+    """Handles the adverts that a backup receives, and probes a master whose advert is late."""
+
+    def __init__(
+        self,
+        member: Member,
+        schedule: TakeoverSchedule,
+        advertiser: Advertiser,
+        absence: Absence,
+    ) -> None:
+        self._member = member
+        self._schedule = schedule
+        self._advertiser = advertiser
+        self._probe_limit = TokenBucket(rate_per_s=20, burst=20)
+        self._absence = absence
+        self._requests_at: list[float] = []
+        self.detector: FailureDetector | None = None
+
+    def reset(self) -> None:
+        """Stop probing and asking the master."""
+        self.detector = None
+        self._requests_at = []
+
+    def next_timer(self) -> float | None:
+        """Return when ``handle_timer`` is due, or None if there is nothing to ask."""
+        probe_at = self.detector.next_timer() if self.detector else None
+        if not self._requests_at:
+            return probe_at
+        return self._requests_at[0] if probe_at is None else min(probe_at, self._requests_at[0])
+
+    def receive_advert(
+        self, message: Message, origin: Origin, now: float, *, was_paused: bool
+    ) -> None:
+        """Handle an advert as a backup: wait for the next one, or plan a takeover."""
+        member = self._member
+        if message.rank.is_bow_out:
+            self._receive_bow_out(message, origin, now)
+            return
+        if member.strict and member.master is None and member.reason is Reason.LINK_UP:
+            # The other backups verify a member when it asks for the master. Until then they would
+            # ignore its bids.
+            member.packets.append(member.strict.question(member.rank, now))
+        was_overtaken = self._schedule.review_vacancy(message, now)
+        if was_paused:
+            self._schedule.note_pause(now)
+        master = sender_of_advert(member.master, message, origin, now)
+        self._track_master(master, message.interval_s, now)
+        member.hold_off.master_advertised(master.source, master.rank, now)
+        member.hold_off.damping.observe(message.rank, now, is_own=False)
+        if message.rank.claim:
+            member.claim.follow(message.rank.claim, now)
+        # A successor of this master would stay provisional for the same time. Adverts round that
+        # time down, and a backup that is cut off must not be established before its master.
+        provisional_s = min(message.rank.provisional_s or 0, PROVISIONAL_S)
+        member.provisional_until = now + provisional_s + 1 if provisional_s else now
+        self._absence.follow(master, message)
+        if self._absence.may_return(message.rank, now):
+            self._return(message, master, now)
+        else:
+            self._consider_takeover(message, now, was_overtaken=was_overtaken)
+
+    def _return(self, message: Message, successor: MasterSeen, now: float) -> None:
+        """Take the addresses back, as soon as the successor has confirmed that it still holds.
+
+        Only an answer shows that. Other adverts may have waited while this process was paused.
+        """
+        member = self._member
+        if message.peer_id == member.rank.sender_id:
+            self._schedule.plan_at_once(Reason.RETURNED, now)
+        elif member.strict:
+            member.packets.append(member.strict.question(member.rank, now, successor))
+
+    def _consider_takeover(self, message: Message, now: float, *, was_overtaken: bool) -> None:
+        """Plan a takeover from the sender of this advert, or cancel one that has no reason left."""
+        member = self._member
+        healthy_s = 0.0 if member.demotions.total else now - member.since
+        # Only a higher priority displaces a provisional master. The sender IDs that break ties are
+        # no reason to move an address.
+        is_displaceable = (
+            bool(message.rank.provisional_s) and member.rank.advskew < message.rank.advskew
+        )
+        preempt = member.hold_off.may_preempt(
+            member.config.preemption, is_displaceable, healthy_s, now
+        )
+        reason = member.reason_to_take_over(message.rank, now, preempt=preempt or was_overtaken)
+        is_damped = member.hold_off.damping.delays_takeover(
+            message.rank, message.master_for_s or 0.0, now
+        )
+        if reason and not (is_damped or self._absence.is_recovering_too(message, now)):
+            # After a handover, a demoted BSD host may have taken over before a healthy backup
+            # could. The member that handed over waits longer than usual, so that the healthy backup
+            # can go first.
+            is_last_resort = member.hold_off.handed_over and member.strict is None
+            delay_s = 2 * widest_rank_delay_s(member.timing.interval_s) if is_last_resort else None
+            self._schedule.plan(reason, now, delay_s)
+        elif not self._was_overtaken_by_bsd(message.rank):
+            self._schedule.cancel()
+
+    def _was_overtaken_by_bsd(self, master: Rank) -> bool:
+        """Return whether a worse Compatible member took over while this one waited for its turn.
+
+        The BSDs take over without waiting, whatever their advskew is.
+        """
+        member = self._member
+        if member.strict or member.hold_off.handed_over:
+            return False
+        if not self._schedule.is_planned_for(*_REASONS_WITHOUT_PREEMPTION):
+            return False
+        authentication = member.config.authentication
+        return (
+            step_down_reason(member.rank, master, authentication.mode, authentication.dialect)
+            is None
+        )
+
+    def _receive_bow_out(self, message: Message, origin: Origin, now: float) -> None:
+        """Plan a takeover, because the master is leaving.
+
+        The successor that the master has named goes first, and the other backups follow by rank.
+        The bow-out of any member but the current master is ignored.
+        """
+        member = self._member
+        if member.master and not member.master.sends_from(origin.source):
+            return
+        self._schedule.note_vacancy(now, message.peer_id)
+        self._absence.note_bow_out(message.rank)
+        member.master = None
+        self.reset()
+        # The master leaves on purpose, so its successor is not provisional.
+        member.provisional_until = now
+        if member.strict and message.peer_id == member.strict.sender_id:
+            self._schedule.plan_at_once(Reason.MASTER_BOWED_OUT, now)
+            return
+        delay_s = member.timing.rank_delay_s(member.rank)
+        if message.peer_id:
+            delay_s += widest_rank_delay_s(member.timing.interval_s)
+        self._schedule.plan(Reason.MASTER_BOWED_OUT, now, delay_s)
+
+    def compare_with_pausing(self, master: MasterSeen, now: float) -> None:
+        """Plan a takeover if the master is pausing, and this member has become fitter.
+
+        A master announces a long pause before its process is replaced. No advert will arrive to
+        trigger the comparison, so it is made here.
+        """
+        member = self._member
+        is_late = now - master.seen_at > member.timing.interval_s
+        is_pausing = is_late or master.rank.advbase > member.rank.advbase
+        if not (is_pausing and is_fitter(member.rank.fitness, master.rank.fitness)):
+            return
+        if reason := member.reason_to_take_over(master.rank, now, preempt=False):
+            self._schedule.plan(reason, now)
+
+    def _track_master(self, master: MasterSeen, interval_s: float, now: float) -> None:
+        """Restart the dead time and the failure detector after an advert of ``master``."""
+        member = self._member
+        member.master = master
+        self._advertiser.reset()  # A bow-out of this member needs no repetition any more.
+        self._schedule.start_dead_time(
+            interval_s if member.strict else member.timing.interval_s, now
+        )
+        if member.strict and member.may_be_master:
+            self._requests_at = [now + count * interval_s for count in _REQUEST_INTERVALS]
+        if (
+            not (member.uses_detector and member.may_be_master)
+            or master.source in member.unprobeable_sources
+        ):
+            self.detector = None
+            return
+        if self.detector is None or self.detector.source != master.source:
+            self.detector = FailureDetector(master.source)
+        due_s = member.timing.advert_interval_s(master.rank.advskew, interval_s)
+        if self.detector.receive_advert(due_s, now) and self._probe_limit.take(now):
+            member.effects.append(ProbeMaster(master.source))
+
+    def handle_timer(self, now: float) -> None:
+        """Probe the master if its advert is late, and ask it for a new one."""
+        member = self._member
+        detector = self.detector
+        should_ask = bool(self._requests_at) and now >= self._requests_at[0]
+        if should_ask:
+            self._requests_at = [at for at in self._requests_at if at > now]
+        if detector and (due := detector.next_timer()) is not None and now >= due:
+            should_probe, failure = detector.handle_timer(now)
+            if should_probe:
+                member.effects.append(ProbeMaster(detector.source))
+                # The probes take the network of the adverts, which may be all that has failed.
+                should_ask |= bool(member.config.advert_interface)
+            self._act_on_detection(detector, failure, now)
+        if should_ask and member.strict and member.master:
+            member.packets.append(member.strict.question(member.rank, now, member.master))
+            member.effects.append(AskMaster(member.master.source))
+
+    def receive_probe_answer(self, answer: ProbeAnswer, source: str, now: float) -> None:
+        """Pass an answer of the master to the failure detector."""
+        if self.detector and self.detector.source == source and self._member.state is State.BACKUP:
+            self._act_on_detection(self.detector, self.detector.receive_probe_answer(answer), now)
+
+    def _act_on_detection(
+        self, detector: FailureDetector, failure: Reason | None, now: float
+    ) -> None:
+        if failure and detector.silent_since is not None:
+            if not self._schedule.is_planned_for(failure):
+                # Tell the other groups on this host, but only once.
+                self._member.effects.append(
+                    MasterDead(detector.source, failure, detector.silent_since)
+                )
+            self._schedule.plan(failure, now)

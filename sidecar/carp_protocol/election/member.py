@@ -1,0 +1,185 @@
+"""What all parts of an engine share: the member's state, its rank, and its pending output."""
+
+import math
+from collections import deque
+from collections.abc import Callable
+
+from carp_protocol.effects import Effect, IdentityChanged, Reason, State
+from carp_protocol.election.claim import ClaimTracker
+from carp_protocol.election.preemption import PreemptionHoldOff
+from carp_protocol.election.rules import Demotions, own_rank, takeover_reason
+from carp_protocol.election.timing import timing_of
+from carp_protocol.fitness import Fitness, is_fitter
+from carp_protocol.packets.compatible import CompatibleCodec
+from carp_protocol.packets.counter import Identity
+from carp_protocol.packets.messages import MasterSeen, Message, Origin
+from carp_protocol.packets.strict import StrictCodec
+from carp_protocol.rank import Rank
+from carp_protocol.settings.config import Detection, GroupConfig, Mode
+
+_CONFIGURED_DEMOTION_NAME = "configuration"
+_MAX_PENDING_EFFECTS = 1024
+"""The limit on queued effects, in case of a caller that does not fetch the effects after every
+input.
+"""
+_FLAP_COUNT = 10
+_FLAP_WINDOW_S = 60.0
+_PEER_RECORD_MAX_AGE_S = 30.0
+"""How long the last packet of a peer counts as a sign that the peer still exists.
+
+Backups send nothing, so a known peer may be gone. A fitter peer that still exists would have taken
+over within this time.
+"""
+
+
+class Member:
+    """The member that an engine runs. ``Engine`` documents the attributes that it passes on."""
+
+    def __init__(
+        self, config: GroupConfig, identity: Identity, random_bits: Callable[[int], int]
+    ) -> None:
+        self.config = config
+        self.state = State.INIT
+        self.reason = Reason.STARTED
+        self.since = 0.0
+        self.master: MasterSeen | None = None
+        self.claim = ClaimTracker(config)
+        self.hold = self.claim.hold
+        self.interrupted_at = deque([-math.inf] * _FLAP_COUNT, maxlen=_FLAP_COUNT)
+        """When this member was last paused or unplugged as master."""
+        self.demotions = Demotions()
+        self.demotions.is_in_sync_group = bool(config.sync_group)
+        self.is_fitness_ranked = True
+        """Whether the fitness is part of this member's rank."""
+        self.demotions.set(_CONFIGURED_DEMOTION_NAME, config.demotion)
+        self.random_bits = random_bits
+        self.strict: StrictCodec | None = None
+        if config.authentication.mode is Mode.STRICT:
+            self.strict = StrictCodec(config, identity, random_bits, self.identity_changed)
+        self.codec = self.strict or CompatibleCodec(config, random_bits)
+        self.effects: deque[Effect] = deque(maxlen=_MAX_PENDING_EFFECTS)
+        self.packets: list[bytes] = []
+        self.provisional_until = 0.0
+        self.hold_off = PreemptionHoldOff()
+        self.update_derived_settings()
+
+    def reconfigure(self, config: GroupConfig, now: float) -> None:
+        """Apply new settings to the rank and the codec."""
+        codec_has_changed = _signed_settings(config) != _signed_settings(self.config)
+        has_new_priority = config.advskew != self.config.advskew
+        self.config = config
+        self.claim.config = config
+        self.is_fitness_ranked |= not config.sync_group
+        self.demotions.is_in_sync_group = bool(config.sync_group)
+        self.demotions.set(_CONFIGURED_DEMOTION_NAME, config.demotion)
+        self.update_derived_settings()
+        if codec_has_changed:
+            self.codec.reconfigure(config, now)
+        if has_new_priority and self.strict and self.master:
+            # The other backups decide whether to bid by the priorities that they know. Any packet
+            # tells them the new one.
+            self.packets.append(self.strict.question(self.rank, now, self.master))
+
+    def identity_changed(self, epoch: int, twin: bool) -> None:
+        """Report a new epoch or sender ID, which the caller has to store."""
+        self.effects.append(IdentityChanged(epoch, twin))
+        self.update_derived_settings()
+
+    def update_derived_settings(self) -> None:
+        """Cache the values that follow from the configuration, the demotions and the identity.
+
+        They are needed for every packet, but change rarely.
+        """
+        self.may_be_master = self.config.priority > 0 and not self.demotions.excluded
+        fitness = self.demotions.ranked_fitness if self.is_fitness_ranked else None
+        self.rank = own_rank(
+            self.config, self.demotions.total, self.strict.sender_id if self.strict else 0, fitness
+        )
+        # A carp(4) master with IPv4 and IPv6 addresses sends from two source addresses in turn, so
+        # the failure detector cannot tell from one of them that the master is late.
+        self.uses_detector = self.config.detection is Detection.PROBE and (
+            self.strict is not None or len({a.version for a in self.config.addresses}) == 1
+        )
+        # A master that sends from a virtual address, or without a source address, cannot be probed.
+        self.unprobeable_sources = {
+            "0.0.0.0",
+            "::",
+            *(str(address) for address in self.config.addresses),
+        }
+        self.timing = timing_of(self.config)
+
+    @property
+    def sends_claim(self) -> bool:
+        """Whether the rank of this member includes its clients (``claim.py``)."""
+        return self.state is State.MASTER and self.uses_claims
+
+    @property
+    def uses_claims(self) -> bool:
+        """Whether the clients decide between two masters of this group."""
+        return bool(self.strict) and self.is_fitness_ranked and not self.config.preemption.enabled
+
+    def is_flapping(self, now: float) -> bool:
+        """Return whether this master is interrupted so often that it should not return."""
+        return now - self.interrupted_at[0] < _FLAP_WINDOW_S
+
+    def hold_ends_at(self, now: float) -> float | None:
+        """Return when this master's hold ends (``hold.py``), or None if it does not hold."""
+        fitness = self.demotions.ranked_fitness
+        can_serve = fitness is Fitness.LIMITED or not fitness.is_unable
+        ends_at = self.hold.ends_at(self.config.hold_s, can_serve=can_serve)
+        if ends_at is not None and now < ends_at:
+            return ends_at
+        self.hold.began_at = None  # A later change of the fitness must not bring it back.
+        return None
+
+    def provisional_s(self, now: float) -> int:
+        """Return for how many more seconds the group's master is provisional, or 0."""
+        return max(0, int(self.provisional_until - now)) if self.strict else 0
+
+    def current_rank(self, now: float) -> Rank:
+        """Return the rank to send. Only a Strict master adds what depends on the time."""
+        if self.strict and self.state is State.MASTER:
+            is_holding = self.hold_ends_at(now) is not None
+            claim = self.claim.current(now) if self.sends_claim else None
+            return self.rank._replace(
+                provisional_s=self.provisional_s(now), claim=claim, is_holding=is_holding
+            )
+        return self.rank
+
+    def reason_to_take_over(self, master: Rank, now: float, *, preempt: bool) -> Reason | None:
+        """Return why this backup takes over from a master of this rank, or None if it does not."""
+        if master.fitness is None and not master.is_bow_out and self._has_fitter_peer(now):
+            # The master runs an earlier version, which does not report its fitness. The fitter
+            # member would take the addresses from this one, and could lose them to that master
+            # again because of a demotion. The addresses would move in a circle for ever.
+            return None
+        if is_fitter(self.rank.fitness, master.fitness) and self.hold_off.overlooks_fitness(now):
+            master = master._replace(fitness=None)
+        tolerated = self.hold_off.tolerated_demotion(self.demotions.total, now)
+        return takeover_reason(
+            self.rank, master, self.config.authentication.mode, preempt, tolerated
+        )
+
+    def _has_fitter_peer(self, now: float) -> bool:
+        if self.strict is None or self.rank.fitness is Fitness.ABLE:
+            return False
+        recent = (
+            peer
+            for peer in self.strict.peers.values()
+            if now - peer.seen_at < _PEER_RECORD_MAX_AGE_S
+        )
+        return any(is_fitter(peer.fitness, self.rank.fitness) for peer in recent)
+
+
+def sender_of_advert(
+    before: MasterSeen | None, message: Message, origin: Origin, now: float
+) -> MasterSeen:
+    """Describe the sender of an advert. ``before`` is the sender of the previous advert."""
+    sender = MasterSeen(origin.source, message.rank, now)
+    is_strict = bool(message.rank.sender_id)
+    return sender if before is None or is_strict else before.followed_by(sender)
+
+
+def _signed_settings(config: GroupConfig) -> tuple[object, ...]:
+    """Return the settings on which the codec depends."""
+    return config.authentication, config.addresses, config.advertisement_interval_s

@@ -1,0 +1,113 @@
+"""Ends and reports an *overlap*, a time in which this member and another one are both master.
+
+``rules.py`` compares their ranks, and ``claim.py`` and ``tie.py`` decide between equal masters.
+"""
+
+import math
+from collections.abc import Sequence
+
+from carp_protocol.effects import Announce, SplitBrain
+from carp_protocol.election.advertiser import Advertiser
+from carp_protocol.election.member import Member, sender_of_advert
+from carp_protocol.election.rules import should_step_down
+from carp_protocol.election.tie import TIE_WAIT_S, Tie, TieAction
+from carp_protocol.election.timing import RACE_S
+from carp_protocol.packets.messages import MasterSeen, Message, Origin
+
+
+class Overlap:
+    """Handles the packets that a master receives from another master."""
+
+    def __init__(self, member: Member, advertiser: Advertiser) -> None:
+        self._member = member
+        self._advertiser = advertiser
+        self.rival: MasterSeen | None = None
+        self.ends_at = 0.0
+        self._is_split_brain_reported = False
+        self.sources: Sequence[str] = ()
+        self.tie = Tie()
+
+    def reset(self) -> None:
+        """Forget an open tie. The rival stays known, for the status."""
+        self.tie = Tie()
+
+    def end(self, now: float) -> None:
+        """Count the last rival as gone."""
+        self.ends_at = now
+
+    def resolve(self, message: Message, origin: Origin, now: float) -> bool:
+        """Handle the advert of another master, and return whether this one has to step down.
+
+        The better master advertises at once.
+        """
+        member = self._member
+        if message.is_delayed:
+            # The sender may have been paused after signing. If it is still master, it will answer
+            # our advert with a current one.
+            self._advertiser.reassert(now)
+            return False
+        if message.rank.claim and member.sends_claim:
+            member.claim.match(message.rank.claim, now - (message.master_for_s or 0.0), now)
+        rank = member.current_rank(now)
+        if rank.claim:
+            rank = rank._replace(claim=member.claim.defended(rank.claim, now))
+        mode_and_dialect = member.config.authentication.mode, member.config.authentication.dialect
+        loses = should_step_down(rank, message.rank, *mode_and_dialect)
+        action = TieAction.STEP_DOWN if loses else TieAction.STAY
+        if loses and should_step_down(message.rank, rank, *mode_and_dialect):
+            rival = sender_of_advert(self.rival, message, origin, now)
+            action = self.tie.receive_advert(rival, self.sources, self._own_dead_time_s, now)
+        self._report(message, origin, now, won=action is not TieAction.STEP_DOWN)
+        if action in (TieAction.STAY, TieAction.CHALLENGE):
+            self._advertiser.reassert(now)
+        if action is TieAction.CHALLENGE:
+            # The random part keeps the next adverts of the two masters from crossing as well.
+            self._advertiser.postpone(now + TIE_WAIT_S * (1 + member.random_bits(8) / 256))
+        return action is TieAction.STEP_DOWN
+
+    def receive_notice(self, message: Message, origin: Origin, now: float) -> None:
+        """Handle the notice that its sender was master too, and has stepped down for this one."""
+        self._report(message, origin, now, won=True)
+        self.end(now)
+        self._member.effects.append(Announce())  # Clients may still have the MAC of the loser.
+
+    @property
+    def _own_dead_time_s(self) -> float:
+        return self._member.timing.dead_time_s(self._member.timing.interval_s)
+
+    def _report(self, message: Message, origin: Origin, now: float, *, won: bool) -> None:
+        """Report that two members were master at the same time.
+
+        A short overlap is a *race*, and is reported only if the member that became master later
+        lost it. A long overlap is a *split brain*, and is reported once, even if it began as a
+        race. In Strict mode, the loser also notifies the winner.
+        """
+        member = self._member
+        last_rival = self.rival
+        self.rival = sender_of_advert(last_rival, message, origin, now)
+        is_same_overlap = (
+            last_rival and last_rival.source == self.rival.source and now < self.ends_at
+        )
+        self.ends_at = now + self._own_dead_time_s
+        if not is_same_overlap:
+            self._is_split_brain_reported = False
+        own_age_s = now - member.since
+        rival_age_s = message.master_for_s
+        if rival_age_s is None:
+            # Compatible adverts do not say how long the sender has been master, so the winner
+            # counts as the later master.
+            rival_age_s = math.inf if won else 0.0
+        race = min(own_age_s, rival_age_s) < RACE_S
+        if is_same_overlap and (race or self._is_split_brain_reported):
+            return
+        self._is_split_brain_reported = not race
+        rival_came_later = rival_age_s < own_age_s
+        loser_came_later = rival_came_later if won else not rival_came_later
+        if race and not loser_came_later:
+            return  # A better member has just taken over, as it does in every preemption.
+        # A race is reported by the winner alone, which learns of it from the loser's advert or
+        # notice.
+        if won or not race:
+            member.effects.append(SplitBrain(origin.source, won=won, race=race))
+        if member.strict and not won:
+            member.packets.append(member.strict.notice(member.rank, message, own_age_s))

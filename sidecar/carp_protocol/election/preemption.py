@@ -1,0 +1,296 @@
+"""Decides when a backup has to refrain from preempting, that is, from replacing a working master.
+
+``rules.py`` decides whether the backup is the better member. The table ``_BLOCKS`` has the reasons
+why a better member should still wait, such as a handover that the user has just requested. None of
+them delays the replacement of a master that is dead or leaves.
+"""
+
+import math
+from dataclasses import dataclass, field
+from enum import Enum, Flag, auto
+
+from carp_protocol.effects import Reason
+from carp_protocol.election.damping import Damping
+from carp_protocol.election.rules import DEMOTED_ADVSKEW
+from carp_protocol.election.sync_group import APART_DEMOTION, UNABLE_DEMOTION
+from carp_protocol.fitness import Fitness
+from carp_protocol.rank import Rank
+from carp_protocol.settings.config import Preemption
+
+PROVISIONAL_S = 300.0
+"""For how long a master is provisional if it found no other master when it started.
+
+A provisional master may have been cut off at its start, so it loses to an established master.
+"""
+FORCED_S = 30.0
+"""After a forced or prepared handover, the successor has this long to become able to serve.
+
+That is three default periods of a health check.
+"""
+_UNSETTLED_S = 30.0
+"""If the master falls silent this soon after our link came up, our own network may be the cause.
+
+Bonded interfaces and some switches briefly stop forwarding after a link comes up.
+"""
+_SILENT_MASTER_REASONS = (Reason.MASTER_TIMED_OUT, Reason.MASTER_HOST_DEAD)
+_HEALTHY_S = 30.0
+"""A better backup takes over from a provisional master after it has been healthy for this long."""
+_MIN_BACKOFF_S = 60.0
+_MAX_BACKOFF_S = 480.0
+"""After the kernel has refused the addresses, the member waits before it preempts again.
+
+The wait doubles with each further failure, between these bounds.
+"""
+_ANY_DEMOTION = 255
+"""Larger than any demotion that an advert can carry."""
+
+
+class Motive(Flag):
+    """Why a backup would replace a master that is alive."""
+
+    PRIORITY = auto()
+    """It has the higher priority, and preemption is on or the master is provisional."""
+    CORRECTION = auto()
+    """It would have won the last election, had it been on time."""
+    RETURN = auto()
+    """It was master until an interruption."""
+    FITNESS = auto()
+    """It is more able to serve."""
+    DEMOTION = auto()
+    """It is less demoted."""
+
+
+class Suspension(Enum):
+    """Why a backup leaves the addresses with a worse master for now."""
+
+    HANDOVER = "handover"
+    """It handed the addresses over on request.
+
+    This lasts until the user runs ``carp-sidecar undemote``, or until the member is master again.
+    """
+    ADDRESS_FAILED = "address-failed"
+    """The kernel refused the addresses a short time ago."""
+    DELAY = "delay"
+    """It started, or its rank changed, less than ``preemption.delay`` ago."""
+    OVERLOAD = "overload"
+    """A health check has timed out on one master after another."""
+    MAC_TEST = "mac-test"
+    """The master may still change its MAC, and this member has to know the final one."""
+    SYNC_GROUP = "sync-group"
+    """Another host has the first group of the sync group, and would get the addresses back."""
+    FORCED_HANDOVER = "forced-handover"
+    """The successor of a forced or prepared handover still has time to become able to serve."""
+
+
+_BLOCKS = {
+    Suspension.HANDOVER: Motive.PRIORITY,
+    Suspension.ADDRESS_FAILED: ~Motive(0),
+    Suspension.OVERLOAD: Motive.PRIORITY,
+    Suspension.DELAY: Motive.PRIORITY,
+    Suspension.MAC_TEST: Motive.PRIORITY | Motive.CORRECTION,
+    Suspension.SYNC_GROUP: Motive.PRIORITY | Motive.CORRECTION | Motive.RETURN,
+    Suspension.FORCED_HANDOVER: Motive.FITNESS,
+}
+"""The takeovers that each suspension blocks. The status shows the first one that applies."""
+_BLOCKED_BY = {motive: [one for one in _BLOCKS if motive in _BLOCKS[one]] for motive in Motive}
+
+
+@dataclass(slots=True)
+class PreemptionHoldOff:
+    """The conditions and timers that keep one member from preempting."""
+
+    handed_over: bool = False
+    """Whether this member has handed the addresses over on request."""
+    successor_demotion: int = 0
+    """The lowest demotion of the successor since the handover.
+
+    A demotion up to this amount is no reason to take the addresses back.
+    """
+    refused_until: float = 0.0
+    """The end of the back-off after the kernel refused the addresses."""
+    up_since: float = 0.0
+    """When the member started, or when its link came up."""
+    steady_since: float = 0.0
+    """When the member came up, or when its configuration or its demotion last changed."""
+    waits_for_first: bool = False
+    """Whether another host is master of the first group of this group's sync group."""
+    _refused_s: float = 0.0
+    """The length of the last back-off."""
+    patient_until: float = 0.0
+    """Until this time the master may still change its MAC."""
+    forced_until: float = 0.0
+    """Until this time the successor keeps the addresses even if it cannot serve yet."""
+    _is_successor_demoted: bool = False
+    _successor: tuple[str, int] | None = None
+    """The IP address of a carp(4) successor, and the lowest advskew that it has sent."""
+    damping: Damping = field(default_factory=Damping)
+    _was_handed_over: bool = False
+    """The value of ``handed_over`` before this member last became master."""
+
+    def ends_at(self, suspension: Suspension, delay_s: float = 0.0) -> float:
+        """Return when a suspension ends, which is in the past if it does not apply."""
+        match suspension:
+            case Suspension.HANDOVER:
+                return _forever_if(self.handed_over and not self._is_successor_demoted)
+            case Suspension.ADDRESS_FAILED:
+                return self.refused_until
+            case Suspension.OVERLOAD:
+                return self.damping.no_preemption_until
+            case Suspension.DELAY:
+                return self.steady_since + delay_s
+            case Suspension.MAC_TEST:
+                return self.patient_until
+            case Suspension.SYNC_GROUP:
+                return _forever_if(self.waits_for_first)
+            case Suspension.FORCED_HANDOVER:
+                return self.forced_until
+
+    def blocking(self, motive: Motive, now: float, delay_s: float = 0.0) -> Suspension | None:
+        """Return the first suspension that blocks this kind of takeover, or None if none does."""
+        return next((one for one in _BLOCKED_BY[motive] if now < self.ends_at(one, delay_s)), None)
+
+    def join_network(self, since: float) -> None:
+        """Record when the member started, or when its link came up."""
+        self.up_since = since
+
+    def restart_delay(self, now: float) -> None:
+        """Count ``preemption.delay`` from now on, because the member's rank may have changed."""
+        self.steady_since = now
+
+    def hand_over(self, now: float, *, force: bool) -> None:
+        """Record that the user has asked for a handover."""
+        self.handed_over = True
+        self.forced_until = now + FORCED_S if force else 0.0
+
+    def stood_in(self) -> None:
+        """Let the last handover apply again, because this member has only filled a gap."""
+        self.handed_over = self._was_handed_over
+
+    def follow_first_group(self, *, is_elsewhere: bool) -> None:
+        """Record whether another host has the first group of the sync group."""
+        self.waits_for_first = is_elsewhere
+
+    def await_mac(self, until: float) -> None:
+        """Give the master until then to change its MAC."""
+        self.patient_until = until
+
+    def forgive_refusal(self) -> None:
+        """End the back-off after the kernel refused the addresses."""
+        self.refused_until = 0.0
+
+    def refused(self, now: float) -> None:
+        """Start or extend the back-off, because the kernel has refused the addresses."""
+        again = now - self.refused_until < self._refused_s
+        self._refused_s = min(2 * self._refused_s, _MAX_BACKOFF_S) if again else _MIN_BACKOFF_S
+        self.refused_until = now + self._refused_s
+
+    def succeeded_by(self, demotion: int, *, is_synced: bool) -> None:
+        """Record the demotion of the member that has taken over.
+
+        That demotion is tolerated from now on, unless it shows that the successor cannot serve all
+        groups of its sync group. ``is_synced`` says whether the group belongs to a sync group.
+        """
+        is_accepted = self.handed_over and not (is_synced and demotion >= UNABLE_DEMOTION)
+        self.successor_demotion = demotion if is_accepted else 0
+
+    def master_advertised(self, source: str, rank: Rank, now: float) -> None:
+        """Record an advert of the master.
+
+        A handover accepts the successor in the condition that it had at the time. A problem that
+        the successor develops later counts as if there had been no handover.
+        """
+        self.successor_demotion = min(self.successor_demotion, rank.demotion)
+        if rank.fitness is Fitness.ABLE:
+            self.forced_until = 0.0
+        if not rank.sender_id and self.handed_over and now >= self.forced_until:
+            self._evaluate_carp_successor(source, rank)
+
+    def _evaluate_carp_successor(self, source: str, rank: Rank) -> None:
+        """End the hold-off if a carp(4) successor turns out to be demoted.
+
+        A carp(4) backup cannot be asked before the handover whether it can serve.
+        """
+        self.successor_demotion = 0
+        # Most CARP implementations show a demotion only as a higher advskew, and only preemption
+        # acts on that.
+        successor, advskew = self._successor or (source, rank.advskew)
+        has_risen = successor == source and rank.advskew > advskew
+        self._is_successor_demoted = rank.advskew == DEMOTED_ADVSKEW
+        if has_risen:
+            self._forget_handover()
+        else:
+            self._successor = source, rank.advskew
+
+    def became_master(self) -> None:
+        """Forget the last handover, because the successor is no longer master."""
+        self._was_handed_over = self.handed_over
+        self._forget_handover()
+
+    def _forget_handover(self) -> None:
+        self.handed_over = False
+        self.successor_demotion = 0
+        self.forced_until = 0.0
+        self._successor = None
+        self._is_successor_demoted = False
+
+    def doubtful_until(self, reason: Reason, now: float) -> float:
+        """Return until when a member that takes over for this reason is provisional, or 0.
+
+        If the old master fell silent just after our link came up, it may be our own network that
+        has paused.
+        """
+        if reason in _SILENT_MASTER_REASONS and now - self.up_since < _UNSETTLED_S:
+            return self.up_since + PROVISIONAL_S
+        return 0.0
+
+    def lift(self) -> None:
+        """Let the member preempt as configured again, at the user's request."""
+        self._forget_handover()
+        self.forgive_refusal()
+        self.damping.lift()
+
+    def suspension(self, delay_s: float, now: float) -> Suspension | None:
+        """Return why preemption is suspended, or None if it is not."""
+        return self.blocking(Motive.PRIORITY, now, delay_s)
+
+    def may_preempt(
+        self, config: Preemption, provisional_master: bool, healthy_s: float, now: float
+    ) -> bool:
+        """Return whether this member may replace a worse master now.
+
+        ``healthy_s`` is how long the member has been a backup without a demotion. A provisional
+        master may be replaced even if preemption is switched off.
+        """
+        if self.suspension(config.delay_s, now):
+            return False
+        return config.enabled or (
+            provisional_master and min(healthy_s, now - self.steady_since) >= _HEALTHY_S
+        )
+
+    def may_correct(self, vacant_since: float, now: float) -> bool:
+        """Return whether this member may take over from a worse one that was quicker.
+
+        This member would have won had it been on time, so earlier handovers and the preemption
+        settings are ignored. That does not apply if the member has started or changed its rank
+        since ``vacant_since``, the time at which the old master left.
+        """
+        return self.steady_since <= vacant_since and not self.blocking(Motive.CORRECTION, now)
+
+    def overlooks_fitness(self, now: float) -> bool:
+        """Return whether a master that is less able to serve keeps the addresses for now."""
+        return self.blocking(Motive.FITNESS, now) is not None
+
+    def tolerated_demotion(self, own: int, now: float) -> int:
+        """Return the highest demotion with which a master keeps the addresses.
+
+        ``own`` is the demotion of this member.
+        """
+        if self.blocking(Motive.DEMOTION, now):
+            return _ANY_DEMOTION
+        # A master that is demoted only because another host has the first group of the sync group
+        # must hand over to that host, and not to a third one.
+        return max(self.successor_demotion, own + APART_DEMOTION if self.waits_for_first else 0)
+
+
+def _forever_if(applies: bool) -> float:
+    return math.inf if applies else -math.inf

@@ -1,0 +1,130 @@
+"""Makes the backups of a Strict group agree on one successor, and on the best one.
+
+Theory of operation
+===================
+
+When the master is gone, each backup waits for its *turn*, which comes later the worse its rank is
+(``Timing.rank_delay_s``). The first backup takes over, and its advert cancels the turns of the
+others. This can fail in two ways.
+
+First, two turns may be too close together for an advert to arrive in between. A backup that may
+have such a competitor therefore sends a *bid* shortly before its turn. A backup that receives the
+bid of a better member postpones its own turn. Only living members bid, and they bid while they are
+waiting anyway. A known member that has died therefore delays no takeover, as it would with a fixed
+order. Backups that started during a network fault may not know each other. For that reason, a
+backup whose turn is late enough always bids, and repeats its bid when another member challenges it
+to prove that it is alive.
+
+Second, the best backup may miss its turn because its process was not scheduled. Each backup
+therefore remembers the *vacancy*, the moment at which the master left, and checks a second later
+which member has filled it. If that member is worse, the backup preempts it. A member that was not a
+backup when the master left records no vacancy, and so does not preempt.
+
+Both mechanisms are optimizations. If a bid is lost, or a member runs version 0.3 and sends none,
+two backups take over and the worse one steps down again.
+"""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from carp_protocol.election.timing import widest_rank_delay_s
+from carp_protocol.packets.messages import Message
+from carp_protocol.packets.strict import Peer
+from carp_protocol.rank import Rank
+
+_SAFE_ADVSKEW_STEP = 16
+"""Members whose advskews differ by this much need no bid.
+
+Their turns are 8 ms apart. The operator spaces the best nodes by this step.
+"""
+_BID_LEAD_S = 0.048
+"""A bid is sent this long before the turn, if there is time.
+
+Most members of a large group never send their bid, because a better member has taken over by then.
+"""
+_BID_WAIT_S = 0.012
+"""The minimum time between a bid and the takeover.
+
+It delays only members with a priority above 231, whose turn would come sooner.
+"""
+_SETTLE_S = 1.0
+"""After this time, a backup has read the packets that were waiting, and races are decided."""
+_LATE_LIMIT_S = 10.0
+"""A backup that was paused for longer than this plus four intervals does not preempt the winner."""
+
+
+def is_close(mine: Rank, advskew: int) -> bool:
+    """Return whether a backup with this advskew may have its turn at about the same time.
+
+    Backups do not report changes of their demotion, and the turns of demoted members are close
+    together. So a demoted member expects a collision with any other backup.
+    """
+    return bool(mine.demotion) or abs(advskew - mine.advskew) < _SAFE_ADVSKEW_STEP
+
+
+def may_collide(mine: Rank, peers: Iterable[Peer], master_id: int) -> bool:
+    """Return whether the turn of another known backup is close to this member's turn."""
+    return any(is_close(mine, peer.advskew) for peer in peers if peer.sender_id != master_id)
+
+
+@dataclass(slots=True)
+class Bidding:
+    """The state of the bidding in one election, as one backup sees it."""
+
+    not_before: float = 0.0
+    """The earliest time at which this member may take over."""
+    is_pending: bool = True
+    """Whether this member still has to decide if it bids."""
+    has_bid: bool = False
+    """Whether it has bid, and no better member has."""
+
+    def due_at(self, turn_at: float, interval_s: float) -> float:
+        """Return when the bid for a turn at ``turn_at`` is due."""
+        return max(turn_at - bid_lead_s(interval_s), self.not_before)
+
+    def sent(self, interval_s: float, now: float) -> None:
+        """Record that this member has bid, and leave time for the bids of others to arrive."""
+        self.has_bid = True
+        self.not_before = now + min(_BID_WAIT_S, bid_lead_s(interval_s))
+
+    def outbid(self, interval_s: float, now: float) -> None:
+        """Wait for the better member that has bid. If it fails, the others bid again."""
+        self.not_before = now + bid_lead_s(interval_s) + widest_rank_delay_s(interval_s)
+        self.is_pending = True
+        self.has_bid = False
+
+
+def bid_lead_s(interval_s: float) -> float:
+    """Return how long before its turn a backup bids, if there is time."""
+    return min(_BID_LEAD_S, interval_s / 2)
+
+
+@dataclass(frozen=True, slots=True)
+class Vacancy:
+    """A moment at which the master left, or may have left while this process was paused."""
+
+    since: float
+    """When this backup last received a packet of the former master."""
+    noticed_at: float
+    former_id: int
+    chosen_id: int = 0
+    """The successor that the former master named, or 0."""
+
+    def is_settled(self, now: float) -> bool:
+        """Return whether the election has had time to finish."""
+        return now >= self.noticed_at + _SETTLE_S
+
+    def was_filled_by_worse(self, mine: Rank, advert: Message, now: float) -> bool:
+        """Return whether the sender of ``advert`` is master only because this member was late.
+
+        An equal member keeps the addresses, because a second move would gain nothing.
+        """
+        theirs = advert.rank
+        age_s = now - self.since
+        if theirs.sender_id in (self.former_id, self.chosen_id):
+            return False
+        if age_s > _LATE_LIMIT_S + 4 * advert.interval_s:
+            return False
+        # A member that was master before the vacancy comes from the other side of a partition.
+        is_new = (advert.master_for_s or 0.0) <= age_s + advert.interval_s
+        return is_new and (mine.demotion, mine.advskew) < (theirs.demotion, theirs.advskew)

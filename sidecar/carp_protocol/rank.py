@@ -1,0 +1,49 @@
+"""The *rank* of a member: what its adverts carry, and what the election compares."""
+
+import math
+from typing import NamedTuple
+
+from carp_protocol.fitness import Fitness
+from carp_protocol.packets.header import BOW_OUT
+
+
+class Claim(NamedTuple):
+    """What a master advertises about its clients (``election/claim.py``)."""
+
+    term: int = 0
+    is_busy: bool = False
+
+    @property
+    def strength(self) -> float:
+        """The value by which claims are compared. The higher one wins."""
+        return math.inf if self.is_busy else self.term
+
+
+class Rank(NamedTuple):
+    """The fields of an advert that say how good a candidate its sender is. Lower values win."""
+
+    advbase: int
+    """The advertisement interval in whole seconds."""
+    advskew: int
+    """255 minus the priority."""
+    demotion: int = 0
+    sender_id: int = 0
+    provisional_s: int | None = None
+    """For how many more seconds a Strict master is provisional.
+
+    It is 0 for an established master, and None if the sender does not report it.
+    """
+    fitness: Fitness | None = None
+    """Whether the sender can serve, or None if it does not report that."""
+    claim: Claim | None = None
+    """What a Strict master without preemption reports about its clients."""
+    is_holding: bool | None = None
+    """Whether a Strict master still spares its predecessor's connections (``election/hold.py``).
+
+    It is None if the sender does not report it.
+    """
+
+    @property
+    def is_bow_out(self) -> bool:
+        """Whether the sender announces that it is leaving."""
+        return self.advbase == BOW_OUT and self.advskew == BOW_OUT

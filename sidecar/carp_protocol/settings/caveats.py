@@ -1,0 +1,197 @@
+"""The circumstances in which a valid setting does not do what it says.
+
+The rows of ``table.py`` name the caveats that apply to them. A caveat is only a note, never
+an error, so adding one does not stop a file that runs.
+"""
+
+import math
+from ipaddress import ip_address
+
+from carp_protocol.settings.config import (
+    SHORTEST_FENCED_S,
+    Detection,
+    Dialect,
+    Exec,
+    Fence,
+    GroupConfig,
+    LinkUp,
+    MacAddress,
+    Mode,
+    NodePorts,
+    Ping,
+)
+from carp_protocol.settings.kinds import Caveat, Usage
+from carp_protocol.settings.ports import ServicePorts
+
+_SWITCHING_PROTOCOLS = 101
+
+
+def _is_virtual_ip(text: str, group: GroupConfig) -> bool:
+    try:
+        return ip_address(text.partition("%")[0]) in group.addresses
+    except ValueError:
+        return False
+
+
+def _versions(group: GroupConfig) -> set[int]:
+    return {address.version for address in group.addresses}
+
+
+def _is_compatible(group: GroupConfig) -> bool:
+    return group.authentication.mode is Mode.COMPATIBLE
+
+
+def _announces_body(name: str, value: str) -> bool:
+    if name.lower() == "content-length":
+        return value.strip() != "0"
+    return name.lower() == "transfer-encoding"
+
+
+def _would_be_closed(entry: ServicePorts, group: GroupConfig) -> bool:
+    return entry.address in group.addresses and any(
+        closed.first <= entry.ports.last and entry.ports.first <= closed.last
+        for closed in group.node_port_ranges
+    )
+
+
+def _has_other_version(use: Usage) -> bool:
+    networks = [*use.value.subnets, *(route.to for route in use.value.routes)]
+    return any(network.version not in _versions(use.group) for network in networks)
+
+
+def _is_alone(use: Usage) -> bool:
+    others = (group for group in use.sidecar.groups if group is not use.group)
+    return all(other.sync_group != use.value for other in others)
+
+
+# ---- health checks -------------------------------------------------------------------------------
+
+CHECKS_VIRTUAL_IP = Caveat(
+    "is a virtual IP of the group, so every member tests the master instead of itself",
+    "use 127.0.0.1 or another address that does not move",
+    lambda use: _is_virtual_ip(use.value, use.group),
+)
+NODE_IP_IN_FILE = Caveat(
+    "has $(NODE_IP), which is not replaced in a file, so the check always fails",
+    "write the address",
+    lambda use: "$(NODE_IP)" in use.value,
+)
+WITHOUT_TLS = Caveat(
+    'has no effect without scheme = "HTTPS"',
+    "add that, or send the name in a Host header",
+    lambda use: use.table.scheme != "HTTPS",
+)
+INTERIM_STATUS = Caveat(
+    "has an interim status (1xx), which the check skips",
+    "list the status of the final response",
+    lambda use: any(status // 100 == 1 and status != _SWITCHING_PROTOCOLS for status in use.value),
+)
+BODY_HEADER = Caveat(
+    "has Content-Length or Transfer-Encoding, which is not sent, because the request has no body",
+    "remove that header",
+    lambda use: any(_announces_body(name, value) for name, value in use.value),
+)
+LINK_NEVER_WAITS = Caveat(
+    "has no effect on a link check, which never waits",
+    "remove it",
+    lambda use: isinstance(use.table.action, LinkUp),
+)
+WITHOUT_CONNECTION = Caveat(
+    "has no effect, because this kind of check sees no refused connection",
+    "use a check such as http_get or tcp_socket, or raise failure_threshold instead",
+    lambda use: isinstance(use.table.action, Ping | LinkUp | Exec),
+)
+
+# ---- the election --------------------------------------------------------------------------------
+
+NEVER_MASTER = Caveat(
+    "has no effect, because a member with the priority 0 never becomes master",
+    "remove it, or raise the priority",
+    lambda use: use.group.priority == 0,
+)
+WITHOUT_PREEMPTION = Caveat(
+    "does not switch preemption on",
+    "add enabled = true, or remove the delay",
+    lambda use: not use.table.enabled,
+)
+DEMOTES_BY_ADVSKEW = Caveat(
+    "moves the addresses only to a member that preempts, because the dialect is Common",
+    "write preemption = { enabled = true } on all members",
+    lambda use: (
+        _is_compatible(use.group)
+        and use.group.authentication.dialect is Dialect.COMMON
+        and not use.group.preemption.enabled
+    ),
+)
+PROBES_TWO_SOURCES = Caveat(
+    "Probe has no effect in Compatible mode if the group has both IPv4 and IPv6 addresses",
+    "remove it, or use one group for each IP version",
+    lambda use: (
+        use.value is Detection.PROBE and _is_compatible(use.group) and len(_versions(use.group)) > 1
+    ),
+)
+ALONE_IN_SYNC_GROUP = Caveat(
+    "keeps nothing together, because no other group is in this sync group",
+    "correct the name, or remove it",
+    _is_alone,
+)
+TOO_FAST_FOR_FENCE = Caveat(
+    f"Auto acts as Lifetime with an advertisement_interval below {SHORTEST_FENCED_S * 1000:g}ms",
+    "lengthen the interval, or write Lifetime",
+    lambda use: use.value is Fence.AUTO and not use.group.may_be_fenced,
+)
+
+# ---- the network ---------------------------------------------------------------------------------
+
+FITS_EVERY_INTERFACE = Caveat(
+    "begins with a link-local address, so the group may run on any interface",
+    "name the interface",
+    # ``interop.py`` has this warning for Compatible mode.
+    lambda use: (
+        use.value[0].is_link_local
+        and not (use.group.interface or use.group.interface_pattern or _is_compatible(use.group))
+    ),
+)
+PEER_IS_VIRTUAL_IP = Caveat(
+    "has a virtual IP of the group, at which no backup receives adverts",
+    "list the members' own addresses",
+    lambda use: any(_is_virtual_ip(peer, use.group) for peer in use.value),
+)
+SAME_INTERFACE = Caveat(
+    "has no effect, because it is the interface of the addresses",
+    "remove it, or name another one",
+    lambda use: use.value == use.group.interface,
+)
+MAC_NOT_TESTED = Caveat(
+    "Auto cannot test the virtual MAC with probe_port = 0",
+    "write Virtual or Interface",
+    lambda use: use.value is MacAddress.AUTO and not use.sidecar.probe_port,
+)
+OTHER_IP_VERSION = Caveat(
+    "has an entry without effect, because the group has no address of that IP version",
+    "remove the entry",
+    _has_other_version,
+)
+
+# ---- clients -------------------------------------------------------------------------------------
+
+NODE_PORTS_OPEN = Caveat(
+    'has no effect without node_ports = "Closed"',
+    "add that, or remove this setting",
+    lambda use: use.group.node_ports is NodePorts.OPEN,
+)
+NEEDLESS_EXCEPTION = Caveat(
+    "has an entry without effect, which is outside the group's addresses or node_port_ranges",
+    "correct or remove the entry",
+    lambda use: not all(_would_be_closed(entry, use.group) for entry in use.value),
+)
+WITHOUT_PROBE_PORT = Caveat(
+    "has no effect with probe_port = 0, because the backups get no client list",
+    "remove one of the two settings",
+    lambda use: math.isfinite(use.value) and not use.sidecar.probe_port,
+)
+WITHOUT_PASSWORD = Caveat(
+    "has no effect in a group without a password, because the backups get no client list",
+    "set a password on all members",
+    lambda use: math.isfinite(use.value) and use.group.authentication.key == b"\0",
+)

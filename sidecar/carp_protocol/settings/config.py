@@ -1,0 +1,417 @@
+"""The dataclasses that hold the configuration of ``carp-sidecar``, the CARP daemon of one host.
+
+A person writes the configuration as a TOML file. In Kubernetes, the operator computes it and the
+node agent passes it to the daemon. This module has only the types and their defaults.
+``reader.py`` builds them from a parsed document and validates it.
+
+Durations are in seconds, and their names end in ``_s``. Keys never appear in ``repr``.
+
+Each field of a group has a row in ``table.py``. Before you add one, read
+``agent.py``, which explains how to stay compatible with older and newer releases.
+"""
+
+import math
+from dataclasses import dataclass, field
+from enum import Enum
+from ipaddress import (
+    IPv4Address,
+    IPv4Interface,
+    IPv4Network,
+    IPv6Address,
+    IPv6Interface,
+    IPv6Network,
+)
+
+from carp_protocol.errors import Problem
+from carp_protocol.settings.ports import DEFAULT_NODE_PORTS, PortRange, ServicePorts
+from carp_protocol.settings.routes import Route, Rule
+
+DEFAULT_STATE_DIR = "/var/lib/kubecarp"
+DEFAULT_CONTROL_SOCKET = "/run/kubecarp/control.sock"
+
+
+class Mode(Enum):
+    """The variant of the protocol, which decides how adverts are authenticated."""
+
+    STRICT = "Strict"
+    """kubecarp's own variant, with protection against replays and intervals below a second."""
+    COMPATIBLE = "Compatible"
+    """The CARP of the BSDs, as described in carp(4)."""
+
+
+DEFAULT_INTERVAL_S = {Mode.STRICT: 0.2, Mode.COMPATIBLE: 1.0}
+"""The default time between two adverts.
+
+In Strict mode, five packets a second limit an outage to a quarter of a second. carp(4) has no
+intervals below a second.
+"""
+
+
+class Dialect(Enum):
+    """How a member expresses a demotion in Compatible mode (CARP.md 3.6)."""
+
+    COMMON = "Common"
+    """A demotion raises the advskew that is sent, up to 240, as on FreeBSD, NetBSD and ucarp."""
+    OPENBSD = "OpenBSD"
+    """The demotion is sent in its own byte and compared before the advskew, as on OpenBSD."""
+
+
+class MacAddress(Enum):
+    """The MAC with which the master answers for the virtual addresses."""
+
+    AUTO = "Auto"
+    """The virtual MAC if a test shows that the network carries it, else the interface's."""
+    VIRTUAL = "Virtual"
+    """00:00:5e:00:01:VHID, so that clients' ARP caches stay right when the master changes."""
+    INTERFACE = "Interface"
+    """The MAC of the interface.
+
+    A new master announces it by gratuitous ARP and neighbor advertisements.
+    """
+
+
+class Detection(Enum):
+    """How a backup finds out that a master whose advert is late is dead."""
+
+    PROBE = "Probe"
+    """It probes the master's host and daemon (``failure_detector.py``)."""
+    DEAD_TIME = "DeadTime"
+    """It waits until about three adverts are missing, as carp(4) does."""
+
+
+DEFAULT_DETECTION = {Mode.STRICT: Detection.PROBE, Mode.COMPATIBLE: Detection.DEAD_TIME}
+"""The default ``Detection`` of each mode.
+
+A Compatible group may have members that do not run kubecarp, and so cannot answer all probes.
+"""
+
+
+class HostPorts(Enum):
+    """Whether programs that listen on all addresses, such as sshd, answer at the virtual IPs."""
+
+    OPEN = "Open"
+    CLOSED = "Closed"
+    """Only ping and the ports that a program such as kube-proxy redirects can be reached."""
+
+
+class NodePorts(Enum):
+    """Whether the NodePorts of Kubernetes can be reached at the virtual IPs."""
+
+    OPEN = "Open"
+    CLOSED = "Closed"
+
+
+class Fence(Enum):
+    """How a master whose daemon hangs is kept from answering for its addresses.
+
+    The *fence* is an nftables rule that blocks the addresses unless the daemon keeps renewing a
+    short timeout. It takes effect before the next master takes over. Without the fence, the
+    addresses only disappear when their lifetime in the kernel ends.
+    """
+
+    AUTO = "Auto"
+    """Use nftables if the kernel supports it, and otherwise rely on the addresses' lifetime."""
+    LIFETIME = "Lifetime"
+    REQUIRED = "Required"
+    """Use nftables. A member that cannot do so does not become master."""
+
+
+SHORTEST_FENCED_S = 0.05
+"""The shortest advertisement interval with which the nftables fence works.
+
+With a shorter interval, two ticks of a slow kernel clock (20 ms at HZ=100) would use up half of the
+time by which a master may be late.
+"""
+
+
+_DEFAULT_RESET_AFTER_S = 3.0
+SHORTEST_RESET_AFTER_S = 0.6
+"""The shortest time after which silent clients are reset, even if ``reset_after`` is shorter.
+
+Within this time, a new master checks three times whether the former master still serves.
+"""
+
+
+class PeerMode(Enum):
+    """How adverts reach the other members."""
+
+    MULTICAST = "Multicast"
+    UNICAST = "Unicast"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Authentication:
+    """The mode and the keys of a group."""
+
+    mode: Mode = Mode.STRICT
+    key: bytes = field(default=b"", repr=False)
+    """The key that signs.
+
+    It has 32 bytes in Strict mode, and is a password of at most 19 bytes in Compatible mode.
+    """
+    accept: tuple[bytes, ...] = field(default=(), repr=False)
+    """Further keys that are accepted while the key is rotated."""
+    dialect: Dialect = Dialect.COMMON
+
+
+@dataclass(frozen=True, kw_only=True)
+class Preemption:
+    """Whether a better backup replaces a working master, and how long it waits after its start."""
+
+    enabled: bool = False
+    delay_s: float = 0.0
+
+
+@dataclass(frozen=True, kw_only=True)
+class Peers:
+    """Where adverts are sent: to the multicast group, or to the address of every other member."""
+
+    mode: PeerMode = PeerMode.MULTICAST
+    addresses: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, kw_only=True)
+class HttpGet:
+    """A health check that sends an HTTP GET request, and passes on an expected status."""
+
+    port: int
+    host: str = "127.0.0.1"
+    path: str = "/"
+    scheme: str = "HTTP"
+    headers: tuple[tuple[str, str], ...] = ()
+    statuses: tuple[int, ...] = ()
+    """The statuses that pass. Empty means 200 to 399."""
+    server_name: str = ""
+    """The name for the TLS handshake (SNI). Empty means the name in the Host header."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class TcpSocket:
+    """A health check that passes if a TCP connection can be opened."""
+
+    port: int
+    host: str = "127.0.0.1"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Ping:
+    """A health check that passes if an ICMP echo request is answered."""
+
+    host: str
+    interface: str = ""
+    """The interface that sends the request. Empty means that the routing table decides."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class LinkUp:
+    """A health check that passes while an interface exists and has a carrier.
+
+    It also runs whenever the kernel reports a change of the interface.
+    """
+
+    interface: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class Exec:
+    """A health check that runs a program without a shell, and passes on exit code 0."""
+
+    command: tuple[str, ...]
+
+
+Action = HttpGet | TcpSocket | Ping | LinkUp | Exec
+
+
+@dataclass(frozen=True, kw_only=True)
+class HealthCheck:
+    """One check of a group, with the fields of a Kubernetes probe."""
+
+    name: str
+    action: Action
+    period_s: float = 10.0
+    timeout_s: float = 1.0
+    initial_delay_s: float = 0.0
+    success_threshold: int = 1
+    failure_threshold: int = 3
+    """If a document leaves this out, ``default_failure_threshold`` applies."""
+    demotion: int | None = 128
+    """The penalty in the election while the check does not pass.
+
+    None takes the member out of the election instead.
+    """
+    restart_grace_s: float = 0.0
+    """How long a passing check ignores refused connections, so that its server can restart."""
+
+
+def default_failure_threshold(action: Action) -> int:
+    """Return how many runs in a row have to fail by default.
+
+    A packet may be lost, so most checks need several. The kernel's report of a link is reliable at
+    once.
+    """
+    return 1 if isinstance(action, LinkUp) else HealthCheck.failure_threshold
+
+
+@dataclass(frozen=True, kw_only=True)
+class Network:
+    """The routing of replies from the virtual addresses.
+
+    Other packets of the host are not affected.
+    """
+
+    subnets: tuple[IPv4Network | IPv6Network, ...] = ()
+    routes: tuple[Route, ...] = ()
+
+    def __bool__(self) -> bool:
+        return bool(self.subnets or self.routes)
+
+    def serves(self, address: IPv4Address | IPv6Address) -> bool:
+        """Return whether replies from this address have a route to any clients."""
+        is_in_subnet = any(address in subnet for subnet in self.subnets)
+        return is_in_subnet or any(route.to.version == address.version for route in self.routes)
+
+
+@dataclass(frozen=True, kw_only=True)
+class GroupConfig:
+    """The settings of one CARP group on this host.
+
+    A group has a virtual host ID (VHID) on one network, and addresses that its master has.
+    ``table.py`` describes each setting for users.
+    """
+
+    name: str
+    vhid: int
+    addresses: tuple[IPv4Address | IPv6Address, ...]
+    interface: str | None = None
+    """If None, ``interface_pattern`` or the subnet of the first address selects it."""
+    interface_pattern: str | None = None
+    """A regular expression that is searched for in the names of the interfaces."""
+    advskew: int = 0
+    """255 minus the priority. 0 is the best, and 255 never becomes master."""
+    advertisement_interval_s: float = 1.0
+    """0.01 to 60 in Strict mode, and whole seconds in Compatible mode.
+
+    If a document leaves this out, ``DEFAULT_INTERVAL_S`` applies.
+    """
+    authentication: Authentication = Authentication()
+    mac_address: MacAddress = MacAddress.AUTO
+    preemption: Preemption = Preemption()
+    peers: Peers = Peers()
+    health_checks: tuple[HealthCheck, ...] = ()
+    required_checks: int = 0
+    """While this many health checks pass, the others do not demote the member. 0 means all."""
+    sync_group: str = ""
+    """Groups with the same name here stay on one host (``sync_group.py``). Empty means none."""
+    subnets: tuple[IPv4Interface | IPv6Interface, ...] = ()
+    """Those ``addresses`` that were written with a prefix length.
+
+    They add the route to their subnet if the interface has no address of its own there.
+    """
+    routes: tuple[Route, ...] = ()
+    rules: tuple[Rule, ...] = ()
+    network: Network = Network()
+    advert_interface: str | None = None
+    """The interface for adverts, if it is not the one that has the addresses."""
+    ignore_carrier: bool = False
+    """Whether the member serves without a carrier, as when the host at the other end of a direct
+    cable has died.
+    """
+    detection: Detection = Detection.PROBE
+    demotion: int = 0
+    """A penalty in the election that always applies, for example during maintenance."""
+    hook: tuple[str, ...] = ()
+    """A program and its arguments, started at every change of state and never waited for."""
+    prepare: tuple[str, ...] = ()
+    """A program that the successor runs before a planned handover.
+
+    The old master keeps serving until the program has exited.
+    """
+    fence: Fence = Fence.AUTO
+    host_ports: HostPorts = HostPorts.OPEN
+    node_ports: NodePorts = NodePorts.OPEN
+    node_port_ranges: tuple[PortRange, ...] = (DEFAULT_NODE_PORTS,)
+    service_ports: tuple[ServicePorts, ...] = ()
+    """The ports within ``node_port_ranges`` that stay open, because a Service uses them."""
+    reset_after_s: float | None = None
+    """The setting ``reset_after`` as written: None if it is left out, and infinite for ``Never``.
+
+    Use ``silence_limit_s``, which applies the default.
+    """
+    version: str = ""
+    """A label that the writer of the configuration chooses. The status repeats it."""
+    is_from_operator: bool = field(default=False, compare=False, repr=False)
+    """Whether the group comes from a CarpNode, so that this host is a node of Kubernetes."""
+    written: frozenset[str] = field(default=frozenset(), compare=False, repr=False)
+    """The keys that the document sets explicitly, in their current spelling."""
+
+    @property
+    def may_be_fenced(self) -> bool:
+        """Whether the nftables fence is enabled, and the interval is long enough for it."""
+        return (
+            self.fence is not Fence.LIFETIME and self.advertisement_interval_s >= SHORTEST_FENCED_S
+        )
+
+    @property
+    def silence_limit_s(self) -> float:
+        """How long a former master may be silent before its TCP clients are reset.
+
+        Infinite means never. That is the default for a gateway, because the connections that it
+        routes do not end at its virtual addresses.
+        """
+        if self.reset_after_s is not None:
+            return self.reset_after_s
+        is_gateway = self.routes or self.sync_group
+        return math.inf if is_gateway else _DEFAULT_RESET_AFTER_S
+
+    @property
+    def hold_s(self) -> float:
+        """How long a successor resets no client that sends. With ``Never``, it is the default."""
+        limit_s = self.silence_limit_s
+        return _DEFAULT_RESET_AFTER_S if math.isinf(limit_s) else limit_s
+
+    @property
+    def priority(self) -> int:
+        """255 minus the advskew. 255 is the best, and 0 never becomes master."""
+        return 255 - self.advskew
+
+    @property
+    def has_virtual_mac(self) -> bool:
+        """Whether the virtual MAC is used.
+
+        This is also true for ``Auto``, until the daemon finds that the virtual MAC does not work.
+        """
+        return self.mac_address is not MacAddress.INTERFACE
+
+    @property
+    def virtual_mac_address(self) -> str:
+        """00:00:5e:00:01:VHID (CARP.md 1.3), for IPv4 and IPv6 alike."""
+        return f"00:00:5e:00:01:{self.vhid:02x}"
+
+
+@dataclass(frozen=True, kw_only=True)
+class SidecarConfig:
+    """The whole configuration of one ``carp-sidecar`` process."""
+
+    groups: tuple[GroupConfig, ...] = ()
+    node: str = ""
+    """The name of this host in the status, logs and hooks. Empty means its host name."""
+    generation: int = 0
+    """The version number of the configuration.
+
+    Strict adverts carry it, so that peers can report a difference.
+    """
+    state_dir: str = DEFAULT_STATE_DIR
+    control_socket: str = DEFAULT_CONTROL_SOCKET
+    metrics_address: str = "127.0.0.1:10112"
+    """The HOST:PORT of /metrics, /healthz and /readyz. Empty switches them off."""
+    probe_port: int = 9112
+    """The UDP port on which backups probe this daemon, and the TCP port on which it tells the other
+    members its TCP clients. 0 switches both off.
+    """
+    log_format: str = "auto"
+    """"text", "json", or "auto" for text on a terminal and JSON otherwise."""
+    log_level: str = "info"
+    written: frozenset[str] = field(default=frozenset(), compare=False, repr=False)
+    """The keys that the document sets explicitly, in their current spelling."""
+    notices: tuple[Problem, ...] = field(default=(), compare=False, repr=False)
+    """A notice for each old spelling in the document. Old spellings still work."""
