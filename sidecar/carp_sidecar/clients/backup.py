@@ -1,7 +1,5 @@
 """The phase of a backup: it copies the master's client list, and closes its own dead sockets."""
 
-__all__ = ["Backup"]
-
 import asyncio
 
 from carp_sidecar.clients.leftovers import Leftovers
@@ -33,6 +31,9 @@ class Backup:
         """The connections that the master may not know, because it never fetched our list."""
         if not leftovers.are_reported:
             self._unshared = member.table.inherited | member.table.own
+        self._copied_from = ""
+        self._former_copy: dict[bytes, bytes] = {}
+        """The last list of a master that sends its list again."""
 
     def review(self, role: Role) -> None:
         """Follow the master, and drop the copy if it advertises but has long been unreachable.
@@ -62,11 +63,32 @@ class Backup:
                 self._member.table.set_home([key for key, _ in message.records], message.home)
             case Kind.BEGIN | Kind.COMPLETE | Kind.STANDBY:
                 self._upstream.copy_status = message
+                self._compare_copies(message.kind)
                 if message.kind is not Kind.COMPLETE:
                     self._drop_copy()
                 if message.kind is not Kind.BEGIN and not self._has_met_master:
                     self._has_met_master = True
                     self._member.tasks.start(self._clean_up())
+
+    def _compare_copies(self, kind: Kind) -> None:
+        """Report the connections that the same master no longer lists.
+
+        It may have rebooted before any backup missed it, and then knows of no client to wake.
+        """
+        if kind is Kind.COMPLETE:
+            self._copied_from = self._upstream.master
+            if self._former_copy:
+                self._member.tasks.start(self._report_missing(self._former_copy))
+            self._former_copy = {}
+        elif self._copied_from != self._upstream.master:
+            self._former_copy = {}
+        elif kind is Kind.BEGIN:
+            self._former_copy |= self._member.table.inherited
+
+    async def _report_missing(self, former_copy: dict[bytes, bytes]) -> None:
+        missing = await select(list(former_copy), lambda key: key not in self._member.table)
+        await self._upstream.send_records(Kind.DEAD, [(key, former_copy[key]) for key in missing])
+        await _free([former_copy])
 
     async def _witness(self, rivals: frozenset[str]) -> None:
         """Tell two masters that do not hear each other that the other one still serves."""
