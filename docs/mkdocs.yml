@@ -32,6 +32,7 @@ nav:
       - docs/how-to/control-plane.md
       - docs/how-to/test-cluster.md
       - docs/how-to/networks.md
+      - docs/how-to/pauses.md
       - docs/how-to/firewalls.md
       - docs/how-to/ipv6.md
       - docs/how-to/health-checks.md

@@ -34,6 +34,8 @@ _END = "<!-- end -->\n"
 
 _BUILT = {
     "kubernetes": """\
+## 1. Build the image
+
 There is no published image yet, so build one in the clone. Replace `registry.example.com` with a \
 registry from which your nodes can pull.
 If the nodes have another processor architecture than your computer, add `--platform linux/amd64` \
@@ -42,9 +44,12 @@ or `linux/arm64` to the build.
 ```
 docker build -t registry.example.com/kubecarp:VERSION .
 docker push registry.example.com/kubecarp:VERSION
-kubectl create namespace kubecarp-system
-kubectl label namespace kubecarp-system pod-security.kubernetes.io/enforce=privileged
-helm install kubecarp charts/kubecarp --namespace kubecarp-system --set \
+```
+
+## 2. Install the chart
+
+```
+helm install kubecarp charts/kubecarp --namespace kubecarp-system --create-namespace --set \
 image.repository=registry.example.com/kubecarp --wait
 ```
 """,
@@ -70,11 +75,19 @@ docker push registry.example.com/kubecarp:VERSION
 }
 _PUBLISHED = {
     "kubernetes": """\
+## 1. Check the cluster
+
+At least two nodes have to be `Ready`:
+
 ```
-kubectl create namespace kubecarp-system
-kubectl label namespace kubecarp-system pod-security.kubernetes.io/enforce=privileged
+kubectl get nodes
+```
+
+## 2. Install the chart
+
+```
 helm install kubecarp oci://ghcr.io/OWNER/charts/kubecarp --version VERSION --namespace \
-kubecarp-system --wait
+kubecarp-system --create-namespace --wait
 ```
 """,
     "hosts": """\

@@ -1,9 +1,12 @@
 """A node that stands still costs no connection, and the clients of a dead one are reset in time."""
 
+import shlex
 import time
 
 import pytest
 
+from lab import spread as spreading
+from lab.documentation import code_blocks
 from lab.interruptions import Clients, make_master, pause, placed_service
 from lab.namespace import wait_until
 from lab.real_cluster import READY_S
@@ -43,6 +46,17 @@ def test_the_clients_of_the_only_pod_outlast_a_long_pause_of_its_node(web, polic
         make_master(web, address, master)
         with Clients(web.client.namespace, address, 12) as clients:
             pause(web, "node-3", 20)
+            assert clients.lost() == []
+
+
+def test_the_commands_of_the_guide_keep_connections_through_a_pause_of_15_s(web):
+    with placed_service(web, (1, 1, 1), "Cluster", "None") as address:
+        for command in code_blocks("docs/how-to/pauses.md", "In Kubernetes"):
+            web.plane.run(*shlex.split(command))
+        spreading.wait_serving(web, address, 3)
+        wait_detours(web, address)
+        with Clients(web.client.namespace, address, 24) as clients:
+            pause(web, web.holders(address)[0], 15)
             assert clients.lost() == []
 
 

@@ -1,6 +1,6 @@
 """The tutorial for a first Service, and the same steps in the README, pasted on a client of a real cluster.
 
-The fixture has installed the chart, because step 1 of the tutorial needs Docker and a registry.
+The fixture has installed the chart, because steps 1 and 2 of the tutorial need Docker and a registry.
 """
 
 import sys
@@ -21,12 +21,10 @@ pytestmark = [
 ]
 
 PAGE = "docs/tutorials/first-service.md"
-(CHOOSE_ADDRESSES,) = code_blocks(PAGE, "2. Choose the addresses")
 (CREATE_POOL,) = code_blocks(PAGE, "3. Create a pool")
-CREATE_SERVICE, REQUEST = code_blocks(PAGE, "4. Create a web server and its Service")
-(SHOW_MASTER,) = code_blocks(PAGE, "5. See which node has the address")
-(HAND_OVER,) = code_blocks(PAGE, "6. Move the address")
-(CLEAN_UP,) = code_blocks(PAGE, "7. Clean up")
+CREATE_SERVICE, REQUEST = code_blocks(PAGE, "4. Expose a Deployment")
+SHOW_MASTER, HAND_OVER = code_blocks(PAGE, "Watch the address move")
+(CLEAN_UP,) = code_blocks(PAGE, "Clean up")
 README_SERVICE = code_blocks("README.md", "A Service in a cluster")[-1]
 
 # The nodes cannot pull nginx, so they run the web server that docs/how-to/test-cluster.md suggests.
@@ -64,7 +62,7 @@ def paste(kubecarp):
 
 
 def test_the_tutorial_serves_a_page_before_and_after_a_handover(kubecarp, paste):
-    assert "lan" in paste(CHOOSE_ADDRESSES + CREATE_POOL)
+    assert "lan" in paste(CREATE_POOL)
     assert "200 OK" in paste(CREATE_SERVICE + REQUEST)
     (address,) = assigned(kubecarp.api)
     assert address in paste(SHOW_MASTER)

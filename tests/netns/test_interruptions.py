@@ -6,9 +6,11 @@ tests/virtual/test_interruptions.py tests the times. Here ``reset_after`` is lon
 import contextlib
 import select
 import time
+import tomllib
 
 import pytest
 
+from lab.documentation import code_blocks
 from lab.namespace import wait_until
 from lab.released import unpack
 from lab.sidecar import STEADY, VIP4, VIP6, Sidecar, group, hand_over, wait_master
@@ -16,6 +18,7 @@ from lab.silent_clients import LIMIT_S, Clients, ask, serve, wait_copied, wait_o
 
 pytestmark = pytest.mark.needs("netns", "nft")
 
+GUIDE = "docs/how-to/pauses.md"
 BOTH = [VIP4, VIP6]
 MACS = pytest.mark.parametrize("mac", ["Virtual", "Interface"])
 
@@ -85,6 +88,30 @@ def test_busy_and_idle_connections_survive_an_interruption_of_the_master(lab, cl
     wait_master(a, b)
     assert [connection.recv(9) for connection in busy] == [b"a"] * len(busy)
     assert [ask(connection) for connection in idle] == ["a"] * len(idle)
+
+
+@pytest.mark.acceptance
+@pytest.mark.timeout(180)
+@pytest.mark.parametrize("may_move", [True, False])
+def test_the_settings_of_the_guide_keep_connections_through_a_pause_of_8_s(lab, clients, may_move):
+    shown = code_blocks(GUIDE, "On Linux hosts")
+    if not may_move:
+        shown += code_blocks(GUIDE, "If the address must not move")
+    a, b = start(lab, reset_after="3s")
+    opened = connect(clients)
+    fields = STEADY | {"addresses": BOTH} | tomllib.loads("".join(shown))
+    for member, priority in (b, 200), (a, 100):
+        member.configure([group(priority=priority, **fields)])
+        assert member.cli("reload").returncode == 0
+    a.wait_advert_sent()
+    wait_copied(b, len(opened))
+    with interrupted(lab, a, "pause"):
+        for connection in opened:
+            connection.send(b"?")
+        time.sleep(8)
+        assert b.group()["state"] == ("MASTER" if may_move else "BACKUP")
+    wait_master(a, b)
+    assert [connection.recv(9) for connection in opened] == [b"a"] * len(opened)
 
 
 @pytest.mark.acceptance

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from carp_agent import client_lists
 from carp_agent.client_lists import ClientLists
 from carp_agent.report import StatusInput, build_untrusted
 from carp_common.logged_warnings import LoggedWarnings
@@ -16,6 +17,7 @@ from carp_common.status.group_report import GROUP_REPORT
 from carp_common.status.node import NODE_STATUS
 from carp_operator.api.node import read_carp_node
 from carp_operator.controller.cache import Kind
+from carp_operator.groups import node_warnings
 from carp_sidecar.runtime import logs
 from unit.fake_daemon import group_status, status_document
 from unit.operator.fake_cluster import NODES, FakeApi, ago, group, members, node, run, service
@@ -74,6 +76,15 @@ def test_each_field_of_a_report_is_a_warning_that_the_status_shows_or_a_fact(par
     assert record.fields.keys() == {*WARNINGS[part], *OTHER_FIELDS[part].split()}, (
         "show a new warning in groups/node_warnings.py and add it to WARNINGS, or add a new fact to OTHER_FIELDS"
     )
+
+
+def test_the_messages_that_others_recognize_by_their_first_words_still_begin_so():
+    """Older sidecars send only these words, so the agent and the operator cannot use a code instead."""
+    beginnings = [*client_lists._WITHOUT_PEER, client_lists._NOT_STARTED]
+    beginnings += [*node_warnings._CHOSEN, *node_warnings._HARMLESS, node_warnings.DETOUR_HANGS]
+    writers = [*(ROOT / "sidecar/carp_sidecar").rglob("*.py"), ROOT / "sidecar/carp_agent/detour_status.py"]
+    source = "".join(path.read_text() for path in writers)
+    assert [words for words in beginnings if f'"{words}' not in source] == []
 
 
 @pytest.mark.parametrize("part, field", [(part, field) for part in WARNINGS for field in WARNINGS[part]])
