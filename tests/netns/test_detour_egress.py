@@ -558,6 +558,59 @@ def test_closed_connections_raise_the_alarm_only_on_a_kernel_that_keeps_their_po
     assert nodes.reports("b")[0]["reason"] == ("Translated" if is_new else "NoFreePorts")
 
 
+def add_second_network(lab):
+    """Give each node an address in 203.0.113.0/24 on eth1, and the client 203.0.113.200."""
+    second = lab.segment("second")
+    for number, name in enumerate("abc", 1):
+        lab.plug_in(lab[name], second, "eth1", f"203.0.113.{number}/24", f"2001:db8::{number}/64")
+    lab.plug_in(lab.client, second, "eth1", "203.0.113.200/24", "2001:db8::200/64")
+
+
+@acceptance
+def test_a_backup_whose_rp_filter_would_drop_the_replies_keeps_the_address_of_the_node(nodes, lab):
+    public, partner = ("203.0.113.10", "2001:db8::10"), ("203.0.113.200", "2001:db8::200")
+    add_second_network(lab)
+    add_addresses(lab["a"].namespace, f"{public[0]}/32", f"{public[1]}/128", device="eth1")
+    lab["b"].namespace.ip("route add default via 10.77.0.200")
+    lab["b"].namespace.sysctl("net.ipv4.conf.all.rp_filter", 1)
+    nodes.grant(addresses=public, destinations=(f"{partner[0]}/32", f"{partner[1]}/128"))
+    expected = ["NoReplies", "Translated"]
+    wait_until(lambda: [one["reason"] for one in nodes.reports("b")] == expected, 30, "b reports IPv4", 0.1)
+    assert "rp_filter to 2" in nodes.reports("b")[0]["message"]
+    assert nodes.sources("b", partner) == ("203.0.113.2", public[1])
+    lab["b"].namespace.sysctl("net.ipv4.conf.all.rp_filter", 2)
+    wait_until(lambda: nodes.sources("b", partner) == public, 30, "b uses the address", 0.2)
+
+
+@acceptance
+def test_a_route_through_another_address_of_a_node_stays_inside(nodes, lab):
+    second, behind = ("10.77.0.33", "fd77::33"), ("10.99.0.1", "fd99::1")
+    add_addresses(lab["c"].namespace, f"{second[0]}/24", f"{second[1]}/64", f"{behind[0]}/32", f"{behind[1]}/128")
+    lab["b"].namespace.ip(f"route add 10.99.0.0/24 via {second[0]}", f"route add fd99::/64 via {second[1]}")
+    nodes.view = {"inside": second}
+    switch_on(nodes)
+    assert nodes.sources("b", behind, server=lab["c"].namespace) == nodes.own("b")
+    lab["b"].namespace.ip(*(f"route add default via {address}" for address in second))
+    nodes.wait_reason("OtherInterface", "b")
+
+
+@acceptance
+def test_the_reason_follows_routing_rules_for_the_pods(nodes, lab):
+    far = behind_a_small_mtu(lab)
+    add_second_network(lab)
+    b = lab["b"].namespace
+    b.sysctl("net.ipv4.conf.all.rp_filter", 2)
+    switch_on(nodes)
+    b.ip("route add default via 203.0.113.200 table 125", "route add default via 2001:db8::200 table 125")
+    for family, pod in zip(("-4", "-6"), PODS, strict=True):
+        b.run("ip", family, "rule", "add", "from", pod, "lookup", "125")
+    nodes.wait_reason("OtherInterface", "b")
+    b.ip("route replace default via 203.0.113.200", "route replace default via 2001:db8::200")
+    b.ip("route replace default via 10.77.0.200 table 125", "route replace default via fd77::200 table 125")
+    nodes.wait_reason(names="b")
+    assert nodes.sources("b", FAR[:1], server=far) == ADDRESSES[:1]
+
+
 @acceptance
 def test_an_address_that_the_master_reports_as_its_own_is_inside(nodes, lab):
     control_plane = "10.77.0.10", "fd77::10"

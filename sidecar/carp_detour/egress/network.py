@@ -29,7 +29,8 @@ class Network:
         self._addresses = local_addresses()
         self._route = cache(_route)
         self.held = frozenset(address for _, address in self._addresses)
-        self.is_strict = find_uplink(own, self._addresses).is_strict
+        self._uplink = find_uplink(own, self._addresses)
+        self.is_strict = self._uplink.is_strict
 
     def devices(self, address: bytes) -> frozenset[int]:
         """Return the devices in the network of a virtual IP.
@@ -46,16 +47,26 @@ class Network:
         device, neighbor = self._route(destination)
         return self._is_in_network(device, address) and neighbor not in nodes
 
-    def misrouted(self, translation: Translation) -> str:
-        """Return a destination whose route avoids the network of the address, if there is one."""
+    def misrouted(self, translation: Translation, nodes: Container[bytes] = ()) -> str:
+        """Return a destination that the rules would not translate because of its route, if any."""
         for destination in translation.destinations:
             host = _host_in(destination)
-            device, _ = self._route(host)
-            if device and not (
-                host in self.held or self._is_in_network(device, translation.address)
-            ):
+            device, neighbor = self._route(host, min(translation.pods))
+            if not device or host in self.held or host in nodes:
+                continue
+            if neighbor in nodes or not self._is_in_network(device, translation.address):
                 return destination
         return ""
+
+    def refuses_replies(self, address: bytes) -> bool:
+        """Return whether ``rp_filter`` would drop the replies that the master passes to this node.
+
+        They arrive at the InternalIP, but the route to their source uses the network of the
+        address. The probes do not show that, because they return from another source.
+        """
+        if address in self.held or not self.is_strict:
+            return False
+        return self.devices(address).isdisjoint(self._uplink.indexes)
 
     def way(self, translation: Translation, peers: Iterable[bytes]) -> Way:
         """Return whom to probe. ``peers`` are the other nodes whose detours answer."""
@@ -97,7 +108,7 @@ class Network:
         """Return the way to the router that gets the translated packets, if there is one."""
         address = translation.address
         for host in (*map(_host_in, translation.destinations), FOREIGN[self._size], address):
-            device, neighbor = self._route(host)
+            device, neighbor = self._route(host, min(translation.pods))
             if neighbor != host and self._is_in_network(device, address):
                 return Way(router=neighbor, router_device=device)
         return Way()
@@ -112,12 +123,16 @@ class Network:
         return device in self.devices(address) or (device, address) in self._addresses
 
 
-def _route(destination: bytes) -> tuple[int, bytes]:
-    """Return the device and the neighbor that get a packet, or ``_NO_ROUTE``."""
+def _route(destination: bytes, pod: bytes = b"") -> tuple[int, bytes]:
+    """Return the device and the neighbor that get a packet, or ``_NO_ROUTE``.
+
+    Routing rules can give pods other routes than the node has. A pod that has no interface at the
+    moment gets the answer for the node.
+    """
     try:
-        return next_hop(destination)
+        return next_hop(destination, pod)
     except OSError:
-        return _NO_ROUTE
+        return _route(destination) if pod else _NO_ROUTE
 
 
 @lru_cache(1024)

@@ -40,6 +40,11 @@ from carp_detour.part import RENEW_S
 from carp_detour.worker import Worker
 
 _CILIUM = "Cilium's masquerading can bypass the rules of kubecarp; use its own egress gateway"
+_STRICT = Finding(
+    EgressReason.NO_REPLIES,
+    "its strict rp_filter would drop the replies that the master passes on, so its pods keep the "
+    "node's address; set net.ipv4.conf.all.rp_filter to 2",
+)
 
 
 class EgressPart:
@@ -183,9 +188,12 @@ class _Table:
             source: missing_answers(way, answers[source.address, port])
             for source, (port, way) in probed.items()
         }
-        answered = frozenset(source for source in probed if not missing[source])
+        refused = {one.address for one in plan.translations if network.refuses_replies(one.address)}
+        answered = frozenset(
+            source for source in probed if not (missing[source] or source.address in refused)
+        )
         proofs.step(set(probed), answered, time.monotonic())
-        misrouted = {one.key: network.misrouted(one) for one in plan.translations}
+        misrouted = {one.key: network.misrouted(one, plan.hosts) for one in plan.translations}
         active = [
             rules.Active(one, network.devices(one.address), shares, not misrouted[one.key])
             for one in plan.translations
@@ -203,6 +211,7 @@ class _Table:
             for one in plan.translations
             if (finding := _finding(one, misrouted[one.key], ways[one.key], proofs, missing))
         }
+        findings |= {one.key: _STRICT for one in plan.translations if one.address in refused}
         self.seen = self.seen._replace(findings=findings)
         self.seen = self.seen._replace(ports=self._meter.reports(plan.translations, proofs.proven))
         # The probes come last, because their answers would expire while conntrack is being read.
@@ -250,7 +259,7 @@ class _Table:
         virtual_ips = {one.address for one in plan.translations}
         self._pods |= pods
         self._virtual_ips |= virtual_ips
-        leaves = partial(network.leaves, nodes=plan.nodes)
+        leaves = partial(network.leaves, nodes=plan.hosts)
         connections.delete_flows(
             self._netfilter,
             self._pods,
@@ -271,7 +280,7 @@ def _finding(
     address = ip_address(translation.address)
     if misrouted:
         message = (
-            f"its route to {misrouted} does not lead through the network of {address}; "
+            f"its route to {misrouted} does not lead out through the network of {address}; "
             "change the route, the address or the destinations"
         )
         return Finding(EgressReason.OTHER_INTERFACE, message)

@@ -91,6 +91,8 @@ class Plan(NamedTuple):
     """The other addresses and networks of the cluster."""
     findings: dict[Egress, Finding]
     """Why some local pods of a Service are not among the ``translations``."""
+    hosts: frozenset[bytes] = frozenset()
+    """All addresses that the nodes have. What is routed to one of them stays in the cluster."""
 
 
 class Observations(NamedTuple):
@@ -107,7 +109,9 @@ def plan_egress(view: View, size: int) -> Plan:
     entries = [entry for entry in view.egress if address_length(entry.address) == size]
     nodes = {name: packed(address) for name, address in view.node_addresses(size).items()}
     inside = tuple(text for text in (*view.addresses, *view.inside) if address_length(text) == size)
-    plan = Plan(nodes.get(view.node, b""), [], {}, {}, frozenset(nodes.values()), inside, {})
+    internal = frozenset(nodes.values())
+    hosts = internal.union(packed(text) for text in inside if "/" not in text)
+    plan = Plan(nodes.get(view.node, b""), [], {}, {}, internal, inside, {}, hosts)
     claims: dict[str, Egress] = {}
     for entry in entries:
         _plan_replies(plan, entry, nodes)

@@ -23,7 +23,6 @@ from functools import lru_cache, partial
 from ipaddress import ip_network
 from typing import NamedTuple
 
-from carp_common.detour_view import packed
 from carp_common.egress_file import EGRESS_TABLE
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
@@ -133,9 +132,7 @@ def _set(table: nft.Table, name: str, key: nft.Type, keys: Iterable[bytes]) -> I
 def _select_leaving(table: nft.Table, version: ip.Version, plan: Plan) -> Iterator[bytes]:
     """Send the pods' connections to the chain ``leaving``, and end it for those that stay."""
     size = version.address.size
-    hosts = plan.nodes.union(packed(text) for text in plan.inside if "/" not in text)
-    yield from _set(table, "nodes", version.address, plan.nodes)
-    yield from _set(table, "inside", version.address, hosts)
+    yield from _set(table, "inside", version.address, plan.hosts)
     yield table.base_chain("sent", nft.POST_ROUTING, priorities.EGRESS_SNAT, kind="nat")
     yield table.chain("leaving")
     is_chosen = version.source() + nft.lookup(PODS) + LEASES[size].holds()
@@ -147,8 +144,8 @@ def _select_leaving(table: nft.Table, version: ip.Version, plan: Plan) -> Iterat
     next_hop = nft.expression(
         "rt", nft.number(_RT_DREG, nft.REGISTER), nft.number(_RT_KEY, _RT_NEXT_HOP[size])
     )
-    # nft: rt ip nexthop @nodes accept
-    yield table.rule("leaving", next_hop, nft.lookup("nodes"), ip.ACCEPT)
+    # nft: rt ip nexthop @inside accept
+    yield table.rule("leaving", next_hop, nft.lookup("inside"), ip.ACCEPT)
     for network in (text for text in plan.inside if "/" in text):
         # nft: ip daddr NETWORK accept
         yield table.rule("leaving", _is_for(version, network), ip.ACCEPT)

@@ -24,6 +24,8 @@ _GETNEIGH = 30
 _NDA_DST = 1
 _NUD_RESOLVED = 0x2 | 0x4 | 0x8 | 0x10 | 0x80  # reachable, stale, delay, probe and permanent
 _RTA_DST = 1
+_RTA_SRC = 2
+_RTA_IIF = 3
 _RTA_OIF = 4
 _RTA_GATEWAY = 5
 _IFA_ADDRESS = 1
@@ -141,10 +143,16 @@ def has_smaller_mtu(uplink: Uplink) -> bool:
     return any(mtu < max(of_uplink, default=0) for mtu in of_virtual)
 
 
-def next_hop(destination: bytes) -> tuple[int, bytes]:
-    """Return the device and the neighbor that get a packet. Raises OSError if it has no route."""
+def next_hop(destination: bytes, pod: bytes = b"") -> tuple[int, bytes]:
+    """Return the device and the neighbor that get a packet of this node, or one of a local pod.
+
+    Raises OSError if it has no route.
+    """
     family = socket.AF_INET if len(destination) == 4 else socket.AF_INET6
     query = _ROUTE.pack(family, 8 * len(destination)) + attribute(_RTA_DST, destination)
+    if pod:
+        incoming, _ = next_hop(pod)
+        query += attribute(_RTA_SRC, pod) + attribute(_RTA_IIF, incoming.to_bytes(4, sys.byteorder))
     (answer,) = _query(_GETROUTE, ACK, query)
     route = answer[_ROUTE.size :]
     device = int.from_bytes(_attribute(route, _RTA_OIF), sys.byteorder)
