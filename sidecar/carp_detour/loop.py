@@ -172,7 +172,9 @@ class DetourLoop:
         if not self._unsupported_reason and time.monotonic() < self._check_proxy_at:
             return
         self._check_proxy_at = time.monotonic() + _PROXY_CHECK_S
-        reason = unsupported_reason(self._netfilter, self._view.sizes() if self._view else ())
+        view = self._view or View("")
+        own = [size for size in view.sizes() if view.node in view.node_addresses(size)]
+        reason = unsupported_reason(self._netfilter, view.sizes(), own)
         if reason == self._unsupported_reason:
             return
         self._unsupported_reason = reason

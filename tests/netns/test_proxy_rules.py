@@ -19,9 +19,9 @@ COMMIT
 NFTABLES = "kube-proxy { chain services { counter; }; chain nat-prerouting { jump services; }; }"
 
 
-def lacks_rules(node, families):
+def lacks_rules(node, families, own=()):
     with contextlib.closing(Netfilter()) as netfilter:
-        return "no rules of kube-proxy" in node.call(unsupported_reason, netfilter, families)
+        return "no rules of kube-proxy" in node.call(unsupported_reason, netfilter, families, own)
 
 
 @pytest.mark.parametrize(
@@ -46,6 +46,8 @@ def test_a_flushed_or_deleted_nftables_table_counts(lab):
     for verb in ("flush", "delete"):
         node.run("nft", f"{verb} table ip kube-proxy")
         assert lacks_rules(node, IPV4)
+    assert lacks_rules(node, [4, 16], own=[4, 16])
+    assert not lacks_rules(node, [4, 16], own=[16]), "a node without IPv4 needs no such rules"
 
 
 def test_the_empty_chain_of_an_endpoint_counts_unless_that_endpoint_has_gone(lab):

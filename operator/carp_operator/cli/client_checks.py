@@ -4,6 +4,7 @@ No program in the cluster sees a firewall or a NetworkPolicy that drops the pack
 the user's computer may have no route or no permission, so every result is only a note.
 """
 
+import contextlib
 import errno
 import socket
 from collections.abc import Callable, Iterator, Mapping
@@ -64,7 +65,28 @@ def check_services(snapshot: Snapshot, policies_of: Policies) -> tuple[int, list
             )
             message = f"{target} {result} from this computer; {cause}"
             findings.append(Finding(Level.NOTE, target.service.key, message))
+    if answered and (node := _own_node(snapshot)):
+        message = (
+            "this computer is that node, whose kube-proxy leads straight to the pods; to test the "
+            "addresses, run this command on a computer outside the cluster"
+        )
+        findings.append(Finding(Level.NOTE, node, message))
     return answered, findings
+
+
+def _own_node(snapshot: Snapshot) -> str:
+    """Return the name of the node on which this program runs, or an empty string."""
+    nodes = (snapshot.nodes or {}).values()
+    return next((node.name for node in nodes if any(map(is_local, node.addresses))), "")
+
+
+def is_local(address: str) -> bool:
+    """Return whether this computer has the address. That sends no packet."""
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+    with contextlib.suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
+        probe.connect((address, _DISCARD_PORT))
+        return bool(probe.getsockname()[0] == probe.getpeername()[0])
+    return False
 
 
 def _targets(snapshot: Snapshot) -> Iterator[_Target]:
@@ -96,6 +118,8 @@ def _known_cause(target: _Target, snapshot: Snapshot) -> str:
 def _likely_causes(target: _Target, error: int, policies_of: Policies, *, has_way: bool) -> str:
     service = target.service
     master = target.group.master
+    if error == errno.ECONNREFUSED and not service.selector:
+        return "it has no selector, so check that an EndpointSlice lists a working server"
     if error == errno.ECONNREFUSED:
         return (
             "check that the pods listen at the targetPort of the Service, and that no firewall on "
@@ -113,10 +137,12 @@ def _likely_causes(target: _Target, error: int, policies_of: Policies, *, has_wa
     ]
     if policies:
         causes.append(f"the NetworkPolicy {listed(policies)}")
-    causes += [f"the firewall of {master}", f"the pod network between {master} and the pods"]
+    causes.append(f"the firewall of {master}")
+    causes.append(f"the kube-proxy and the conntrack limit of {master}")
+    causes.append(f"the pod network between {master} and the pods")
     if error == errno.EHOSTUNREACH or not has_way:
         causes.append("the routers, switches or hypervisors on the way from this computer")
-    return f"check {listed(causes)}"
+    return f"check {', '.join(causes[:-1])} and {causes[-1]}"
 
 
 def _may_isolate(policy: Mapping[str, Any], selector: Mapping[str, str]) -> bool:

@@ -86,6 +86,8 @@ class Finding:
     """A reason code in CamelCase, for scripts and for a narrow column."""
     sentence: str
     """The message for the user."""
+    is_risk: bool = False
+    """Whether this note is a warning of a node's program that clients could notice."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -155,6 +157,8 @@ class ClusterStatus:
         parts += [_OPERATOR_HEADLINES[finding.word] for finding in self.operator_findings]
         codes = {finding.word for findings in self.node_findings.values() for finding in findings}
         parts += [text for code, text in _NOTE_HEADLINES.items() if code in codes]
+        if not parts and any(one.is_risk for found in self.node_findings.values() for one in found):
+            parts.append("a node has a warning")
         if not groups:
             return ", ".join(["no CarpGroups", *parts])
         summary = ", ".join(parts) or "all is well"
@@ -196,7 +200,7 @@ def worst(findings: Iterable[Finding]) -> Level:
 def evaluate(snapshot: Snapshot, now: float, names: Iterable[str] = ()) -> ClusterStatus:
     """Evaluate the snapshot at the time ``now``, in seconds since 1970.
 
-    With ``names``, only these groups and their nodes are evaluated, and no Services or pools.
+    With ``names``, only these groups, their nodes and their Services are evaluated, and no pools.
     """
     selected = set(names)
     silent = snapshot.silent_hosts()
@@ -214,7 +218,7 @@ def evaluate(snapshot: Snapshot, now: float, names: Iterable[str] = ()) -> Clust
     ):
         if name in node_findings:
             node_findings[name] += (finding,)
-    services = () if selected else snapshot.services
+    services = _served_by(groups, snapshot) if selected else snapshot.services
     pools = () if selected else snapshot.pools
     pool_findings = {pool.name: tuple(_pool_findings(pool)) for pool in pools}
     without_address = [service.key for service in snapshot.services if not service.addresses]
@@ -232,6 +236,11 @@ def evaluate(snapshot: Snapshot, now: float, names: Iterable[str] = ()) -> Clust
         unreported=tuple(sorted(unreported)),
         hidden=frozenset({"nodes"}) if snapshot.nodes is None else frozenset(),
     )
+
+
+def _served_by(groups: Iterable[GroupSnapshot], snapshot: Snapshot) -> list[Service]:
+    addresses = {address for group in groups for address in group.addresses}
+    return [one for one in snapshot.services if addresses.intersection(map(str, one.addresses))]
 
 
 def evaluate_pods(obstacles: Iterable[PodProblem]) -> dict[str, tuple[Finding, ...]]:
@@ -538,15 +547,15 @@ def warning_findings(
     for name in sorted(ready & snapshot.carp_nodes.keys()):
         carp_node = snapshot.carp_nodes[name]
         # One fault of a host often gives all its groups the same warning.
-        affected: dict[tuple[Note, str], list[str]] = {}
+        affected: dict[tuple[Note, str, bool], list[str]] = {}
         for warning in warnings_of(carp_node, ready):
             if not (groups and warning.group) or warning.group in groups:
-                entry = affected.setdefault((warning.code, warning.message), [])
+                entry = affected.setdefault((warning.code, warning.message, warning.is_risk), [])
                 entry += subjects(warning.group)
-        for (code, message), names in affected.items():
+        for (code, message, is_risk), names in affected.items():
             suffix = f" (affects {listed(names)})" if names else ""
-            yield name, Finding(Level.NOTE, code, message + suffix)
-        shown = " ".join(message for _, message in affected)
+            yield name, Finding(Level.NOTE, code, message + suffix, is_risk)
+        shown = " ".join(message for _, message, _ in affected)
         for logged in carp_node.logged_warnings:
             is_recent = now - (parse_time(logged.time) or 0.0) < recent_s
             is_selected = not (groups and logged.group) or logged.group in groups

@@ -31,6 +31,12 @@ def check_platform(nodes: _Nodes, *, has_pools: bool) -> Iterator[Finding]:
             "its ServiceLB removes the addresses of Services whenever their pods change; start "
             f"{listed(servers)} with --disable=servicelb. See {_GUIDE}#k3s",
         )
+    if has_pools and (servers := [_name(node) for node in nodes if _enables_service_lb(node)]):
+        yield _note(
+            "RKE2",
+            "its ServiceLB removes the addresses of Services whenever their pods change; start "
+            f"{listed(servers)} without enable-servicelb. See {_GUIDE}#rke2",
+        )
     if len(nodes) == 1 and "microk8s.io/cluster" in _metadata(nodes[0], "labels"):
         yield _note(
             "MicroK8s",
@@ -53,6 +59,12 @@ def _runs_service_lb(node: Mapping[str, Any]) -> bool:
     arguments = _metadata(node, "annotations").get("k3s.io/node-args", "")
     is_server = re.match(r'\[\s*"server"', arguments)
     return bool(is_server) and not re.search(r'[",=]servicelb[",]', arguments)
+
+
+def _enables_service_lb(node: Mapping[str, Any]) -> bool:
+    """Return whether this is a server of RKE2 whose arguments switch ServiceLB on."""
+    arguments = _metadata(node, "annotations").get("rke2.io/node-args", "")
+    return bool(re.search(r'"--enable-servicelb(=true)?"(?!,\s*"false")', arguments))
 
 
 def _note(platform: str, message: str) -> Finding:

@@ -72,7 +72,12 @@ class ForwardingMonitor:
             self._groups = {}  # Without evidence, no group stays demoted.
             if repr(error) != self._last_error:
                 self._last_error = repr(error)
-                self._log.warning(f"it is unknown whether this node reaches the pods: {error!r}")
+                message = f"it is unknown whether this node reaches the pods: {error!r}"
+                self._log.warning(message, condition="forwarding")
+        else:
+            if self._last_error:
+                self._last_error = ""
+                self._log.info("the way to the pods is checked again", condition="forwarding")
         faults = {name: group.fault for name, group in self._groups.items() if group.fault}
         if faults != reported:
             self._on_change(faults)

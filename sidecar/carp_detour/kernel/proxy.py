@@ -21,20 +21,27 @@ _SERVICES_CHAIN = "KUBE-SERVICES"
 _SERVICES_NAME = b"KUBE-SERVICES\0"
 
 
-def unsupported_reason(netfilter: Netfilter, address_lengths: Collection[int] = ()) -> str:
+def unsupported_reason(
+    netfilter: Netfilter, address_lengths: Collection[int] = (), own_lengths: Collection[int] = ()
+) -> str:
     """Return why the detour cannot work on this node, or an empty string if it can.
 
     ``address_lengths`` are the address families that Services use. kube-proxy writes rules for
-    both, and a firewall script often flushes only one. Raises OSError if the rules cannot be read.
+    both, and a firewall script often flushes only one. A family may lack even the chains, unless it
+    is among ``own_lengths``, in which the node has an InternalIP.
+
+    Raises OSError if the rules cannot be read.
     """
     families = [_FAMILIES[length] for length in address_lengths or _FAMILIES]
     has_table = any(netfilter.finds(Table(family, "kube-proxy").find()) for family in families)
     # IPVS mode also creates the chain KUBE-SERVICES, so IPVS has to be ruled out first.
     if not has_table and _has_device("kube-ipvs0"):
-        return f"kube-proxy uses IPVS on this node; {_NEEDED}"
-    states = {_has_rules(netfilter, family) for family in families}
-    is_flushed = bool(address_lengths) and False in states
-    if True in states and not is_flushed:
+        leftover = "After a change of the mode, delete the device kube-ipvs0"
+        return f"kube-proxy uses IPVS on this node; {_NEEDED}. {leftover}"
+    states = {family: _has_rules(netfilter, family) for family in families}
+    is_flushed = any(states[_FAMILIES[length]] is False for length in address_lengths)
+    is_deleted = any(not states[_FAMILIES[one]] for one in address_lengths if one in own_lengths)
+    if any(states.values()) and not (is_flushed or is_deleted):
         return ""
     if runs_cilium():
         return f"Cilium runs without kube-proxy on this node; {_NEEDED}"

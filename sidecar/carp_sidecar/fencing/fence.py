@@ -292,6 +292,8 @@ class Fence:
             await self._loop.run_in_executor(
                 self._thread, partial(self._exemptions.keep, closed, only_add=only_add)
             )
+            if self._failed_exemptions >= 2:
+                log_event(_log, logging.INFO, "hostPorts can be closed now", condition="host-ports")
             self._failed_exemptions = 0
         except OSError as error:
             self._failed_exemptions += 1
@@ -302,6 +304,7 @@ class Fence:
                     logging.WARNING,
                     f"hostPorts of pods cannot be closed at the virtual addresses ({error}); "
                     f"{remedy}",
+                    condition="host-ports",
                 )
 
     async def _write_parked(self) -> None:

@@ -26,6 +26,7 @@ class GuardianLink:
         self._cleanups: dict[str, Cleanup] = {}
         self._tables = b""
         self._hooks: dict[str, int] = {}
+        self._is_full = False
         self._is_write_scheduled = False
         self._stop_deadline = 0.0
 
@@ -93,11 +94,17 @@ class GuardianLink:
     def _write(self) -> None:
         self._is_write_scheduled = False
         hooks = filter(None, self._hooks.values())
-        if self._connection and not self._connection.orders.write(
-            self._cleanups.values(), self._tables, hooks
-        ):
+        if not self._connection:
+            return
+        was_full = self._is_full
+        orders = self._connection.orders
+        self._is_full = not orders.write(self._cleanups.values(), self._tables, hooks)
+        condition = {"fields": {"condition": "guardian-full"}}
+        if self._is_full:
             log.warning(
                 "too many groups for the guardian: if this process is killed, "
                 "some addresses stay until their lifetime ends",
-                extra={"fields": {"condition": "guardian-full"}},
+                extra=condition,
             )
+        elif was_full:
+            log.info("the guardian has room for all groups again", extra=condition)

@@ -182,6 +182,10 @@ class DecoyInterface:
         if parent and virtual_mac_error(self._store.state, Sysctls()):
             self._warn_without_ipv6()
             parent = None
+        elif self._has_warned:
+            self._has_warned = False
+            message = "Calico can no longer take a virtual IP as the address of this node"
+            log_event(_log, logging.INFO, message, condition="calico-ipv6")
 
         device = links.get(self._index or 0)
         # Another sidecar of this host may have taken the index.

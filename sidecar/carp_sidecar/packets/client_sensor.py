@@ -42,6 +42,7 @@ class ClientSensor:
         self._with_pings = with_pings
         self._socket: socket.socket | None = None
         self._is_outdated = True
+        self._has_failed = False
         self._count = 0
 
     def targets_changed(self) -> None:
@@ -63,6 +64,8 @@ class ClientSensor:
         vhids, addresses = self._targets()
         vhids = vhids if self._sockets.mac else ()
         program = client_filter(vhids, addresses, with_pings=self._with_pings)
+        name = self._sockets.name
+        condition = {"fields": {"condition": f"client-sensor-{name}"}}
         try:
             if self._socket:
                 attach(self._socket, program)
@@ -72,9 +75,15 @@ class ClientSensor:
             _log.warning(
                 "%s: the packets of clients cannot be observed (%s), "
                 "so this host may give way to another master after a split",
-                self._sockets.name,
+                name,
                 error.strerror or error,
+                extra=condition,
             )
+            self._has_failed = True
+            return
+        if self._has_failed:
+            _log.info("%s: the packets of clients are observed again", name, extra=condition)
+            self._has_failed = False
 
     def close(self) -> None:
         """Close the socket. A later ``count`` opens it again."""

@@ -250,7 +250,7 @@ class Responder:
                         f"UDP port {self.port} cannot be opened: {error.strerror}; {_CONSEQUENCE}"
                     )
                     level = logging.WARNING if family == socket.AF_INET else logging.INFO
-                    log_event(_log, level, message)
+                    log_event(_log, level, message, condition=f"probe-socket-{family}")
                 continue
             self._sockets.append(sock)
             self._loop.add_reader(sock, self._read, sock)

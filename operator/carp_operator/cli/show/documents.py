@@ -57,7 +57,9 @@ def status_document(verdict: ClusterStatus, snapshot: Snapshot) -> Json:
             for name, findings in verdict.pod_findings.items()
         ],
         "operator": {"findings": _findings(verdict.operator_findings)},
-        "protections": _protections(find_protections(snapshot)),
+        "protections": _protections(
+            find_protections(snapshot, has_operator=not verdict.operator_findings)
+        ),
     }
     if control_plane := snapshot.control_plane:
         static_pods = {"staticPods": dict(control_plane.static_pods)}

@@ -83,10 +83,12 @@ class Protections:
         )
 
 
-def find_protections(snapshot: Snapshot) -> Protections:
+def find_protections(snapshot: Snapshot, *, has_operator: bool = True) -> Protections:
     """Evaluate the protections from the nodes' reports and the operator's Lease."""
     detours = _current_detours(snapshot)
     by_marks = _evaluate_marks(snapshot.operator, detours)
+    if by_marks.state is State.PROTECTED and not has_operator:
+        by_marks = Protection(State.NOT_PROTECTED, "no operator runs that could mark pods")
     is_probing = any(detour.probing for detour in detours.values())
     has_service = any(service.addresses for service in snapshot.services)
     return Protections(

@@ -202,7 +202,7 @@ def _footer(status: ClusterStatus, snapshot: Snapshot) -> list[RenderableType]:
         )
         lines.append(f"the control plane has the address {control_plane.endpoint}; {server}")
     # The last line says which connections are protected when a node dies or an address moves.
-    protections = find_protections(snapshot)
+    protections = find_protections(snapshot, has_operator=not status.operator_findings)
     if protections.is_relevant:
         lines.append(protections.line)
     return [Text(), *(Text(clean(line), style="dim") for line in lines)] if lines else []

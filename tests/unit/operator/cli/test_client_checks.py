@@ -23,8 +23,9 @@ def policy(name, **labels):
     return {"kind": "NetworkPolicy", "metadata": metadata, "spec": {"podSelector": {"matchLabels": labels}}}
 
 
-def doctor(monkeypatch, error, *bodies, flags=()):
+def doctor(monkeypatch, error, *bodies, flags=(), is_node=False):
     tried = []
+    monkeypatch.setattr(client_checks, "is_local", lambda _: is_node)
     monkeypatch.setattr(client_checks, "connect", lambda *target: tried.append(target) or error)
     code, out, _ = run(FakeApi(*map(node, NODES), group("lan", *members()), *bodies), "doctor", *flags)
     assert code == 0
@@ -42,11 +43,20 @@ def test_it_connects_to_one_tcp_port_of_each_address_that_kubecarp_serves(monkey
     assert doctor(monkeypatch, 0, *services, flags=["--no-connect"])[0] == []
 
 
+def test_on_a_node_it_says_that_an_answer_proves_nothing_about_the_network(monkeypatch):
+    assert client_checks.is_local("127.0.0.1")
+    assert not client_checks.is_local("192.0.2.255")
+    this_node = node("node-a")
+    this_node["status"]["addresses"] = [{"type": "InternalIP", "address": "10.0.0.1"}]
+    assert "on a computer outside the cluster" in doctor(monkeypatch, 0, web(), this_node, is_node=True)[1]
+
+
 @pytest.mark.parametrize(
     "error, bodies, words",
     [
         (errno.ECONNREFUSED, [web()], "refuses connections from this computer; check that the pods listen"),
         (errno.ECONNREFUSED, [web(), group("lan", *members(), unserved=[NO_POD])], "has no ready pod"),
+        (errno.ECONNREFUSED, [web(selector={})], "an EndpointSlice lists"),
         (errno.ENETUNREACH, [web()], "it has no route"),
         (errno.ETIMEDOUT, [web()], "does not answer from this computer; check the firewall of node-a"),
         (errno.ETIMEDOUT, [web(loadBalancerSourceRanges=["10.1.0.0/16"])], "check its loadBalancerSourceRanges"),

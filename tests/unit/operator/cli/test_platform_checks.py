@@ -18,6 +18,10 @@ def node_with(part, **fields):
     return body
 
 
+def rke2(arguments):
+    return node_with("metadata", annotations={"rke2.io/node-args": arguments})
+
+
 def k3s(arguments):
     return node_with("metadata", annotations={"k3s.io/node-args": arguments})
 
@@ -32,6 +36,7 @@ TALOS = node_with("status", nodeInfo={"osImage": "Talos (v1.11.2)"})
         (TALOS, "advertisedSubnets", "distributions.md"),
         (TALOS, "NetworkRuleConfig", "distributions.md"),
         (k3s('["server","--disable","traefik"]'), "--disable=servicelb", "distributions.md"),
+        (rke2('["server","--enable-servicelb","true"]'), "enable-servicelb", "distributions.md"),
         (node_with("metadata", labels={"microk8s.io/cluster": "true"}), "no-cert-reissue", "distributions.md"),
         (node_with("spec", providerID="proxmox://home/101"), "nf_conntrack_allow_invalid: 1", "networks.md"),
     ],
@@ -49,6 +54,7 @@ def test_doctor_and_the_guide_name_the_same_setting(body, setting, guide):
         [k3s('["server","--disable=traefik,servicelb"]'), POOL],
         [k3s('["agent"]'), POOL],
         [k3s('["server"]')],
+        [rke2('["server","--enable-servicelb","false"]'), POOL],
         [node_with("metadata", labels={"microk8s.io/cluster": "true"}), node("node-b")],
     ],
 )

@@ -4,8 +4,20 @@ import json
 
 import pytest
 
-from carp_operator.api.names import MARKS_PODS_ANNOTATION
-from unit.operator.fake_cluster import NODES, FakeApi, carp_node, group, lease, members, node, report, run, service
+from carp_operator.api.names import EGRESS_ANNOTATION, EGRESS_CONDITION, MARKS_PODS_ANNOTATION
+from unit.operator.fake_cluster import (
+    NODES,
+    FakeApi,
+    carp_node,
+    group,
+    lease,
+    members,
+    node,
+    report,
+    run,
+    service,
+    silent_operator,
+)
 
 ON = {"active": True, "probing": True}
 CILIUM = {"active": False, "probing": True, "reason": "Cilium runs without kube-proxy on this node"}
@@ -140,3 +152,28 @@ def test_without_rules_a_dead_host_is_shown_and_nothing_is_promised():
     assert "it stopped answering node-a" in text
     assert "avoid its pods" not in text
     assert "are reset" not in text
+
+
+def test_marks_protect_nobody_while_the_operator_is_silent():
+    bodies = silent_operator()
+    (old_lease,) = (body for body in bodies if body["kind"] == "Lease")
+    old_lease["metadata"]["annotations"] = {MARKS_PODS_ANNOTATION: "operator-1"}
+    assert "not protected: new connections" in shown(cluster([CILIUM] * 3, *bodies, marks_pods=None))
+
+
+def test_the_check_of_one_service_fails_if_its_egress_does():
+    body = service("web", "10.0.0.5")
+    body["metadata"]["annotations"] = {EGRESS_ANNOTATION: "true"}
+    failed = {"type": EGRESS_CONDITION, "status": "False", "reason": "NoReplies", "message": "no probe returns"}
+    body["status"]["conditions"].append(failed)
+    code, out, _ = run(cluster([ON] * 3, body), "status", "--check", "default/web")
+    assert (code, "no probe returns" in out) == (1, True)
+
+
+@pytest.mark.parametrize(
+    "warning, headline",
+    [("a strict rp_filter drops requests", "a node has a warning"), ("this host is recovering", "all is well")],
+)
+def test_the_headline_has_a_warning_that_clients_could_notice(warning, headline):
+    api = cluster([ON] * 3, carp_node("node-b", report("web", "Backup", warnings=[warning])))
+    assert json.loads(run(api, "status", "-o", "json")[1])["headline"] == f"1 group, {headline}"
