@@ -41,6 +41,10 @@ BURST_S = 4.5
 """How long a new master sends its burst of gratuitous ARP. Afterwards it sends one a minute."""
 PLANNED = ("master-bowed-out", "master-demoted", "preempted-worse-master")
 """The reason codes of a planned takeover, in which the old master serves until the new one does."""
+_WITH_AGENT = 'mount -t tmpfs none /run; mount -t tmpfs none /var/lib; exec "$@" --agent-group "$(id -g)"'
+AS_IN_A_POD = ["unshare", "--mount", "sh", "-ec", _WITH_AGENT, "sh"]
+"""Starts a sidecar as if it had an agent. That one has default paths, which must not be those of this machine."""
+
 CALM: dict[str, Any] = {"advertisement_interval": "500ms"}
 """Group settings for a test that must see no spurious failover.
 
@@ -101,6 +105,13 @@ class Sidecar:
         self._process: subprocess.Popen[str] | None = None
         self._pid = 0
         self.configure(groups)
+
+    def use_agent_folder(self) -> None:
+        """Move the configuration into a folder that an agent may write, for ``AS_IN_A_POD``."""
+        folder = self.directory / "agent"
+        folder.mkdir()
+        folder.chmod(0o2770)
+        self.config_path = self.config_path.rename(folder / self.config_path.name)
 
     def write_key(self, key: str) -> None:
         """Write the key file that groups without their own ``authentication`` use."""

@@ -15,7 +15,7 @@ from carp_detour.kernel.proxy import unsupported_reason
 from lab.connections import OpenConnections
 from lab.detour_nodes import ADDRESSES, LARGE, NO_PINGS, WITHOUT_DUP, Nodes, ask, behind_a_small_mtu
 from lab.namespace import wait_until
-from lab.sidecar import wait_single_master
+from lab.sidecar import AS_IN_A_POD, stays, wait_single_master
 
 pytestmark = pytest.mark.needs("netns", "conntrack")
 
@@ -53,6 +53,26 @@ def test_connections_survive_several_moves_and_an_upgrade_and_are_counted(lab, n
     lab["a"].namespace.run("nft", "delete table ip kubecarp-older")
     wait_until(lambda: "dup to 10.77.0.2" in nodes.rules("a"), 20, "the table is written again", 0.1)
     lab["a"].namespace.run("nft", "--check", "-f", "-", stdin=f"flush ruleset\n{nodes.rules('a')}")
+
+
+@pytest.mark.slow
+def test_a_rebooted_node_preempts_only_when_its_detour_can_pass_connections_on(lab, nodes):
+    nodes.elect(preemption={"enabled": True})
+    a, b, _ = nodes.sidecars
+    a.stop()
+    a.use_agent_folder()
+    a.start(under=AS_IN_A_POD)
+    wait_until((a.state_dir / "detour.json").exists, 40, "a has noticed its detour", 0.1)
+    a.stop()
+    nodes.stop("a", REMOVED)
+    b.wait_state("MASTER")
+    with OpenConnections(lab.client.namespace) as connections:
+        open_both(connections)
+        a.start(under=AS_IN_A_POD).wait_for(lambda group: group["master"] is not None, "hears the master")
+        stays([a], ["BACKUP"], 2)
+        nodes.start("a")
+        a.wait_state("MASTER")
+        assert connections.lost() == []
 
 
 @pytest.mark.acceptance

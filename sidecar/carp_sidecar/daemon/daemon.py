@@ -50,6 +50,7 @@ from carp_sidecar.console.endpoints import Endpoints
 from carp_sidecar.daemon.client_roles import missing_addresses, role_of
 from carp_sidecar.daemon.commands import Commands
 from carp_sidecar.daemon.departure import Departure
+from carp_sidecar.daemon.detour_wait import DetourWait
 from carp_sidecar.daemon.egress_wait import EgressWait
 from carp_sidecar.daemon.group_index import GroupIndex
 from carp_sidecar.daemon.hook_calls import HookCalls
@@ -152,6 +153,7 @@ class Daemon:
         self._fence = Fence(self._loop, owner(config.state_dir), self._fence_changed)
         self._host_ports = HostPorts()
         self._egress_wait = EgressWait(path, owner(config.state_dir), self._runners)
+        self._detour_wait = DetourWait(config.state_dir, self._runners)
         self._clients = SilentClients(
             owner(config.state_dir),
             lambda name: role_of(self._runners.get(name), self._netlink.snapshot),
@@ -244,6 +246,8 @@ class Daemon:
         self._store.state.parked = ()
         self._store.save()
         await self._egress_wait.prepare()
+        if self._has_agent:
+            await self._detour_wait.prepare()
         await self._netlink.start()
         self._changes.configure(GroupIndex(self._config.groups))
         self._changes.start(listens_everywhere=self._has_agent)
@@ -260,6 +264,8 @@ class Daemon:
         self._loop.call_at(self._renew_at, self._renew)
         self._groups.start(self._config, parked)
         self._egress_wait.start(has_agent=self._has_agent)
+        if self._has_agent:
+            self._detour_wait.start()
         self._clients.configure(self._config.groups, self._config.probe_port)
         self._has_started.set()
         await self._serve_http(self._http_addresses())
@@ -283,6 +289,7 @@ class Daemon:
             self._decoy.close()
         self._host_ports.close()
         await self._egress_wait.close()
+        self._detour_wait.close()
         self._changes.stop_listening()
         self._netlink.close()
         await self._fence.close(keep_tables=has_parked)

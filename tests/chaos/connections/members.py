@@ -16,13 +16,11 @@ from chaos.connections.plan import SETUPS
 from chaos.connections.rules import Move
 from lab.detour import Detour
 from lab.namespace import LabError, wait_until
-from lab.sidecar import Sidecar, group, wait_single_master
+from lab.sidecar import AS_IN_A_POD, Sidecar, group, wait_single_master
 
 SETTLE_S = 40.0
 _BLOCKS = tuple(Block(name, 1024 * place, 1024 * place + 1023) for place, name in enumerate(MEMBERS, 40))
 _EVERYWHERE = {4: ("0.0.0.0/0",), 6: ("::/0",)}
-_AS_IN_A_POD = 'mount -t tmpfs none /run; mount -t tmpfs none /var/lib; exec "$@" --agent-group "$(id -g)"'
-"""A sidecar with an agent falls back to its default paths, which must not be those of this machine."""
 
 
 class Members:
@@ -45,9 +43,7 @@ class Members:
 
     def _sidecar(self, name):
         sidecar = Sidecar(self._lab, self._lab[name], [], metrics_address="")
-        sidecar.config_path = sidecar.directory / "agent" / sidecar.config_path.name
-        sidecar.config_path.parent.mkdir()
-        sidecar.config_path.parent.chmod(0o2770)
+        sidecar.use_agent_folder()
         sidecar.configure(self._groups(name))
         return sidecar
 
@@ -71,7 +67,7 @@ class Members:
 
     def start(self, *names):
         """Start the programs of these members, and wait until their sidecars answer."""
-        in_pod = ["unshare", "--mount", "sh", "-ec", _AS_IN_A_POD, "sh"] if self._setup.policy else []
+        in_pod = AS_IN_A_POD if self._setup.policy else []
         for name in names:
             self.sidecars[name].start(wait=False, under=[*in_pod, "env", f"PYTHONPATH={self._sources}"])
             if self._setup.policy:
