@@ -48,6 +48,12 @@ class Tcp:
         self.packets = 0
         self.report = lambda _key, _numbers: None
         self.listener = None
+        self.doubt_s = 0.0
+        """How long a detour drops the packets of an unknown connection."""
+        self._doubted_at = {}
+
+    def doubts(self, key, now):
+        return now < self._doubted_at.setdefault(key, now) + self.doubt_s
 
 
 class ClientConnection:
@@ -85,7 +91,9 @@ class ClientConnection:
         for receiver in self._client.receivers():
             receiver.tcp.packets += 1
             receiver.tcp.report(self.key, NUMBERS)
-            if self.key not in receiver.tcp.accepted and receiver.nftables.resets(server_of(self.key)):
+            if self.key in receiver.tcp.accepted or receiver.tcp.doubts(self.key, self._clock.now):
+                continue
+            if receiver.nftables.resets(server_of(self.key)):
                 self.reset_at = min(self.reset_at, self._clock.now)
                 receiver.tcp.report(self.key, CLOSED)
 
@@ -184,10 +192,13 @@ class ServerWithoutSocket(Server):
 
 class ReportsWithoutNflog:
     problem = ""
-    has_detour = False
 
     def __init__(self, _rules, distribute, _half_close, _rebuilt):
         self._distribute = distribute
+
+    @property
+    def has_detour(self):
+        return kernel().tcp.doubt_s > 0
 
     def watch(self, _addresses, _port):
         loop = asyncio.get_running_loop()

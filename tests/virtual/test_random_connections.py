@@ -84,6 +84,15 @@ def test_every_client_of_a_master_that_stays_away_is_reset_after_reset_after(wor
     assert [RESET_AFTER_S <= one.reset_at - began <= DUE_S for one in connections] == [True] * len(connections)
 
 
+def test_silent_clients_are_reset_although_a_detour_drops_their_first_reply(world):
+    a, b = world.start_group(2)
+    b.kernel.tcp.doubt_s = 0.5
+    connections = connect(world, has_busy=False)
+    a.cut_power()
+    world.run(DUE_S + 1)
+    assert [one.reset_at < math.inf for one in connections] == [True] * 3
+
+
 def test_the_clients_of_a_master_that_reboots_before_it_is_missed_are_reset(world):
     a, _ = world.start_group(2, advertisement_interval="5s", detection="DeadTime")
     connections = connect(world, has_busy=False)

@@ -59,6 +59,10 @@ class Host(Protocol):
     def kernel_problem(self) -> str:
         """Why the kernel reports no connections. Empty if it does."""
 
+    @property
+    def has_detour(self) -> bool:
+        """Whether the rules of a detour decide about the packets of unknown connections."""
+
     def subscribe(self, subscription: Subscription) -> None:
         """Start to fetch a master's list."""
 

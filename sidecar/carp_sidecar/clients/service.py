@@ -294,6 +294,10 @@ class SilentClients:
     def kernel_problem(self) -> str:
         return self._reports.problem
 
+    @property
+    def has_detour(self) -> bool:
+        return self._reports.has_detour
+
     def subscribe(self, subscription: Subscription) -> None:
         self._follower.subscribe(subscription)
 
@@ -312,7 +316,7 @@ class SilentClients:
         if refused and not self._refused:
             log_event(_log, logging.WARNING, _REFUSED)
         self._refused.update(server_of(key) for key, _ in refused)
-        if refused and not self._reports.has_detour:
+        if refused and not self.has_detour:
             # Connection tracking considers a SYN-ACK without a SYN invalid. But without that flag,
             # a tickle with unknown numbers may not pass the client's firewall.
             doubtful = [record for record in refused if record[1] == UNKNOWN]

@@ -29,6 +29,8 @@ A host answers only a limited number of SYNs a second, so the first round has no
 to at most one tickle per connection every half second. The later rounds reach a client whose switch
 port did not forward at first, which can take 30 s with spanning tree.
 """
+_AGAIN_S = 0.6
+"""The time from a client's reply to its last tickle. The detour drops packets for less long."""
 _TICKLES_AT_ONCE = 16
 _DOUBT_S = 60.0
 """How long a host that reaches no other host spares its own clients."""
@@ -47,6 +49,7 @@ class Waker:
         self._awaited: dict[bytes, object] = {}
         """For each tickled connection, the call of ``wake`` that repeats its tickle."""
         self._queue: list[bytes] = []
+        self._replied: list[bytes] = []
         self._has_rival_until = -math.inf
 
     @property
@@ -65,11 +68,18 @@ class Waker:
             await pause()
 
     def observe(self, records: Sequence[Record]) -> None:
-        """Note the kernel's reports. A client that has sent a packet needs no further tickle."""
-        for key, _ in records if self._awaited else ():
-            if self._awaited.pop(key, None):
-                self.lost.discard(key)
-                self._member.woken += 1
+        """Note the kernel's reports. A client that has sent a packet is awake."""
+        member = self._member
+        replied = (
+            [key for key, _ in records if self._awaited.pop(key, None)] if self._awaited else []
+        )
+        member.woken += len(replied)
+        if not member.host.has_detour:
+            self.lost.difference_update(replied)
+            return
+        if replied and not self._replied:
+            member.tasks.start(self._tickle_again())
+        self._replied += replied
 
     def give_up(self, keys: Sequence[bytes]) -> None:
         """Wake the clients of one batch of lost connections. Many calls share one task."""
@@ -123,6 +133,24 @@ class Waker:
             ended = [(key, CLOSED) for key in unanswered if key in self.lost]
             member.audience.publish(member.table.inherit(ended))
             self._stop_awaiting(unanswered)
+
+    async def _tickle_again(self) -> None:
+        """Make the clients that have replied, and are still connected, send one more packet.
+
+        The detour drops the first packets of a connection that no node knows, unless it knows of a
+        lost node. It relies on a retransmission, but nothing repeats the reply to a tickle.
+        """
+        member = self._member
+        await pause()
+        keys = self._replied
+        self._replied = []
+        await asyncio.sleep(_AGAIN_S)
+        async for batch in in_batches(keys, _TICKLES_AT_ONCE):
+            await self.wait_until_sole_master()
+            table = member.table
+            if records := [(key, table.numbers(key)) for key in batch if key in table]:
+                member.host.tickle(records, member.role().link, with_syn=False)
+            self.lost.difference_update(key for key in batch if key not in self._awaited)
 
     async def _reroute_own_clients(self, keys: Sequence[bytes], link: int) -> None:
         """Let the replies of IPv6 clients on this host arrive here, if ``keys`` has such a client.

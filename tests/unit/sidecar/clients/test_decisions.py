@@ -89,6 +89,7 @@ class Member(Inspector):
 
     port = 9112
     kernel_problem = ""
+    has_detour = False
 
     def __init__(self, number, others):
         self.address = f"192.0.2.{number}"
