@@ -416,3 +416,24 @@ def test_a_group_keeps_one_master_although_all_multicast_is_lost(world, event, m
     b.start() if event == "restart" else b.heal()
     run_without_resets(world, 3, *([b] if master == "a" else []))
     assert (world.masters(), world.watch(15)) == (master, [master])
+
+
+@pytest.mark.parametrize("seconds", [0.4, 0.45, 0.5, 0.55])
+def test_clients_come_back_from_a_successor_that_the_master_has_never_verified(world, seconds):
+    """Only the successor's notice tells the master to announce its MAC again."""
+    a, b, c = start(world, (200, 100, 150), mac_address="Interface")
+    a.request("handover", to="10.77.0.2")
+    world.run(1)
+    a.stop()
+    a.start()
+    world.run(4)
+    b.request("handover", to="10.77.0.1")
+    client = world.client()
+    world.run(10)
+    began = world.now
+    client.ask = lambda: None  # A real client keeps a MAC that does not answer for half a minute.
+    a.cut()
+    world.run(seconds)
+    a.heal()
+    world.run(1)
+    assert (len(c.takeovers(began)), world.masters(), client.server) == (1, "a", "a")

@@ -206,11 +206,16 @@ class Engine:
                 return
             if message.challenge or not is_fresh:
                 self._verifier.receive(member.strict, message, origin, now)
+        has_lost = message.kind is Kind.NOTICE and message.master_for_s
         if not is_fresh:
+            if has_lost and member.state is State.MASTER:
+                # Clients may have the MAC of a member that this one has never verified. The notice
+                # is not repeated, and a replay of it can do no harm.
+                self._advertiser.reassert(now)
             return
         if message.kind is Kind.ADVERT:
             self._receive_advert(message, origin, now)
-        elif message.kind is Kind.NOTICE and message.master_for_s and member.state is State.MASTER:
+        elif has_lost and member.state is State.MASTER:
             self._overlap.receive_notice(message, origin, now)
         elif message.is_bid:
             self._schedule.receive_bid(message.rank, now)
