@@ -5,8 +5,8 @@ The formulas cover events that are too rare to simulate. They do not use the ele
 Losses are independent: each copy of each packet, p. A backup that has heard an advert gives the master up when
 
 - it misses three in a row (every protocol that counts to three): p^3 (1 - p) for each advert and backup;
-- and, with suspicion, two requests for another advert fail too, each a round trip, or the four UDP probes
-  that would have led to them: times r^2 + r^4;
+- and two requests for another advert fail too, each a round trip: times r^2. With suspicion, the four UDP probes
+  that would have led to them can fail instead: times r^2 + r^4;
 - or, with suspicion, it misses one and eight probes (four by ARP or NS, four by UDP) are in vain: p (1 - p) r^8;
 
 where r = 1 - (1 - p)^2. A burst is a time, exponential with mean b, in which one host hears and says nothing. It does
@@ -26,7 +26,7 @@ def false_per_advert(loss: float, *, suspicion: bool) -> float:
     return (
         counted * (in_vain**_REMINDERS + in_vain**_PROBES) + loss * (1 - loss) * in_vain ** (2 * _PROBES)
         if suspicion
-        else counted
+        else counted * in_vain**_REMINDERS
     )
 
 

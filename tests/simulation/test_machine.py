@@ -38,7 +38,7 @@ def state_of(host: Host) -> dict[str, Any]:
         "advert": engine._advertiser.due_at,
         "handover": engine._handover_until,
         "solicit": engine._search.due_at,
-        "takeover": engine._schedule.takeover and (engine._schedule.takeover.reason),
+        "takeover": engine._schedule._takeover and (engine._schedule._takeover.reason),
         "peers": {peer.sender_id: (peer.counter, peer.seen_at) for peer in engine.strict.peers.values()},
         "id": engine.strict.sender_id,
     }
@@ -48,7 +48,7 @@ def deadlines_of(host: Host) -> tuple[float, float]:
     """The two deadlines that a packet which only looks right may put off, once and by little."""
     engine = host.engine
     assert engine is not None
-    return (engine._schedule.takeover.at if engine._schedule.takeover else 0.0), engine._schedule.dead_at or 0.0
+    return (engine._schedule._takeover.at if engine._schedule._takeover else 0.0), engine._schedule._dead_at or 0.0
 
 
 class Cluster(RuleBasedStateMachine):
