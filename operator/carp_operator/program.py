@@ -53,6 +53,9 @@ _HUNG_AFTER_S = 180.0
 
 It runs at least once a minute, and a request with all its retries takes less than two minutes.
 """
+_FIRST_READ_S = 15.0
+"""How long a ready replica that becomes the leader stays ready while it reads the cluster."""
+_NOT_READ = "the operator has not read the cluster yet"
 _RETRY_S = (0.5, 5.0)
 """The first and the longest pause between two terms.
 
@@ -178,6 +181,8 @@ class _Leader:
         self._new_term = partial(_Term, settings, api, metrics, self._identity)
         self._term: _Term | None = None
         self._readiness_error = ""
+        self._has_been_ready = False
+        self._leads_since = 0.0
 
     def liveness_error(self) -> str:
         """Return why the process should be restarted, or an empty string for ``/healthz``."""
@@ -194,7 +199,12 @@ class _Leader:
         """Return why no replica acts on changes, or an empty string for ``/readyz``."""
         if self.world() is not None:
             return ""
-        return self._readiness_error or (self.lease.problem if self.lease else "")
+        error = self._readiness_error or (self.lease.problem if self.lease else "")
+        # A failed probe is a warning Event, and a change of the leader is no fault.
+        if error == _NOT_READ and self._has_been_ready:
+            return error if time.monotonic() > self._leads_since + _FIRST_READ_S else ""
+        self._has_been_ready |= not error
+        return error
 
     async def lead(self) -> None:
         """Work until the Lease is lost. An exception means a bug."""
@@ -202,7 +212,8 @@ class _Leader:
 
     async def _work(self) -> None:
         backoff = Backoff(*_RETRY_S)
-        self._readiness_error = "the operator has not read the cluster yet"
+        self._leads_since = time.monotonic()
+        self._readiness_error = _NOT_READ
         try:
             while True:
                 began_s = time.monotonic()

@@ -115,6 +115,19 @@ async def begun() -> Watches:
     return await asyncio.wait_for(Watches.begun.get(), DEADLINE_S)
 
 
+@pytest.mark.parametrize("was_ready", [True, False])
+async def test_a_ready_replica_stays_ready_while_it_begins_to_lead(leader, monkeypatch, was_ready):
+    if was_ready:
+        assert leader.readiness_error() == ""
+    monkeypatch.setattr(leader, "_run_term", asyncio.Event().wait)
+    working = asyncio.create_task(leader._work())
+    await asyncio.sleep(0)
+    assert bool(leader.readiness_error()) is not was_ready
+    monkeypatch.setattr(program, "_FIRST_READ_S", -1)
+    assert "has not read" in leader.readiness_error()
+    working.cancel()
+
+
 @pytest.mark.usefixtures("leading")
 async def test_a_leader_keeps_the_lease_and_is_not_ready_until_the_first_lists_arrive(
     api: HalfApi, leader: program._Leader, monkeypatch: pytest.MonkeyPatch
