@@ -558,6 +558,22 @@ def test_closed_connections_raise_the_alarm_only_on_a_kernel_that_keeps_their_po
     assert nodes.reports("b")[0]["reason"] == ("Translated" if is_new else "NoFreePorts")
 
 
+@pytest.mark.slow
+def test_a_block_that_the_master_had_before_is_proven_by_its_new_owner(nodes, lab):
+    switch_on(nodes)
+    a, b = nodes.blocks["a"], nodes.blocks["b"]
+    nodes.blocks |= {"a": b._replace(node="a"), "b": a._replace(node="b")}
+    nodes.grant()
+
+    def uses_its_new_block():
+        flows = [nodes.flow(nodes.pod("b"), address, UDP) for address in SERVERS]
+        return all(one.source in ADDRESSES and a.first <= one.port <= a.last for one in flows)
+
+    wait_until(uses_its_new_block, 15, "b has proven the block", 0.2)
+    nodes.wait_reason()
+    exchange(nodes.translated_flows())
+
+
 def add_second_network(lab):
     """Give each node an address in 203.0.113.0/24 on eth1, and the client 203.0.113.200."""
     second = lab.segment("second")

@@ -221,9 +221,18 @@ def _select_replies(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
     is_probe = (
         nft.match(version.destination(), FOREIGN[size]) + version.source() + nft.lookup("addresses")
     )
+    turn = _turn_around(version) + version.set_ttl(_REPLY_TTL)
+    kind = nft.meta(nft.META_PKTTYPE)
+    is_for_us = nft.match(kind, bytes([socket.PACKET_HOST])) + LEASES[size].holds()
+    # If this node had the block before, conntrack takes the probe of the new owner for its own.
+    for is_tracked in (_IS_TCP, _IS_UDP):
+        # nft: meta l4proto tcp ip daddr 192.0.0.8 ip saddr @addresses meta pkttype host
+        #      meta protocol @lease ip daddr set ip saddr ip saddr set 192.0.0.8 ip ttl set 16
+        #      goto by-port
+        yield received(is_tracked, is_probe, is_for_us, turn, nft.goto("by-port"))
     # nft: ip daddr 192.0.0.8 ip saddr @addresses
     #      ip daddr set ip saddr ip saddr set 192.0.0.8 ip ttl set 16
-    yield received(is_probe, _turn_around(version), version.set_ttl(_REPLY_TTL))
+    yield received(is_probe, turn)
     # nft: ct state invalid,new ip daddr @addresses meta protocol @lease goto unknown
     yield received(ip.is_new_or_invalid(), is_ours, LEASES[size].holds(), nft.goto("unknown"))
     if version is ip.IPV4:
@@ -235,7 +244,6 @@ def _select_replies(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
             yield received(has_protocol, is_ours, ip.is_reply(), ip.constant(bytes(2)), store)
 
     unknown = partial(table.rule, "unknown")
-    kind = nft.meta(nft.META_PKTTYPE)
     # nft: ct status confirmed accept
     yield unknown(ip.is_confirmed(), ip.ACCEPT)
     # nft: meta pkttype != host accept
