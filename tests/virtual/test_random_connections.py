@@ -93,6 +93,20 @@ def test_silent_clients_are_reset_although_a_detour_drops_their_first_reply(worl
     assert [one.reset_at < math.inf for one in connections] == [True] * 3
 
 
+def test_beside_a_detour_a_returning_master_learns_the_clients_of_its_successor_at_once(world):
+    a, b = world.start_group(2, advertisement_interval="200ms")
+    a.kernel.tcp.doubt_s = b.kernel.tcp.doubt_s = 0.5
+    connect(world)
+    a.cut()
+    world.run(1)
+    accepted_by_b = connect(world, has_busy=False)
+    a.kernel.tcp.accepted.update(one.key for one in accepted_by_b)  # The detour would pass their packets to b.
+    known = a.group()["client_list"]["connections"]
+    a.heal()
+    world.run(1.5)
+    assert (world.masters(), a.group()["client_list"]["connections"]) == ("a", known + len(accepted_by_b))
+
+
 def test_the_clients_of_a_master_that_reboots_before_it_is_missed_are_reset(world):
     a, _ = world.start_group(2, advertisement_interval="5s", detection="DeadTime")
     connections = connect(world, has_busy=False)

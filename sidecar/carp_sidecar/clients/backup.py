@@ -1,6 +1,7 @@
 """The phase of a backup: it copies the master's client list, and closes its own dead sockets."""
 
 import asyncio
+from collections.abc import Collection
 
 from carp_sidecar.clients.leftovers import Leftovers
 from carp_sidecar.clients.member import Member, Role, pause
@@ -148,18 +149,26 @@ class Backup:
         await self._upstream.send_records(Kind.RESET, member.table.take_reset())
         if not self._leftovers.are_reported:
             await self._report_held()
+        if member.host.has_detour:
+            # A tickle ends no connection there, and this host may be gone before the next report.
+            await self._report_lost({})
         await asyncio.sleep(self._leftovers.close_at - member.now())
         dead = await self._leftovers.find_dead()
+        await self._report_lost(dead)
+        await member.close_sockets(list(dead.items()))
+        await _free([self._unshared])
+
+    async def _report_lost(self, dead: Collection[bytes]) -> None:
+        """Ask the master to wake these clients, and those of this host that its list lacks."""
+        table = self._member.table
         lost = list(dead)
         if self._has_list:
             lost += await select(
-                list(self._unshared), lambda key: key not in member.table and key not in dead
+                list(self._unshared), lambda key: key not in table and key not in dead
             )
         async for batch in in_batches(lost, MAX_RECORDS):
             records = [(key, self._unshared.get(key, UNKNOWN)) for key in batch]
             await self._upstream.send_records(Kind.DEAD, records)
-        await member.close_sockets(list(dead.items()))
-        await _free([self._unshared])
 
     async def _report_held(self) -> None:
         """Tell the master which clients this host can still answer.

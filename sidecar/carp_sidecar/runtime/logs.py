@@ -172,7 +172,8 @@ class RejectedPackets:
         interface: str | None = None,
     ) -> None:
         """Log or count one rejected packet."""
-        if reason in _QUIET_REASONS:
+        # A backup that has asked for an advert gets it twice, by multicast and by unicast.
+        if reason in _QUIET_REASONS or detail == "duplicate":
             self._logger.debug("%s: packet of %s rejected: %s %s", group, source, reason, detail)
             return
         key = (group, reason)
