@@ -189,7 +189,7 @@ class Engine:
             # Unicast peers may be behind a router, so the TTL of their adverts proves nothing.
             is_multicast = not member.config.peers.addresses
             if is_multicast and origin.ttl != _MULTICAST_TTL:
-                raise BadPacket("echo" if origin.own_address else "ttl", str(origin.ttl))
+                raise BadPacket("ttl", str(origin.ttl))
             message = member.codec.receive_untrusted(data, origin, now)
         except BadPacket as error:
             member.effects.append(PacketRejected(error.reason, origin.source, error.detail))
