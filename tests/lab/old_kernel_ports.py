@@ -1,6 +1,6 @@
 """Runs inside ``lab.debian_kernel``: one of three nodes opens 150 connections a second to one server for five minutes.
 
-It prints how many have failed or had the wrong source.
+It prints how many have failed or had the wrong source, and what the node reported at each change.
 """
 
 import socket
@@ -15,8 +15,9 @@ PER_S = 150
 SECONDS = 300
 
 
-def count_failures(listener):
+def count_failures(listener, report):
     failures = 0
+    last_outcome = VIP4
     began = time.monotonic()
     for number in range(PER_S * SECONDS):
         time.sleep(max(0, began + number / PER_S - time.monotonic()))
@@ -26,9 +27,13 @@ def count_failures(listener):
                 with accepted:
                     client.close()
                     accepted.recv(1)
-            failures += peer[0] != VIP4
+            outcome = peer[0]
         except TimeoutError:
-            failures += 1
+            outcome = "timeout"
+        failures += outcome != VIP4
+        if outcome != last_outcome:
+            print(f"{time.monotonic() - began:.1f} s: {outcome}, {report()}", flush=True)
+        last_outcome = outcome
     return failures
 
 
@@ -41,7 +46,8 @@ def main():
         listener.bind((SERVERS[0], 0))
         listener.listen()
         with nodes.resizing("b"):
-            print("failures:", nodes.pod("b").call(count_failures, listener), flush=True)
+            failures = nodes.pod("b").call(count_failures, listener, lambda: nodes.reports("b"))
+            print("failures:", failures, flush=True)
 
 
 if __name__ == "__main__":
