@@ -420,7 +420,7 @@ def test_a_group_keeps_one_master_although_all_multicast_is_lost(world, event, m
 
 @pytest.mark.parametrize("seconds", [0.4, 0.45, 0.5, 0.55])
 def test_clients_come_back_from_a_successor_that_the_master_has_never_verified(world, seconds):
-    """Only the successor's notice tells the master to announce its MAC again."""
+    """Only the successor's notice makes the master announce its MAC again."""
     a, b, c = start(world, (200, 100, 150), mac_address="Interface")
     a.request("handover", to="10.77.0.2")
     world.run(1)

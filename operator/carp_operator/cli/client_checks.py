@@ -116,6 +116,7 @@ def _known_cause(target: _Target, snapshot: Snapshot) -> str:
 
 
 def _likely_causes(target: _Target, error: int, policies_of: Policies, *, has_way: bool) -> str:
+    """Return what to check. A refusal or a missing route narrows it down, but silence does not."""
     service = target.service
     master = target.group.master
     if error == errno.ECONNREFUSED and not service.selector:

@@ -30,7 +30,7 @@ to at most one tickle per connection every half second. The later rounds reach a
 port did not forward at first, which can take 30 s with spanning tree.
 """
 _AGAIN_S = 0.6
-"""The time from a client's reply to its last tickle. The detour drops packets for less long."""
+"""The time from a client's reply to its last tickle. It outlasts the detour's drop of 0.5 s."""
 _TICKLES_AT_ONCE = 16
 _DOUBT_S = 60.0
 """How long a host that reaches no other host spares its own clients."""

@@ -1,7 +1,7 @@
 """Keeps a rebooted node from taking the addresses of Services before its detour has its rules.
 
 Without those rules, a master resets every connection that lives on another node. The sidecar starts
-first, and nothing tells it whether a detour will follow. So it records the addresses for which the
+first, and cannot know whether a detour will follow. So it records the addresses for which the
 rules exist. If they are missing at the next start, their groups get the smallest demotion.
 """
 
