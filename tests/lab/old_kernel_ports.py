@@ -1,10 +1,11 @@
 """Runs inside ``lab.debian_kernel``: one of three nodes opens 150 connections a second to one server for five minutes.
 
-It prints how many have failed or had the wrong source, and what the node reported at each change.
+It prints how many have failed or had the wrong source, and what the node reported each minute and at each change.
 """
 
 import socket
 import time
+from pathlib import Path
 
 from lab.detour_nodes import ADDRESSES
 from lab.egress import SERVERS, EgressNodes
@@ -13,6 +14,9 @@ from lab.sidecar import CALM, VIP4, start_cluster
 
 PER_S = 150
 SECONDS = 300
+CONNTRACK_MAX = Path("/proc/sys/net/netfilter/nf_conntrack_max")
+KUBE_PROXY_MIN = 131_072
+"""kube-proxy raises the limit to this. The default of so small a machine is less than the connections need."""
 
 
 def count_failures(listener, report):
@@ -31,7 +35,7 @@ def count_failures(listener, report):
         except TimeoutError:
             outcome = "timeout"
         failures += outcome != VIP4
-        if outcome != last_outcome:
+        if outcome != last_outcome or (number + 1) % (60 * PER_S) == 0:
             print(f"{time.monotonic() - began:.1f} s: {outcome}, {report()}", flush=True)
         last_outcome = outcome
     return failures
@@ -42,6 +46,8 @@ def main():
         nodes.sidecars = start_cluster(lab, 1, addresses=list(ADDRESSES), host_ports="Closed", **CALM)
         nodes.grant()
         nodes.wait_reason()
+        print("default conntrack limit:", CONNTRACK_MAX.read_text(), end="", flush=True)
+        CONNTRACK_MAX.write_text(str(KUBE_PROXY_MIN))
         listener = nodes.open_socket(lab.client.namespace, SERVERS[0])
         listener.bind((SERVERS[0], 0))
         listener.listen()
