@@ -5,6 +5,7 @@ tests/virtual/test_interruptions.py tests the times. Here ``reset_after`` is lon
 
 import contextlib
 import select
+import socket
 import time
 import tomllib
 
@@ -135,6 +136,37 @@ def test_the_hold_covers_containers_and_clients_on_the_successor_but_refuses_a_c
                 connection.send(b"?")
             assert select.select(busy, [], [], 2)[0] == []
         assert [connection.recv(9) for connection in busy] == [b"a", b"a"]
+
+
+@pytest.mark.slow
+def test_a_connection_through_nat_keeps_its_port_if_the_server_is_the_first_to_reach_the_successor(lab):
+    far = "10.99.0.1"
+    client, server = lab.client.namespace, lab["c"].namespace
+    server.ip(f"addr add {far} dev lo")
+    for namespace, name in (client, "accept_redirects"), *((lab[one].namespace, "send_redirects") for one in "ab"):
+        for interface in "all", "eth0":
+            namespace.sysctl(f"net.ipv4.conf.{interface}.{name}", 0)
+    for gateway in lab["a"].namespace, lab["b"].namespace:
+        gateway.sysctl("net.ipv4.ip_forward", 1)
+        gateway.ip(f"route add {far} via {lab['c'].address(4)}")
+        translate = f"type nat hook postrouting priority 100; ip daddr {far} snat to {VIP4}"
+        gateway.run("nft", f"table ip nat {{ chain leaving {{ {translate}; }}; }}")
+    client.ip(f"route add {far} via {VIP4}")
+    a, b = start(lab)
+    with (
+        server.socket(socket.AF_INET, socket.SOCK_STREAM) as listener,
+        client.socket(socket.AF_INET, socket.SOCK_STREAM) as inside,
+    ):
+        listener.bind((far, 7))
+        listener.listen()
+        inside.settimeout(LIMIT_S)
+        inside.connect((far, 7))
+        with listener.accept()[0] as outside, interrupted(lab, a, "cut"):
+            b.wait_state("MASTER", LIMIT_S)
+            outside.send(b"!")
+            wait_until(lambda: held_resets(b), LIMIT_S, "b drops its reset", 0.2)
+            inside.send(b"?")
+            assert inside.recv(9) == b"!"
 
 
 @pytest.mark.acceptance

@@ -371,6 +371,10 @@ def _output(table: nft.Table) -> Iterator[bytes]:
     yield table.base_chain("sent", nft.LOCAL_OUT, priorities.FENCE_SENT)
     # oifname "lo" accept
     yield table.rule("sent", nft.match(nft.meta(nft.META_OIFNAME), _LOOPBACK_NAME), ip.ACCEPT)
+    # The chain "resets" drops these later. Conntrack has to see them first, so that it deletes the
+    # entry of the unknown connection. Otherwise that entry would keep NAT from using its port.
+    # tcp flags rst tcp flags ! ack accept
+    yield table.rule("sent", _is_bare_reset(), ip.ACCEPT)
     for version in ip.VERSIONS.values():
         # ip saddr vmap @groups4
         yield table.rule("sent", version.matches(), version.source(), _to_group(version))
@@ -384,7 +388,7 @@ def _output(table: nft.Table) -> Iterator[bytes]:
 
 
 def _resets(table: nft.Table) -> Iterator[bytes]:
-    """Apply a hold also to the resets of containers, and to those for clients on this host."""
+    """Apply the lease and the hold to the resets of this host and of its containers."""
     yield table.base_chain("resets", nft.POST_ROUTING, priorities.HELD_RESETS)
     for version in ip.VERSIONS.values():
         from_group = version.matches() + version.source() + _to_group(version)
