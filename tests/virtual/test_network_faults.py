@@ -1,5 +1,7 @@
 """Partitions, lost and repeated packets, cables, and a host that answers for the address without being a member."""
 
+from functools import partial
+
 import pytest
 
 from carp_common.frames import GROUP_MAC_IPV4, gratuitous_arp_reply, gratuitous_arp_request, unsolicited_neighbor_advert
@@ -276,6 +278,27 @@ def test_a_master_whose_device_is_removed_preempts_again_unless_that_repeats(wor
         a.kernel.remove_link("carp1-2")
         world.run(5)
         assert world.masters() == master
+
+
+def test_a_device_that_is_removed_while_an_address_is_put_back_is_no_refusal_of_the_kernel(world):
+    a, _ = world.start_group(2, mac_address="Virtual", preemption={"enabled": True})
+    exchange, monitors = a.kernel.exchange, a.kernel.monitors
+
+    def remove_device_first(requests):
+        """The request fails before the sidecar has read that the device is gone."""
+        if "putting it back" in a.log():
+            a.kernel.exchange = exchange
+            a.kernel.monitors = [partial(a.kernel.clock.at, a.kernel.clock.now + 0.01, one) for one in monitors]
+            a.kernel.remove_link("carp1-2")
+            a.kernel.monitors = monitors
+        return exchange(requests)
+
+    a.kernel.exchange = remove_device_first
+    a.kernel.remove_address(VIP4)
+    world.run(5)
+    assert "carp1-2 was removed or altered" in a.log()
+    assert "refused" not in a.log()
+    assert world.masters() == "a"
 
 
 @MACS

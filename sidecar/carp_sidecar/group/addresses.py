@@ -98,6 +98,8 @@ class Addresses:
         ownership = self._group.ownership
         address_errnos = errnos[: len(plan.take)]
         route_errnos = errnos[len(plan.take) :]
+        if errno.ENODEV in address_errnos:
+            return  # The device was deleted. ``placement`` acts on the kernel's report of that.
         # If an address failed, this member may step down. The routes' errors then mean nothing,
         # because the kernel rejects a route whose source address is missing.
         if ownership.is_using_addresses and not any(address_errnos):
