@@ -5,6 +5,7 @@ from ipaddress import ip_address
 import pytest
 
 from carp_common.frames import GROUP_MAC_IPV4, GROUP_MAC_IPV6
+from lab.attacker import refitted
 from lab.sidecar import VIP4, VIP6, group
 from virtual.host import CHECK
 
@@ -390,6 +391,19 @@ def test_a_backup_that_comes_back_finds_a_master_without_an_advert_link(world, f
     world.run(12)
     b.start() if absence == "restart" else b.heal()
     assert (world.watch(15), b.takeovers(since)) == (["a"], [])
+
+
+def test_a_request_that_a_former_master_has_routed_to_the_address_is_no_warning(world):
+    a, b = start(world)
+    b.stop()
+    lose_multicast(world, b)
+    b.start()
+    world.run(3)
+    to_address = (frame for _, _, frame in world.lan.frames if frame[30:34] == ip_address(VIP4).packed)
+    request = next(frame for frame in to_address if frame[23] == 112)
+    b.port().send(refitted(request, {22: bytes([254])}))
+    world.run(1)
+    assert "ttl" not in a.group()["adverts"]["rejected"]
 
 
 def test_the_copies_end_when_multicast_works_again(world):

@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from carp_common.frames import GROUP_IPV4, GROUP_IPV6, unicast_advert
+from carp_common.frames import GROUP_IPV4, GROUP_IPV6, HOP_LIMIT, unicast_advert
 from carp_protocol.effects import State
 from carp_protocol.packets.messages import Origin
 from carp_protocol.rate_limit import TokenBucket
@@ -120,6 +120,14 @@ class DirectPath:
         """Return whether a packet has arrived directly."""
         is_unicast_copy = self._is_multicast and origin.destination not in _MULTICAST
         return bool(self._group.engine.strict) and (origin.is_off_advert_link or is_unicast_copy)
+
+    def is_rerouted(self, origin: Origin) -> bool:
+        """Return whether a former master has routed a request for the virtual IP to this host.
+
+        The request may even be our own. Its low TTL does not mean that a member is behind a router.
+        """
+        virtual_ips = map(str, self._group.config.addresses)
+        return origin.ttl < HOP_LIMIT and origin.destination in virtual_ips
 
     def is_repetition(self, payload: bytes, *, is_direct: bool) -> bool:
         """Record a received packet, and return whether it has already come the other way."""

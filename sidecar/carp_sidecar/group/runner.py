@@ -306,6 +306,8 @@ class GroupRunner:
         """Handle a CARP packet with this group's VHID."""
         is_direct = self.direct_path.is_direct(origin)
         is_direct = is_direct and self.is_signed(payload, origin.source, origin.destination)
+        if is_direct and self.direct_path.is_rerouted(origin):
+            return
         if is_direct:
             self.direct_path.open(origin.source, origin.mac)
         if self.direct_path.is_repetition(payload, is_direct=is_direct):
