@@ -19,7 +19,7 @@ endif
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help demo test test-slow test-kubernetes test-upstream acceptance check lint format fuzz bench bench-clients bench-overload bench-interruptions bench-goals bench-scale bench-simulation bench-apply bench-hosts bench-detour bench-costs bench-micro bench-cluster bench-cni soak chaos cluster cluster-down cluster-shell cluster-kill cluster-boot pages pictures coverage release deb rpm site lock clean programs cluster-programs
+.PHONY: help demo test test-slow test-kubernetes test-upstream acceptance check lint format fuzz mutate bench bench-clients bench-overload bench-interruptions bench-goals bench-scale bench-simulation bench-apply bench-hosts bench-detour bench-costs bench-micro bench-cluster bench-cni soak chaos cluster cluster-down cluster-shell cluster-kill cluster-boot pages pictures coverage release deb rpm site lock clean programs cluster-programs
 
 help:
 	@echo "kubecarp: virtual IP addresses that survive the death of their host"
@@ -87,6 +87,10 @@ coverage: $(VENV)/.all ## show which lines and branches the unit tests do not re
 
 fuzz: $(VENV)/.all ## search for inputs that break a parser (ARGS="--target NAME --minutes M", --list, --replay FILE, --hypothesis)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m fuzz $(ARGS)
+
+mutate: $(VENV)/.all ## break the code in random places, and list the breaks that no quick test notices (ARGS="MODULE... --count N --seed N", --survivors, --help)
+	@tests/setup.sh mutate $(VENV)
+	@$(PY) -m tools.mutate $(ARGS)
 
 chaos: $(VENV)/.all programs ## cause random faults for ten minutes and check addresses and connections (ARGS="--seed N --minutes M --parts PART --replay SEED:ROUND")
 	@PYTHONPATH=sidecar:tests $(PY) -m chaos.run $(ARGS)

@@ -1,0 +1,118 @@
+"""Breaks a copy of the code in random places, and lists the breaks that no quick test notices."""
+
+import argparse
+import contextlib
+import hashlib
+import json
+import shutil
+import sys
+import tempfile
+from dataclasses import asdict
+from pathlib import Path
+
+import pytest
+
+from tools.mutate.breaks import Break, find, sample
+from tools.mutate.trials import Result, Trials
+
+DECIDING_CODE = (
+    "sidecar/carp_protocol/election",
+    "sidecar/carp_sidecar/clients/noise.py",
+    "sidecar/carp_sidecar/clients/connection.py",
+    "sidecar/carp_sidecar/clients/group.py:configure,close,subscribed,from_backup,_from_backup",
+    "sidecar/carp_sidecar/clients/server.py:_accept,_serve,_Session",
+    "sidecar/carp_detour/forward/ring.py",
+    "operator/carp_operator/egress/blocks.py",
+    "operator/carp_operator/services/allocator.py",
+)
+THEIR_TESTS = (
+    "tests/unit/protocol",
+    "tests/unit/sidecar/clients",
+    "tests/unit/sidecar/group",
+    "tests/unit/detour",
+    "tests/unit/operator/egress",
+    "tests/unit/operator/services",
+    "tests/simulation",
+    "tests/virtual",
+)
+_NOT_COPIED = shutil.ignore_patterns(".*", "build", "dist")
+_PYTEST_OPTIONS = ("-qq", "--tb=no", "--timeout=60", "-m", "not slow and not acceptance")
+
+
+def parse_arguments() -> argparse.Namespace:
+    """Read the command line."""
+    parser = argparse.ArgumentParser(prog="make mutate", description=__doc__)
+    add = parser.add_argument
+    add("modules", nargs="*", help="FOLDER, FILE or FILE:NAME,NAME (default: the deciding code)")
+    add("--tests", nargs="+", default=THEIR_TESTS, help="default: the tests of the deciding code")
+    add("--count", type=int, default=500, help="how many breaks to try (default: %(default)s)")
+    add("--seed", type=int, default=0, help="chooses the breaks (default: %(default)s)")
+    add("--seconds", type=float, default=10, help="of tests for each break (default: %(default)s)")
+    add("--survivors", action="store_true", help="try only the survivors of the last run again")
+    add("--output", type=Path, default="build/mutate", help="default: %(default)s")
+    return parser.parse_args()
+
+
+def fingerprint(arguments: list[str]) -> str:
+    """Return a digest that changes with the arguments, the code and the tests."""
+    digest = hashlib.sha256(" ".join(arguments).encode())
+    for folder in ("operator", "sidecar", "tests"):
+        for path in sorted(Path(folder).rglob("*.py")):
+            digest.update(path.read_bytes())
+    return digest.hexdigest()[:10]
+
+
+def print_summary(breaks: list[Break], results: dict[str, Result]) -> None:
+    """Print the survivors, and how many breaks of each module the tests have noticed."""
+    tried = sorted((one for one in breaks if one.name in results), key=lambda b: (b.path, b.line))
+    survivors = [one for one in tried if not results[one.name].noticed_by]
+    for one in survivors:
+        result = results[one.name]
+        print(f"\n{one.path}:{one.line}: {result.chosen} of {result.reaching} tests ran and passed")
+        print(one.diff())
+    print()
+    for path in dict.fromkeys(one.path for one in tried):
+        total = sum(one.path == path for one in tried)
+        print(f"{total - sum(one.path == path for one in survivors):4} of {total:4}  {path}")
+    print(f"The tests have noticed {len(tried) - len(survivors)} of {len(tried)} breaks.")
+
+
+def main() -> int:
+    """Return 0 if all breaks were tried, whether or not some have survived."""
+    options = parse_arguments()
+    output = options.output.resolve()
+    output.mkdir(parents=True, exist_ok=True)
+    record = output / "results.json"
+    modules, results = options.modules or DECIDING_CODE, {}
+    if options.survivors:
+        if not record.exists():
+            sys.exit(f"There is no earlier run in {output}.")
+        modules, stored = json.loads(record.read_text())
+        results = {name: Result(**fields) for name, fields in stored.items()}
+
+    def report(one: Break, result: Result) -> None:
+        results[one.name] = result
+        record.write_text(json.dumps([modules, results], default=asdict, indent=1))
+        print(f"{one.path}:{one.line}: {result.noticed_by or 'survived'}", flush=True)
+
+    with tempfile.TemporaryDirectory(prefix="kubecarp-mutate-") as folder:
+        copy = shutil.copytree(".", Path(folder) / "copy", ignore=_NOT_COPIED)
+        with contextlib.chdir(copy):
+            breaks = [one for module in modules for one in find(module)]
+            if options.survivors:
+                chosen = [b for b in breaks if b.name in results and not results[b.name].noticed_by]
+            else:
+                chosen = sample(breaks, options.count, options.seed)
+            print(f"Trying {len(chosen)} of {len(breaks)} possible breaks.", flush=True)
+            paths = sorted({one.path for one in breaks})
+            profile = output / f"profile-{fingerprint([*modules, *options.tests])}.json"
+            status = pytest.main(
+                [*_PYTEST_OPTIONS, f"--basetemp={folder}/tests", *options.tests],
+                [Trials(chosen, paths, options.seconds, profile, report)],
+            )
+    print_summary(breaks, results)
+    return status
+
+
+if __name__ == "__main__":
+    sys.exit(main())
