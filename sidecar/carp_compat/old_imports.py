@@ -574,8 +574,12 @@ MOVED_NAMES = {
     "carp_operator.plan.planner_cache": {
         "CachedGroup": "carp_operator.compat:CachedGroup",
     },
+    "carp_operator.plan.service_allocator": {
+        "AddressAllocator": "carp_operator.services.compat:AddressAllocator",
+    },
     "carp_operator.plan.service_register": {
-        "Register": "carp_operator.services.allocator:AddressAllocator",
+        "AddressAllocator": "carp_operator.services.compat:AddressAllocator",
+        "Register": "carp_operator.services.compat:AddressAllocator",
     },
     "carp_operator.plan.service_remarks": {
         "find_remark": "carp_operator.services.warnings:find_warning",

@@ -23,12 +23,11 @@ from carp_operator.api.names import LOAD_BALANCER_CLASS
 from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import Service
 
-from .allocator import AddressAllocator
+from .allocator import AddressAllocator, Basis
 from .exchanges import Move, find_exchanges
 from .pools import Address, Pools
 from .requests import AddressProblem, read_requests, reassign_hint, with_foreign_requests
 from .search import AddressSearch
-from .sharing import may_stay_together
 from .warnings import find_warning
 
 
@@ -181,16 +180,12 @@ class _AssignmentSteps:
         return missing
 
     def _restore(self, service: Service, address: Address) -> None:
-        if address in self._allocator.pools.withdrawn:  # It belongs to the control plane.
-            return
         is_needed = (
             address.version in service.versions
             and address.version not in self._allocator.given(service)
         )
-        if is_needed and all(
-            may_stay_together(service, other) for other in self._allocator.users.get(address, ())
-        ):
-            self._allocator.give(service, address)
+        if is_needed:
+            self._allocator.give(service, address, Basis.KEEP)
 
     # ---- steps 2 and 3: new addresses ------------------------------------------------------------
 
@@ -199,7 +194,7 @@ class _AssignmentSteps:
         moves = list(filter(None, map(self._requested_move, services)))
         for move in find_exchanges(moves, self._allocator.users):
             for address in move.wants:
-                self._allocator.give(move.service, address)
+                self._allocator.give(move.service, address, Basis.EXCHANGE)
 
     def _requested_move(self, service: Service) -> Move | None:
         """Return the move that the Service requests, if only other Services can block it."""
@@ -214,7 +209,9 @@ class _AssignmentSteps:
         leaves = frozenset(
             assigned[address.version] for address in wants if address.version in assigned
         )
-        is_refused = any(self._allocator.refuse_address(address, service) for address in wants)
+        is_refused = any(
+            self._allocator.refuse(address, service, Basis.EXCHANGE) for address in wants
+        )
         return Move(service, leaves, wants) if leaves and not is_refused else None
 
     def complete(self, services: list[Service]) -> list[tuple[Service, AddressProblem | None]]:
@@ -301,13 +298,13 @@ class _AssignmentSteps:
                 other for other in sharers if _creation_order(other) < _creation_order(service)
             ]
         if shared := self._find_shared(service, version, sharers):
-            self._allocator.give(service, shared)
+            self._allocator.give(service, shared, Basis.JOIN)
 
     def _assign_missing(
         self, service: Service, requests: Mapping[int, Address]
     ) -> AddressProblem | None:
         """Assign an address in each family where the Service has none, or has the wrong one."""
-        chosen: list[Address] = []
+        chosen: list[tuple[Address, Basis]] = []
         problems: dict[int, AddressProblem] = {}
         for version in service.versions:
             requested = requests.get(version)
@@ -322,8 +319,9 @@ class _AssignmentSteps:
         # That is why the loop above assigns nothing yet.
         if problems and service.needs_all:
             return next(iter(problems.values()))
-        for address in chosen:
-            self._allocator.give(service, address)
+        for address, basis in chosen:
+            if refusal := self._allocator.give(service, address, basis):
+                problems[address.version] = refusal
         # With PreferDualStack, one address is enough. So a problem is reported only if the Service
         # has no address, or wanted a specific or a different one.
         assigned = self._allocator.given(service)
@@ -343,13 +341,13 @@ class _AssignmentSteps:
 
     def _choose(
         self, service: Service, version: int, requested: Address | None
-    ) -> Address | AddressProblem:
+    ) -> tuple[Address, Basis] | AddressProblem:
         """Choose the requested address, else a shared one, else an externalIP, else a free one."""
         allocator = self._allocator
         if requested:
-            return allocator.refuse(requested, service) or requested
+            return allocator.refuse(requested, service) or (requested, Basis.NEW)
         if shared := self._find_shared(service, version, allocator.sharers(service)):
-            return shared
+            return shared, Basis.JOIN
         candidates = allocator.candidates(service)
         if isinstance(candidates, AddressProblem):
             return candidates
@@ -360,8 +358,9 @@ class _AssignmentSteps:
                 and allocator.suits(address, service)
                 and not allocator.refuse(address, service)
             ):
-                return address
-        return self._search.find(candidates, version, service)
+                return address, Basis.NEW
+        found = self._search.find(candidates, version, service)
+        return found if isinstance(found, AddressProblem) else (found, Basis.NEW)
 
     def _find_shared(
         self, service: Service, version: int, sharers: Iterable[Service]
@@ -372,6 +371,6 @@ class _AssignmentSteps:
             address = allocator.given(other).get(version)
             if address is None or other is service:
                 continue
-            if allocator.has_room(address, service) and allocator.may_join(address, service):
+            if not allocator.refuse(address, service, Basis.JOIN):
                 return address
         return None

@@ -1,10 +1,12 @@
 """Tracks which Service has which address during one plan, and decides who may have an address.
 
-``addresses`` uses these rules to assign addresses to LoadBalancer Services.
+``AddressAllocator.refuse`` is the one check of an address, and ``give`` applies it to every
+assignment. ``addresses`` decides in which order the Services try which addresses.
 """
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from enum import Enum, auto
 
 from carp_operator.api.group import format_time, read_addresses
 from carp_operator.api.pool import CarpPool
@@ -13,7 +15,20 @@ from carp_operator.api.service import Service
 
 from .pools import Address, Pools
 from .requests import AddressProblem, reassign_hint
-from .sharing import can_share, common_port, why_not_shared
+from .sharing import can_share, common_port, may_stay_together, why_not_shared
+
+
+class Basis(Enum):
+    """The way in which a Service gets an address. It decides which rules apply."""
+
+    NEW = auto()
+    """The Service requests the address, or a search has found it."""
+    EXCHANGE = auto()
+    """The Service requests the address, and ``find_exchanges`` decides whether its users leave."""
+    JOIN = auto()
+    """Another Service with the same sharing key has the address."""
+    KEEP = auto()
+    """The Service already has the address, and keeps it even if its pool has changed."""
 
 
 class AddressAllocator:
@@ -49,12 +64,20 @@ class AddressAllocator:
 
     # ---- current assignments ---------------------------------------------------------------------
 
-    def give(self, service: Service, address: Address) -> None:
-        """Assign an address to a Service.
+    def give(
+        self, service: Service, address: Address, basis: Basis = Basis.NEW
+    ) -> AddressProblem | None:
+        """Assign an address to a Service, or return why the Service cannot have it.
 
         The Service stays in ``users`` of its former address, because its status still lists that
         address.
         """
+        if problem := self.refuse(address, service, basis):
+            return problem
+        self._assign(service, address)
+        return None
+
+    def _assign(self, service: Service, address: Address) -> None:
         self._assigned[service.key][address.version] = address
         self.users.setdefault(address, []).append(service)
 
@@ -93,28 +116,54 @@ class AddressAllocator:
 
     # ---- rules -----------------------------------------------------------------------------------
 
-    def has_room(self, address: Address, service: Service) -> bool:
-        """Return whether the Service can share the address with all Services that use it."""
-        return all(
-            can_share(service, user) for user in self.users.get(address, ()) if user is not service
+    def refuse(
+        self, address: Address, service: Service, basis: Basis = Basis.NEW
+    ) -> AddressProblem | None:
+        """Return why ``give`` would refuse the address to the Service, or None if it would not."""
+        match basis:
+            case Basis.NEW:
+                return self._refuse_address(address, service) or self._refuse_room(address, service)
+            case Basis.EXCHANGE:
+                return self._refuse_address(address, service)
+            case Basis.JOIN:
+                return self._refuse_join(address, service) or self._refuse_room(address, service)
+            case Basis.KEEP:
+                return self._refuse_keep(address, service)
+
+    def _refuse_room(self, address: Address, service: Service) -> AddressProblem | None:
+        """Return why the Service cannot share the address with all Services that use it."""
+        users = self.users.get(address, [])
+        if all(can_share(service, user) for user in users if user is not service):
+            return None
+        return AddressProblem(
+            ServiceReason.ADDRESS_TAKEN,
+            f"Service {users[0].key} has {address}; ask for another address. Two Services of a "
+            "namespace can share one if both have the same annotation kubecarp.io/share, "
+            "different ports, and the same externalTrafficPolicy; with Local, the same "
+            "selector as well",
         )
 
-    def refuse(self, address: Address, service: Service) -> AddressProblem | None:
-        """Return why the Service cannot have an address that it requests, or None if it can."""
-        if problem := self.refuse_address(address, service):
+    def _refuse_join(self, address: Address, service: Service) -> AddressProblem | None:
+        """Return why the Service may not move to an address that other Services already use."""
+        owner = self.pools.owner(address)
+        if owner and (problem := self._refuse_pool(owner, service)):
             return problem
-        if not self.has_room(address, service):
-            other = self.users[address][0].key
-            return AddressProblem(
-                ServiceReason.ADDRESS_TAKEN,
-                f"Service {other} has {address}; ask for another address. Two Services of a "
-                "namespace can share one if both have the same annotation kubecarp.io/share, "
-                "different ports, and the same externalTrafficPolicy; with Local, the same "
-                "selector as well",
-            )
+        if self.has_to_leave(address, service):
+            return AddressProblem(ServiceReason.NOT_ALLOWED, f"{address} is not for this Service")
+        return self.find_fault(address, service)
+
+    def _refuse_keep(self, address: Address, service: Service) -> AddressProblem | None:
+        """Return why the Service loses an address that it already has."""
+        if address in self.pools.withdrawn:
+            message = f"{address} is the address of the control plane"
+            return AddressProblem(ServiceReason.ADDRESS_TAKEN, message)
+        for user in self.users.get(address, ()):
+            if not may_stay_together(service, user):
+                message = f"Service {user.key} has {address}"
+                return AddressProblem(ServiceReason.ADDRESS_TAKEN, message)
         return None
 
-    def refuse_address(self, address: Address, service: Service) -> AddressProblem | None:
+    def _refuse_address(self, address: Address, service: Service) -> AddressProblem | None:
         """Return why the Service could not have the address even if all other Services left it."""
         if description := self.reserved.get(address):
             return AddressProblem(
@@ -228,13 +277,6 @@ class AddressAllocator:
         return service.reassigned and (
             not self.suits(address, service) or self.find_fault(address, service) is not None
         )
-
-    def may_join(self, address: Address, service: Service) -> bool:
-        """Return whether the Service may move to an address that other Services already use."""
-        owner = self.pools.owner(address)
-        if owner and self._refuse_pool(owner, service):
-            return False
-        return not self.has_to_leave(address, service) and not self.find_fault(address, service)
 
     def find_fault(self, address: Address, service: Service) -> AddressProblem | None:
         """Return why clients might not reach the Service at this address, or None."""

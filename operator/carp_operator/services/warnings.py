@@ -11,7 +11,7 @@ from carp_operator.api.names import ADDRESSES_ANNOTATION, SHARE_ANNOTATION
 from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import Service
 
-from .allocator import AddressAllocator
+from .allocator import AddressAllocator, Basis
 from .pools import Address
 from .requests import AddressProblem, reassign_hint
 from .sharing import why_not_shared
@@ -86,7 +86,9 @@ def _how_to_join(allocator: AddressAllocator, service: Service, address: Address
     """Tell the user how to move the Service to this shared address."""
     reasons = (why_not_shared(service, other) for other in allocator.holders(address))
     conflicts = list(filter(None, reasons))
-    if not allocator.may_join(address, service):
+    refusal = allocator.refuse(address, service, Basis.JOIN)
+    # The address may be taken only by a Service that is moving away, which needs no remedy.
+    if refusal and refusal.reason != ServiceReason.ADDRESS_TAKEN:
         conflicts.append("that address is not for this Service")
     if conflicts:
         return (
