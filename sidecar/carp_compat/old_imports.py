@@ -420,11 +420,15 @@ MOVED_NAMES = {
         "read_unreadable": "carp_operator.api.group:unreadable_group",
     },
     "carp_operator.api.group_schema": {
+        "CONDITIONS": "carp_operator.api.compat:CONDITIONS",
         "MAX_LISTED_MEMBERS": "carp_operator.api.group_status:MAX_LISTED_MEMBERS",
     },
     "carp_operator.api.old_spellings": {
         "entry_of_today": "carp_operator.api.old_spellings:upgrade_entry",
         "spec_of_today": "carp_operator.api.old_spellings:upgrade_spec",
+    },
+    "carp_operator.api.rules": {
+        "RULES_ABOUT_CHANGES": "carp_operator.api.compat:RULES_ABOUT_CHANGES",
     },
     "carp_operator.api.schema": {
         "IP_NETWORK": "carp_operator.api.schema:MAX_CIDR_LENGTH",
@@ -848,6 +852,9 @@ MOVED_NAMES = {
     "carp_sidecar.importer.bsd.host": {
         "Unreadable": "carp_sidecar.importer.bsd.host:UnreadableFile",
     },
+    "carp_sidecar.importer.keepalived.command": {
+        "import_keepalived": "carp_sidecar.importer.keepalived.compat:import_keepalived",
+    },
     "carp_sidecar.importer.keepalived.groups": {
         "Maker": "carp_sidecar.importer.keepalived.groups:GroupBuilder",
     },
@@ -924,6 +931,7 @@ MOVED_NAMES = {
     },
     "carp_sidecar.virtual_mac.servers": {
         "Servers": "carp_sidecar.virtual_mac.servers:ServerInspector",
+        "udp_ports": "carp_sidecar.virtual_mac.compat:udp_ports",
     },
 }
 """For each old module, maps its moved or renamed names to ``module:name``.

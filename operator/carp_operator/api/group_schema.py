@@ -9,7 +9,6 @@ from carp_protocol.settings.kinds import Scope
 from carp_protocol.settings.table import GROUP
 
 from . import rules
-from .conditions import CONDITION_LIST
 from .group_status import GROUP_STATUS
 from .names import ENDPOINT_CHECK, KUBE_PROXY_CHECK
 from .schema import (
@@ -174,8 +173,6 @@ GROUP_FIELDS["healthChecks"] = GROUP_FIELDS["healthChecks"] | {
         )
     ],
 }
-
-CONDITIONS = status_schema(CONDITION_LIST)
 
 
 def _ready(field: str) -> str:

@@ -198,7 +198,3 @@ VHID_FITS_STATUS = _define(
     "delete the group and create it again",
     None,
 )
-RULES_ABOUT_CHANGES = frozenset(
-    rule["message"] for rule in (MODE_STAYS, VHID_STAYS, VHID_FITS_STATUS)
-)
-"""These rules need the previous version of the object or its status, so ``render`` skips them."""

@@ -71,7 +71,7 @@ _COMMON_PORTS = {111, 123, 162, 514}
 rpcbind and NTP reply according to
 the routing table, and SNMP traps and syslog get no reply.
 """
-_HARMLESS_PORTS = frozenset(_INFRASTRUCTURE_PORTS | _COMMON_PORTS)
+HARMLESS_PORTS = frozenset(_INFRASTRUCTURE_PORTS | _COMMON_PORTS)
 _VPN_KINDS = ("wireguard", "tun", "ovpn", "ovpn-dco")
 """The link kinds of VPNs, whose servers often use a port in the ephemeral range."""
 _KUBERNETES_DUMMIES = ("kube-ipvs0", "kube-dummy-if", "nodelocaldns")
@@ -222,7 +222,7 @@ class ServerInspector:
             for key, (result, seen_at) in self._remembered.items()
             if now < seen_at + _REMEMBERED_S
         }
-        ignored_ports = _HARMLESS_PORTS.union(self._own_ports())
+        ignored_ports = HARMLESS_PORTS.union(self._own_ports())
         self._udp_servers = [
             server for server in _read_udp_servers() if server.port not in ignored_ports
         ]
@@ -278,16 +278,6 @@ def _routed_families(config: GroupConfig, links: Links, link: Link) -> set[int]:
 def _has_strict_rp_filter(link: Link) -> bool:
     values = (read_sysctl(f"ipv4/conf/{name}/rp_filter") or 0 for name in ("all", link.name))
     return max(values) == _STRICT
-
-
-def udp_ports(table: str) -> Iterator[int]:
-    """Yield the ports of the wildcard servers in the text of /proc/net/udp or udp6.
-
-    This assumes the default range of ephemeral ports.
-    """
-    for server in udp_servers(table, ClientPorts()):
-        if server.address.is_unspecified and server.port not in _HARMLESS_PORTS:
-            yield server.port
 
 
 def _read_udp_servers() -> Iterator[UdpServer]:

@@ -84,20 +84,12 @@ def _no_instance_error(file: str, causes: list[tuple[Line, str]]) -> NotKeepaliv
     return NotKeepalived(line.place, message)
 
 
-def import_keepalived(arguments: Namespace) -> int:
-    """Import ``arguments.file``, and print the report.
-
-    Raises ConfigError.
-
-    Returns the exit code, which is 1 if any statement was not translated exactly.
-    """
-    return import_text(read_text(arguments.file, MAX_CHARACTERS), arguments)
-
-
 def import_text(text: str, arguments: Namespace) -> int:
-    """Like ``import_keepalived``, for a file that was already read.
+    """Import ``text``, the content of ``arguments.file``, and print the report.
 
     The caller has read the file to detect its format, and a pipe cannot be read a second time.
+    Returns the exit code, which is 1 if any statement was not translated exactly. Raises
+    ConfigError.
     """
     host = arguments.config_id or socket.gethostname().partition(".")[0]
     toml, report = convert(arguments.file, text, host=host, read_files=_read_files)

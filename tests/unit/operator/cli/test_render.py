@@ -12,8 +12,9 @@ from typing import Any
 import pytest
 import yaml
 
+from carp_operator.api.compat import RULES_ABOUT_CHANGES
 from carp_operator.api.group_schema import group_crd
-from carp_operator.api.rules import RULES, RULES_ABOUT_CHANGES
+from carp_operator.api.rules import RULES
 from carp_operator.cli.main import main
 from carp_operator.cli.static.schema_check import check, with_defaults
 from carp_protocol.settings.config import Detection, MacAddress, Mode, PeerMode, SidecarConfig

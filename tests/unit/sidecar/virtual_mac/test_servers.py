@@ -12,8 +12,9 @@ from carp_protocol.settings.config import HostPorts
 from carp_protocol.settings.routes import Rule
 from carp_sidecar.virtual_mac import interface_scanner, servers
 from carp_sidecar.virtual_mac.bound_sockets import BoundSocket
+from carp_sidecar.virtual_mac.compat import udp_ports
 from carp_sidecar.virtual_mac.rule_sets import RuleSet
-from carp_sidecar.virtual_mac.servers import ServerInspector, udp_ports
+from carp_sidecar.virtual_mac.servers import ServerInspector
 from unit.sidecar.kernel.test_address_plan import ETH0, address, group, link, snapshot
 
 WIREGUARD = replace(link(3, "wg0", kind="wireguard"), mac="")
