@@ -37,6 +37,7 @@ from carp_common.detour_view import FrontendKey
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel import priorities
+from carp_common.kernel.table_names import RING_TABLE
 from carp_detour.avoid.translation_rules import POD_LINKS, encode_key
 from carp_detour.forward.ring import Ring
 from carp_detour.kernel.leases import Lease
@@ -44,9 +45,7 @@ from carp_detour.kernel.uplink import Uplink
 from carp_detour.liveness import probe_rules
 from carp_detour.liveness.claims import EVERYTHING, Claims
 
-TABLES = {
-    size: nft.Table(version.family, "kubecarp-older") for size, version in ip.VERSIONS.items()
-}
+TABLES = {size: nft.Table(version.family, RING_TABLE) for size, version in ip.VERSIONS.items()}
 LEASE_S = 600
 """How long the rules keep working after the detour has exited.
 

@@ -19,6 +19,7 @@ from carp_common.kernel import netlink
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.socket_buffers import enlarge_buffers
+from carp_common.kernel.table_names import RING_TABLE
 from carp_common.logs import log_event
 from carp_protocol.rate_limit import TokenBucket
 from carp_sidecar.clients.rules import REPORTED_BYTES, Rules
@@ -45,7 +46,7 @@ _BATCHES_PER_S = 200
 The kernel drops the reports that do not fit into the socket.
 """
 _BUFFER_BYTES = 4 << 20
-_DETOUR_TABLES = [nft.Table(family, "kubecarp-older") for family in (nft.IPV4, nft.IPV6)]
+_DETOUR_TABLES = [nft.Table(family, RING_TABLE) for family in (nft.IPV4, nft.IPV6)]
 
 # linux/netlink.h, linux/netfilter/nfnetlink_log.h
 _NETLINK_NETFILTER = 12

@@ -18,12 +18,12 @@ from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.nft_decoding import read_elements
+from carp_common.kernel.table_names import RING_TABLE
 from carp_protocol.effects import State
 from carp_sidecar.group.runner import GroupRunner
 
 _DEMOTION_NAME = "detour"
 _FILE = "detour.json"
-_RING_TABLE = "kubecarp-older"
 _WAIT_S = 600.0
 """How long the demotion lasts at most, because the detour may have been switched off."""
 _FIRST_POLL_S = 0.5
@@ -101,7 +101,7 @@ def _find_covered() -> frozenset[bytes]:
     covered = set[bytes]()
     with contextlib.closing(Netfilter()) as netfilter:
         for version in ip.VERSIONS.values():
-            table = nft.Table(version.family, _RING_TABLE)
+            table = nft.Table(version.family, RING_TABLE)
             if read_elements(netfilter, table, "lease"):
                 covered.update(read_elements(netfilter, table, "services"))
     return frozenset(covered)
