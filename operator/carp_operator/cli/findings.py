@@ -197,10 +197,12 @@ def worst(findings: Iterable[Finding]) -> Level:
     return max((finding.level for finding in findings), default=Level.NOTE)
 
 
-def evaluate(snapshot: Snapshot, now: float, names: Iterable[str] = ()) -> ClusterStatus:
+def evaluate(
+    snapshot: Snapshot, now: float, names: Iterable[str] = (), services: Sequence[Service] = ()
+) -> ClusterStatus:
     """Evaluate the snapshot at the time ``now``, in seconds since 1970.
 
-    With ``names``, only these groups, their nodes and their Services are evaluated, and no pools.
+    With ``names``, only these groups, their nodes and ``services`` are evaluated, and no pools.
     """
     selected = set(names)
     silent = snapshot.silent_hosts()
@@ -218,7 +220,7 @@ def evaluate(snapshot: Snapshot, now: float, names: Iterable[str] = ()) -> Clust
     ):
         if name in node_findings:
             node_findings[name] += (finding,)
-    services = _served_by(groups, snapshot) if selected else snapshot.services
+    services = services if selected else snapshot.services
     pools = () if selected else snapshot.pools
     pool_findings = {pool.name: tuple(_pool_findings(pool)) for pool in pools}
     without_address = [service.key for service in snapshot.services if not service.addresses]
@@ -236,11 +238,6 @@ def evaluate(snapshot: Snapshot, now: float, names: Iterable[str] = ()) -> Clust
         unreported=tuple(sorted(unreported)),
         hidden=frozenset({"nodes"}) if snapshot.nodes is None else frozenset(),
     )
-
-
-def _served_by(groups: Iterable[GroupSnapshot], snapshot: Snapshot) -> list[Service]:
-    addresses = {address for group in groups for address in group.addresses}
-    return [one for one in snapshot.services if addresses.intersection(map(str, one.addresses))]
 
 
 def evaluate_pods(obstacles: Iterable[PodProblem]) -> dict[str, tuple[Finding, ...]]:

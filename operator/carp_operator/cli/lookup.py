@@ -81,6 +81,21 @@ def groups_for(
     )
 
 
+def services_for(
+    word: str, groups: Mapping[str, GroupSnapshot], services: Collection[Service]
+) -> list[Service]:
+    """Return the Service that ``word`` names, or else all Services of the groups that it refers to.
+
+    ``groups_for`` must have accepted ``word``.
+    """
+    is_group_or_address = word in groups or read_addresses([word.strip("[]")])
+    if not is_group_or_address and (service := service_named(word, services)):
+        return [service]
+    names = groups_for(word, groups, services, has_pools=True)
+    addresses = {address for name in names for address in groups[name].addresses}
+    return [one for one in services if addresses.intersection(map(str, one.addresses))]
+
+
 def service_named(word: str, services: Iterable[Service]) -> Service | None:
     """Return the Service that ``word`` names as NAMESPACE/NAME, NAME or service/NAME, or None.
 

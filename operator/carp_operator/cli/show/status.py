@@ -17,7 +17,7 @@ from carp_common.output import json_text, write_document
 from carp_operator.api.errors import OperatorError
 from carp_operator.cli.arguments import complete_groups
 from carp_operator.cli.findings import ClusterStatus, evaluate
-from carp_operator.cli.lookup import GROUP_HELP, groups_for
+from carp_operator.cli.lookup import GROUP_HELP, groups_for, services_for
 from carp_operator.cli.session import DONE, FAILED, Session, cluster_options, output_option
 from carp_operator.cli.snapshot import Snapshot
 from carp_operator.cli.terminal import Screen
@@ -131,8 +131,14 @@ class _Poller:
             for argument in self._groups
             for name in groups_for(argument, by_name, snapshot.services, has_pools=has_pools)
         ]
+        keys = {
+            service.key
+            for argument in self._groups
+            for service in services_for(argument, by_name, snapshot.services)
+        }
+        services = [service for service in snapshot.services if service.key in keys]
         now = self.time()
-        return _Poll(snapshot, evaluate(snapshot, now, names), now)
+        return _Poll(snapshot, evaluate(snapshot, now, names, services), now)
 
     def poll_again(self) -> _Poll:
         """Poll after a pause. Raises OperatorError."""

@@ -171,6 +171,28 @@ def test_the_check_of_one_service_fails_if_its_egress_does():
 
 
 @pytest.mark.parametrize(
+    "arguments, fails",
+    [
+        (["default/web"], False),
+        (["service/web"], False),
+        (["default/mail"], True),
+        (["default/web", "default/mail"], True),
+        (["default/web", "web"], True),
+        (["web"], True),
+        (["10.0.0.5"], True),
+    ],
+    ids=str,
+)
+def test_the_check_of_one_service_ignores_the_other_services_of_its_group(arguments, fails):
+    sibling = service("mail", "10.0.0.5")
+    sibling["metadata"]["annotations"] = {EGRESS_ANNOTATION: "true"}
+    failed = {"type": EGRESS_CONDITION, "status": "False", "reason": "NoReplies", "message": "no probe returns"}
+    sibling["status"]["conditions"].append(failed)
+    code, out, _ = run(cluster([ON] * 3, sibling), "status", "--check", *arguments)
+    assert (code, "no probe returns" in out) == (int(fails), fails)
+
+
+@pytest.mark.parametrize(
     "warning, headline",
     [("a strict rp_filter drops requests", "a node has a warning"), ("this host is recovering", "all is well")],
 )
