@@ -40,6 +40,7 @@ package_of() {
         rpmbuild) echo rpm ;;
         ansible-playbook) echo ansible-core ;;
         qemu-system-x86_64) echo qemu-system-x86 ;;
+        qemu-system-aarch64) echo qemu-system-arm ;;
         *) echo "$1" ;;
     esac
 }
