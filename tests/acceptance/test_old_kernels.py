@@ -30,5 +30,7 @@ def test_all_tables_load_and_a_reset_a_handover_the_fence_and_egress_work(debian
 @pytest.mark.timeout(2 * LIMIT_S + 60)
 def test_on_linux_6_1_a_node_gets_the_egress_ports_for_150_connections_a_second(tmp_path):
     program = Path(lab.old_kernel_ports.__file__)
-    said = run_python(program, tmp_path, f"{SOURCES}:{SOURCES}/../operator:{program.parents[1]}", 2 * LIMIT_S)
+    python_path = f"{SOURCES}:{SOURCES}/../operator:{program.parents[1]}"
+    said = run_python(program, tmp_path, python_path, 2 * LIMIT_S, lab.old_kernel_ports.KERNEL_OPTIONS)
+    assert "conntrack limit: 131072" in said.splitlines(), said
     assert "failures: 0" in said.splitlines(), said

@@ -15,8 +15,11 @@ from lab.sidecar import CALM, VIP4, start_cluster
 PER_S = 150
 SECONDS = 300
 CONNTRACK_MAX = Path("/proc/sys/net/netfilter/nf_conntrack_max")
-KUBE_PROXY_MIN = 131_072
-"""kube-proxy raises the limit to this. The default of so small a machine is less than the connections need."""
+KERNEL_OPTIONS = "nf_conntrack.hashsize=16384"
+"""The kernel allows eight connections for each bucket, which gives the limit of 131 072 that kube-proxy sets.
+
+The default of so small a machine is less than the connections need.
+"""
 
 
 def count_failures(listener, report):
@@ -46,8 +49,7 @@ def main():
         nodes.sidecars = start_cluster(lab, 1, addresses=list(ADDRESSES), host_ports="Closed", **CALM)
         nodes.grant()
         nodes.wait_reason()
-        print("default conntrack limit:", CONNTRACK_MAX.read_text(), end="", flush=True)
-        CONNTRACK_MAX.write_text(str(KUBE_PROXY_MIN))
+        print("conntrack limit:", CONNTRACK_MAX.read_text(), end="", flush=True)
         listener = nodes.open_socket(lab.client.namespace, SERVERS[0])
         listener.bind((SERVERS[0], 0))
         listener.listen()
