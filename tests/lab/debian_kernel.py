@@ -18,6 +18,7 @@ from tools.programs import cache_folder, locked
 PACKAGES = "linux-image-amd64", "busybox-static"
 DRIVERS = "virtio_pci", "9pnet_virtio", "9p"
 """What the kernel needs to reach its disk. It loads everything else from there."""
+QEMU_OPTIONS = "-accel", "tcg,thread=single", "-smp", "1", "-nodefaults", "-no-reboot"
 START = "---- started ----"
 _INIT = """#!/bin/busybox sh
 /bin/busybox mount -t devtmpfs none /dev
@@ -97,18 +98,7 @@ def run_python(
     paths = f"PATH=/usr/sbin:/usr/bin:/sbin:/bin TMPDIR=/run PYTHONDONTWRITEBYTECODE=1 PYTHONPATH={python_path}"
     archive = _first_disk(system, folder, f"exec env {paths} {sys.executable} {program}")
     (kernel,) = (system / "boot").glob("vmlinuz-*")
-    machine = [
-        "-accel",
-        "tcg,thread=single",
-        "-icount",
-        "shift=1,sleep=on",
-        "-smp",
-        "1",
-        "-m",
-        "1024",
-        "-nodefaults",
-        "-no-reboot",
-    ]
+    machine = ["-icount", "shift=1,sleep=on", "-m", "1024", *QEMU_OPTIONS]
     disk = ["-virtfs", "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap"]
     boot = [
         "-kernel",
@@ -118,7 +108,12 @@ def run_python(
         "-append",
         f"console=ttyS0 quiet panic=-1 mitigations=off {kernel_options}",
     ]
-    command = ["qemu-system-x86_64", *machine, *disk, *boot, "-display", "none", "-serial", "stdio"]
+    return read_console(["qemu-system-x86_64", *machine, *disk, *boot], folder, limit_s)
+
+
+def read_console(qemu: list[str], folder: Path, limit_s: float) -> str:
+    """Run QEMU to its end, and return what the machine printed after ``START``. ``folder`` gets the whole output."""
+    command = [*qemu, "-display", "none", "-serial", "stdio"]
     with (folder / "console").open("wb") as console:
         subprocess.run(
             command, stdin=subprocess.DEVNULL, stdout=console, stderr=subprocess.STDOUT, timeout=limit_s, check=False

@@ -23,7 +23,7 @@ def _run(*command: str | Path, folder: Path | None = None) -> str:
     return done.stdout
 
 
-def _apt_options(release: int, folder: Path) -> list[str]:
+def _apt_options(release: int, folder: Path, architecture: str = "") -> list[str]:
     """Fetches the list of packages of a release into `folder`.
 
     Returns the options with which apt knows only that list.
@@ -34,23 +34,25 @@ def _apt_options(release: int, folder: Path) -> list[str]:
     (folder / "lists/partial").mkdir(parents=True)
     (folder / "status").touch()
     (folder / "sources.list").write_text(f"deb [signed-by={_KEYRING}] {mirrors[0]} {RELEASES[release]} main\n")
-    settings = {
+    settings: dict[str, str | Path] = {
         "Dir::Etc::SourceList": folder / "sources.list",
         "Dir::Etc::SourceParts": folder / "none",
         "Dir::State::Lists": folder / "lists",
         "Dir::State::Status": folder / "status",
         "Dir::Cache": folder,
     }
+    if architecture:
+        settings |= {"APT::Architecture": architecture, "APT::Architectures": architecture}
     options = [f"--option={name}={value}" for name, value in settings.items()]
     _run("apt-get", *options, "update")
     return options
 
 
-def unpacked(release: int, *packages: str, with_needs: str) -> Path:
+def unpacked(release: int, *packages: str, with_needs: str, architecture: str = "") -> Path:
     """Returns a folder with the packages, and with those of their dependencies whose names match the pattern
-    `with_needs`.
+    `with_needs`. The default architecture is that of this machine.
     """
-    kept = cache_folder(f"debian-{release}-{packages[0]}")
+    kept = cache_folder(f"debian-{release}-{packages[0]}" + (f"-{architecture}" if architecture else ""))
     kept.parent.mkdir(parents=True, exist_ok=True)
     with locked(cache_folder("debian.lock")):
         if not kept.exists():
@@ -58,7 +60,7 @@ def unpacked(release: int, *packages: str, with_needs: str) -> Path:
             unfinished = kept.with_suffix(".new")
             shutil.rmtree(unfinished, ignore_errors=True)
             apt = unfinished / "apt"
-            options = _apt_options(release, apt)
+            options = _apt_options(release, apt, architecture)
             plan = _run("apt-get", *options, "install", "--simulate", "--no-install-recommends", *packages)
             needs = [name for name in re.findall(r"^Inst (\S+)", plan, re.MULTILINE) if re.match(with_needs, name)]
             _run("apt-get", *options, "download", *packages, *needs, folder=apt)
