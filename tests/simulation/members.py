@@ -6,6 +6,7 @@ __all__ = [
     "STRICT_KEY",
     "Member",
     "address_of",
+    "advert_of",
     "cluster",
     "make_config",
     "make_engine",
@@ -107,6 +108,12 @@ class Member:
     def rejections(self) -> list[str]:
         """Reasons of rejected packets since the last look; drops the other effects."""
         return [effect.reason for effect in self.effects() if isinstance(effect, PacketRejected)]
+
+
+def advert_of(sender: Member, master_for_s: float = 0.0, **rank: Any) -> bytes:
+    """Sign an advert in the name of a Strict member, whatever its state is. ``rank`` replaces fields of its rank."""
+    assert sender.engine.strict
+    return sender.engine.strict.advert(sender.engine.rank._replace(**rank), master_for_s, sender.now)
 
 
 def parse(packet: bytes) -> tuple[Header, Extension]:

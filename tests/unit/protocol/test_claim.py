@@ -2,11 +2,14 @@
 
 from itertools import combinations, product
 
+import pytest
+
 from carp_protocol.effects import State
+from carp_protocol.election.claim import ClaimTracker
 from carp_protocol.election.rules import should_step_down
 from carp_protocol.rank import Claim, Rank
 from carp_protocol.settings.config import Dialect, Mode
-from simulation.members import Member
+from simulation.members import Member, advert_of, make_config
 
 CLAIMS = (Claim(-2), Claim(-1), Claim(1), Claim(2), Claim(1, is_busy=True), Claim(2, is_busy=True))
 
@@ -94,3 +97,29 @@ def test_a_master_that_was_cut_off_counts_no_client_from_either_end_of_the_split
     master.advance(0.4)
     master.hear(advert, 2)
     assert master.state() is State.BACKUP
+
+
+def test_the_first_master_gets_the_first_term_when_clients_have_reached_it():
+    tracker = ClaimTracker(make_config())
+    tracker.take_over(0, after_silence=False)
+    assert tracker.current(10) == Claim(0)
+    tracker.client_seen(10)
+    assert tracker.current(20) == Claim(1)
+
+
+@pytest.mark.parametrize("rival_since, term", [(10, 2), (16, 1)])
+def test_a_master_matches_a_later_claim_only_if_clients_have_reached_it_since(rival_since, term):
+    tracker = ClaimTracker(make_config())
+    for now in (0, 15):
+        tracker.client_seen(now)
+    tracker.match(Claim(2), rival_since, 20)
+    assert tracker.current(20).term == term
+
+
+def test_the_priority_decides_between_a_master_with_clients_and_one_that_sends_no_claim():
+    master, rival = master_and_backup()
+    for _ in range(6):
+        master.advance(1)
+        master.engine.client_seen(master.now)
+    master.hear(advert_of(rival, 5), rival.number)
+    assert master.state() is State.MASTER

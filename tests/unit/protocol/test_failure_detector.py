@@ -182,3 +182,14 @@ def test_after_a_change_of_port_or_source_only_new_answers_count() -> None:
     assert detector.receive_advert(1.0, 1.0), "it asks again"
     detector.receive_probe_answer(HOST)
     assert probe_until_decided(detector, HOST, REFUSED)[1] is None, "the process never answered there"
+
+
+def test_the_margin_grows_while_adverts_are_late_and_shrinks_when_they_are_punctual_again() -> None:
+    detector, now = calibrated(HOST, PROCESS), 0.0
+    waits_s = []
+    for gap_s in (1.0, 1.1, 1.0):
+        for _ in range(100):
+            now += gap_s
+            detector.receive_advert(1.0, now)
+        waits_s.append(detector.next_timer() - now)
+    assert waits_s[1] > waits_s[0] == pytest.approx(waits_s[2])

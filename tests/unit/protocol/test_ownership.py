@@ -263,3 +263,10 @@ def test_a_late_announcement_of_the_predecessor_is_excused_and_hides_no_conflict
         owner.ownership.claimed(mac, owner.member.now)
         owner.advance(0.6)
     assert [effect.owner for effect in owner.seen if isinstance(effect, AddressConflict)] == ["02:00:00:00:00:09"]
+
+
+def test_a_refusal_is_a_severe_problem_until_the_configuration_changes(owner: Owner) -> None:
+    owner.added("the kernel refused it")
+    assert ReportProblem("the kernel refused it", severe=True) in owner.seen
+    owner.ownership.reconsider(owner.member.now)
+    assert owner.ownership.warning(owner.member.now) == ""

@@ -17,6 +17,8 @@ from carp_protocol.packets.header import (
     looks_like_vrrp_untrusted,
     signed_part,
 )
+from carp_protocol.settings.config import Mode
+from simulation.members import Member
 from vectors.pcap import VECTORS, ip_payloads
 
 V1 = bytes.fromhex("2101000700019912775b60296dca1fb203eed267d437f26a6c12e6385884f018d526d3da")
@@ -114,6 +116,14 @@ def netbsd(header: Header) -> bytes:
     plain = header.encode()[:6] + b"\0\0" + header.encode()[8:]
     pseudo = IPv6Address("fe80::1").packed + IPv6Address(GROUP).packed + struct.pack("!II", len(plain), PROTOCOL)
     return plain[:6] + struct.pack("!H", checksum(pseudo + plain)) + plain[8:]
+
+
+def test_an_engine_recognizes_the_signature_of_an_advert_with_the_checksum_of_netbsd() -> None:
+    _, advert = Member.make(1, Mode.COMPATIBLE).become_master().advance(2)[-1]
+    packet = netbsd(decode_untrusted(advert))
+    engine = Member.make(2, Mode.COMPATIBLE).engine
+    assert engine.is_signed_untrusted(packet, SOURCE, GROUP)
+    assert not engine.is_signed_untrusted(packet, "fe80::2", GROUP)
 
 
 def test_netbsd_pseudo_header_checksum_is_accepted_over_ipv6_only() -> None:

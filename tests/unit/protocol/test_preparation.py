@@ -117,3 +117,18 @@ def test_a_replayed_request_starts_no_program() -> None:
     for packet in recorded:
         successor.hear(packet, 1)
     assert programs(successor) == 0
+
+
+def test_a_master_gives_up_a_second_after_the_last_answer_even_between_two_polls() -> None:
+    master, successor = cluster(0, 50, prepare=PROGRAM)
+    master.engine.prepare(master.now, successor_id=2)
+    for packet in master.packets():
+        successor.hear(packet, master.number)
+    master.advance(0.05)
+    for packet in successor.packets():
+        master.hear(packet, successor.number)
+    master.advance(0.95)
+    assert results(master) == []
+    master.advance(0.1)
+    (result,) = results(master)
+    assert result.problem

@@ -5,7 +5,7 @@ from itertools import pairwise
 
 import pytest
 
-from carp_protocol.election.timing import HANDOVER_LIMIT_S, timing_of, widest_rank_delay_s
+from carp_protocol.election.timing import HANDOVER_LIMIT_S, first_start_delay_s, timing_of, widest_rank_delay_s
 from carp_protocol.rank import Rank
 from carp_protocol.settings.config import Authentication, Dialect, GroupConfig, Mode
 from simulation.members import make_config
@@ -103,3 +103,14 @@ def test_ranks_follow_the_advskew_and_the_demoted_come_last(interval_s: float) -
     undemoted = [timing.rank_delay_s(rank) for rank in ranks if not rank.demotion]
     assert max(undemoted) < widest_rank_delay_s(interval_s) <= 0.128
     assert max(delays) < 2 * widest_rank_delay_s(interval_s) < HANDOVER_LIMIT_S
+
+
+@pytest.mark.parametrize("interval_s", [0.01, 0.1, 1.0])
+def test_the_fence_blocks_a_hung_master_before_the_best_backup_takes_over(interval_s: float) -> None:
+    timing = timing_of(config(STRICT, interval_s, 0))
+    assert interval_s < timing.lease_s() < timing.dead_time_s(interval_s)
+
+
+def test_members_join_a_new_group_in_the_order_of_their_ranks() -> None:
+    ranks = Rank(1, 0), Rank(1, 16), Rank(1, 32), Rank(1, 0, demotion=1), Rank(1, 16, demotion=1)
+    assert all(earlier < later for earlier, later in pairwise(map(first_start_delay_s, ranks)))

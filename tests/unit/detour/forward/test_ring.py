@@ -244,3 +244,9 @@ def test_a_family_is_held_until_each_node_of_the_ring_has_answered_in_it_or_fail
     assert awaited_at(*range(2, 3 if answers else 40)) == [set(), set()]
     tracker.follow(view)
     assert awaited_at(40) == [set(), set()]
+
+
+def test_the_ports_of_a_ring_are_the_tcp_ports_of_its_own_addresses():
+    (web,) = spread().frontends
+    others = web._replace(protocol=17), web._replace(address=packed("fd00::100"))
+    assert ring_of(VIEW._replace(frontends=(web, *others)), snapshot_of(claim()), 4).ports == {web.key}

@@ -1,6 +1,7 @@
-"""The handshake between a backup and a master, over pairs of Unix sockets."""
+"""The handshake between a backup and a master, over pairs of Unix sockets and over TCP."""
 
 import asyncio
+import contextlib
 import socket
 from collections import Counter
 from types import SimpleNamespace
@@ -11,7 +12,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from carp_sidecar.clients import follower, noise, stream
 from carp_sidecar.clients.connection import Channel, Connection, load_cryptography
 from carp_sidecar.clients.follower import Endpoint, Follower, Subscription
-from carp_sidecar.clients.server import _Session
+from carp_sidecar.clients.server import Server, _Session
 from carp_sidecar.clients.stream import Kind, Message
 from fuzz.clients import RECORDS
 
@@ -28,9 +29,11 @@ class Group:
 
     def __init__(self):
         self.heard = []
+        self.peers = []
 
     def subscribed(self, channel, peer, rank):
         self.heard.append(Kind.SUBSCRIBE)
+        self.peers.append(peer)
 
     def from_backup(self, channel, message):
         self.heard.append(message.kind)
@@ -145,3 +148,62 @@ async def test_a_recorded_frame_does_not_open_its_channel_again(ends, monkeypatc
     write(frames[0])
     await session.receive()
     assert (group.heard, session.channels) == ([Kind.SUBSCRIBE], {})
+
+
+@pytest.fixture
+async def listening():
+    """A server with one group. ``connect`` returns a socket that is connected to it."""
+    group = Group()
+    server = Server(lambda _: [group])
+    while True:
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            port = free.getsockname()[1]
+        server.listen(port)
+        if not server.is_port_taken:
+            break
+    with contextlib.ExitStack() as sockets:
+        yield SimpleNamespace(
+            group=group, connect=lambda: sockets.enter_context(socket.create_connection(("127.0.0.1", port)))
+        )
+        server.close()
+        await until(lambda: len(asyncio.all_tasks()) == 1)
+
+
+@contextlib.asynccontextmanager
+async def subscriber(connected, group):
+    connection = await Connection.over(connected, is_master=False)
+    try:
+        await connection.greet()
+        count = len(group.peers)
+        Channel(connection, 1, 1, KEY).send(REQUEST)
+        await until(lambda: len(group.peers) > count)
+        yield
+    finally:
+        connection.abort()
+        await asyncio.sleep(0)
+
+
+async def test_a_backup_is_known_by_its_ipv4_address_and_unsubscribed_when_its_connection_ends(listening):
+    async with subscriber(listening.connect(), listening.group):
+        assert listening.group.peers == ["127.0.0.1"]
+    await until(lambda: len(asyncio.all_tasks()) <= 2)
+    assert listening.group.heard == [Kind.SUBSCRIBE, Kind.UNSUBSCRIBE]
+
+
+async def test_the_kernel_probes_an_idle_connection_before_it_gives_the_peer_up(listening):
+    connected = listening.connect()
+    async with subscriber(connected, listening.group):
+        idle_s = connected.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE)
+        limit_ms = connected.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT)
+        assert connected.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
+        assert idle_s < limit_ms / 1000
+
+
+async def test_too_many_strangers_displace_the_oldest_strangers_but_no_backup(listening):
+    async with subscriber(listening.connect(), listening.group):
+        strangers = [listening.connect() for _ in range(20)]
+        async with subscriber(listening.connect(), listening.group):
+            assert listening.group.heard == [Kind.SUBSCRIBE] * 2
+            for stranger in strangers[:3]:
+                stranger.settimeout(1)
+                assert stranger.recv(1) == b""

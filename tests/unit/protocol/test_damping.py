@@ -1,0 +1,40 @@
+"""The pause between moves while a health check times out on one master after another."""
+
+import pytest
+
+from carp_protocol.election.damping import Damping
+from carp_protocol.fitness import Fitness
+from carp_protocol.rank import Rank
+
+FIRST = Rank(1, 0, demotion=128, sender_id=1, fitness=Fitness.TIMING_OUT)
+SECOND = FIRST._replace(sender_id=2)
+
+
+def after_two_timeouts(*, was_first):
+    damping = Damping()
+    damping.observe(FIRST, 0, is_own=was_first)
+    assert not damping.delays_takeover(FIRST, 0, 0)
+    damping.observe(SECOND, 5, is_own=False)
+    return damping
+
+
+@pytest.mark.parametrize(
+    "fitness, demotion, is_spared",
+    [
+        (Fitness.TIMING_OUT, 128, True),
+        (Fitness.RECOVERING, 128, True),
+        (Fitness.RECOVERING, 129, False),
+        (Fitness.FAILING, 128, False),
+    ],
+)
+def test_the_second_master_is_spared_only_while_it_is_merely_slow(fitness, demotion, is_spared):
+    master = SECOND._replace(fitness=fitness, demotion=demotion)
+    assert after_two_timeouts(was_first=False).delays_takeover(master, 1, 6) is is_spared
+
+
+@pytest.mark.parametrize("was_first, share", [(True, 1), (False, 0.5)])
+def test_a_backup_that_has_not_timed_out_itself_waits_half_as_long(was_first, share):
+    damping = after_two_timeouts(was_first=was_first)
+    wait_s = share * damping.pause_s(SECOND, 5)
+    assert damping.delays_takeover(SECOND, wait_s - 0.1, 5)
+    assert not damping.delays_takeover(SECOND, wait_s + 0.1, 5)
