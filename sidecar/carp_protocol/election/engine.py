@@ -104,7 +104,7 @@ class Engine:
     state: State = _kept_in("_member", "state")
     reason: Reason = _kept_in("_member", "reason")
     since: float = _kept_in("_member", "since")
-    """When this member entered its current state."""
+    """When this member entered its current state. HANDOVER counts as part of MASTER."""
     master: MasterSeen | None = _kept_in("_member", "master")
     """The master that this backup follows. None if none is known or this member is master."""
     demotions: Demotions = _kept_in("_member", "demotions")
@@ -604,9 +604,8 @@ class Engine:
         new = next_state(old, reason)
         member.state = new
         member.reason = reason
-        # After a handover that found no successor, this member has had the addresses all the time.
-        stays_master = old is State.HANDOVER and new is State.MASTER
-        if not stays_master:
+        # A handover may find no successor, and this member has then had the addresses all the time.
+        if not (old.holds_addresses and new.holds_addresses):
             member.since = now
         member.effects.append(StateChanged(old, new, reason))
         # No timer outlives its state. The new state sets those that it needs.

@@ -18,8 +18,9 @@ from carp_protocol.effects import (
     TakeAddresses,
 )
 from carp_protocol.election.preemption import PreemptionHoldOff, Suspension
-from carp_protocol.election.sync_group import APART_DEMOTION, UNABLE_DEMOTION
-from carp_protocol.election.timing import HANDOVER_LIMIT_S
+from carp_protocol.election.sync_group import APART_DEMOTION, SHARED_DEMOTION_NAME, UNABLE_DEMOTION
+from carp_protocol.election.timing import HANDOVER_LIMIT_S, PARKED_S
+from carp_protocol.fitness import Fitness
 from carp_protocol.packets.header import decode_untrusted
 from carp_protocol.packets.messages import Kind
 from carp_protocol.settings.config import Detection, Mode, Preemption
@@ -454,3 +455,44 @@ def test_the_hold_off_of_an_engine_can_be_replaced_by_its_old_name():
     assert member.engine.hold_off is member.engine.restraint is replacement
     member.engine.handover(member.now)
     assert replacement.handed_over
+
+
+@pytest.mark.parametrize("has_successor", [True, False])
+def test_the_time_as_master_continues_only_after_a_handover_without_successor(has_successor: bool) -> None:
+    one, other = pair()
+    since = one.engine.since
+    one.engine.handover(one.now)
+    run_together([one, other] if has_successor else [one], 1)
+    assert (one.engine.since == since) is not has_successor
+
+
+def test_a_master_that_cannot_serve_yields_only_for_as_long_as_a_parking_can_last() -> None:
+    member = Member.make().become_master()
+    assert not member.engine.would_yield(member.now)
+    member.engine.set_demotion("web", 128, member.now, Fitness.FAILING)
+    assert member.engine.would_yield(member.now)
+    assert not member.engine.would_yield(member.now + PARKED_S)
+
+
+def test_the_fitness_counts_again_when_the_group_leaves_its_sync_group() -> None:
+    member = Member.make(sync_group="routers").start()
+    member.engine.count_fitness(False)
+    member.engine.reconfigure(member.engine.config, member.now)
+    assert member.engine.rank.fitness is None
+    member.engine.reconfigure(replace(member.engine.config, sync_group=""), member.now)
+    assert member.engine.rank.fitness is Fitness.ABLE
+
+
+@pytest.mark.parametrize(
+    "fitness, shown", [(Fitness.LIMITED, Fitness.UNREACHABLE), (Fitness.TIMING_OUT, Fitness.FAILING)]
+)
+def test_a_fitness_from_the_sync_group_is_ranked_exactly_and_shown_coarsely(fitness: Fitness, shown: Fitness) -> None:
+    member = Member.make(sync_group="routers").start()
+    member.engine.set_demotion(SHARED_DEMOTION_NAME, 128, member.now, fitness)
+    assert (member.engine.rank.fitness, member.engine.demotions.fitness) == (fitness, shown)
+
+
+@BOTH
+def test_only_a_strict_master_is_provisional(mode: Mode) -> None:
+    member = Member.make(mode=mode).become_master()
+    assert bool(member.engine.provisional_s(member.now)) is (mode is Mode.STRICT)
