@@ -36,7 +36,7 @@ THEIR_TESTS = (
     "tests/virtual",
 )
 _NOT_COPIED = shutil.ignore_patterns(".*", "build", "dist")
-_PYTEST_OPTIONS = ("-qq", "--tb=no", "--timeout=60", "-m", "not slow and not acceptance")
+_PYTEST_OPTIONS = ("-qq", "--tb=no", "--timeout=180", "-m", "not slow and not acceptance")
 
 
 def parse_arguments() -> argparse.Namespace:
