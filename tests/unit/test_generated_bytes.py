@@ -31,7 +31,7 @@ pytestmark = pytest.mark.skipif(sys.byteorder != "little", reason="netlink uses 
 OWNER = "/var/lib/kubecarp"
 ADDRESSES = packed("192.0.2.10"), packed("2001:db8::10")
 DIGESTS = {
-    "fence": "07f031b46959f35c",
+    "fence": "a28998f052a7e4b4",
     "fence, parked": "81ec8a2968e04257",
     "fence, renewals": "c068bd97d405e917",
     "fence, queries": "2b48e55b85a78779",
