@@ -203,6 +203,7 @@ def evaluate(
     """Evaluate the snapshot at the time ``now``, in seconds since 1970.
 
     With ``names``, only these groups, their nodes and ``services`` are evaluated, and no pools.
+    The caller chooses the Services, so that a fault of one does not fail the check of its siblings.
     """
     selected = set(names)
     silent = snapshot.silent_hosts()

@@ -1,4 +1,4 @@
-"""What a Strict backup asks, whom it probes, and when it bids and takes over."""
+"""Tests the requests, probes, bids and takeovers of a Strict backup."""
 
 from dataclasses import replace
 
