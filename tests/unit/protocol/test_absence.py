@@ -2,11 +2,12 @@
 
 import pytest
 
-from carp_protocol.effects import State
+from carp_protocol.effects import Reason, ReportProblem, State
 from carp_protocol.election.preemption import PROVISIONAL_S
 from carp_protocol.fitness import Fitness
 from carp_protocol.rank import Claim
-from simulation.members import Member, advert_of, cluster, make_config, make_engine, parse, run_together
+from carp_protocol.settings.config import Mode, Preemption
+from simulation.members import Member, advert_of, cluster, make_config, make_engine, parse, run_together, talk
 
 
 def holds(member):
@@ -122,3 +123,150 @@ def test_a_master_continues_after_short_pauses_until_they_are_too_frequent():
         master.engine.handle_timer(master.now)
         states.append(master.state())
     assert states == [State.MASTER] * 10 + [State.BACKUP]
+
+
+@pytest.mark.parametrize("away_s, may_return", [(5, False), (6, True)])
+def test_a_master_that_loses_its_carrier_ten_times_in_a_minute_stops_returning_and_says_so(away_s, may_return):
+    master = Member.make().become_master()
+    for _ in range(10):
+        lose_carrier(master, 1)
+        master.advance(away_s - 1)
+    master.engine.link_changed(False, master.now)
+    sentences = [effect.sentence for effect in master.effects() if isinstance(effect, ReportProblem)]
+    assert master.engine.may_return is may_return
+    assert ["ten times within a minute" in sentence for sentence in sentences] == [True] * (not may_return)
+
+
+def test_a_compatible_master_does_not_return():
+    master = Member.make(1, Mode.COMPATIBLE).become_master()
+    lose_carrier(master, 1)
+    assert not master.engine.may_return
+
+
+@pytest.mark.parametrize("away_s, listens_s", [(3, 0.05), (3.5, 3)])
+def test_a_master_asks_for_a_successor_after_a_brief_absence_and_listens_after_a_long_one(away_s, listens_s):
+    master = Member.make(advskew=200).become_master()
+    lose_carrier(master, away_s)
+    back_at = master.now
+    master.advance(4)
+    assert (master.engine.reason, master.engine.since) == (Reason.NOBODY_THERE, pytest.approx(back_at + listens_s))
+
+
+@pytest.mark.parametrize(
+    "index, preempts, away_s, is_provisional",
+    [(0, True, 3, False), (0, True, 4, True), (0, False, 4, False), (1, True, 1, True), (1, False, 4, False)],
+)
+def test_a_member_is_provisional_after_a_lost_carrier_unless_that_was_brief_or_clients_decide(
+    index, preempts, away_s, is_provisional
+):
+    members = cluster(0, 100, advertisement_interval_s=10, preemption=Preemption(enabled=preempts))
+    run_together(members, PROVISIONAL_S)
+    member = members[index]
+    lose_carrier(member, away_s)
+    assert bool(member.engine.provisional_s(member.now)) is is_provisional
+
+
+def test_a_master_returns_with_its_own_claim_as_soon_as_the_successor_has_confirmed_its_hold():
+    master, successor = members = cluster(0, 100)
+    master.engine.client_seen(master.now)
+    run_together(members, 4)
+    master.engine.link_changed(False, master.now)
+    for member in members:
+        member.advance(5)
+    master.engine.link_changed(True, master.now)
+    run_together(members, 1)
+    assert (master.engine.reason, successor.state()) == (Reason.RETURNED, State.BACKUP)
+    assert (master.engine.may_return, holds(master), holds(successor)) == (False, False, False)
+    assert parse(master.advance(1)[-1][1])[1].claim == Claim(1)
+
+
+@pytest.mark.parametrize(
+    "obstacle",
+    [
+        pytest.param(lambda engine, now: engine.set_demotion("web", None, now), id="excluded"),
+        pytest.param(lambda engine, now: engine.hold_off.refused(now), id="the kernel has refused"),
+    ],
+)
+def test_a_master_that_cannot_take_the_addresses_does_not_ask_to_return(obstacle):
+    master, successor = cluster(0, 100)
+    lose_carrier(master, 1)
+    obstacle(master.engine, master.now)
+    master.hear(advert_of(successor, is_holding=True), successor.number)
+    assert not any(parse(packet)[1].peer_id for packet in master.packets())
+
+
+@pytest.mark.parametrize("fitness, keeps_holding", [(Fitness.ABLE, False), (Fitness.UNREACHABLE, True)])
+def test_the_hold_ends_when_the_former_master_bows_out_unless_it_is_only_unplugged(fitness, keeps_holding):
+    master, successor, other = cluster(0, 50, 100)
+    successor.advance(4)
+    successor.hear(other.engine.strict.bow_out(other.engine.rank, 0), other.number)
+    assert holds(successor), "the bow-out of another member says nothing"
+    successor.hear(master.engine.strict.bow_out(master.engine.rank._replace(fitness=fitness), 0), master.number)
+    assert holds(successor) is keeps_holding
+
+
+def test_the_hold_ends_when_the_former_master_has_stepped_down_for_its_successor():
+    master, successor = replaced_after(fall_silent)
+    master.advance(4)
+    master.engine.set_demotion("web", 128, master.now, Fitness.FAILING)
+    master.packets()
+    master.hear(advert_of(successor, 1), successor.number)
+    talk(master, successor)
+    assert (master.state(), holds(successor)) == (State.BACKUP, False)
+
+
+@pytest.mark.parametrize("fitness, held_s", [(Fitness.ABLE, 3), (Fitness.LIMITED, 3), (Fitness.FAILING, 60)])
+def test_a_successor_that_serves_no_client_keeps_holding(fitness, held_s):
+    _, successor = replaced_after(fall_silent)
+    began_at = successor.engine.since
+    successor.engine.hold.note_contact(began_at)
+    successor.engine.set_demotion("web", 128, successor.now, fitness)
+    assert successor.engine.hold_ends_at(successor.now) == began_at + held_s
+    assert successor.engine.hold_ends_at(began_at + held_s) is None
+
+
+def test_the_hold_begins_again_if_the_first_client_comes_after_its_end():
+    _, successor = replaced_after(fall_silent)
+    successor.advance(61)
+    assert not holds(successor)
+    successor.engine.client_seen(successor.now)
+    assert successor.engine.hold_ends_at(successor.now) == successor.now + 3
+
+
+@pytest.mark.parametrize("fitness, is_interrupted", [(Fitness.UNREACHABLE, True), (Fitness.FAILING, False)])
+def test_a_master_that_is_replaced_because_it_is_unreachable_may_return(fitness, is_interrupted):
+    master, successor = members = cluster(0, 100)
+    master.engine.set_demotion("link", 128, master.now, fitness)
+    run_together(members, 0.5)
+    assert (master.state(), master.engine.may_return, holds(successor)) == (State.BACKUP, *[is_interrupted] * 2)
+
+
+def test_a_master_that_takes_over_from_a_host_without_adverts_holds():
+    member = Member.make().start()
+    member.engine.address_answered("02:00:00:00:00:09")
+    member.advance(4)
+    assert holds(member)
+
+
+@pytest.mark.parametrize(
+    "back_for_s, steady_s, master_for_s, is_holding, waits",
+    [
+        (10, 2, 12.5, True, True),
+        (10, 2, 13, True, False),
+        (10, 2, 1, False, False),
+        (10, 3, 1, True, False),
+        (60, 2, 1, True, False),
+    ],
+    ids=["a shared outage", "an earlier master", "a master that does not hold", "healthy for long", "back for long"],
+)
+def test_the_checks_of_a_master_get_time_only_just_after_a_shared_outage(
+    back_for_s, steady_s, master_for_s, is_holding, waits
+):
+    master, backup = cluster(0, 100, advertisement_interval_s=30)
+    lose_carrier(backup, 1)
+    backup.advance(back_for_s - steady_s)
+    backup.engine.reconfigure(backup.engine.config, backup.now)
+    backup.advance(steady_s)
+    backup.hear(advert_of(master, master_for_s, is_holding=is_holding, demotion=128), master.number)
+    backup.advance(0.3)
+    assert (backup.state() is State.BACKUP) is waits

@@ -123,3 +123,82 @@ def test_the_priority_decides_between_a_master_with_clients_and_one_that_sends_n
         master.engine.client_seen(master.now)
     master.hear(advert_of(rival, 5), rival.number)
     assert master.state() is State.MASTER
+
+
+def with_clients(*times):
+    """Return the tracker of a master since 0, with an interval of 0.25 s, that clients have reached at these times."""
+    tracker = ClaimTracker(make_config(advertisement_interval_s=0.25))
+    tracker.take_over(0, after_silence=False)
+    for now in times:
+        tracker.client_seen(now)
+    return tracker
+
+
+def test_a_master_is_busy_from_three_intervals_after_a_first_client_until_two_seconds_after_the_last():
+    tracker = with_clients(10, 10.5)
+    claims = [tracker.current(now) for now in (10.7, 10.75, 12.4, 12.5)]
+    assert claims == [Claim(0), Claim(1, is_busy=True), Claim(1, is_busy=True), Claim(1)]
+    tracker.client_seen(12.5)
+    assert [tracker.current(now).is_busy for now in (13.2, 13.25)] == [False, True]
+
+
+def test_clients_give_no_term_before_the_time_of_a_hold_has_passed_or_while_the_master_holds():
+    tracker = with_clients(1, 2)
+    assert tracker.current(2.9) == Claim(0)
+    tracker.hold.begin(0)
+    assert tracker.current(3) == Claim(0)
+    tracker.hold.end()
+    assert tracker.current(3) == Claim(1, is_busy=True)
+
+
+@pytest.mark.parametrize(
+    "followed, after_silence, claim",
+    [
+        (Claim(5, is_busy=True), False, Claim(5, is_busy=True)),
+        (Claim(5), False, Claim(5)),
+        (Claim(5, is_busy=True), True, Claim(-1)),
+        (Claim(-1), True, Claim(-2)),
+        (Claim(1 - 2**31), True, Claim(1 - 2**31)),
+    ],
+)
+def test_a_successor_continues_the_claim_of_a_master_that_it_hears_and_ranks_below_a_silent_one(
+    followed, after_silence, claim
+):
+    tracker = ClaimTracker(make_config())
+    tracker.follow(followed, 10)
+    tracker.take_over(11, after_silence=after_silence)
+    assert (tracker.current(11), tracker.is_tentative) == (claim, after_silence)
+    assert not tracker.current(12).is_busy
+
+
+@pytest.mark.parametrize("highest, term", [(5, 6), (2**31 - 1, 2**31 - 1)])
+def test_a_successor_with_clients_gets_a_term_above_all_that_it_has_heard(highest, term):
+    tracker = ClaimTracker(make_config())
+    for heard in (highest, 2):
+        tracker.follow(Claim(heard), 10)
+    tracker.take_over(11, after_silence=True)
+    tracker.client_seen(12)
+    assert tracker.current(20) == Claim(term)
+
+
+@pytest.mark.parametrize(
+    "clients, rival, rival_since, claim",
+    [
+        pytest.param([5, 15], Claim(2, is_busy=True), 13.9, Claim(2, is_busy=True), id="a client after the takeover"),
+        pytest.param([5, 19.5], Claim(2), 10, Claim(1), id="a client at the end of the split"),
+        pytest.param([5, 11], Claim(2), 10, Claim(1), id="a client that was reported late"),
+        pytest.param([5, 15, 19.5, 19.75], Claim(2), 10, Claim(2), id="an earlier client and recent ones"),
+        pytest.param([5, 15], Claim(1, is_busy=True), 10, Claim(1), id="the same term"),
+        pytest.param([5, 19], Claim(2, is_busy=True), 10, Claim(1, is_busy=True), id="both are busy"),
+    ],
+)
+def test_a_master_matches_only_a_stronger_claim_and_only_with_an_undisputed_client(clients, rival, rival_since, claim):
+    tracker = with_clients(*clients)
+    tracker.match(rival, rival_since, 20)
+    assert tracker.current(20) == claim
+
+
+def test_a_master_defends_a_busy_claim_for_one_and_a_half_intervals():
+    tracker = with_clients(10)
+    assert tracker.current(11.75).is_busy
+    assert [tracker.defended(tracker.current(now), now).is_busy for now in (12.125, 12.2)] == [True, False]

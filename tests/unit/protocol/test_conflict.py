@@ -3,6 +3,8 @@
 from types import SimpleNamespace
 from typing import cast
 
+import pytest
+
 from carp_protocol.effects import State
 from carp_protocol.election.conflict import DEFEND_INTERVAL_S, ConflictDetector
 from carp_protocol.election.engine import Engine
@@ -78,3 +80,29 @@ def test_a_worse_master_is_a_matter_of_the_election() -> None:
     master.advance(20.0)
     master.claim(MAC, 2.0)
     assert master.found == [MAC], "the other master was there long ago"
+
+
+@pytest.mark.parametrize("interval_s, would_yield, wait_s", [(0.2, False, 0.5), (1, False, 2), (1, True, 0.5)])
+def test_a_claim_waits_for_two_adverts_unless_the_master_cannot_serve(interval_s, would_yield, wait_s) -> None:
+    master = Master(interval_s)
+    master.engine.would_yield = lambda now: would_yield and now == master.now
+    master.claim(MAC, 0.25)
+    master.claim(OTHER, 0)
+    assert master.detector.next_timer() == 100 + wait_s
+    assert [master.detector.judge(now) for now in (100.3, 100 + wait_s)] == ["", MAC]
+
+
+@pytest.mark.parametrize("since, packet_at, suspects", [(99.5, 99.5, True), (99.4, 99.5, False), (99.5, 99.4, False)])
+def test_a_member_is_suspected_only_at_a_takeover_and_after_a_recent_packet(since, packet_at, suspects) -> None:
+    master = Master()
+    master.engine.since, master.engine.signed_packet_at = since, packet_at
+    master.claim(MAC, 0)
+    assert master.detector.suspects_member() is suspects
+
+
+@pytest.mark.parametrize("seen_at, found", [(99.5, []), (99.4, [MAC])])
+def test_a_rival_shortly_before_the_claim_explains_it(seen_at, found) -> None:
+    master = Master()
+    master.engine.rival = SimpleNamespace(seen_at=seen_at)
+    master.claim(MAC, 1)
+    assert master.found == found

@@ -37,4 +37,37 @@ def test_a_backup_that_has_not_timed_out_itself_waits_half_as_long(was_first, sh
     damping = after_two_timeouts(was_first=was_first)
     wait_s = share * damping.pause_s(SECOND, 5)
     assert damping.delays_takeover(SECOND, wait_s - 0.1, 5)
-    assert not damping.delays_takeover(SECOND, wait_s + 0.1, 5)
+    assert not damping.delays_takeover(SECOND, wait_s, 5)
+
+
+def time_out(damping, *masters, now):
+    for master in masters:
+        damping.observe(master, now, is_own=False)
+
+
+def test_preemption_pauses_briefly_after_two_timeouts_and_for_long_once_a_master_times_out_again():
+    damping = Damping()
+    time_out(damping, FIRST, FIRST, now=0)
+    assert damping.no_preemption_until < 0
+    time_out(damping, SECOND, SECOND, now=5)
+    assert damping.no_preemption_until == 25
+    time_out(damping, FIRST, FIRST._replace(sender_id=3), now=30)
+    assert damping.no_preemption_until == 630
+    damping.lift()
+    assert damping.no_preemption_until < 0
+
+
+@pytest.mark.parametrize("quiet_s, pause_s", [(600, 20), (601, 0)])
+def test_the_count_of_timeouts_starts_again_after_ten_quiet_minutes(quiet_s, pause_s):
+    damping = after_two_timeouts(was_first=True)
+    assert [damping.pause_s(SECOND, now) for now in (604, 605)] == [20, 0]
+    time_out(damping, FIRST, now=5 + quiet_s)
+    assert damping.pause_s(FIRST, 5 + quiet_s) == pause_s
+
+
+def test_after_a_quiet_time_no_member_counts_as_having_timed_out_before():
+    damping = after_two_timeouts(was_first=True)
+    time_out(damping, FIRST, now=10)
+    time_out(damping, FIRST, SECOND, now=1000)
+    assert damping.no_preemption_until == 1020
+    assert not damping.delays_takeover(SECOND, 10, 1000)

@@ -1,12 +1,15 @@
 """Tests the requests, probes, bids and takeovers of a Strict backup."""
 
 from dataclasses import replace
+from ipaddress import ip_address
 
 import pytest
 
 from carp_protocol.effects import AskMaster, MasterDead, PacketRejected, ProbeMaster, Reason, State
 from carp_protocol.election.failure_detector import ProbeAnswer
+from carp_protocol.fitness import Fitness
 from carp_protocol.packets.messages import Kind, MasterSeen
+from carp_protocol.settings.config import Detection, Mode
 from simulation.members import Member, address_of, advert_of, cluster, origin_of, parse, run_together
 
 MASTER = address_of(1)
@@ -177,3 +180,177 @@ def test_a_backup_with_a_late_turn_bids_although_it_knows_no_other_backup():
     learn_that_the_host_answers(backup)
     report_death(backup)
     assert addressed(packet for _, packet in backup.advance(0.06)) == [(Kind.NOTICE, 0)]
+
+
+def bids(backup, seconds):
+    """Return after how many seconds the backup bids."""
+    began = backup.now
+    return [at - began for at, packet in backup.advance(seconds) if addressed([packet]) == [(Kind.NOTICE, 0)]]
+
+
+def bow_out(backup, master, successor_id=0):
+    backup.hear(master.engine.strict.bow_out(master.engine.rank, successor_id), master.number)
+
+
+def test_a_backup_that_is_out_of_the_election_neither_asks_nor_probes_its_master():
+    master, backup = cluster(0, 100)
+    backup.engine.set_demotion("web", None, backup.now)
+    backup.hear(advert_of(master), master.number)
+    assert (backup.advance(10), probed(backup), backup.engine.master) == ([], [], None)
+
+
+def test_a_compatible_backup_without_probes_wakes_up_only_at_the_end_of_the_dead_time():
+    _, backup = cluster(0, 100, mode=Mode.COMPATIBLE, detection=Detection.DEAD_TIME)
+    assert backup.engine.next_timer() > backup.engine.master.seen_at + 3
+
+
+@pytest.mark.parametrize("mode, is_probed", [(Mode.STRICT, True), (Mode.COMPATIBLE, False)])
+def test_a_master_with_both_address_families_is_probed_only_in_strict_mode(mode, is_probed):
+    addresses = ip_address("10.0.0.100"), ip_address("fd00::100")
+    _, backup = members = cluster(0, 100, mode=mode, addresses=addresses)
+    backup.engine.questions_changed()
+    run_together(members, 1)
+    assert bool(probed(backup)) is is_probed
+
+
+@pytest.mark.parametrize("advert_interface, requests", [("", 0), ("eth1", 4)])
+def test_a_backup_with_an_advert_link_asks_the_master_together_with_each_probe(advert_interface, requests):
+    master, backup = cluster(0, 100, advert_interface=advert_interface)
+    learn_that_the_host_answers(backup)
+    backup.hear(advert_of(master), master.number)
+    heard_at = backup.now
+    backup.effects()
+    backup.advance(1.3)
+    effects = backup.effects()
+    assert (effects.count(ProbeMaster(MASTER)), effects.count(AskMaster(MASTER))) == (4, requests)
+    assert backup.engine.asked_since == pytest.approx(heard_at + 1.125)
+
+
+def test_answers_and_deaths_of_other_hosts_say_nothing_about_the_master():
+    _, backup = cluster(0, 100)
+    backup.engine.receive_probe_answer(ProbeAnswer.HOST_ANSWERED, address_of(9), backup.now)
+    report_death(backup)
+    learn_that_the_host_answers(backup)
+    backup.engine.learn_of_death(MasterDead(address_of(9), Reason.MASTER_HOST_DEAD, backup.now + 0.001), backup.now)
+    backup.advance(0.1)
+    assert backup.state() is State.BACKUP
+
+
+@pytest.mark.parametrize("advertised_s, provisional_s", [(0, 0), (100, 101), (5000, 301)])
+def test_a_backup_inherits_the_provisional_time_of_its_master_up_to_a_limit(advertised_s, provisional_s):
+    master, backup = cluster(0, 100)
+    backup.hear(advert_of(master, provisional_s=advertised_s), master.number)
+    assert backup.engine.provisional_s(backup.now) == provisional_s
+    bow_out(backup, master)
+    assert backup.engine.provisional_s(backup.now) == 0
+
+
+@pytest.mark.parametrize("advskew, demotion, displaces", [(101, 0, True), (100, 0, False), (101, 5, False)])
+def test_only_a_healthy_backup_with_a_higher_priority_displaces_a_provisional_master(advskew, demotion, displaces):
+    backup, master = members = [Member.make(1, advskew=100, demotion=demotion), Member.make(2, advskew=advskew)]
+    master.engine.set_demotion("maintenance", demotion, master.now)
+    backup.now = master.become_master().now
+    backup.start()
+    run_together(members, 29)
+    assert backup.state() is State.BACKUP
+    run_together(members, 3)
+    assert (backup.state() is State.MASTER) is displaces
+
+
+def test_a_backup_whose_link_is_back_makes_itself_known_once():
+    master, backup = cluster(0, 100)
+    for up in (False, True):
+        backup.engine.link_changed(up, backup.now)
+    for _ in range(2):
+        backup.hear(advert_of(master), master.number)
+    assert addressed(backup.packets()) == [(Kind.SOLICIT, 0)]
+
+
+@pytest.mark.parametrize("successor_id, turn_s", [(2, 0), (0, 0.05), (9, 0.178)])
+def test_the_named_successor_goes_at_once_and_other_backups_after_all_turns(successor_id, turn_s):
+    master, backup = cluster(0, 100)
+    left_at = backup.now
+    bow_out(backup, master, successor_id)
+    backup.advance(1)
+    assert (backup.engine.noticed_at, backup.engine.since) == (left_at, pytest.approx(left_at + turn_s))
+
+
+@pytest.mark.parametrize("other_advskew, times, turn_s", [(10, [0], 0.012), (100, [], 0.004)])
+def test_a_backup_with_an_early_turn_bids_only_if_another_backup_is_close(other_advskew, times, turn_s):
+    master, backup, _ = cluster(0, 8, other_advskew)
+    left_at = backup.now
+    bow_out(backup, master)
+    assert bids(backup, 1) == times
+    assert backup.engine.since == pytest.approx(left_at + turn_s)
+
+
+@pytest.mark.parametrize("other_advskew, times", [(101, [pytest.approx(3.515625 - 0.048)]), (200, [])])
+def test_a_backup_bids_before_the_end_of_the_dead_time_if_another_backup_is_close(other_advskew, times):
+    master, backup, _ = cluster(99, 100, other_advskew)
+    backup.hear(advert_of(master), master.number)
+    assert bids(backup, 4) == times
+
+
+@pytest.mark.parametrize("bidder_advskew, turn_s", [(50, 0.188), (150, 0.05)])
+def test_only_the_bid_of_a_better_backup_postpones_the_turn(bidder_advskew, turn_s):
+    master, backup, bidder = cluster(0, 100, bidder_advskew)
+    left_at = backup.now
+    bow_out(backup, master)
+    backup.hear(bidder.engine.strict.bid(bidder.engine.rank), bidder.number)
+    backup.advance(1)
+    assert backup.engine.since == pytest.approx(left_at + turn_s)
+
+
+@pytest.mark.parametrize(
+    "advskew, is_vacant, is_challenged", [(99, True, True), (101, True, False), (50, True, False), (99, False, False)]
+)
+def test_an_unknown_bidder_is_challenged_only_if_its_turn_is_just_before_ours(advskew, is_vacant, is_challenged):
+    master, backup = cluster(0, 100)
+    bidder = Member.make(9, advskew=advskew)
+    if is_vacant:
+        bow_out(backup, master)
+    backup.hear(bidder.engine.strict.bid(bidder.engine.rank), bidder.number)
+    assert addressed(backup.packets()) == [(Kind.SOLICIT, 9)] * is_challenged
+
+
+@pytest.mark.parametrize("successor_id, state", [(0, State.MASTER), (3, State.BACKUP)])
+def test_a_backup_does_not_correct_the_choice_of_the_former_master(successor_id, state):
+    master, better, worse = cluster(0, 50, 100)
+    bow_out(better, master, successor_id)
+    for master_for_s in (0, 1.1):
+        better.hear(advert_of(worse, master_for_s), worse.number)
+        better.advance(1.1)
+    assert better.state() is state
+
+
+@pytest.mark.parametrize("is_paused, state", [(True, State.MASTER), (False, State.BACKUP)])
+def test_a_backup_corrects_an_election_that_it_slept_through_but_not_one_whose_packets_were_lost(is_paused, state):
+    master, better, worse = cluster(0, 50, 100)
+    better.hear(advert_of(master), master.number)
+    if is_paused:
+        better.now += 2.5
+    else:
+        better.advance(2.5)
+    for master_for_s in (1, 2.1):
+        better.hear(advert_of(worse, master_for_s), worse.number)
+        better.advance(1.1)
+    assert better.state() is state
+
+
+def test_a_starting_member_asks_four_times_and_then_waits_for_its_turn():
+    member = Member.make(advskew=20).start()
+    sent = [*member.packets(), *(packet for _, packet in member.advance(0.055))]
+    assert addressed(sent) == [(Kind.SOLICIT, 0)] * 4
+    member.advance(1)
+    assert member.engine.since == pytest.approx(100.06)
+
+
+@pytest.mark.parametrize("mode, state", [(Mode.STRICT, State.BACKUP), (Mode.COMPATIBLE, State.MASTER)])
+def test_a_strict_member_that_cannot_serve_leaves_parked_addresses_alone(mode, state):
+    member = Member.make(mode=mode).start()
+    member.engine.address_answered("02:00:00:00:00:09")
+    member.engine.set_demotion("web", 128, member.now, Fitness.FAILING)
+    member.advance(59)
+    assert member.state() is state
+    member.advance(2.5)
+    assert member.state() is State.MASTER

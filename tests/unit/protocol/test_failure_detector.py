@@ -87,6 +87,12 @@ def test_a_new_master_is_asked_until_it_answered_everything() -> None:
     assert not detector.receive_advert(1.0, 2.0)
 
 
+@pytest.mark.parametrize("answers", [(HOST, PROCESS), (PROCESS, HOST), (HOST, PROCESS, REFUSED)])
+def test_the_answers_to_a_calibration_add_up_in_any_order(answers) -> None:
+    detector = calibrated(*answers)
+    assert (detector.host_answers, detector.process_answers) == (True, True)
+
+
 def test_a_master_that_answers_nothing_is_asked_three_times() -> None:
     detector = FailureDetector("10.0.0.2")
     assert [detector.receive_advert(1.0, float(second)) for second in range(6)] == [True] * 3 + [False] * 3
@@ -163,12 +169,12 @@ def test_a_changed_interval_is_no_jitter() -> None:
     assert detector.next_timer() == pytest.approx(5.1125)
 
 
-@pytest.mark.parametrize("interval_s", [0.01, 0.1, 1.0, 60.0])
-def test_a_round_is_over_well_before_the_dead_time(interval_s: float) -> None:
+@pytest.mark.parametrize("interval_s, wait_s", [(0.01, 0.01), (0.1, 0.0375), (1.0, 0.165), (60.0, 7.54)])
+def test_a_round_is_over_well_before_the_dead_time(interval_s: float, wait_s: float) -> None:
     _, failure, when = probe_until_decided(calibrated(HOST, PROCESS, interval_s=interval_s))
     assert failure is Reason.MASTER_HOST_DEAD
     assert when < 3 * interval_s
-    assert when - interval_s * 1.25 <= 0.05
+    assert when == pytest.approx(interval_s + wait_s)
 
 
 def test_a_timer_that_is_not_armed_does_nothing() -> None:
@@ -193,3 +199,36 @@ def test_the_margin_grows_while_adverts_are_late_and_shrinks_when_they_are_punct
             detector.receive_advert(1.0, now)
         waits_s.append(detector.next_timer() - now)
     assert waits_s[1] > waits_s[0] == pytest.approx(waits_s[2])
+
+
+@pytest.mark.parametrize("late_s, probes", [(0.019, 4), (0.021, 8)])
+def test_a_timer_counts_as_late_after_two_pauses_between_probes(late_s: float, probes: int) -> None:
+    detector = calibrated(HOST, PROCESS)
+    sent = 0
+    while detector.handle_timer(detector.next_timer() + late_s)[0]:
+        sent += 1
+    assert sent == probes
+
+
+def test_one_late_advert_widens_the_margin_by_a_quarter_of_its_delay_up_to_an_interval() -> None:
+    for delay_s, margin_s in ((0.8, 0.2), (5, 0.25)):
+        detector = calibrated(HOST, PROCESS)
+        detector.receive_advert(1.0, 1 + delay_s)
+        assert detector.next_timer() == pytest.approx(2 + delay_s + margin_s)
+
+
+@pytest.mark.parametrize("answer", [HOST, REFUSED])
+def test_a_false_alarm_keeps_the_probe_that_was_answered(answer: ProbeAnswer) -> None:
+    detector = calibrated(HOST)
+    assert probe_until_decided(detector, answer)[1] is None
+    detector.receive_advert(1.0, 1.5)
+    assert (detector.host_answers, detector.process_answers) == (True, False)
+
+
+@pytest.mark.parametrize("answer, expected", [(HOST, False), (PROCESS, True)])
+def test_the_answer_of_the_process_is_known_until_the_next_advert(answer: ProbeAnswer, expected: bool) -> None:
+    detector = calibrated(HOST, PROCESS)
+    probe_until_decided(detector, answer)
+    assert detector.process_answered is expected
+    detector.receive_advert(1.0, 1.5)
+    assert (detector.process_answered, detector.process_answers) == (False, expected)

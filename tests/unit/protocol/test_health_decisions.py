@@ -7,7 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from carp_protocol.election.health import HealthStatus, Thresholds, health_demotions
+from carp_protocol.election.health import HealthStatus, Thresholds, health_demotions, health_fitness
+from carp_protocol.fitness import Fitness
 from carp_protocol.settings.config import HealthCheck, TcpSocket
 
 P, F, R, U = HealthStatus.PASSING, HealthStatus.FAILING, HealthStatus.RECOVERING, HealthStatus.UNKNOWN
@@ -133,3 +134,27 @@ def test_a_member_leaves_the_election_only_while_its_check_fails() -> None:
     assert health_demotions([(excludes, F)], 0, demoted=True) == {"disk": None}
     assert health_demotions([(excludes, R)], 0, demoted=True) == {"disk": 128}
     assert health_demotions([(excludes, F), (check("web"), P)], 1, demoted=True) == {"disk": 0, "web": 0}
+
+
+def test_a_check_counts_its_equal_results_and_remembers_whether_the_last_failure_was_a_timeout():
+    thresholds = Thresholds(1, 1)
+    seen = [(thresholds.last_passed, thresholds.consecutive, thresholds.timed_out)]
+    for now, (passed, timed_out) in enumerate([(False, False), (False, True), (True, False), (False, False)]):
+        thresholds.observe(passed, now, timed_out=timed_out)
+        seen.append((thresholds.last_passed, thresholds.consecutive, thresholds.timed_out))
+    assert seen == [(None, 0, False), (False, 1, False), (False, 2, True), (True, 1, True), (False, 1, False)]
+
+
+@pytest.mark.parametrize(
+    "standings, fitness",
+    [
+        ([(F, 127), (P, 0)], Fitness.ABLE),
+        ([(F, 64), (F, 64)], Fitness.FAILING),
+        ([(F, None)], Fitness.FAILING),
+        ([(F, 64), (HealthStatus.TIMING_OUT, 64)], Fitness.TIMING_OUT),
+        ([(F, 64), (R, 64)], Fitness.RECOVERING),
+    ],
+)
+def test_the_demotions_of_the_checks_add_up_to_the_fitness(standings, fitness):
+    checks = [(check(str(index), demotion), status) for index, (status, demotion) in enumerate(standings)]
+    assert health_fitness(checks, {one.name: one.demotion for one, _ in checks}) is fitness

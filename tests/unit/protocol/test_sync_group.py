@@ -1,5 +1,7 @@
 """What the groups of a sync group demote one another by."""
 
+import pytest
+
 from carp_protocol.election.sync_group import UNABLE_DEMOTION, SyncedGroupState, SyncGroup
 from simulation.members import Member
 
@@ -54,3 +56,12 @@ def test_no_sum_of_demotions_hides_that_groups_are_apart_or_that_one_cannot_be_s
     assert advertised([FINE, sick]) == [252, 252]
     assert advertised([BACKUP, sick]) == [253, 253]
     assert advertised([BACKUP._replace(unable=True), sick])[1] == UNABLE_DEMOTION
+
+
+@pytest.mark.parametrize("has_just_lost, after_s", [(True, 0), (False, 3.5)])
+def test_a_host_that_has_lost_the_first_group_to_a_living_master_gives_way_at_once(has_just_lost, after_s):
+    sync_group, apart = SyncGroup(), [BACKUP._replace(has_just_lost=has_just_lost), FINE]
+    sync_group.shared_demotions(apart, 0.5, 0)
+    sync_group.shared_demotions([FINE, FINE], 0.5, 1)
+    times = [10 + halves / 2 for halves in range(10)]
+    assert next(now for now in times if sync_group.shared_demotions(apart, 0.5, now) == [1, 1]) == 10 + after_s

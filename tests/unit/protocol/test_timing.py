@@ -113,4 +113,4 @@ def test_the_fence_blocks_a_hung_master_before_the_best_backup_takes_over(interv
 
 def test_members_join_a_new_group_in_the_order_of_their_ranks() -> None:
     ranks = Rank(1, 0), Rank(1, 16), Rank(1, 32), Rank(1, 0, demotion=1), Rank(1, 16, demotion=1)
-    assert all(earlier < later for earlier, later in pairwise(map(first_start_delay_s, ranks)))
+    assert [first_start_delay_s(rank) for rank in ranks] == [0, 1.125, 1.25, 2, 3.125]
