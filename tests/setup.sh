@@ -100,12 +100,12 @@ make_venv() {
 install_python_packages() {
     venv=$1
     shift
-    say "installing Python packages from requirements.lock into $venv"
     downloads=$(mktemp -d)
     trap 'rm -rf "$downloads"' EXIT
     "$venv/bin/python" tools/closure.py "$@" >"$downloads/wanted"
     # Without an index this succeeds only if nothing is missing.
     "$venv/bin/python" -m pip install --no-index --no-deps --no-compile --require-hashes -r "$downloads/wanted" >/dev/null 2>&1 && return
+    say "installing Python packages from requirements.lock into $venv"
     # pip spends most of its time reading the lists of the index, so four of them share the packages.
     awk -v folder="$downloads" '/^[a-z0-9]/ { entry++ } { print >(folder "/" entry % 4 ".lock") }' "$downloads/wanted"
     printf '%s\0' "$downloads"/*.lock |

@@ -409,6 +409,7 @@ MOVED_NAMES = {
         "size_of": "carp_common.detour_view:address_length",
     },
     "carp_detour.reset.waiting_rules": {
+        "count_as_waiting": "carp_detour.reset.compat:count_as_waiting",
         "doom": "carp_detour.reset.waiting_rules:mark_for_reset",
     },
     "carp_operator.api.conditions": {
@@ -807,7 +808,7 @@ MOVED_NAMES = {
     "carp_sidecar.group": {
         "FENCE": "carp_sidecar.group.runner:FENCE",
         "GroupRunner": "carp_sidecar.group.runner:GroupRunner",
-        "SYNC_GROUP": "carp_sidecar.group.runner:SYNC_GROUP",
+        "SYNC_GROUP": "carp_protocol.election.sync_group:SHARED_DEMOTION_NAME",
     },
     "carp_sidecar.group.carriers": {
         "Carriers": "carp_sidecar.group.carriers:CarrierMonitor",
@@ -821,6 +822,9 @@ MOVED_NAMES = {
     },
     "carp_sidecar.group.reports": {
         "Reports": "carp_sidecar.group.reports:EventReporter",
+    },
+    "carp_sidecar.group.runner": {
+        "SYNC_GROUP": "carp_protocol.election.sync_group:SHARED_DEMOTION_NAME",
     },
     "carp_sidecar.group.wanted": {
         "Host": "carp_sidecar.group.desired:HostSnapshot",

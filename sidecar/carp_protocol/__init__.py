@@ -5,7 +5,7 @@ carry out and the next deadline. ``api.py`` lists the public names.
 
     settings/    reads and validates the configuration of a group
     packets/     encodes, signs and verifies adverts
-    election/    decides who is master; read its ``engine.py`` first
+    election/    decides who is master
 
 The modules beside this one have the types that those packages share, such as the rank.
 

@@ -53,6 +53,7 @@ __all__ = [
     "SuccessorReady",
     "TakeAddresses",
     "decode_untrusted",
+    "key_texts",
     "read_document",
     "read_key",
     "to_document",
@@ -106,4 +107,4 @@ from carp_protocol.settings.config import (
     SidecarConfig,
 )
 from carp_protocol.settings.reader import read_document, read_key
-from carp_protocol.settings.writer import to_document
+from carp_protocol.settings.writer import key_texts, to_document

@@ -6,6 +6,12 @@ from typing import NamedTuple
 from carp_protocol.fitness import Fitness
 from carp_protocol.packets.header import BOW_OUT
 
+MAX_DEMOTION = 254
+"""The largest demotion.
+
+The demotion has one byte in the header, and other programs use 255 for "out of the election".
+"""
+
 
 class Claim(NamedTuple):
     """What a master advertises about its clients (``election/claim.py``)."""

@@ -47,7 +47,7 @@ LEASE_S = 5.0
 If this process hung, nothing else would stop the resets when the dead host is back.
 """
 LEASES = {size: Lease(table, "resetting", LEASE_S, b"carp-rst") for size, table in TABLES.items()}
-_REMEMBER_S = 600.0
+REMEMBER_S = 600.0
 _CLOSED_S = 0.7
 """How long a closed connection is remembered."""
 _TICKLED_S = 2.0
@@ -137,7 +137,7 @@ def _client_rules(table: nft.Table, address_length: int) -> Iterator[bytes]:
     # nft: tcp flags syn delete @doomed { CLIENT }
     yield rule(ip.has_tcp_flags(ip.SYN), client, ip.delete_from_set("doomed"))
     # nft: tcp flags psh REMEMBER(10m)
-    yield rule(ip.has_tcp_flags(ip.PSH), _remember(address_length, _REMEMBER_S))
+    yield rule(ip.has_tcp_flags(ip.PSH), _remember(address_length, REMEMBER_S))
     is_closing = ip.has_tcp_flags(ip.FIN | ip.RST) + client + nft.lookup(WAITING)
     # nft: tcp flags fin,rst CLIENT @unanswered REMEMBER(700ms)
     yield rule(is_closing, _remember(address_length, _CLOSED_S))
@@ -175,15 +175,6 @@ def mark_for_reset(size: int, keys: Iterable[bytes], lasts_s: float = 0.0) -> li
     """
     elements = [nft.element(key, lasts_ms=round(1000 * lasts_s)) for key in keys]
     return [TABLES[size].flush_set("doomed"), *TABLES[size].elements("doomed", elements)]
-
-
-def count_as_waiting(size: int, keys: Iterable[bytes]) -> list[bytes]:
-    """Return the messages that add these clients to ``unanswered``, without their numbers."""
-    return list(
-        TABLES[size].elements(
-            WAITING, [nft.element(key, lasts_ms=round(1000 * _REMEMBER_S)) for key in keys]
-        )
-    )
 
 
 def renew(size: int) -> list[bytes]:

@@ -1,8 +1,8 @@
 """The election, which decides for one member of one group whether it is master.
 
-Read ``rules.py`` first, which has the states and compares ranks, and then ``engine.py``. Only the
-engine changes the state. Each of its *parts* owns its fields and timers, shares the ``Member``
-(``member.py``) with the others, and queues packets and effects there.
+Read ``rules.py`` first, which lists the transitions and compares ranks, and then ``engine.py``.
+Only the engine changes the state. Each of its *parts* owns its fields and timers, shares the
+``Member`` (``member.py``) with the others, and queues packets and effects there.
 
     question                              part               its rules
     Is there a master?                    search.py

@@ -2,7 +2,8 @@
 
 ``rules.py`` decides whether the backup is the better member. The table ``_BLOCKS`` has the reasons
 why a better member should still wait, such as a handover that the user has just requested. None of
-them delays the replacement of a master that is dead or leaves.
+them delays the replacement of a master that is dead or leaves. ``follower.py`` applies them, and
+also gives a slow or returning master some time (``damping.py`` and ``absence.py``).
 """
 
 import math
@@ -13,7 +14,7 @@ from carp_protocol.effects import Reason
 from carp_protocol.election.damping import Damping
 from carp_protocol.election.rules import DEMOTED_ADVSKEW
 from carp_protocol.election.sync_group import APART_DEMOTION, UNABLE_DEMOTION
-from carp_protocol.fitness import Fitness
+from carp_protocol.fitness import Fitness, is_fitter
 from carp_protocol.rank import Rank
 from carp_protocol.settings.config import Preemption
 
@@ -252,6 +253,19 @@ class PreemptionHoldOff:
     def suspension(self, delay_s: float, now: float) -> Suspension | None:
         """Return why preemption is suspended, or None if it is not."""
         return self.blocking(Motive.PRIORITY, now, delay_s)
+
+    def sparing(self, master: Rank, mine: Rank, now: float) -> Suspension | None:
+        """Return why a master that is less fit or more demoted keeps the addresses, or None.
+
+        Such a master is replaced even if preemption is switched off.
+        """
+        if is_fitter(mine.fitness, master.fitness):
+            return self.blocking(Motive.FITNESS, now)
+        if is_fitter(master.fitness, mine.fitness) or master.demotion <= mine.demotion:
+            return None
+        if master.demotion <= self.successor_demotion:
+            return Suspension.HANDOVER
+        return self.blocking(Motive.DEMOTION, now)
 
     def may_preempt(
         self, config: Preemption, provisional_master: bool, healthy_s: float, now: float

@@ -38,16 +38,11 @@ from carp_protocol.effects import Reason, State
 from carp_protocol.election.sync_group import MAX_ORDINARY_DEMOTION, SHARED_DEMOTION_NAME
 from carp_protocol.fitness import Fitness, is_fitter, worst
 from carp_protocol.packets.header import BOW_OUT
-from carp_protocol.rank import Rank
+from carp_protocol.rank import MAX_DEMOTION, Rank
 from carp_protocol.settings.config import Dialect, GroupConfig, Mode
 
 DEMOTED_ADVSKEW = 240
 """The advskew that FreeBSD, NetBSD and ucarp send at most when demoted (CARP.md 3.6)."""
-_MAX_DEMOTION = 254
-"""The largest demotion.
-
-The demotion has one byte in the header, and other programs use 255 for "out of the election".
-"""
 
 TRANSITIONS: dict[State, dict[Reason, State]] = {
     State.INIT: {
@@ -136,7 +131,7 @@ class Demotions:
         )
         if self.is_in_sync_group:
             own_total = min(own_total, MAX_ORDINARY_DEMOTION)
-        self.total = min(_MAX_DEMOTION, own_total + (self._amounts.get(SHARED_DEMOTION_NAME) or 0))
+        self.total = min(MAX_DEMOTION, own_total + (self._amounts.get(SHARED_DEMOTION_NAME) or 0))
         self.excluded = None in self._amounts.values()
         return (self.total, self.excluded, self.ranked_fitness) != before
 
@@ -195,7 +190,7 @@ def own_rank(
     if fitness and fitness.is_unable:
         # carp(4) has no field for the fitness. With a smaller demotion, this member could still
         # beat a healthy member of low priority.
-        demotion = _MAX_DEMOTION - advantage
+        demotion = MAX_DEMOTION - advantage
     if authentication.dialect is Dialect.OPENBSD:
         return Rank(advbase, config.advskew, demotion, sender_id)
     demoted = min(DEMOTED_ADVSKEW - advantage, config.advskew + demotion) if demotion else 0

@@ -8,5 +8,6 @@ once, with its type, limits, description and old spellings. Everything else foll
     writer.py    converts the dataclasses back to a document
     notes.py     finds valid settings that have no effect (``caveats.py``)
 
-The remaining modules parse single values, such as durations, ports and routes.
+``kinds.py`` has the types of the table, and ``document.py`` reads a value and collects its errors.
+The remaining modules convert single keys and values, such as durations, ports and routes.
 """

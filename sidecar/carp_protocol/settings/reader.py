@@ -102,6 +102,7 @@ _TOP_KEYS = (
 def read_document(document: Mapping[str, Any], *, load_key: LoadKey) -> SidecarConfig:
     """Read a configuration that a person wrote. Raises ConfigError with all errors.
 
+    ``load_key`` gets the path of each key file, and returns the content of that file.
     ``agent.py`` is the tolerant counterpart for Kubernetes.
     """
     problems = Problems()

@@ -20,11 +20,11 @@ from typing import Any, Protocol
 
 from carp_common.logs import log_event
 from carp_protocol.errors import CarpError
+from carp_protocol.rank import MAX_DEMOTION
 from carp_sidecar.runtime.permissions import CannotShare, give_to_group, share_folder
 
 DEFAULT_DEMOTION = 128
 """The amount of ``demote`` if none is given. A failing health check has the same default."""
-_MAX_DEMOTION = 254
 _MAX_LINE_BYTES = 65_536
 """The size limit for a request. It is enough for ``wake`` with the most addresses."""
 _MAX_ADDRESSES = 1024
@@ -211,9 +211,9 @@ def _amount(document: dict[str, Any]) -> int | None:
             "a group is demoted by an amount or taken out of the election"
         )
     amount = document.get("amount", DEFAULT_DEMOTION)
-    if type(amount) is not int or not 1 <= amount <= _MAX_DEMOTION:
+    if type(amount) is not int or not 1 <= amount <= MAX_DEMOTION:
         raise BadRequest(
-            f"amount is {_quote(amount)}; it must be a number from 1 to {_MAX_DEMOTION}"
+            f"amount is {_quote(amount)}; it must be a number from 1 to {MAX_DEMOTION}"
         )
     return None if exclude else amount
 

@@ -5,12 +5,11 @@ from collections.abc import Callable, Mapping
 
 from carp_protocol.effects import State
 from carp_protocol.election.sync_group import UNABLE_DEMOTION
+from carp_protocol.rank import MAX_DEMOTION
 from carp_sidecar.daemon.running_groups import MANUAL, RESIGNED
 from carp_sidecar.daemon.sync_groups import SyncGroups
 from carp_sidecar.group.runner import GroupRunner
 from carp_sidecar.host.state_file import StateStore
-
-_MAX_DEMOTION = 254
 
 
 class Commands:
@@ -82,7 +81,7 @@ class Commands:
         # successors have to prepare as well.
         shared = UNABLE_DEMOTION if amount is None else amount
         totals += [
-            (runner, min(_MAX_DEMOTION, runner.engine.demotions.total + shared))
+            (runner, min(MAX_DEMOTION, runner.engine.demotions.total + shared))
             for runner in self._sync_groups.tied_to(selected)
         ]
         results = await asyncio.gather(
@@ -125,4 +124,4 @@ def _demotion_with(runner: GroupRunner, amount: int | None) -> int | None:
     if amount is None:
         return None
     others = sum(other or 0 for name, other in runner.engine.demotions.items() if name != MANUAL)
-    return min(_MAX_DEMOTION, amount + others)
+    return min(MAX_DEMOTION, amount + others)

@@ -14,11 +14,18 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from carp_protocol.effects import State
+from carp_protocol.election.engine import Engine
 from carp_protocol.election.preemption import Suspension
 from carp_protocol.fitness import Fitness
 from carp_protocol.interop import rank_warnings
 from carp_protocol.packets.messages import MasterSeen
-from carp_protocol.settings.config import SHORTEST_FENCED_S, Fence, GroupConfig, MacAddress
+from carp_protocol.settings.config import (
+    SHORTEST_FENCED_S,
+    Fence,
+    GroupConfig,
+    MacAddress,
+    Preemption,
+)
 from carp_sidecar.console.side_effects import side_effects
 from carp_sidecar.group.runner import GroupRunner
 from carp_sidecar.group.statistics import Sighting
@@ -188,24 +195,34 @@ _SUSPENDED_BECAUSE = {
     Suspension.DELAY: "of `preemption.delay`",
     Suspension.MAC_TEST: "the master may still change its MAC",
     Suspension.SYNC_GROUP: "another host has the first group of the sync group",
+    Suspension.FORCED_HANDOVER: "the successor of a handover has time to become able to serve",
 }
 
 
 def _preemption_suspended(runner: GroupRunner, now: float) -> str:
     """Return the end of the sentence "preemption is suspended because", or "" if it is not."""
-    preemption = runner.config.preemption
-    engine = runner.engine
-    if not preemption.enabled or engine.state is not State.BACKUP:
-        return ""
-    suspension = engine.hold_off.suspension(preemption.delay_s, now)
-    # The last two apply to ordinary backups as well, which would not preempt anyway.
-    is_better = engine.master is not None and engine.rank.advskew < engine.master.rank.advskew
-    is_ordinary = suspension in (Suspension.MAC_TEST, Suspension.SYNC_GROUP) and not is_better
-    if suspension is None or is_ordinary:
+    suspension = _suspension(runner.engine, runner.config.preemption, now)
+    if suspension is None:
         return ""
     cause = _SUSPENDED_BECAUSE[suspension].format(group=runner.config.name)
-    remaining_s = engine.hold_off.ends_at(suspension, preemption.delay_s) - now
+    remaining_s = runner.engine.hold_off.ends_at(suspension, runner.config.preemption.delay_s) - now
     return cause if math.isinf(remaining_s) else f"{cause}; it resumes in {remaining_s:.0f} s"
+
+
+def _suspension(engine: Engine, preemption: Preemption, now: float) -> Suspension | None:
+    """Return what keeps a backup from replacing the master, or None if nothing does."""
+    if engine.state is not State.BACKUP:
+        return None
+    master = engine.master
+    if master and (sparing := engine.hold_off.sparing(master.rank, engine.rank, now)):
+        return sparing
+    if not preemption.enabled:
+        return None
+    suspension = engine.hold_off.suspension(preemption.delay_s, now)
+    # These two apply to ordinary backups as well, which would not preempt anyway.
+    if suspension in (Suspension.MAC_TEST, Suspension.SYNC_GROUP):
+        return suspension if master and engine.rank.advskew < master.rank.advskew else None
+    return suspension
 
 
 def fence_status(config: GroupConfig, fence_problem: str) -> dict[str, str]:

@@ -12,13 +12,14 @@ from functools import partial
 
 from carp_protocol.effects import Reason, State
 from carp_protocol.election.sync_group import (
+    SHARED_DEMOTION_NAME,
     UNABLE_DEMOTION,
     SyncedGroupState,
     SyncGroup,
     shared_fitness,
 )
 from carp_protocol.fitness import Fitness
-from carp_sidecar.group.runner import SYNC_GROUP, GroupRunner
+from carp_sidecar.group.runner import GroupRunner
 from carp_sidecar.runtime.timers import IdleQueue
 
 
@@ -202,9 +203,9 @@ def _apply_demotions(
     """
     for runner, amount in zip(runners, amounts, strict=True):
         demotions = runner.engine.demotions
-        current = dict(demotions.items()).get(SYNC_GROUP, 0)
-        if current != amount or demotions.fitness_of(SYNC_GROUP) is not fitness:
-            runner.demote(SYNC_GROUP, amount, fitness)
+        current = dict(demotions.items()).get(SHARED_DEMOTION_NAME, 0)
+        if current != amount or demotions.fitness_of(SHARED_DEMOTION_NAME) is not fitness:
+            runner.demote(SHARED_DEMOTION_NAME, amount, fitness)
 
 
 def _state_of(runner: GroupRunner, now: float) -> SyncedGroupState:
@@ -213,7 +214,9 @@ def _state_of(runner: GroupRunner, now: float) -> SyncedGroupState:
     has_just_changed = now - engine.since < runner.config.advertisement_interval_s
     return SyncedGroupState(
         demotions={
-            name: amount or 0 for name, amount in engine.demotions.items() if name != SYNC_GROUP
+            name: amount or 0
+            for name, amount in engine.demotions.items()
+            if name != SHARED_DEMOTION_NAME
         },
         unable=engine.demotions.excluded or has_recently_failed or runner.placement.lacks_link,
         is_master=engine.state.holds_addresses,

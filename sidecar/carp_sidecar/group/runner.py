@@ -25,6 +25,7 @@ from carp_protocol.election.engine import Engine
 from carp_protocol.election.failure_detector import ProbeAnswer
 from carp_protocol.election.health import HealthStatus, health_demotions, health_fitness
 from carp_protocol.election.ownership import AddressState, Ownership
+from carp_protocol.election.sync_group import SHARED_DEMOTION_NAME
 from carp_protocol.fitness import Fitness
 from carp_protocol.packets.counter import Identity
 from carp_protocol.packets.messages import Origin
@@ -56,9 +57,6 @@ FENCE = "fence"
 """The name of the demotion for a group that requires a fence on a host that has none.
 
 The fence is the set of nftables rules that silences a master that hangs.
-"""
-SYNC_GROUP = "sync-group"
-"""The name of the demotion that a group gets from its sync group, whose groups fail over together.
 """
 _HEALTH_PREFIX = "health/"
 """The demotion for a health check is named with this prefix and the name of the check."""
@@ -219,7 +217,7 @@ class GroupRunner:
         self.lowest_address = _lowest_address(config)
         self._last_sync_state = ()
         if not config.sync_group:
-            self.engine.set_demotion(SYNC_GROUP, 0, self._now())
+            self.engine.set_demotion(SHARED_DEMOTION_NAME, 0, self._now())
             self.engine.hold_off.follow_first_group(is_elsewhere=False)
         self.health.update(config.health_checks)
         self._apply_health()

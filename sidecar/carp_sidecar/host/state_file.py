@@ -33,6 +33,7 @@ from carp_common.atomic_files import replace_file, sync_folder
 from carp_common.logs import log_event
 from carp_protocol.errors import CarpError
 from carp_protocol.packets.counter import Identity
+from carp_protocol.rank import MAX_DEMOTION
 from carp_protocol.settings.config import MacAddress, SidecarConfig
 from carp_sidecar.host.route_record import RouteRecord
 
@@ -41,8 +42,6 @@ _log = logging.getLogger("carp_sidecar.state_file")
 _MAX_BYTES = 1_048_576
 """The size limit of the file. For comparison, 255 groups with demotions need less than 64 KiB."""
 _EPOCH_LIMIT = 2**32 - 1
-_MAX_DEMOTION = 254
-"""The largest amount that ``carp-sidecar demote`` accepts."""
 _SAVE_TIMEOUT_S = 3.0
 """How long a command such as ``demote`` waits for the disk. Its client waits 5 s for the reply."""
 _DISK_ERRNOS = (errno.EROFS, errno.ENOSPC, errno.EDQUOT)
@@ -222,7 +221,7 @@ def _decode(document: dict[str, Any]) -> State:
     # Calling ``items`` rejects a list of pairs, which ``dict`` alone would accept.
     demotions: dict[str, int | None] = dict(document["demotions"].items())
     if not all(
-        amount is None or _is_int_between(amount, 1, _MAX_DEMOTION) for amount in demotions.values()
+        amount is None or _is_int_between(amount, 1, MAX_DEMOTION) for amount in demotions.values()
     ):
         raise ValueError("demotions")
 
