@@ -3,11 +3,22 @@
 import pytest
 
 from carp_protocol.effects import Reason, ReportProblem, State
-from carp_protocol.election.preemption import PROVISIONAL_S
+from carp_protocol.election.preemption import PROVISIONAL_S, Suspension
 from carp_protocol.fitness import Fitness
 from carp_protocol.rank import Claim
 from carp_protocol.settings.config import Mode, Preemption
-from simulation.members import Member, advert_of, cluster, make_config, make_engine, parse, run_together, talk
+from simulation.members import (
+    GROUP_ADDRESS,
+    Member,
+    advert_of,
+    cluster,
+    make_config,
+    make_engine,
+    origin_of,
+    parse,
+    run_together,
+    talk,
+)
 
 
 def holds(member):
@@ -73,18 +84,6 @@ def test_a_master_that_finds_no_successor_after_a_lost_carrier_holds_because_the
     lose_carrier(master, 1)
     master.advance(0.1)
     assert holds(master)
-
-
-def test_a_second_successor_continues_the_hold_of_the_first_one():
-    _, first, second = cluster(0, 50, 100, reset_after_s=5)
-    second.advance(1.5)
-    began_at = second.now
-    for master_for_s in (0, 0.5, 1):
-        second.hear(advert_of(first, master_for_s, is_holding=True), first.number)
-        second.advance(0.5)
-    second.hear(first.engine.presigned_bow_out(), first.number)
-    second.advance(0.2)
-    assert second.engine.hold_ends_at(second.now) == pytest.approx(began_at + 5)
 
 
 @pytest.mark.parametrize("provisional_s, asked", [(200, [2]), (0, [])], ids=["provisional", "established"])
@@ -270,3 +269,68 @@ def test_the_checks_of_a_master_get_time_only_just_after_a_shared_outage(
     backup.hear(advert_of(master, master_for_s, is_holding=is_holding, demotion=128), master.number)
     backup.advance(0.3)
     assert (backup.state() is State.BACKUP) is waits
+
+
+def restart_near(member, number):
+    restarted = Member(make_engine(make_config(), number, epoch=2), number=number, now=member.now).start()
+    run_together([member, restarted], 0.1)
+
+
+@pytest.mark.parametrize("adverts, ends_s", [(1, 5), (3, 4), (6, 2.5)])
+def test_a_second_successor_holds_for_the_first_master_counted_from_its_own_contact(adverts, ends_s):
+    master, first, second = cluster(0, 50, 100, reset_after_s=5)
+    for index in range(adverts):
+        second.advance(0.5 if index else 1.5)
+        second.hear(advert_of(first, 10 + index / 2, is_holding=True), first.number)
+    heard_at = second.now
+    second.hear(first.engine.presigned_bow_out(), first.number)
+    second.advance(0.2)
+    assert second.engine.hold.began_at == heard_at - 10 - (adverts - 1) / 2
+    assert second.engine.hold_ends_at(second.now) == heard_at + ends_s
+    restart_near(second, master.number)
+    assert not holds(second)
+
+
+def test_a_successor_that_is_interrupted_itself_holds_again_for_its_predecessor_when_it_returns():
+    master, first, second = cluster(0, 50, 100)
+    first.advance(4)
+    lose_carrier(first, 1)
+    first.hear(advert_of(second, is_holding=True, claim=Claim(-2)), second.number)
+    question = first.packets()[-1]
+    request = second.engine.strict.receive_untrusted(question, origin_of(first.number), second.now)
+    rank = second.engine.rank._replace(is_holding=True, claim=Claim(-2))
+    first.hear(second.engine.strict.advert(rank, 0, second.now, request), second.number)
+    first.advance(0)
+    assert (first.engine.reason, holds(first)) == (Reason.RETURNED, True)
+    restart_near(first, master.number)
+    assert not holds(first)
+
+
+@pytest.mark.parametrize("advskew, demotion, asks", [(0, 0, True), (100, 5, False)])
+def test_with_preemption_a_master_returns_whatever_its_priority_unless_it_is_demoted(advskew, demotion, asks):
+    master, successor = cluster(50, 100, preemption=Preemption(enabled=True))
+    lose_carrier(master, 1)
+    master.engine.set_demotion("maintenance", demotion, master.now)
+    master.hear(advert_of(successor, is_holding=True, advskew=advskew, claim=Claim(5)), successor.number)
+    assert any(parse(packet)[1].peer_id for packet in master.packets()) is asks
+
+
+@pytest.mark.parametrize("sender, keeps_holding", [(0, False), (2, True)], ids=["the former master", "another member"])
+def test_only_the_sender_id_identifies_a_former_master_that_sends_from_the_virtual_address(sender, keeps_holding):
+    master, successor, _ = members = cluster(0, 50, 100)
+    origin = origin_of(1, source=GROUP_ADDRESS)
+    successor.engine.receive_packet(advert_of(master), origin, successor.now)
+    successor.advance(4)
+    successor.engine.receive_packet(members[sender].engine.presigned_bow_out(), origin, successor.now)
+    assert holds(successor) is keeps_holding
+
+
+@pytest.mark.parametrize("stood_in, suspension", [(True, Suspension.HANDOVER), (False, None)])
+def test_a_handover_still_applies_after_the_member_has_stood_in_for_its_absent_successor(stood_in, suspension):
+    member, successor = members = cluster(0, 100)
+    member.engine.handover(member.now)
+    run_together(members, 1)
+    member.advance(4 if stood_in else 70)
+    assert member.state() is State.MASTER
+    member.hear(advert_of(successor, 99, claim=Claim(5)), successor.number)
+    assert (member.state(), member.engine.hold_off.suspension(0, member.now)) == (State.BACKUP, suspension)

@@ -354,3 +354,67 @@ def test_a_strict_member_that_cannot_serve_leaves_parked_addresses_alone(mode, s
     assert member.state() is state
     member.advance(2.5)
     assert member.state() is State.MASTER
+
+
+def test_a_backup_tells_the_other_groups_of_a_dead_master_once():
+    master, backup = cluster(0, 100)
+    backup.engine.receive_probe_answer(ProbeAnswer.PROCESS_ANSWERED, MASTER, backup.now)
+    backup.hear(advert_of(master), master.number)
+    late_at = backup.now + 1.125
+    backup.advance(1.125)
+    for _ in range(2):
+        backup.engine.receive_probe_answer(ProbeAnswer.PORT_UNREACHABLE, MASTER, backup.now)
+    deaths = [effect for effect in backup.effects() if isinstance(effect, MasterDead)]
+    assert deaths == [MasterDead(MASTER, Reason.MASTER_PROCESS_DEAD, late_at)]
+
+
+def test_a_request_that_is_due_together_with_a_probe_is_sent_too():
+    master, backup = cluster(0, 100)
+    learn_that_the_host_answers(backup)
+    backup.hear(advert_of(master), master.number)
+    backup.now += 2.25
+    backup.engine.handle_timer(backup.now)
+    assert backup.effects()[-2:] == [ProbeMaster(MASTER), AskMaster(MASTER)]
+
+
+@pytest.mark.parametrize(
+    "advbase, silent_s, fitness, takes_over",
+    [
+        (1, 1, Fitness.FAILING, False),
+        (1, 1.5, Fitness.FAILING, True),
+        (60, 0, Fitness.FAILING, True),
+        (60, 0, Fitness.ABLE, False),
+    ],
+)
+def test_a_backup_that_recovers_waits_for_the_next_advert_unless_a_sick_master_pauses(
+    advbase, silent_s, fitness, takes_over
+):
+    master, backup = cluster(0, 100)
+    backup.engine.set_demotion("web", 128, backup.now, Fitness.FAILING)
+    backup.hear(advert_of(master, advbase=advbase, fitness=fitness, demotion=128), master.number)
+    backup.advance(silent_s)
+    backup.engine.set_demotion("web", 0, backup.now)
+    backup.advance(0.1)
+    assert backup.reasons() == [Reason.MASTER_DEMOTED] * takes_over
+
+
+@pytest.mark.parametrize("silent_s, state", [(29, State.BACKUP), (30, State.MASTER)])
+def test_a_sick_backup_leaves_an_earlier_version_to_a_fitter_member_that_it_has_heard_lately(silent_s, state):
+    master, backup, fitter = cluster(0, 100, 50, advertisement_interval_s=20)
+    backup.engine.set_demotion("web", 128, backup.now, Fitness.FAILING)
+    challenge(backup, fitter)
+    backup.advance(silent_s)
+    backup.hear(advert_of(master, 999, demotion=200, fitness=None), master.number)
+    backup.advance(0.3)
+    assert backup.state() is state
+
+
+def test_a_backup_that_has_not_timed_out_itself_replaces_the_second_slow_master_after_ten_seconds():
+    first, second, backup = cluster(0, 50, 100)
+    slow = {"demotion": 128, "fitness": Fitness.TIMING_OUT}
+    backup.hear(advert_of(first, 99, **slow), first.number)
+    for master_for_s in (0, 9, 10):
+        assert backup.state() is State.BACKUP
+        backup.hear(advert_of(second, master_for_s, **slow), second.number)
+        backup.advance(0.1)
+    assert backup.state() is State.MASTER

@@ -12,7 +12,7 @@ from carp_protocol.packets.compatible import CompatibleCodec
 from carp_protocol.packets.header import Header, decode_untrusted
 from carp_protocol.rank import Rank
 from carp_protocol.settings.config import Authentication, Dialect, Mode, Preemption
-from simulation.members import PASSWORD, Member, make_config, origin_of, run_together, talk
+from simulation.members import PASSWORD, Member, make_config, make_engine, origin_of, run_together, talk
 
 COMMON, OPENBSD = Dialect.COMMON, Dialect.OPENBSD
 JITTER_S = 1 / 256
@@ -300,3 +300,34 @@ def test_nothing_is_said_to_a_compatible_peer_in_answer() -> None:
     assert talk(member, peer) == 0
     assert member.engine.strict is None
     assert decode_untrusted(member.engine.presigned_bow_out()).is_bow_out
+
+
+def test_a_compatible_member_has_no_sender_id() -> None:
+    assert make(7, OPENBSD, advskew=50, demotion=3).engine.rank == Rank(1, 50, 3)
+
+
+@pytest.mark.parametrize("dialect", [COMMON, OPENBSD])
+@pytest.mark.parametrize("advskew, state", [(200, State.MASTER), (50, State.BACKUP)])
+def test_a_backup_keeps_its_turn_if_a_worse_bsd_takes_over_without_waiting(dialect, advskew, state) -> None:
+    member = make(dialect=dialect, advskew=100).start()
+    member.hear(Peer().says(1, 0), 9)
+    member.hear(Peer().says(255, 255), 9)
+    member.hear(Peer(8).says(1, advskew), 8)
+    member.advance(0.2)
+    assert member.state() is state
+
+
+def test_a_member_that_has_handed_over_lets_a_healthy_backup_replace_a_demoted_bsd_first() -> None:
+    member = make(dialect=OPENBSD).become_master()
+    member.engine.handover(member.now)
+    heard_at = member.now
+    member.hear(Peer().says(1, 50, 128))
+    member.advance(1)
+    assert (member.engine.reason, member.engine.since) == (Reason.MASTER_DEMOTED, pytest.approx(heard_at + 0.256))
+
+
+@pytest.mark.parametrize("share", [0, 0.5])
+def test_equal_backups_are_separated_by_a_random_part_of_one_advskew_step(share: float) -> None:
+    config = make_config(Mode.COMPATIBLE, advskew=0)
+    member = Member(make_engine(config, random_bits=lambda bits: int(share * 2**bits))).start()
+    assert member.engine.next_timer() == member.now + 3 + share * JITTER_S

@@ -288,20 +288,21 @@ def test_an_answer_for_the_address_means_nothing_once_the_master_is_known() -> N
 @BOTH
 def test_an_engine_closes_in_every_state(mode: Mode) -> None:
     never_started = Member.make(mode=mode)
+    assert not never_started.engine.closed
     never_started.engine.close(0.0)
     assert never_started.engine.closed
     backup = Member.make(mode=mode).start()
     backup.engine.close(backup.now)
-    assert backup.engine.closed
+    assert (backup.engine.closed, backup.engine.since) == (True, backup.now)
     assert backup.reasons() == [Reason.STARTED, Reason.CLOSED]
     backup.engine.link_changed(True, backup.now)
     assert backup.engine.closed, "what is closed does not come back"
     alone = Member.make(mode=mode).become_master()
     alone.engine.close(alone.now)
     alone.advance(HANDOVER_LIMIT_S - 0.01)
-    assert alone.state() is State.HANDOVER
+    assert (alone.state(), alone.engine.closed) == (State.HANDOVER, False)
     alone.advance(0.02)
-    assert alone.engine.closed
+    assert (alone.engine.closed, alone.engine.since) == (True, pytest.approx(alone.now - 0.01))
     assert alone.engine.next_timer() is None
     asked_before = Member.make(mode=mode).become_master()
     asked_before.engine.handover(asked_before.now)
@@ -496,3 +497,24 @@ def test_a_fitness_from_the_sync_group_is_ranked_exactly_and_shown_coarsely(fitn
 def test_only_a_strict_master_is_provisional(mode: Mode) -> None:
     member = Member.make(mode=mode).become_master()
     assert bool(member.engine.provisional_s(member.now)) is (mode is Mode.STRICT)
+
+
+@pytest.mark.parametrize("other, fitness", [(SHARED_DEMOTION_NAME, Fitness.TIMING_OUT), ("drain", Fitness.FAILING)])
+def test_a_member_that_times_out_and_is_drained_too_is_not_merely_slow(other: str, fitness: Fitness) -> None:
+    member = Member.make()
+    member.engine.set_demotion("web", 128, member.now, Fitness.TIMING_OUT)
+    member.engine.set_demotion(other, 10, member.now)
+    assert member.engine.rank.fitness is fitness
+
+
+def test_a_reload_replaces_the_configured_demotion() -> None:
+    member = Member.make(demotion=3)
+    member.engine.reconfigure(replace(member.engine.config, demotion=5), member.now)
+    assert member.engine.demotions.items() == [("configuration", 5)]
+
+
+@pytest.mark.parametrize("sync_group, total", [("gateway", 252), ("", 254)])
+def test_a_reload_into_a_sync_group_leaves_room_for_its_demotions(sync_group: str, total: int) -> None:
+    member = Member.make(sync_group="" if sync_group else "gateway", demotion=254)
+    member.engine.reconfigure(replace(member.engine.config, sync_group=sync_group), member.now)
+    assert member.engine.demotions.total == total

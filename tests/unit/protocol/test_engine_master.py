@@ -5,13 +5,13 @@ from ipaddress import ip_address
 
 import pytest
 
-from carp_protocol.effects import IdentityChanged, Reason, ReportProblem, State
+from carp_protocol.effects import Announce, IdentityChanged, Reason, ReportProblem, State
 from carp_protocol.election.advertiser import PAUSE_CAUSES
 from carp_protocol.election.timing import HANDOVER_LIMIT_S, PARKED_S
 from carp_protocol.fitness import Fitness
 from carp_protocol.packets.messages import Kind
 from carp_protocol.settings.config import Mode, Preemption
-from simulation.members import Member, address_of, advert_of, cluster, parse, run_together
+from simulation.members import Member, address_of, advert_of, cluster, origin_of, parse, run_together
 
 MAC = "02:00:00:00:00:09"
 
@@ -191,3 +191,19 @@ def test_a_handover_ends_neither_with_a_bow_out_nor_with_an_outdated_advert():
     master.hear(advert_of(other, 10.5), other.number)
     master.hear(other.engine.strict.bow_out(other.engine.rank, 0), other.number)
     assert master.state() is State.HANDOVER
+
+
+def test_a_master_answers_a_question_with_its_time_as_master():
+    master, backup = cluster(0, 100)
+    master.hear(backup.engine.strict.question(backup.engine.rank, backup.now), backup.number)
+    ((_, answer),) = map(parse, master.packets())
+    assert (answer.kind, answer.master_for_ms) == (Kind.ADVERT, int((master.now - master.engine.since) * 1000))
+    assert answer.provisional_s == master.engine.provisional_s(master.now)
+
+
+@pytest.mark.parametrize("was_master_for_s, effects", [(5, [Announce()]), (0, [])])
+def test_a_master_announces_after_the_notice_of_a_loser_that_it_has_never_verified(was_master_for_s, effects):
+    master, stranger = Member.make().become_master(), Member.make(9)
+    advert = stranger.engine.strict.receive_untrusted(advert_of(master), origin_of(1), stranger.now)
+    master.hear(stranger.engine.strict.notice(stranger.engine.rank, advert, was_master_for_s), stranger.number)
+    assert master.effects() == effects

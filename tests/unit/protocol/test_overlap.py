@@ -25,7 +25,7 @@ def master_for(seconds):
     former, master, other = cluster(0, 50, 100)
     master.hear(former.engine.strict.bow_out(former.engine.rank, master.number), former.number)
     master.advance(seconds)
-    assert master.state() is State.MASTER
+    assert (master.state(), master.engine.overlap_ends_at) == (State.MASTER, master.engine.since)
     master.effects()
     return master, former, other
 

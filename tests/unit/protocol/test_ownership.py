@@ -114,6 +114,7 @@ def test_the_advert_that_sends_a_predecessor_away_waits_until_clients_are_here()
     assert owner.ownership.packets_to_send() == []
     assert owner.added() == [AddressesHeld]
     assert owner.ownership.packets_to_send()
+    assert owner.ownership.packets_to_send() == []
 
 
 def test_ipv6_addresses_answer_a_moment_after_the_kernel_has_added_them() -> None:

@@ -6,6 +6,7 @@ from itertools import pairwise
 import pytest
 
 from carp_protocol.election.timing import HANDOVER_LIMIT_S, first_start_delay_s, timing_of, widest_rank_delay_s
+from carp_protocol.fitness import Fitness
 from carp_protocol.rank import Rank
 from carp_protocol.settings.config import Authentication, Dialect, GroupConfig, Mode
 from simulation.members import make_config
@@ -114,3 +115,23 @@ def test_the_fence_blocks_a_hung_master_before_the_best_backup_takes_over(interv
 def test_members_join_a_new_group_in_the_order_of_their_ranks() -> None:
     ranks = Rank(1, 0), Rank(1, 16), Rank(1, 32), Rank(1, 0, demotion=1), Rank(1, 16, demotion=1)
     assert [first_start_delay_s(rank) for rank in ranks] == [0, 1.125, 1.25, 2, 3.125]
+
+
+@pytest.mark.parametrize(
+    "demotion, fitness, steps",
+    [
+        (0, Fitness.ABLE, 128),
+        (100, None, 256 + 100.5),
+        (100, Fitness.ABLE, 256 + 100.5 / 2),
+        (0, Fitness.RECOVERING, 384 + 0.5 / 4),
+        (100, Fitness.FAILING, 448 + 100.5 / 4),
+    ],
+)
+def test_each_level_of_fitness_has_its_own_window_of_turns(demotion: int, fitness: Fitness, steps: float) -> None:
+    delay_s = timing_of(config(STRICT, 1, 128)).rank_delay_s(Rank(1, 128, demotion, fitness=fitness))
+    assert delay_s == pytest.approx(steps * 0.0005)
+
+
+def test_consecutive_groups_advertise_at_different_eighths_of_the_interval() -> None:
+    phases = [timing_of(replace(config(STRICT, 1, 0), vhid=vhid)).phase for vhid in range(1, 7)]
+    assert [8 * phase for phase in phases] == [4, 1, 6, 3, 0, 5]
