@@ -66,6 +66,7 @@ test-upstream: $(VENV)/.all programs cluster-programs ## run Kubernetes' own tes
 acceptance: export KUBECARP_FROM_SOURCE := 1
 acceptance: $(VENV)/.all programs cluster-programs ## run the tests that take over an hour: kubeadm, upgrades, Kubernetes 1.31 and Traefik (both need micromamba), moves from MetalLB and kube-vip, random faults, Kubernetes' own tests
 	@tests/setup.sh programs chromium qemu-system-x86_64 qemu-system-aarch64 cpio lintian ansible-playbook zsh curl
+	@tests/setup.sh mutate $(VENV)
 	-@$(PROVIDE) --all
 	@export KUBECARP_TEST_RESULTS=$$(mktemp); failed=; \
 		$(RUN) --part acceptance $(PURE_LAYERS) $(HOST_LAYERS); \

@@ -7,6 +7,7 @@ import json
 import shutil
 import sys
 import tempfile
+from collections.abc import Iterable, Iterator
 from dataclasses import asdict
 from pathlib import Path
 
@@ -50,7 +51,27 @@ def parse_arguments() -> argparse.Namespace:
     add("--seconds", type=float, default=10, help="of tests for each break (default: %(default)s)")
     add("--survivors", action="store_true", help="try only the survivors of the last run again")
     add("--output", type=Path, default="build/mutate", help="default: %(default)s")
-    return parser.parse_args()
+    options = parser.parse_args()
+    if options.count < 1 or options.seconds <= 0:
+        sys.exit("--count and --seconds must be greater than 0.")
+    for target in (*options.modules, *options.tests):
+        path = Path(target.partition(":")[0])
+        if not path.exists():
+            sys.exit(f"There is no file or folder {path}.")
+        if path.is_absolute() or ".." in path.parts:  # Such a path would lead out of the copy.
+            sys.exit(f"Give {path} as a path from the root of the repository.")
+        if path.is_file() and path.suffix != ".py":
+            sys.exit(f"{path} is not a Python file.")
+    return options
+
+
+def find_all(modules: Iterable[str]) -> Iterator[Break]:
+    """Yield the breaks of all modules. Exit if one has none, because its name may be misspelled."""
+    for module in modules:
+        breaks = list(find(module))
+        if not breaks:
+            sys.exit(f"There is no function to break in {module}.")
+        yield from breaks
 
 
 def fingerprint(arguments: list[str]) -> str:
@@ -98,7 +119,7 @@ def main() -> int:
     with tempfile.TemporaryDirectory(prefix="kubecarp-mutate-") as folder:
         copy = shutil.copytree(".", Path(folder) / "copy", ignore=_NOT_COPIED)
         with contextlib.chdir(copy):
-            breaks = [one for module in modules for one in find(module)]
+            breaks = list(find_all(modules))
             if options.survivors:
                 chosen = [b for b in breaks if b.name in results and not results[b.name].noticed_by]
             else:

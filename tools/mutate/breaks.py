@@ -52,7 +52,8 @@ class Break:
 def find(target: str) -> Iterator[Break]:
     """Yield the breaks of a folder, of a file, or of ``FILE:NAME,NAME`` (functions or classes)."""
     location, _, names = target.partition(":")
-    for path in sorted(Path(location).rglob("*.py")) or [Path(location)]:
+    root = Path(location)
+    for path in sorted(root.rglob("*.py")) if root.is_dir() else [root]:
         wrapper = MetadataWrapper(libcst.parse_module(path.read_text()))
         positions = wrapper.resolve(PositionProvider)
         module = wrapper.module

@@ -74,7 +74,7 @@ class Trials:
                 test: durations[test]
                 for line in one.statement_lines()
                 for test in by_line.get(str(line), ())
-                if test in durations
+                if test in durations and test in items
             }
             tests = [items[test] for test in _choose(reaching, successes[one.path], self.seconds)]
             _CURRENT_TEST.write_text("")

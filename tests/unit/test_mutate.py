@@ -1,0 +1,64 @@
+"""``make mutate`` on a project with one function. Of the other targets, only ``make acceptance`` installs mutmut."""
+
+import os
+import subprocess
+import sys
+from importlib.util import find_spec
+from pathlib import Path
+
+import pytest
+
+pytestmark = [pytest.mark.acceptance, pytest.mark.skipif(not find_spec("mutmut"), reason="mutmut is not installed")]
+
+MODULE = "sidecar/shop/prices.py"
+FILES = {
+    "pytest.ini": "[pytest]\npythonpath = sidecar\n",
+    MODULE: "def price(is_member):\n    if is_member:\n        return 5\n    return 8\n",
+    "tests/test_prices.py": "from shop.prices import price\ndef test_member():\n    assert price(True) == 5\n",
+}
+
+
+@pytest.fixture
+def mutate(tmp_path):
+    for name, text in FILES.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text)
+
+    def run(arguments):
+        command = [sys.executable, "-m", "tools.mutate", "--tests", "tests", "--seed", "0", *arguments.split()]
+        environment = {"PATH": os.defpath, "PYTHONPATH": str(Path(__file__).parents[2])}
+        return subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
+
+    return run
+
+
+def test_the_break_of_an_untested_branch_survives_until_it_has_a_test(mutate, tmp_path):
+    first = mutate(MODULE)
+    assert first.returncode == 0, first.stdout + first.stderr
+    assert f"{MODULE}:3: tests/test_prices.py::test_member\n" in first.stdout
+    assert f"{MODULE}:4: 0 of 0 tests ran and passed\n-    return 8\n+    return 9\n" in first.stdout
+    assert first.stdout.endswith("The tests have noticed 1 of 2 breaks.\n")
+    assert (tmp_path / MODULE).read_text() == FILES[MODULE]
+
+    with (tmp_path / "tests/test_prices.py").open("a") as tests:
+        tests.write("def test_guest():\n    assert price(False) == 8\n")
+    second = mutate("--survivors")
+    assert second.stdout.startswith("Trying 1 of 2 possible breaks.\n")
+    assert second.stdout.endswith("The tests have noticed 2 of 2 breaks.\n")
+
+
+@pytest.mark.parametrize(
+    "arguments, sentence",
+    [
+        ("sidecar/shop/costs.py", "There is no file or folder sidecar/shop/costs.py."),
+        (f"{MODULE} --tests tests/test_costs.py::test_one", "There is no file or folder tests/test_costs.py."),
+        (f"{MODULE}:cost", f"There is no function to break in {MODULE}:cost."),
+        ("pytest.ini", "pytest.ini is not a Python file."),
+        ("tests/../sidecar", "Give tests/../sidecar as a path from the root of the repository."),
+        (f"{MODULE} --count 0", "--count and --seconds must be greater than 0."),
+        (f"{MODULE} --seconds 0", "--count and --seconds must be greater than 0."),
+    ],
+)
+def test_bad_input_is_answered_with_one_sentence(mutate, arguments, sentence):
+    result = mutate(arguments)
+    assert (result.returncode, result.stdout, result.stderr) == (1, "", f"{sentence}\n")
