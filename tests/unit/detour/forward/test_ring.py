@@ -53,10 +53,17 @@ def test_a_packet_goes_only_to_nodes_that_claim_its_address_and_have_passed_the_
     everything = claim(WEB, MAIL, SECOND_NIC, ROUTED)
     assert claimants(ring_of(VIEW, snapshot_of(claim(), claim()), 4)) == {}
     assert claimants(ring_of(VIEW, snapshot_of(everything, claim(WEB)), 4)) == {WEB: [B, C], MAIL: [B]}
+    assert claimants(ring_of(VIEW, snapshot_of(claim(), claim(WEB)), 4)) == {WEB: [C]}
     on_second_nic = {"10.1.0.1": PathResults(frozenset([B]))}
-    assert claimants(ring_of(VIEW, snapshot_of(everything, reached=(), other_networks=on_second_nic), 4)) == {
-        SECOND_NIC: [B]
-    }
+    ring = ring_of(VIEW, snapshot_of(everything, reached=(), other_networks=on_second_nic), 4)
+    assert claimants(ring) == {SECOND_NIC: [B]}
+    assert ring.awaited == {packed(WEB), packed(MAIL)}
+
+
+def test_a_ring_has_one_probe_source_in_each_subnet_and_counts_the_nodes_without_a_detour_too():
+    ring = ring_of(VIEW, HostSnapshot(), 4)
+    assert ring.sources == {packed("10.0.0.1"), packed("10.1.0.1")}
+    assert (ring.routed, ring.nodes) == ({packed(ROUTED)}, 3)
 
 
 def test_version_0_2_0_and_the_successors_of_a_pod_may_have_any_connection():
@@ -162,20 +169,45 @@ def test_clients_are_woken_once_when_their_node_is_given_up(view):
     )
 
 
+FILTERED = (
+    "open connections of b are reset if an address moves to this node, because packets with a client's source address "
+    "cannot travel between the nodes; check source filters, and the firewall and rp_filter of both nodes "
+    "(docs/explanation/detour.md)"
+)
+NO_OWN_ADDRESS = (
+    "open connections to {} are reset in a move, because this node has no IP address of its own in the same subnet; "
+    "give the nodes one"
+)
+ALONE = (
+    "open connections over IPv4 are reset if an address leaves this node, because no other detour answers; "
+    "allow pings, and keep the InternalIPs in one subnet"
+)
+
+
 @pytest.mark.parametrize(
-    "snapshot, held, words",
+    "snapshot, held, warning",
     [
         (snapshot_of(claim(WEB)), MAIL, None),
         (snapshot_of(claim(WEB), reached=()), MAIL, None),
-        (snapshot_of(claim(WEB), reached=(), filtered=frozenset([B])), MAIL, "open connections of b are reset"),
-        (snapshot_of(claim()), ROUTED, f"open connections to {ROUTED} are reset"),
-        (HostSnapshot({"b": ALIVE, "c": ALIVE}), MAIL, "no other detour answers"),
+        (snapshot_of(claim(WEB), reached=(), filtered=frozenset([B])), MAIL, FILTERED),
+        (snapshot_of(claim(SECOND_NIC), other_networks={"10.1.0.1": PathResults(filtered={B})}), MAIL, FILTERED),
+        (snapshot_of(claim()), ROUTED, NO_OWN_ADDRESS.format(ROUTED)),
+        (HostSnapshot({"b": ALIVE, "c": ALIVE}), MAIL, ALONE),
         (HostSnapshot(), MAIL, None),
     ],
+    ids=["sound", "not yet probed", "filtered", "filtered on the second NIC", "routed", "no detour", "no node"],
 )
-def test_the_status_says_before_a_move_that_it_would_reset_connections(snapshot, held, words):
+def test_the_status_says_before_a_move_that_it_would_reset_connections(snapshot, held, warning):
     warnings = list(handover_warnings(VIEW, snapshot, ring_of(VIEW, snapshot, 4), frozenset([packed(held)])))
-    assert [words in warning for warning in warnings] == [True] * bool(words)
+    assert warnings == ([warning] if warning else [])
+
+
+@pytest.mark.parametrize("count, rest", [(5, ""), (6, " and others")])
+def test_a_warning_names_at_most_five_addresses(count, rest):
+    view = VIEW._replace(addresses=tuple(f"192.0.2.{number}" for number in range(count)))
+    ring = ring_of(view, HostSnapshot(), 4)
+    (warning,) = handover_warnings(view, HostSnapshot(), ring, ring.services)
+    assert warning == NO_OWN_ADDRESS.format(f"192.0.2.0, 192.0.2.1, 192.0.2.2, 192.0.2.3, 192.0.2.4{rest}")
 
 
 def test_a_ring_that_is_older_than_the_view_gives_no_warning_about_what_has_left_it():
