@@ -2,13 +2,17 @@
 
 import asyncio
 import contextlib
+import errno
 import socket
+import sys
 from collections import Counter
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 from cryptography.exceptions import UnsupportedAlgorithm
 
+from carp_sidecar import clients
 from carp_sidecar.clients import follower, noise, stream
 from carp_sidecar.clients.connection import Channel, Connection, load_cryptography
 from carp_sidecar.clients.follower import Endpoint, Follower, Subscription
@@ -19,6 +23,7 @@ from fuzz.clients import RECORDS
 KEY = b"key"
 REQUEST = Message(Kind.SUBSCRIBE, rank=bytes(11), addresses=frozenset({bytes(4)}))
 HELD = Message(Kind.HELD, RECORDS)
+MAX_UNSENT = 4 << 20
 
 
 class Group:
@@ -30,12 +35,16 @@ class Group:
     def __init__(self):
         self.heard = []
         self.peers = []
+        self.channels = []
 
     def subscribed(self, channel, peer, rank):
         self.heard.append(Kind.SUBSCRIBE)
+        assert rank == REQUEST.rank
         self.peers.append(peer)
+        self.channels.append(channel)
 
     def from_backup(self, channel, message):
+        assert channel in self.channels
         self.heard.append(message.kind)
 
 
@@ -121,7 +130,7 @@ async def test_the_handshakes_of_255_groups_take_one_step_in_each_iteration_of_t
 @pytest.mark.parametrize("side, other", [("backup", "master"), ("master", "backup")])
 async def test_a_greeting_of_0_4_0_is_refused(ends, side, other):
     getattr(ends, other).write(stream.greeting(bytes(16)))
-    with pytest.raises(stream.BadStream, match="upgrade that host"):
+    with pytest.raises(stream.BadStream, match=r"^it offers only the cipher of 0\.4\.0; upgrade that host$"):
         await getattr(ends, side).greet()
 
 
@@ -131,7 +140,131 @@ def test_an_algorithm_that_the_library_refuses_is_reported(monkeypatch):
 
     assert load_cryptography() == ""
     monkeypatch.setattr(noise, "ChaCha20Poly1305", refuse)
-    assert "not in this OpenSSL" in load_cryptography()
+    assert load_cryptography() == (
+        "the Python library cryptography has failed (not in this OpenSSL); "
+        "it has to offer X25519 and ChaCha20-Poly1305, which FIPS mode can forbid"
+    )
+
+
+def test_a_missing_library_is_reported_with_the_python_that_needs_it(monkeypatch):
+    monkeypatch.delattr(clients, "noise")
+    monkeypatch.setitem(sys.modules, noise.__name__, None)
+    problem = load_cryptography()
+    assert problem.startswith("the Python library cryptography cannot be loaded (import of ")
+    assert problem.endswith(
+        f"), so waiting clients are not reset after a failover; install it for {sys.executable}, "
+        "and restart the sidecar"
+    )
+
+
+async def is_closed(connection):
+    """Whether the other end has closed the connection. Use it with ``virtual_time``."""
+    try:
+        async with asyncio.timeout(0.001):
+            while True:
+                await connection.read()
+    except TimeoutError:
+        return False
+    except EOFError:
+        return True
+
+
+@pytest.mark.usefixtures("virtual_time")
+async def test_a_backup_gives_up_when_more_than_4_mib_wait_for_the_handshake(ends):
+    channel = Channel(ends.backup, 1, 1, KEY)
+    channel.send(REQUEST)
+    assert not channel.has_waiting_messages
+    channel.send_encoded(bytes(MAX_UNSENT))
+    assert channel.has_waiting_messages
+    assert not await is_closed(ends.master)
+    channel.send_encoded(b"1")
+    assert await is_closed(ends.master)
+
+
+@pytest.mark.parametrize("unsent, is_aborted", [(MAX_UNSENT, False), (MAX_UNSENT + 1, True)])
+async def test_a_peer_that_is_more_than_4_mib_behind_loses_its_connection(unsent, is_aborted):
+    writer = Mock(**{"is_closing.return_value": False, "transport.get_write_buffer_size.return_value": unsent})
+    Connection(None, writer, is_master=True).write(b"frame")
+    assert writer.transport.abort.called is is_aborted
+
+
+@pytest.mark.usefixtures("virtual_time")
+async def test_a_peer_that_reads_nothing_for_ten_seconds_loses_its_connection(ends):
+    loop = asyncio.get_running_loop()
+    started = loop.time()
+    ends.master.write(stream.encode_frame(1, 1, bytes(1000)) * 2000)
+    async with asyncio.timeout(60):
+        await ends.master.drain()
+    assert loop.time() - started == pytest.approx(10)
+    assert await is_closed(ends.backup)
+
+
+@pytest.fixture
+async def greeted(ends, virtual_time):
+    """A master's session with one group of VHID 7, and a backup that has greeted it."""
+    await asyncio.gather(ends.backup.greet(), ends.master.greet())
+    ends.group = Group()
+    ends.session = _Session(ends.master, "backup", lambda vhid: [ends.group] if vhid == 7 else [])
+    return ends
+
+
+async def open_channel(greeted):
+    """Return the backup's and the master's end of channel 1."""
+    channel = Channel(greeted.backup, 1, 7, KEY)
+    channel.send(REQUEST)
+    await greeted.session.receive()
+    header, sealed = await greeted.backup.read()
+    assert (header.channel, header.vhid, channel.open_untrusted(sealed)) == (1, 7, None)
+    return channel, greeted.group.channels[0]
+
+
+async def test_each_side_authenticates_both_nonces_and_the_numbers_of_the_channel(greeted):
+    nonces = greeted.backup.nonces
+    assert nonces[:16] != nonces[16:]
+    Channel(greeted.backup, 1, 7, KEY).send(REQUEST)
+    _, sealed = await greeted.master.read()
+    master = noise.Session(noise.derive_psk(KEY), stream.prologue(nonces, 1, 7), is_initiator=False)
+    assert master.open_untrusted(sealed) == stream.encode(REQUEST)
+
+
+@pytest.mark.parametrize(
+    "vhid, key, first",
+    [
+        (8, KEY, REQUEST),
+        (7, b"wrong", REQUEST),
+        (7, KEY, REQUEST._replace(addresses=frozenset({bytes(16)}))),
+        (7, KEY, HELD),
+    ],
+    ids=["another VHID", "another key", "other addresses", "no subscription"],
+)
+async def test_a_channel_for_no_group_of_the_master_is_refused(greeted, vhid, key, first):
+    Channel(greeted.backup, 1, vhid, key).send(first)
+    await greeted.session.receive()
+    assert await greeted.backup.read() == (stream.Header(1, vhid, 0), b"")
+    assert greeted.group.heard == []
+
+
+async def test_a_group_hears_only_once_that_a_backup_has_left(greeted):
+    channel, _ = await open_channel(greeted)
+    channel.send(Message(Kind.UNSUBSCRIBE))
+    await greeted.session.receive()
+    greeted.session.close()
+    assert greeted.group.heard == [Kind.SUBSCRIBE, Kind.UNSUBSCRIBE]
+
+
+async def test_a_master_can_close_a_channel_twice_and_the_backup_is_told(greeted):
+    _, channel = await open_channel(greeted)
+    for _ in range(2):
+        channel.refuse()
+        assert await greeted.backup.read() == (stream.Header(1, 7, 0), b"")
+
+
+async def test_more_records_than_fit_into_a_message_arrive_in_several(greeted):
+    sender, receiver = await open_channel(greeted)
+    await sender.send_records(Kind.HELD, [RECORDS[0]] * (stream.MAX_RECORDS + 1))
+    for count in (stream.MAX_RECORDS, 1):
+        message = receiver.open_untrusted((await greeted.master.read())[1])
+        assert (message.kind, list(message.records)) == (Kind.HELD, [RECORDS[0]] * count)
 
 
 async def test_a_recorded_frame_does_not_open_its_channel_again(ends, monkeypatch):
@@ -183,27 +316,50 @@ async def subscriber(connected, group):
         await asyncio.sleep(0)
 
 
-async def test_a_backup_is_known_by_its_ipv4_address_and_unsubscribed_when_its_connection_ends(listening):
+async def test_a_backup_is_known_by_its_ipv4_address_and_unsubscribed_when_its_connection_ends(listening, caplog):
     async with subscriber(listening.connect(), listening.group):
         assert listening.group.peers == ["127.0.0.1"]
     await until(lambda: len(asyncio.all_tasks()) <= 2)
     assert listening.group.heard == [Kind.SUBSCRIBE, Kind.UNSUBSCRIBE]
+    assert not caplog.records
 
 
-async def test_the_kernel_probes_an_idle_connection_before_it_gives_the_peer_up(listening):
+async def test_the_server_accepts_again_after_it_has_run_out_of_file_descriptors(listening, monkeypatch):
+    accept = socket.socket.accept
+
+    def fail_once(listener):
+        monkeypatch.setattr(socket.socket, "accept", accept)
+        raise OSError(errno.EMFILE, "Too many open files")
+
+    monkeypatch.setattr(socket.socket, "accept", fail_once)
+    async with asyncio.timeout(60), subscriber(listening.connect(), listening.group):
+        assert listening.group.heard == [Kind.SUBSCRIBE]
+
+
+async def test_a_connection_that_opens_no_channel_in_time_is_closed(listening, monkeypatch):
+    monkeypatch.setattr("carp_sidecar.clients.server._HANDSHAKE_S", 0)
+    stranger = listening.connect()
+    stranger.setblocking(False)
+    async with asyncio.timeout(60):
+        assert await asyncio.get_running_loop().sock_recv(stranger, 1) == b""
+
+
+async def test_the_kernel_probes_an_idle_connection_each_second_before_it_gives_the_peer_up(listening):
     connected = listening.connect()
     async with subscriber(connected, listening.group):
-        idle_s = connected.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE)
-        limit_ms = connected.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT)
+        options = socket.TCP_KEEPIDLE, socket.TCP_KEEPINTVL, socket.TCP_USER_TIMEOUT
         assert connected.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
-        assert idle_s < limit_ms / 1000
+        assert [connected.getsockopt(socket.IPPROTO_TCP, option) for option in options] == [5, 1, 10_000]
 
 
-async def test_too_many_strangers_displace_the_oldest_strangers_but_no_backup(listening):
+async def test_too_many_strangers_displace_the_oldest_strangers_but_no_backup(listening, monkeypatch):
+    monkeypatch.setattr("carp_sidecar.clients.server._HANDSHAKE_S", 60)
     async with subscriber(listening.connect(), listening.group):
         strangers = [listening.connect() for _ in range(20)]
         async with subscriber(listening.connect(), listening.group):
             assert listening.group.heard == [Kind.SUBSCRIBE] * 2
-            for stranger in strangers[:3]:
+            for stranger in strangers[:5]:
                 stranger.settimeout(1)
                 assert stranger.recv(1) == b""
+            with pytest.raises(BlockingIOError):  # Fifteen strangers and the second backup are just allowed.
+                strangers[5].recv(1, socket.MSG_DONTWAIT)

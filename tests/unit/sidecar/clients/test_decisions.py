@@ -362,6 +362,25 @@ async def test_the_two_best_backups_have_the_list_and_a_named_successor_gets_it(
 
 
 @on_virtual_clock
+async def test_a_backup_on_standby_gets_the_list_as_soon_as_a_better_one_stops():
+    a, b, c, d = await members(4)
+    await b.group.close()
+    await asyncio.sleep(0.01)
+    assert a.group.status()["backups"] == [c.address, d.address]
+
+
+@on_virtual_clock
+async def test_a_closed_group_has_no_backups_takes_no_share_of_the_quota_and_follows_no_master():
+    a, b = await members()
+    await a.group.close()
+    assert (a.group.status()["backups"], len(a.quota.tables)) == ([], 0)
+    b.take_over()
+    a.follow(b)
+    await asyncio.sleep(1)
+    assert b.group.status()["backups"] == []
+
+
+@on_virtual_clock
 async def test_a_backup_says_that_the_kernel_of_its_master_reports_nothing():
     a, b = await members()
     a.kernel_problem = "the kernel cannot report connections"
@@ -715,7 +734,9 @@ async def test_the_empty_password_opens_no_channel_although_adverts_may_still_us
 @on_virtual_clock
 async def test_a_channel_lasts_only_as_long_as_its_key(accepted, backups):
     a, _ = await members()
-    a.group.configure(with_keys(b"new", *accepted))
+    config = with_keys(b"new", *accepted)
+    a.group.configure(config)
+    assert a.group.config is config
     assert len(a.group.status()["backups"]) == backups
 
 
