@@ -233,3 +233,20 @@ def test_a_new_group_of_the_operator_starts_on_its_best_node_although_that_gets_
         for event in host.events
         if event.get("group") == new["name"] and "to" in event
     } == {"BACKUP"}
+
+
+def test_a_host_whose_failing_check_is_renamed_does_not_preempt(world):
+    a, b = world.add_hosts(2)
+    settings = {"advertisement_interval": "1s", "preemption": {"enabled": True}}
+    failing = CHECK | {"period": "10s", "failure_threshold": 3}
+    world.start_in_order(
+        a.configure(group(health_checks=[failing], **settings)), b.configure(group(advskew=50, **settings))
+    )
+    a.service().exit_code = 1
+    world.run(45)
+    a.reload(group(health_checks=[failing | {"name": "renamed"}], **settings))
+    world.run(5)
+    assert (a.group()["state"], b.group()["state"]) == ("BACKUP", "MASTER")
+    a.service().exit_code = 0
+    world.run(20)
+    assert a.group()["state"] == "MASTER"

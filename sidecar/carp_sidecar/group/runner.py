@@ -205,8 +205,8 @@ class GroupRunner:
     def reconfigure(self, config: GroupConfig) -> None:
         """Apply a new configuration without a state change. Addresses that stay are not touched.
 
-        A new or changed health check demotes the group only after it has failed, or if the previous
-        check of that name was failing.
+        A new or changed health check demotes the group only after it has failed, or if it was
+        failing before the change.
         """
         if config.sync_group and not self.config.sync_group:
             self.engine.use_sender_id(self._synced_identity.sender_id)

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import itertools
 import logging
 import os
 import random
@@ -157,11 +158,15 @@ class HealthChecker:
     ) -> None:
         """Run exactly these checks. Unchanged ones keep running, and changed ones restart.
 
-        Until its first result, a changed check keeps its previous status, and a new check has the
-        status ``new``.
+        Until its first result, a changed or renamed check keeps its previous status, and a new
+        check has the status ``new``.
         """
         configured = {check.name: check for check in checks}
         before = {name: state.standing for name, state in self._states.items()}
+        dropped = [state for name, state in self._states.items() if name not in configured]
+        for check, state in itertools.product(checks, dropped):
+            if check.action == state.check.action:
+                before.setdefault(check.name, state.standing)
         for name in list(self._states):
             if self._states[name].check != configured.get(name):
                 del self._states[name]
