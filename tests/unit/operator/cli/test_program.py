@@ -5,6 +5,7 @@ import os
 import re
 import subprocess
 import sys
+import time
 from contextlib import redirect_stdout
 from pathlib import Path
 from typing import NoReturn
@@ -241,7 +242,7 @@ def test_a_slow_cluster_completes_nothing(cluster: FakeApi, monkeypatch: pytest.
     import signal
 
     monkeypatch.setattr("carp_operator.cli.arguments._TIMEOUT_S", 0.05)
-    monkeypatch.setattr(cluster, "list", lambda _path: signal.pause())
+    monkeypatch.setattr(cluster, "list", lambda _path: time.sleep(5))
     context = click.Context(carp)
     assert complete_groups(context, click.Argument(["x"]), "") == []
     assert signal.getitimer(signal.ITIMER_REAL) == (0.0, 0.0)
