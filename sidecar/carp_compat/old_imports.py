@@ -621,22 +621,8 @@ MOVED_NAMES = {
     "carp_operator.services.statuses": {
         "release": "carp_operator.services.statuses:release_write",
     },
-    "carp_protocol.config": {
-        "SHORTEST_GATED_S": "carp_protocol.settings.config:SHORTEST_FENCED_S",
-    },
-    "carp_protocol.config_agent": {
-        "Reading": "carp_protocol.settings.agent:AgentConfigResult",
-    },
-    "carp_protocol.config_kinds": {
-        "Old": "carp_protocol.settings.kinds:OldSpelling",
-        "Reach": "carp_protocol.settings.kinds:Scope",
-    },
     "carp_protocol.config_probes": {
         "read_health_checks": "carp_protocol.settings.reader:read_health_checks",
-    },
-    "carp_protocol.counter": {
-        "Budgets": "carp_protocol.rate_limit:KeyedTokenBucket",
-        "TokenBucket": "carp_protocol.rate_limit:TokenBucket",
     },
     "carp_protocol.demotion": {
         "Demotions": "carp_protocol.election.rules:Demotions",
@@ -663,6 +649,26 @@ MOVED_NAMES = {
         "step_down_reason": "carp_protocol.election.rules:step_down_reason",
         "takeover_reason": "carp_protocol.election.rules:takeover_reason",
     },
+    "carp_protocol.election.health": {
+        "Standing": "carp_protocol.election.health:HealthStatus",
+    },
+    "carp_protocol.election.ownership": {
+        "KERNEL": "carp_protocol.election.ownership:KERNEL_DEMOTION_NAME",
+        "Possession": "carp_protocol.election.ownership:AddressState",
+    },
+    "carp_protocol.election.preemption": {
+        "Restraint": "carp_protocol.election.preemption:PreemptionHoldOff",
+    },
+    "carp_protocol.election.preparation": {
+        "Assignment": "carp_protocol.election.preparation:SuccessorProgress",
+    },
+    "carp_protocol.election.sync_group": {
+        "APART": "carp_protocol.election.sync_group:APART_DEMOTION",
+        "MOST_WHILE_ABLE": "carp_protocol.election.sync_group:MAX_ORDINARY_DEMOTION",
+        "SHARED": "carp_protocol.election.sync_group:SHARED_DEMOTION_NAME",
+        "Situation": "carp_protocol.election.sync_group:SyncedGroupState",
+        "UNABLE": "carp_protocol.election.sync_group:UNABLE_DEMOTION",
+    },
     "carp_protocol.fields": {
         "Fields": "carp_protocol.settings.document:Fields",
         "Problems": "carp_protocol.settings.document:Problems",
@@ -673,9 +679,6 @@ MOVED_NAMES = {
         "SERIOUS": "carp_protocol.fitness:FAILING_DEMOTION",
         "handover_obstacle": "carp_protocol.fitness:handover_error",
         "of_checks": "carp_protocol.fitness:fitness_of_checks",
-    },
-    "carp_protocol.health": {
-        "Standing": "carp_protocol.election.health:HealthStatus",
     },
     "carp_protocol.heard": {
         "Heard": "carp_protocol.packets.messages:Message",
@@ -690,21 +693,28 @@ MOVED_NAMES = {
     "carp_protocol.output": {
         "shell_word": "carp_common.output:shell_quote",
     },
-    "carp_protocol.ownership": {
-        "KERNEL": "carp_protocol.election.ownership:KERNEL_DEMOTION_NAME",
-        "Possession": "carp_protocol.election.ownership:AddressState",
+    "carp_protocol.packets.counter": {
+        "Budgets": "carp_protocol.rate_limit:KeyedTokenBucket",
+        "TokenBucket": "carp_protocol.rate_limit:TokenBucket",
     },
     "carp_protocol.patterns": {
         "pattern_problem": "carp_protocol.settings.reader:pattern_problem",
     },
-    "carp_protocol.preemption": {
-        "Restraint": "carp_protocol.election.preemption:PreemptionHoldOff",
-    },
-    "carp_protocol.preparation": {
-        "Assignment": "carp_protocol.election.preparation:SuccessorProgress",
-    },
     "carp_protocol.rate_limit": {
         "Budgets": "carp_protocol.rate_limit:KeyedTokenBucket",
+    },
+    "carp_protocol.settings.agent": {
+        "Reading": "carp_protocol.settings.agent:AgentConfigResult",
+    },
+    "carp_protocol.settings.config": {
+        "SHORTEST_GATED_S": "carp_protocol.settings.config:SHORTEST_FENCED_S",
+    },
+    "carp_protocol.settings.kinds": {
+        "Old": "carp_protocol.settings.kinds:OldSpelling",
+        "Reach": "carp_protocol.settings.kinds:Scope",
+    },
+    "carp_protocol.settings.user_text": {
+        "secret_oddity": "carp_protocol.settings.user_text:secret_warning",
     },
     "carp_protocol.spelling": {
         "camel": "carp_protocol.settings.key_case:camel",
@@ -714,18 +724,8 @@ MOVED_NAMES = {
         "Evidence": "carp_protocol.election.failure_detector:ProbeAnswer",
         "Suspicion": "carp_protocol.election.failure_detector:FailureDetector",
     },
-    "carp_protocol.sync_group": {
-        "APART": "carp_protocol.election.sync_group:APART_DEMOTION",
-        "MOST_WHILE_ABLE": "carp_protocol.election.sync_group:MAX_ORDINARY_DEMOTION",
-        "SHARED": "carp_protocol.election.sync_group:SHARED_DEMOTION_NAME",
-        "Situation": "carp_protocol.election.sync_group:SyncedGroupState",
-        "UNABLE": "carp_protocol.election.sync_group:UNABLE_DEMOTION",
-    },
     "carp_protocol.timeline": {
         "Moment": "carp_common.timeline:TimelineEvent",
-    },
-    "carp_protocol.user_text": {
-        "secret_oddity": "carp_protocol.settings.user_text:secret_warning",
     },
     "carp_sidecar.calico": {
         "Signpost": "carp_sidecar.host.calico:DecoyInterface",

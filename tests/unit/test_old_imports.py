@@ -73,6 +73,13 @@ def test_the_old_and_the_new_path_give_the_same_module():
         assert importlib.import_module(old) is importlib.import_module(MOVED_MODULES[old])
 
 
+def test_a_patch_of_an_old_module_of_the_library_takes_effect(monkeypatch):
+    preemption = importlib.import_module("carp_protocol.preemption")
+    monkeypatch.setattr(preemption, "PROVISIONAL_S", 7.0)
+    timed_out = importlib.import_module("carp_protocol.api").Reason.MASTER_TIMED_OUT
+    assert preemption.Restraint().doubtful_until(timed_out, 0.0) == 7.0
+
+
 def test_a_module_in_a_moved_folder_is_loaded_once():
     script = (
         "from carp_compat.old_imports import MOVED_MODULES as rows; "
