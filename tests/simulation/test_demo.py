@@ -1,5 +1,6 @@
 """The simulated demo, played in a second by a wall clock that does not wait, and what the demo shows."""
 
+import random
 import subprocess
 import sys
 from pathlib import Path
@@ -22,11 +23,18 @@ for module, name in (
 ):
     vars(module).pop(name, None)
 platform.system = lambda: "Darwin"
-import time
+import random, time
+random.seed(0)
 time.sleep = lambda seconds: None
 from carp_sidecar.cli import main
 sys.exit(main(["demo"]))
 """
+
+
+@pytest.fixture(autouse=True)
+def same_faults() -> None:
+    """The demo draws the moment of each fault."""
+    random.seed(0)
 
 
 class WallClock:

@@ -5,6 +5,7 @@ what the real daemon (the sidecar) or its host would do.
 """
 
 import os
+import random
 import time
 from collections.abc import Callable
 from dataclasses import replace
@@ -52,7 +53,7 @@ class SimulatedStage(Stage):
         )
         self._world = World(
             [replace(group, advskew=advskew) for advskew in ADVSKEWS.values()],
-            seed=int.from_bytes(os.urandom(4)),
+            seed=random.getrandbits(32),
         )
         self._hosts = dict(zip(ADVSKEWS, self._world.hosts.values(), strict=True))
         self._effects_seen = dict.fromkeys(ADVSKEWS, 0)
