@@ -193,7 +193,7 @@ def own_rank(
         demotion = MAX_DEMOTION - advantage
     if authentication.dialect is Dialect.OPENBSD:
         return Rank(advbase, config.advskew, demotion, sender_id)
-    demoted = min(DEMOTED_ADVSKEW - advantage, config.advskew + demotion) if demotion else 0
+    demoted = min(DEMOTED_ADVSKEW - advantage, config.advskew + demotion)
     return Rank(advbase, max(config.advskew, demoted))
 
 
