@@ -334,3 +334,11 @@ def test_a_handover_still_applies_after_the_member_has_stood_in_for_its_absent_s
     assert member.state() is State.MASTER
     member.hear(advert_of(successor, 99, claim=Claim(5)), successor.number)
     assert (member.state(), member.engine.hold_off.suspension(0, member.now)) == (State.BACKUP, suspension)
+
+
+def test_a_master_that_finds_no_successor_after_a_lost_carrier_keeps_its_term():
+    master = Member.make().become_master()
+    master.engine.client_seen(master.now)
+    master.advance(5)
+    lose_carrier(master, 1)
+    assert parse(master.advance(0.1)[-1][1])[1].claim == Claim(1)

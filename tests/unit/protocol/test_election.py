@@ -176,6 +176,16 @@ def test_the_rank_that_a_demoted_compatible_member_sends(
     assert (mine.advbase, mine.advskew, mine.demotion) == sent
 
 
+@pytest.mark.parametrize("dialect, worst", [(COMMON, 240), (OPENBSD, 254)])
+@pytest.mark.parametrize("fitness, advantage", [(Fitness.FAILING, 0), (Fitness.LIMITED, 1)])
+def test_a_compatible_member_that_cannot_serve_ranks_last_and_one_that_serves_some_clients_just_before(
+    dialect: Dialect, worst: int, fitness: Fitness, advantage: int
+) -> None:
+    authentication = Authentication(mode=Mode.COMPATIBLE, key=b"k", dialect=dialect)
+    mine = own_rank(make_config(Mode.COMPATIBLE, authentication=authentication, advskew=0), 1, 0, fitness)
+    assert mine.advskew + mine.demotion == worst - advantage
+
+
 @pytest.mark.parametrize("interval_s, advbase", [(0.01, 1), (0.2, 1), (1.0, 1), (1.6, 2), (60.0, 60)])
 def test_the_advbase_of_a_strict_member_is_its_rounded_interval(interval_s: float, advbase: int) -> None:
     assert own_rank(make_config(advertisement_interval_s=interval_s), 3, 7) == Rank(advbase, 0, 3, 7)

@@ -280,6 +280,7 @@ def test_a_backup_with_an_early_turn_bids_only_if_another_backup_is_close(other_
     master, backup, _ = cluster(0, 8, other_advskew)
     left_at = backup.now
     bow_out(backup, master)
+    assert backup.engine.next_timer() >= left_at, "no timer lies in the past"
     assert bids(backup, 1) == times
     assert backup.engine.since == pytest.approx(left_at + turn_s)
 
@@ -418,3 +419,10 @@ def test_a_backup_that_has_not_timed_out_itself_replaces_the_second_slow_master_
         backup.hear(advert_of(second, master_for_s, **slow), second.number)
         backup.advance(0.1)
     assert backup.state() is State.MASTER
+
+
+def test_a_strict_master_is_known_only_by_the_source_of_its_latest_advert():
+    master, backup = cluster(0, 100)
+    for source in (MASTER, "fe80::1"):
+        backup.engine.receive_packet(advert_of(master), origin_of(1, source=source), backup.now)
+    assert (backup.engine.master.source, backup.engine.master.other_source) == ("fe80::1", "")

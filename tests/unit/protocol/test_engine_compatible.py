@@ -285,11 +285,12 @@ def test_a_master_that_sends_from_no_address_or_the_virtual_one_is_not_probed(so
 
 def test_probes_for_replayed_adverts_with_forged_sources_are_rate_limited() -> None:
     member, recorded = make(advskew=100).start(), Peer().says(1, 0)
-    for number in range(1000):
-        member.engine.receive_packet(
-            recorded, origin_of(1)._replace(source=f"10.1.{number // 250}.{number % 250}"), member.now
-        )
-    assert len([effect for effect in member.effects() if isinstance(effect, ProbeMaster)]) <= 20
+    probes = []
+    for now in (member.now, member.now + 0.99):
+        for number in range(100):
+            member.engine.receive_packet(recorded, origin_of(1)._replace(source=f"10.1.0.{number}"), now)
+        probes.append(sum(isinstance(effect, ProbeMaster) for effect in member.effects()))
+    assert probes == [20, 19]
 
 
 def test_nothing_is_said_to_a_compatible_peer_in_answer() -> None:

@@ -66,11 +66,13 @@ def test_a_member_that_knows_no_other_has_no_direct_path(mode):
     assert not Member.make(mode=mode).become_master().engine.has_direct_path
 
 
-@pytest.mark.parametrize("paused_s, bow_outs, state", [(0, [], State.MASTER), (10, [0], State.BACKUP)])
+@pytest.mark.parametrize("paused_s, bow_outs, state", [(0, [False], State.MASTER), (10, [False, True], State.BACKUP)])
 def test_a_bow_out_follows_an_advert_that_was_sent_after_a_long_pause(paused_s, bow_outs, state):
     master = Member.make().become_master()
+    master.engine.set_demotion("web", 1, master.now)
     master.engine.packets_sent(master.now + paused_s)
-    assert [extension.peer_id for header, extension in map(parse, master.packets()) if header.is_bow_out] == bow_outs
+    sent = [(header, extension) for header, extension in map(parse, master.packets()) if extension.kind is Kind.ADVERT]
+    assert [(header.is_bow_out, extension.peer_id) for header, extension in sent] == [(one, 0) for one in bow_outs]
     assert master.state() is state
 
 

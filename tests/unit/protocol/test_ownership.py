@@ -129,6 +129,7 @@ def test_ipv6_addresses_answer_a_moment_after_the_kernel_has_added_them() -> Non
 def test_a_successor_does_not_stay_silent_for_long() -> None:
     owner = successor(V6)
     assert owner.advance(0.15) > 0
+    assert not any(isinstance(effect, AddressesHeld) for effect in owner.seen)
     assert owner.added() == [AddressesHeld], "clients learn where the addresses are when they are there"
 
 
