@@ -36,7 +36,7 @@ def test_the_break_of_an_untested_branch_survives_until_it_has_a_test(mutate, tm
     first = mutate(MODULE)
     assert first.returncode == 0, first.stdout + first.stderr
     assert f"{MODULE}:3: tests/test_prices.py::test_member\n" in first.stdout
-    assert f"{MODULE}:4: 0 of 0 tests ran and passed\n-    return 8\n+    return 9\n" in first.stdout
+    assert f"{MODULE}:4: no test reaches this line\n-    return 8\n+    return 9\n" in first.stdout
     assert first.stdout.endswith("The tests have noticed 1 of 2 breaks.\n")
     assert (tmp_path / MODULE).read_text() == FILES[MODULE]
 
@@ -45,6 +45,24 @@ def test_the_break_of_an_untested_branch_survives_until_it_has_a_test(mutate, tm
     second = mutate("--survivors")
     assert second.stdout.startswith("Trying 1 of 2 possible breaks.\n")
     assert second.stdout.endswith("The tests have noticed 2 of 2 breaks.\n")
+
+
+def test_a_test_that_has_begun_to_fail_without_a_break_notices_none(mutate, tmp_path):
+    trouble = tmp_path / "trouble"
+    (tmp_path / "tests/test_prices.py").write_text(
+        "import os\nfrom shop.prices import price\n"
+        f"def test_member():\n    price(True)\n    assert not os.path.exists('{trouble}')\n"
+    )
+    mutate(MODULE)
+    trouble.touch()
+    output = mutate(MODULE).stdout
+    assert "tests/test_prices.py::test_member is left out, because it fails without a break.\n" in output
+    assert output.endswith("The tests have noticed 0 of 2 breaks.\n")
+
+
+def test_a_break_that_takes_a_variable_from_a_closure_does_not_end_the_run(mutate, tmp_path):
+    (tmp_path / MODULE).write_text("def tariff(euros):\n    return lambda _: int(euros)\nprice = tariff(5)\n")
+    assert mutate(MODULE).returncode == 0
 
 
 @pytest.mark.parametrize(

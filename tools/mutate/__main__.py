@@ -5,6 +5,7 @@ import contextlib
 import hashlib
 import json
 import shutil
+import signal
 import sys
 import tempfile
 from collections.abc import Iterable, Iterator
@@ -89,7 +90,8 @@ def print_summary(breaks: list[Break], results: dict[str, Result]) -> None:
     survivors = [one for one in tried if not results[one.name].noticed_by]
     for one in survivors:
         result = results[one.name]
-        print(f"\n{one.path}:{one.line}: {result.chosen} of {result.reaching} tests ran and passed")
+        ran = f"{result.chosen} of {result.reaching} tests ran and passed"
+        print(f"\n{one.path}:{one.line}: {ran if result.reaching else 'no test reaches this line'}")
         print(one.diff())
     print()
     for path in dict.fromkeys(one.path for one in tried):
@@ -101,6 +103,7 @@ def print_summary(breaks: list[Break], results: dict[str, Result]) -> None:
 def main() -> int:
     """Return 0 if all breaks were tried, whether or not some have survived."""
     options = parse_arguments()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # Remove the copy in that case too.
     output = options.output.resolve()
     output.mkdir(parents=True, exist_ok=True)
     record = output / "results.json"

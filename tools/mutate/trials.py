@@ -77,12 +77,8 @@ class Trials:
                 if test in durations and test in items
             }
             tests = [items[test] for test in _choose(reaching, successes[one.path], self.seconds)]
-            _CURRENT_TEST.write_text("")
-            noticed_by = ""
-            if not _in_fork(partial(_try, one, functions, tests, durations)):
-                noticed_by = _CURRENT_TEST.read_text()
-                if not noticed_by:
-                    pytest.exit(f"the break in {one.path}:{one.line} cannot be loaded")
+            noticed_by = _first_to_notice(one, functions, tests, durations)
+            if noticed_by:
                 successes[one.path][noticed_by] += 1
             self.report(one, Result(noticed_by, len(tests), len(reaching)))
         return True
@@ -136,14 +132,38 @@ def _loaded_functions(paths: list[Path]) -> list[FunctionType]:
     return [function for function in functions if function.__code__.co_filename in files]
 
 
+def _first_to_notice(
+    one: Break, functions: list[FunctionType], items: list[pytest.Item], durations: dict[str, float]
+) -> str:
+    """Return the first test that fails with the break and passes without it, or ""."""
+    _CURRENT_TEST.write_text("")
+    if _in_fork(partial(_try, one, functions, items, durations)):
+        return ""
+    failed = _CURRENT_TEST.read_text()
+    if not failed:
+        pytest.exit(f"the break in {one.path}:{one.line} cannot be loaded")
+    index = [item.nodeid for item in items].index(failed)
+    if _in_fork(partial(_run, [items[index]], durations)):
+        return failed
+    print(f"{failed} is left out, because it fails without a break.")
+    return _first_to_notice(one, functions, items[index + 1 :], durations)
+
+
 def _try(
     one: Break, functions: list[FunctionType], items: list[pytest.Item], durations: dict[str, float]
 ) -> None:
-    """Put the break in place, and exit with an error at the first test that notices it."""
+    """Put the break in place, and run the tests."""
     module = compile(one.source(), one.path.resolve(), "exec", dont_inherit=True)
     broken = {_place(code): code for code in _nested(module) if code.co_firstlineno <= one.line}
     for function in functions:
-        function.__code__ = broken.get(_place(function.__code__), function.__code__)
+        code = broken.get(_place(function.__code__), function.__code__)
+        if code.co_freevars == function.__code__.co_freevars:  # A closure cannot lose a variable.
+            function.__code__ = code
+    _run(items, durations)
+
+
+def _run(items: list[pytest.Item], durations: dict[str, float]) -> None:
+    """Run the tests, and exit with an error at the first one that fails."""
     resource.setrlimit(resource.RLIMIT_AS, (_MAX_MEMORY, _MAX_MEMORY))
     for item, following in zip_longest(items, items[1:]):
         # This timer ends an endless loop. It counts processor time, so a busy machine is harmless.
