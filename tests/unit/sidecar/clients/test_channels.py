@@ -54,11 +54,19 @@ async def until(condition):
             await asyncio.sleep(0)
 
 
+async def result_of(coroutine):
+    task = asyncio.create_task(coroutine)
+    await until(task.done)
+    return task.result()
+
+
 @pytest.fixture
-async def ends():
+async def ends(virtual_time):
+    """Both ends of a connection. A test that waits in vain fails at once, because the clock jumps to the abort."""
     one, other = socket.socketpair()
     backup = Connection(*await asyncio.open_connection(sock=one), is_master=False)
     master = Connection(*await asyncio.open_connection(sock=other), is_master=True)
+    asyncio.get_running_loop().call_later(100, lambda: (backup.abort(), master.abort()))
     yield SimpleNamespace(backup=backup, master=master)
     backup.abort()
     master.abort()
@@ -157,8 +165,7 @@ def test_a_missing_library_is_reported_with_the_python_that_needs_it(monkeypatch
     )
 
 
-async def is_closed(connection):
-    """Whether the other end has closed the connection. Use it with ``virtual_time``."""
+async def is_closed_by_peer(connection):
     try:
         async with asyncio.timeout(0.001):
             while True:
@@ -169,16 +176,15 @@ async def is_closed(connection):
         return True
 
 
-@pytest.mark.usefixtures("virtual_time")
 async def test_a_backup_gives_up_when_more_than_4_mib_wait_for_the_handshake(ends):
     channel = Channel(ends.backup, 1, 1, KEY)
     channel.send(REQUEST)
     assert not channel.has_waiting_messages
     channel.send_encoded(bytes(MAX_UNSENT))
     assert channel.has_waiting_messages
-    assert not await is_closed(ends.master)
+    assert not await is_closed_by_peer(ends.master)
     channel.send_encoded(b"1")
-    assert await is_closed(ends.master)
+    assert await is_closed_by_peer(ends.master)
 
 
 @pytest.mark.parametrize("unsent, is_aborted", [(MAX_UNSENT, False), (MAX_UNSENT + 1, True)])
@@ -188,19 +194,17 @@ async def test_a_peer_that_is_more_than_4_mib_behind_loses_its_connection(unsent
     assert writer.transport.abort.called is is_aborted
 
 
-@pytest.mark.usefixtures("virtual_time")
 async def test_a_peer_that_reads_nothing_for_ten_seconds_loses_its_connection(ends):
     loop = asyncio.get_running_loop()
     started = loop.time()
     ends.master.write(stream.encode_frame(1, 1, bytes(1000)) * 2000)
-    async with asyncio.timeout(60):
-        await ends.master.drain()
+    await ends.master.drain()
     assert loop.time() - started == pytest.approx(10)
-    assert await is_closed(ends.backup)
+    assert await is_closed_by_peer(ends.backup)
 
 
 @pytest.fixture
-async def greeted(ends, virtual_time):
+async def greeted(ends):
     """A master's session with one group of VHID 7, and a backup that has greeted it."""
     await asyncio.gather(ends.backup.greet(), ends.master.greet())
     ends.group = Group()
@@ -259,6 +263,11 @@ async def test_a_master_can_close_a_channel_twice_and_the_backup_is_told(greeted
         assert await greeted.backup.read() == (stream.Header(1, 7, 0), b"")
 
 
+async def test_a_channel_can_be_refused_before_anybody_listens_for_that(ends):
+    Channel(ends.master, 1, 7, KEY).refuse()
+    assert await ends.backup.read() == (stream.Header(1, 7, 0), b"")
+
+
 async def test_more_records_than_fit_into_a_message_arrive_in_several(greeted):
     sender, receiver = await open_channel(greeted)
     await sender.send_records(Kind.HELD, [RECORDS[0]] * (stream.MAX_RECORDS + 1))
@@ -306,7 +315,7 @@ async def listening():
 async def subscriber(connected, group):
     connection = await Connection.over(connected, is_master=False)
     try:
-        await connection.greet()
+        await result_of(connection.greet())
         count = len(group.peers)
         Channel(connection, 1, 1, KEY).send(REQUEST)
         await until(lambda: len(group.peers) > count)
@@ -332,16 +341,15 @@ async def test_the_server_accepts_again_after_it_has_run_out_of_file_descriptors
         raise OSError(errno.EMFILE, "Too many open files")
 
     monkeypatch.setattr(socket.socket, "accept", fail_once)
-    async with asyncio.timeout(60), subscriber(listening.connect(), listening.group):
+    async with subscriber(listening.connect(), listening.group):
         assert listening.group.heard == [Kind.SUBSCRIBE]
 
 
-async def test_a_connection_that_opens_no_channel_in_time_is_closed(listening, monkeypatch):
+async def test_a_connection_that_opens_no_channel_in_time_is_closed_by_peer(listening, monkeypatch):
     monkeypatch.setattr("carp_sidecar.clients.server._HANDSHAKE_S", 0)
     stranger = listening.connect()
     stranger.setblocking(False)
-    async with asyncio.timeout(60):
-        assert await asyncio.get_running_loop().sock_recv(stranger, 1) == b""
+    assert await result_of(asyncio.get_running_loop().sock_recv(stranger, 1)) == b""
 
 
 async def test_the_kernel_probes_an_idle_connection_each_second_before_it_gives_the_peer_up(listening):
