@@ -10,6 +10,7 @@ UPSTREAM := KUBECARP_FROM_SOURCE= PYTHONPATH=operator:sidecar:tests $(PY) -m ups
 PURE_LAYERS := unit simulation virtual
 HOST_LAYERS := fuzz netns interop
 KUBE_LAYERS := api chart cluster
+CHECKS := static $(PURE_LAYERS)
 CNI_OPTIONS := --cni="$(CNI)" --cni-folder="$(CNI_FOLDER)"
 
 # Python was upgraded if its packages are gone. Everything is installed again then.
@@ -49,7 +50,7 @@ test: $(VENV)/.all programs ## run the tests of `make check`, and real sidecars 
 	@$(RUN) --part quick static $(PURE_LAYERS) $(HOST_LAYERS)
 
 check: $(VENV)/.all ## run static checks, unit tests, simulated clusters and daemons on a virtual clock
-	@$(RUN) --part quick static $(PURE_LAYERS)
+	@$(RUN) --part quick $(CHECKS)
 
 test-slow: $(VENV)/.all programs ## run the slow tests of the same layers
 	@tests/setup.sh programs cc
@@ -71,7 +72,8 @@ acceptance: $(VENV)/.all programs cluster-programs ## run the tests that take ov
 	@export KUBECARP_TEST_RESULTS=$$(mktemp); failed=; \
 		$(RUN) --part acceptance $(PURE_LAYERS) $(HOST_LAYERS); \
 		$(RUN) $(KUBE_LAYERS) acceptance; \
-		PYTHONPATH=sidecar:tests $(PY) -m chaos.run || failed="make chaos"; \
+		PYTHON=$(PY) .ci/with-python 3.14 check || failed="make check with Python 3.14"; \
+		PYTHONPATH=sidecar:tests $(PY) -m chaos.run || failed="$${failed:+$$failed, }make chaos"; \
 		$(UPSTREAM) || failed="$${failed:+$$failed, }make test-upstream"; \
 		$(RUN) --summary --failed "$$failed"; status=$$?; rm "$$KUBECARP_TEST_RESULTS"; exit $$status
 
