@@ -330,6 +330,7 @@ async def test_a_backup_is_known_by_its_ipv4_address_and_unsubscribed_when_its_c
         assert listening.group.peers == ["127.0.0.1"]
     await until(lambda: len(asyncio.all_tasks()) <= 2)
     assert listening.group.heard == [Kind.SUBSCRIBE, Kind.UNSUBSCRIBE]
+    await asyncio.sleep(0)
     assert not caplog.records
 
 
@@ -363,7 +364,11 @@ async def test_the_kernel_probes_an_idle_connection_each_second_before_it_gives_
 async def test_too_many_strangers_displace_the_oldest_strangers_but_no_backup(listening, monkeypatch):
     monkeypatch.setattr("carp_sidecar.clients.server._HANDSHAKE_S", 60)
     async with subscriber(listening.connect(), listening.group):
-        strangers = [listening.connect() for _ in range(20)]
+        polite = listening.connect()  # A greeting does not make a stranger a backup.
+        polite.sendall(stream.greeting(bytes(12) + b"Noiz"))
+        polite.setblocking(False)
+        await result_of(asyncio.get_running_loop().sock_recv(polite, stream.GREETING_SIZE))
+        strangers = [polite, *(listening.connect() for _ in range(19))]
         async with subscriber(listening.connect(), listening.group):
             assert listening.group.heard == [Kind.SUBSCRIBE] * 2
             for stranger in strangers[:5]:

@@ -834,6 +834,19 @@ async def test_a_predecessor_that_is_back_as_a_backup_ends_the_hold():
     assert b.group.turnout().has_given_up
 
 
+@pytest.mark.parametrize("hangs, sockets", [(False, set()), (True, {V4, V6, LOCAL6})], ids=["finishes", "hangs"])
+@on_virtual_clock
+async def test_a_stop_waits_for_the_handover_but_for_two_seconds_at_most(hangs, sockets):
+    a, b = await members()
+    if hangs:
+        a.close_sockets = lambda _: asyncio.sleep(60)
+    a.role = a.role._replace(is_master=False, has_addresses=False, has_handed_over=True)
+    asyncio.get_running_loop().call_later(1, b.take_over)
+    async with asyncio.timeout(2.1):
+        await a.group.close()
+    assert a.sockets == sockets
+
+
 @on_virtual_clock
 async def test_a_stop_does_not_wait_for_a_backup_that_is_out_of_the_election():
     a, b = await members()
