@@ -5,7 +5,7 @@
 #   setup.sh build VENV         a virtual environment with only what builds the wheel
 #   setup.sh programs NAME...   programs from Debian's packages, where they are missing
 #   setup.sh go VENV            Go, from PyPI
-#   setup.sh mutate VENV        mutmut, which only `make mutate` needs
+#   setup.sh mutate VENV        mutmut, for `make mutate` and its tests
 #   setup.sh owner              after sudo: give what was made to the owner of the checkout
 #   setup.sh demo VENV          run the demo, with real sidecars if this machine allows it, otherwise simulated
 # As root it installs Debian packages; otherwise it says which are missing. Python packages come from requirements.lock, hashes checked.
