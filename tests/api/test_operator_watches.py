@@ -67,7 +67,8 @@ def test_an_operator_without_crds_is_not_ready_and_begins_whenever_they_come(
     assert waiting.figures()["carp_operator_leader"] == 0
     bare_plane.install(crds)
     serve(bare_plane, "late")
-    assert waiting.get("/readyz") == "ok\n"
+    # The operator acts on its first lists, but is ready only when its watches are open too.
+    wait_until(lambda: waiting.get("/readyz") == "ok\n", LONG_S, "the operator is ready")
     assert waiting.figures()["carp_operator_leader"] == 1
     remove_crds(bare_plane)
     wait_until(lambda: waiting.get("/readyz") != "ok\n", LONG_S, "the operator notices")
