@@ -61,8 +61,10 @@ def test_a_successor_holds_only_for_a_master_that_may_return(event, may_return):
 
 @pytest.mark.parametrize("event", [fall_silent, become_unreachable])
 @pytest.mark.parametrize("sender_id", [1, 7], ids=["with its state file", "without it"])
-def test_the_hold_ends_for_good_when_the_former_master_has_restarted(event, sender_id):
+@pytest.mark.parametrize("after_s", [0, 61], ids=["during the hold", "after a hold without clients"])
+def test_the_hold_ends_for_good_when_the_former_master_has_restarted(event, sender_id, after_s):
     _, successor = replaced_after(event)
+    successor.advance(after_s)
     restarted = Member(make_engine(make_config(), sender_id, epoch=2), number=1, now=successor.now).start()
     run_together([successor, restarted], 0.1)
     assert not holds(successor)

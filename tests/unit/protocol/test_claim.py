@@ -198,6 +198,12 @@ def test_a_master_matches_only_a_stronger_claim_and_only_with_an_undisputed_clie
     assert tracker.current(20) == claim
 
 
+def test_a_master_that_has_no_term_yet_matches_no_claim():
+    tracker = with_clients(1.5)
+    tracker.match(Claim(2), 0, 2.5)
+    assert tracker.current(2.5) == Claim(0)
+
+
 def test_a_master_defends_a_busy_claim_for_one_and_a_half_intervals():
     tracker = with_clients(10)
     assert tracker.current(11.75).is_busy

@@ -55,6 +55,14 @@ def test_two_hosts_do_not_defend_an_address_against_each_other_in_a_loop() -> No
     assert len(master.found) == 3
 
 
+@pytest.mark.parametrize("after_s, found", [(DEFEND_INTERVAL_S - 0.25, [MAC]), (DEFEND_INTERVAL_S, [MAC, OTHER])])
+def test_the_next_conflict_counts_from_ten_seconds_after_the_last_one(after_s, found) -> None:
+    master = Master()
+    master.claim(MAC, after_s)
+    master.claim(OTHER, 1)
+    assert master.found == found
+
+
 def test_a_successor_is_no_conflict() -> None:
     master = Master()
     master.claim(MAC, 0.1)

@@ -122,6 +122,15 @@ def test_a_master_that_yields_to_a_parked_host_announces_the_pause_and_waits_for
     assert not master.engine.would_yield(master.now), "the other host has outlasted a parking"
 
 
+@pytest.mark.parametrize("after_s, state", [(PARKED_S - 0.01, State.BACKUP), (PARKED_S, State.MASTER)])
+def test_a_parked_host_keeps_the_addresses_for_less_than_a_minute(after_s, state):
+    master = unable_master()
+    master.engine.yield_to(MAC, master.now)
+    master.advance(PARKED_S - 1)
+    master.engine.handle_timer(master.engine.since + after_s)
+    assert master.state() is state
+
+
 @pytest.mark.parametrize("mode, sync_group", [(Mode.COMPATIBLE, ""), (Mode.STRICT, "gateway")])
 def test_a_compatible_master_or_one_in_a_sync_group_yields_to_no_parked_host(mode, sync_group):
     master = unable_master(mode, sync_group=sync_group)

@@ -413,6 +413,29 @@ def test_a_successor_waits_for_each_ipv6_address_and_for_the_result_of_the_kerne
     assert early.added() == [AddressesHeld]
 
 
+def test_a_successor_announces_nothing_before_its_kernel_answers_for_the_addresses() -> None:
+    master, backup = cluster(0, 16)
+    owner = Owner(backup)
+    backup.hear(master.engine.strict.bow_out(master.engine.rank, backup.number), master.number)
+    owner.advance(0)
+    backup.hear(advert_of(master, advskew=200), master.number)
+    owner.look()
+    assert Announce() not in owner.seen
+    assert owner.added() == [AddressesHeld]
+    backup.hear(advert_of(master, advskew=200), master.number)
+    owner.look()
+    assert Announce() in owner.seen
+
+
+@pytest.mark.parametrize("refusal", ["", "the kernel refused it"], ids=["master", "stepped down"])
+def test_an_ipv6_address_that_answers_when_nothing_waits_for_it_changes_nothing(refusal: str) -> None:
+    owner = successor(V6)
+    owner.advance(0.15)
+    owner.added(refusal)
+    owner.ownership.answers(V6, owner.member.now)
+    assert owner.look() == []
+
+
 def test_a_successor_that_fails_never_sends_the_advert_that_it_has_held_back() -> None:
     owner = successor()
     owner.added("the kernel refused it")
