@@ -9,7 +9,8 @@ UPSTREAM := KUBECARP_FROM_SOURCE= PYTHONPATH=operator:sidecar:tests $(PY) -m ups
 # The layers that need nothing but Python, those that need a kernel, and those that need Kubernetes.
 PURE_LAYERS := unit simulation virtual
 HOST_LAYERS := fuzz netns interop
-KUBE_LAYERS := api chart cluster
+# The cluster waits the most, so it comes first, when CI runs other tests beside it.
+KUBE_LAYERS := cluster api chart
 CHECKS := static $(PURE_LAYERS)
 CNI_OPTIONS := --cni="$(CNI)" --cni-folder="$(CNI_FOLDER)"
 

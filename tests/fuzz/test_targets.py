@@ -52,7 +52,7 @@ def test_mutated_inputs_pass(name: str, data: st.DataObject) -> None:
     importlib.util.find_spec("atheris") is None, reason="atheris has no wheel for this Python or machine"
 )
 @pytest.mark.parametrize("name", DRIVEN)
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_atheris_runs_a_target(name: str, tmp_path: Path) -> None:
     for number, seed in enumerate(seeds(name)):
         (tmp_path / str(number)).write_bytes(seed)

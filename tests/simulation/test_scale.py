@@ -9,8 +9,8 @@ from bench.segment import LAN
 from bench.simulation import living_master, power_cut
 
 
-@pytest.mark.parametrize("seed", [0, pytest.param(1, marks=pytest.mark.acceptance)])
-@pytest.mark.slow
+@pytest.mark.parametrize("seed", [0, 1])
+@pytest.mark.acceptance
 def test_every_group_changes_its_master_once_when_half_of_the_hosts_die(seed: int) -> None:
     cut = power_cut(60, 0.2, seed, nodes=40)
     assert cut["orphans"] > 15
