@@ -9,8 +9,7 @@ UPSTREAM := KUBECARP_FROM_SOURCE= PYTHONPATH=operator:sidecar:tests $(PY) -m ups
 # The layers that need nothing but Python, those that need a kernel, and those that need Kubernetes.
 PURE_LAYERS := unit simulation virtual
 HOST_LAYERS := fuzz netns interop
-# The cluster waits the most, so it comes first, when CI runs other tests beside it.
-KUBE_LAYERS := cluster api chart
+KUBE_LAYERS := api chart cluster
 CHECKS := static $(PURE_LAYERS)
 CNI_OPTIONS := --cni="$(CNI)" --cni-folder="$(CNI_FOLDER)"
 
