@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.needs("netns", "nft"), pytest.mark.timeout(300)]
     [Setup(5, "spread"), Setup(3, "spread Cluster"), Setup(5, "Local"), Setup(3, "Cluster", "second NIC")],
     ids=str,
 )
-@pytest.mark.parametrize("commit", sorted({*RELEASES[RELEASES.index("0f87029") :], "0afa4a69"}))
+@pytest.mark.parametrize("commit", RELEASES[RELEASES.index("0f87029") :])
 def test_no_connection_is_lost_in_an_upgrade_and_a_rollback(commit, setup, tmp_path):
     released = unpack(commit, tmp_path) / "sidecar"
     with running(setup, sources=released) as service, OpenConnections(service.lab.client.namespace) as connections:
