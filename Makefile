@@ -10,7 +10,6 @@ UPSTREAM := KUBECARP_FROM_SOURCE= PYTHONPATH=operator:sidecar:tests $(PY) -m ups
 PURE_LAYERS := unit simulation virtual
 HOST_LAYERS := fuzz netns interop
 KUBE_LAYERS := api chart cluster
-CHECKS := static $(PURE_LAYERS)
 CNI_OPTIONS := --cni="$(CNI)" --cni-folder="$(CNI_FOLDER)"
 
 # Python was upgraded if its packages are gone. Everything is installed again then.
@@ -50,7 +49,7 @@ test: $(VENV)/.all programs ## run the tests of `make check`, and real sidecars 
 	@$(RUN) --part quick static $(PURE_LAYERS) $(HOST_LAYERS)
 
 check: $(VENV)/.all ## run static checks, unit tests, simulated clusters and daemons on a virtual clock
-	@$(RUN) --part quick $(CHECKS)
+	@$(RUN) --part quick static $(PURE_LAYERS)
 
 test-slow: $(VENV)/.all programs ## run the slow tests of the same layers
 	@tests/setup.sh programs cc
