@@ -162,11 +162,7 @@ class HealthChecker:
         check has the status ``new``.
         """
         configured = {check.name: check for check in checks}
-        before = {name: state.standing for name, state in self._states.items()}
-        dropped = [state for name, state in self._states.items() if name not in configured]
-        for check, state in itertools.product(checks, dropped):
-            if check.action == state.check.action:
-                before.setdefault(check.name, state.standing)
+        before = self._previous_statuses(checks)
         for name in list(self._states):
             if self._states[name].check != configured.get(name):
                 del self._states[name]
@@ -180,6 +176,20 @@ class HealthChecker:
                 )
                 self._tasks[name].add_done_callback(_report_crash)
         self._states = {name: self._states[name] for name in configured}
+
+    def _previous_statuses(self, checks: Sequence[HealthCheck]) -> dict[str, HealthStatus]:
+        """Return the status that each check had, under its present name.
+
+        A check counts as renamed if one with the same action is gone. Otherwise a reload would let
+        a broken host pass for healthy until the renamed check has failed again.
+        """
+        names = {check.name for check in checks}
+        statuses = {name: state.standing for name, state in self._states.items()}
+        dropped = [state for name, state in self._states.items() if name not in names]
+        for check, state in itertools.product(checks, dropped):
+            if check.action == state.check.action:
+                statuses.setdefault(check.name, state.standing)
+        return statuses
 
     def snapshot(self) -> list[dict[str, Any]]:
         """Return ``health_checks`` of the status document, in the order of the configuration."""

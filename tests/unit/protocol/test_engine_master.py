@@ -1,4 +1,4 @@
-"""What a master sends and reports when it is paused, yields to a parked host, or changes its addresses."""
+"""Tests the adverts and reports of a master that is paused, yields to a parked host, or changes its addresses."""
 
 from dataclasses import replace
 from ipaddress import ip_address
