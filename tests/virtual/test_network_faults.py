@@ -272,6 +272,18 @@ def test_a_master_without_a_link_for_its_adverts_leaves_if_a_backup_cannot_ask_d
     assert (a.state, a.group()["warnings"]) == ("INIT", [f"{CABLE} has no carrier, so this member cannot be master"])
 
 
+@MACS
+@pytest.mark.parametrize("ignore_carrier", [False, True])
+def test_a_master_without_a_link_for_its_adverts_leaves_if_a_filter_drops_direct_packets(world, mac, ignore_carrier):
+    a, b = start_with_cable(world, mac_address=mac, advert_interface=CABLE, ignore_carrier=ignore_carrier)
+    world.lan.drops = lambda frame, *_: frame[12:14] == b"\x08\x00" and frame[23] == 112
+    a.unplug(CABLE)
+    world.run(5)
+    assert (world.watch(20), world.masters(), a.has(VIP4)) == (["b"], "b", False)
+    b.cut_power()
+    assert world.watch(10) == ["", "a"]
+
+
 def test_a_master_whose_device_is_removed_preempts_again_unless_that_repeats(world):
     a, _ = world.start_group(2, mac_address="Virtual", preemption={"enabled": True})
     for master in "ab":

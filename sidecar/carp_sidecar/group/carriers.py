@@ -12,7 +12,8 @@ With ``ignore_carrier``, a missing carrier has neither effect. But if only the a
 lost its carrier, a backup sends ARP or neighbor discovery probes on the address interface, and
 takes over only if no host answers for the address. The network of the address interface may have
 been interrupted too, so masters keep probing. If another host then answers, the master that took
-over without adverts steps down, and the other master announces the addresses again.
+over without adverts steps down, and the other master announces the addresses again. A host that
+goes on answering still has its advert interface, so the master without one steps down then.
 """
 
 import asyncio
@@ -42,10 +43,12 @@ Some switches reflect our own announcements back to us, but reflections never fo
 lasts this long.
 """
 _STEP_DOWN_AFTER_S = 1.2
-"""A master steps down after a series of this length.
+"""A master that took over without adverts steps down after a series of this length.
 
 By that time, the other master has seen a series too.
 """
+_GIVE_WAY_AFTER_S = 2 * _STEP_DOWN_AFTER_S
+"""Any master without adverts steps down after a series of this length, as its rival will not."""
 
 
 class LinkStatus(NamedTuple):
@@ -116,8 +119,8 @@ class CarrierMonitor:
         """Return whether the replies to our probes allow this member to be master."""
         if self._loop.time() - self._last_reply_at > _PROBE_TIMEOUT_S:
             return True
-        has_rival = self._last_reply_at - self._first_reply_at >= _STEP_DOWN_AFTER_S
-        return self._is_master and not (has_rival and self._was_backup)
+        limit_s = _STEP_DOWN_AFTER_S if self._was_backup else _GIVE_WAY_AFTER_S
+        return self._is_master and self._last_reply_at - self._first_reply_at < limit_s
 
     def has_rival_left(self) -> bool:
         """Return True once after a second master has stopped answering.
