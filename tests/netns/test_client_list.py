@@ -543,7 +543,7 @@ def test_connections_without_the_key_get_no_list_and_keep_no_backup_out(lab, cli
     with contextlib.ExitStack() as stack:
         idle = [connect() for _ in range(200)]
         keyless = connect()
-        keyless.sendall(b"carpcl\0\1" + bytes(16) + struct.pack("!IBH", 1, 1, 40) + bytes(40))
+        keyless.sendall(b"carpcl\0\1" + bytes(12) + b"Noiz" + struct.pack("!IBH", 1, 1, 40) + bytes(40))
         with keyless.makefile("rb") as answer:
             assert answer.read(24 + 7)[24:] == struct.pack("!IBH", 1, 1, 0)
         b = Sidecar(lab, lab["b"], [group(advskew=50, **STEADY)]).start()

@@ -215,14 +215,14 @@ def test_a_master_that_was_alone_keeps_the_mac_of_its_interface_where_a_filter_d
 
 
 @pytest.mark.acceptance
-def test_where_multicast_is_dropped_two_are_master_and_unicast_works(lab: Lab) -> None:
+def test_where_multicast_is_dropped_a_backup_finds_the_master_and_unicast_works(lab: Lab) -> None:
     police(lab, "ip daddr 224.0.0.18 drop")
     members = start(lab, 1)
     members[0].wait_state("MASTER")
     wait_answerers(lab, VIRTUAL_MAC)
     members.append(Sidecar(lab, lab["b"], [group(advskew=50, **STEADY)]).start())
-    members[1].wait_state("MASTER")
-    members[1].wait_logged(f"{VIRTUAL_MAC} answers")
+    wait_until(lambda: "arrive only by unicast" in str(members[1].group()["warnings"]), 60, "b warns of the filter")
+    assert wait_single_master(members) is members[0]
     for rank, member in enumerate(members):
         others = [other.host.address() for other in members if other is not member]
         member.configure([group(advskew=rank * 50, peers={"mode": "Unicast", "addresses": others}, **STEADY)])
