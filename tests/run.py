@@ -14,6 +14,7 @@ import time
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
+from typing import IO
 
 from lab.isolation import folders_to_hide, isolated
 from lab.run_report import Row, load_rows, report, save_rows
@@ -43,13 +44,14 @@ class Layer:
     by_file: bool = False
     """Whether the tests of a file run one after the other, because they share something large."""
 
-    def runs(self, marks: str) -> list[list[str]]:
+    def runs(self, part: str) -> list[list[str]]:
         """Return the options of each run of pytest. Tests with the mark ``timing`` run last, and alone."""
+        marks = PARTS[part]
         if not self.per_processor:
             return [["-m", marks]]
         workers = min(self.per_processor * processors(), MOST_WORKERS)
         together = [f"--numprocesses={workers}", f"--dist={'loadfile' if self.by_file else 'worksteal'}"]
-        if not self.namespaces:
+        if not self.namespaces or part in SHORT_PARTS:
             return [[*together, "-m", marks]]
         return [[*together, "-m", f"({marks}) and not timing"], ["-m", f"({marks}) and timing"]]
 
@@ -68,12 +70,14 @@ LAYERS = {
 }
 """By the name of the folder under tests/."""
 PARTS = {
-    "quick": "not slow and not acceptance",
-    "slow": "slow and not acceptance",
-    "acceptance": "acceptance",
+    "quick": "not slow and not acceptance and not timing",
+    "slow": "slow and not acceptance and not timing",
+    "acceptance": "acceptance or timing",
     "all": "acceptance or not acceptance",
 }
 """The marks of the tests in each part of a layer."""
+SHORT_PARTS = ("quick", "slow")
+"""The parts that CI runs. They share the machine with other tests."""
 
 # Each test has a timeout of its own. These limits only end a run that hangs outside a test, so
 # they are far above what a busy machine needs.
@@ -120,19 +124,37 @@ def main() -> int:
 
 
 def run_layers(layers: list[str], part: str) -> list[Row]:
-    """Run the layers in their order, and the static checks beside the first one."""
+    """Run the layers, and the static checks beside them."""
     # The tests start a thousand programs, and without byte code each start would compile them again.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     os.environ["LC_ALL"] = "C.UTF-8"  # Tests read files in UTF-8, and the English output of programs.
+    names = [layer for layer in layers if layer != "static"]
+    # Tests with namespaces mostly wait, which leaves processor time for the others.
+    waiting = [name for name in names if LAYERS[name].namespaces and part == "quick"]
+    others = [name for name in names if name not in waiting]
     try:
         with ThreadPoolExecutor() as threads:
             checks = {
                 name: threads.submit(run_check, command) for name, command in STATIC.items() if "static" in layers
             }
-            rows = [run_layer(layer, part) for layer in layers if layer != "static"]
+            rows = run_side_by_side(others, waiting, part) if others else [run_layer(name, part) for name in waiting]
             return [static_row(checks), *rows] if checks else rows
     finally:
         subprocess.run(["tests/setup.sh", "owner"], cwd=ROOT, timeout=LIMIT_S, check=False)
+
+
+def run_side_by_side(foreground: list[str], background: list[str], part: str) -> list[Row]:
+    """Run two sequences of layers at the same time. The output of the second one appears at the end."""
+    with tempfile.TemporaryFile("a+", errors="replace") as output:
+        thread = ThreadPoolExecutor(max_workers=1)
+        try:
+            futures = [thread.submit(run_layer, name, part, output) for name in background]
+            rows = [run_layer(name, part) for name in foreground]
+            return rows + [future.result() for future in futures]
+        finally:
+            thread.shutdown(cancel_futures=True)  # After Ctrl-C, no further layer starts.
+            output.seek(0)
+            print(output.read(), end="", flush=True)
 
 
 def static_row(checks: "dict[str, Future[tuple[str, str, float]]]") -> Row:
@@ -170,16 +192,16 @@ def run_check(command: list[str]) -> tuple[str, str, float]:
     return ("failed" if done.returncode else ""), done.stdout, time.monotonic() - started
 
 
-def run_layer(name: str, part: str = "all") -> Row:
+def run_layer(name: str, part: str = "all", output: IO[str] | None = None) -> Row:
     """Run one part of one folder of tests. The part may be empty, but the folder may not."""
     row = Row(name if part in ("quick", "all") else f"{name} ({part})")
-    heading(row.name)
+    heading(row.name, output)
     started = time.monotonic()
-    limit_s = LIMIT_S if part in ("quick", "slow") else ACCEPTANCE_LIMIT_S
+    limit_s = LIMIT_S if part in SHORT_PARTS else ACCEPTANCE_LIMIT_S
     if LAYERS[name].per_processor > 1 and not (ROOT / "tests" / name / "__pycache__").exists():
         collect(name)  # In a new checkout, every worker would otherwise compile the same modules.
-    for options in LAYERS[name].runs(PARTS[part]):
-        run_pytest(name, row, options, limit_s)
+    for options in LAYERS[name].runs(part):
+        run_pytest(name, row, options, limit_s, output)
     if not row.durations and not row.failures and not collect(name):
         row.failures.append(f"there are no tests in tests/{name}")
     row.seconds = time.monotonic() - started
@@ -192,7 +214,7 @@ def collect(name: str) -> bool:
     return subprocess.run(command, cwd=ROOT, capture_output=True, timeout=LIMIT_S, check=False).returncode == PASSED
 
 
-def run_pytest(name: str, row: Row, options: list[str], limit_s: int) -> None:
+def run_pytest(name: str, row: Row, options: list[str], limit_s: int, output: IO[str] | None) -> None:
     """Run tests of one folder in a process of their own, and add their results to ``row``."""
     prefix = isolated(folders_to_hide(), makes_networks=LAYERS[name].namespaces)
     earlier_failures = len(row.failures)
@@ -203,7 +225,7 @@ def run_pytest(name: str, row: Row, options: list[str], limit_s: int) -> None:
         options = [f"--junitxml={junit_report}", f"--basetemp={folder}/tests", *options]
         command = [*prefix, sys.executable, "-m", "pytest", "-q", *options, f"tests/{name}"]
         try:
-            code = subprocess.run(command, cwd=ROOT, timeout=limit_s, check=False).returncode
+            code = subprocess.run(command, cwd=ROOT, stdout=output, timeout=limit_s, check=False).returncode
             ending = "" if code in (PASSED, NO_TESTS) else PYTEST_ENDS.get(code, f"ended with code {code}")
         except subprocess.TimeoutExpired:
             ending = f"was ended after {limit_s} s, because something hangs"
@@ -221,9 +243,9 @@ def processors() -> int:
     return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 
-def heading(name: str) -> None:
+def heading(name: str, output: IO[str] | None = None) -> None:
     """Show where in the output a layer begins."""
-    print(f"\n== {name} ".ljust(80, "="), flush=True)
+    print(f"\n== {name} ".ljust(80, "="), file=output, flush=True)
 
 
 if __name__ == "__main__":

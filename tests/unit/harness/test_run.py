@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+import threading
 
 import pytest
 
@@ -58,6 +59,20 @@ def test_each_outcome_is_counted_as_what_it_is(run_source):
 )
 def test_an_unusual_end_of_a_layer(run_source, source, fails):
     assert bool(run_source(source, "quick").failures) == fails
+
+
+def test_layers_with_namespaces_run_beside_the_others_and_keep_their_output_together(monkeypatch, capsys):
+    both_run = threading.Barrier(2, timeout=60)
+
+    def run_layer(name, part, output=None):
+        print(name, "begins", file=output)
+        both_run.wait()
+        print(name, "ends", file=output)
+        return Row(name)
+
+    monkeypatch.setattr(run, "run_layer", run_layer)
+    assert [row.name for row in run.run_side_by_side(["unit"], ["netns"], "quick")] == ["unit", "netns"]
+    assert capsys.readouterr().out.splitlines() == ["unit begins", "unit ends", "netns begins", "netns ends"]
 
 
 @pytest.mark.parametrize("broken, last_line", [("", "5 passed, 1 failed"), ("make test-slow", "5 passed, 2 failed")])
