@@ -18,13 +18,15 @@ def play(keep: Path, bug: str, *strikes: Strike) -> tuple[Result, tuple[str, ...
 
 
 STOP = Strike("stop", (0,), 0.3, 2.5, 0.5)
+LONG_STOP = Strike("stop", (0,), 0.3, 5.0, 0.5)
+"""Longer than the hold, within which a master may return."""
 PARTITION = Strike("partition", (0,), 0.3, 3.0, 0.5)
 
 
-def test_random_faults_violate_no_invariant(tmp_path: Path) -> None:
-    result, ends = play(
-        tmp_path, "none", STOP, Strike("partition", (1,), 4.0, 2.0, 0.5), Strike("kill", (2,), 5.0, 1.0, 0.5)
-    )
+@pytest.mark.parametrize("stop", [STOP, LONG_STOP], ids=["within the hold", "past the hold"])
+def test_random_faults_violate_no_invariant(tmp_path: Path, stop: Strike) -> None:
+    partition = Strike("partition", (1,), stop.lasts_s + 1.5, 2.0, 0.5)
+    result, ends = play(tmp_path, "none", stop, partition, Strike("kill", (2,), stop.lasts_s + 2.5, 1.0, 0.5))
     assert [one.message for one in result.violations] == []
     assert result.errors == ()
     assert ends == ()
@@ -43,7 +45,7 @@ def test_a_fault_of_the_master_takes_effect(tmp_path: Path, word: str) -> None:
     "bug, strike, invariant",
     [
         ("no fence", STOP, "two answer"),
-        ("no stall check", STOP, "an unhurt master fell silent"),
+        ("no stall check", LONG_STOP, "an unhurt master fell silent"),
         ("deaf to better masters", PARTITION, "not healed"),
     ],
 )

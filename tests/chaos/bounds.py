@@ -38,6 +38,8 @@ class Bounds:
     """Nobody answers after the last thing that was done, though a host could."""
     healed_s: float
     """After the last thing that was done: from then on exactly one answers."""
+    hold_s: float
+    """After a takeover: for so long, the former master may come back and continue."""
 
 
 def bounds_of(*, interval_s: float, worst_advskew: int, mode: str, remade: bool) -> Bounds:
@@ -61,4 +63,5 @@ def bounds_of(*, interval_s: float, worst_advskew: int, mode: str, remade: bool)
         peace_s=peace_s,
         nobody_s=nobody_s,
         healed_s=2 * nobody_s + peace_s,
+        hold_s=group.hold_s + REACTION_S,
     )

@@ -157,7 +157,10 @@ def _touches(one: Happening, host: str) -> bool:
 
 
 def _unhurt_keeps(seen: Timeline, bounds: Bounds, address: str) -> Iterator[Violation]:
-    """Without preemption a host that answers alone and to which nothing happens goes on answering."""
+    """Without preemption a host that answers alone and to which nothing happens goes on answering.
+
+    Only its predecessor may take the address back, during the hold.
+    """
     if seen.best or seen.preempting:
         return
     for host in seen.members:
@@ -176,8 +179,25 @@ def _unhurt_keeps(seen: Timeline, bounds: Bounds, address: str) -> Iterator[Viol
                 )
             )
             allowed_s = QUIET_S + _tolerance_s(seen, near_s, back_s)
-            if back_s - last_s > allowed_s and not touched and alone_s > ESTABLISHED * bounds.peace_s:
+            is_excused = touched or _has_given_back(seen, bounds, address, host, (first_s, last_s))
+            if back_s - last_s > allowed_s and not is_excused and alone_s > ESTABLISHED * bounds.peace_s:
                 yield Violation("an unhurt master fell silent", address, (host,), last_s, back_s, allowed_s)
+
+
+def _has_given_back(seen: Timeline, bounds: Bounds, address: str, host: str, span: Interval) -> bool:
+    """Return whether the host answered only during a hold, and its predecessor continued afterwards."""
+    first_s, last_s = span
+    tolerance_s = _tolerance_s(seen, first_s, last_s)
+    earlier = [
+        (ended_s, other)
+        for other in seen.members
+        for began_s, ended_s in seen.spans(address, other)
+        if other != host and began_s < first_s
+    ]
+    if not earlier or last_s - first_s > bounds.hold_s + tolerance_s:
+        return False
+    _, predecessor = max(earlier)
+    return bool(clip(seen.spans(address, predecessor), last_s, last_s + bounds.peace_s + tolerance_s))
 
 
 def figures(seen: Timeline) -> dict[str, float]:

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from carp_protocol.election.advertiser import Advertiser
 from carp_protocol.election.engine import Engine
 from carp_protocol.settings.config import GroupConfig
 from carp_sidecar.__main__ import main
@@ -24,7 +25,7 @@ def _replace(owner: Any, name: str, instead: Any) -> Callable[[], None]:
 
 BUGS: dict[str, Callable[[], None]] = {
     "none": lambda: None,
-    "no stall check": _replace(Engine, "_step_down_if_stalled", lambda *_: None),
+    "no stall check": _replace(Advertiser, "is_stalled", lambda *_: False),
     "no fence": _replace(GroupConfig, "may_be_fenced", False),
     "deaf to better masters": _replace(Engine, "_resolve_two_masters", lambda *_: None),
 }

@@ -110,6 +110,13 @@ def test_an_unhurt_master_keeps_the_address() -> None:
     assert told(timeline([stopped, hurt], a=[(0.0, 1.2), (5.5, LENGTH_S)], b=[(1.5, 5.3)])) == []
 
 
+@pytest.mark.parametrize("next_master, expected", [("a", []), ("c", ["an unhurt master fell silent"])])
+def test_only_the_former_master_may_take_the_address_during_the_hold(next_master: str, expected: list[str]) -> None:
+    answering = {"a": [(0.0, 1.2)], "b": [(1.5, 3.8)], "c": []}
+    answering[next_master].append((3.8, LENGTH_S))
+    assert told(timeline([Happening("stop", ("a",), 1.0, 3.7)], **answering)) == expected
+
+
 def test_a_few_missed_probes_are_no_silence() -> None:
     seen = timeline(a=[(0.0, 3.0), (3.0 + 3 * SLOT_S, LENGTH_S)])
     assert len(seen.spans("10.77.0.100", "a")) == 1
