@@ -565,11 +565,13 @@ def test_a_block_that_the_master_had_before_is_proven_by_its_new_owner(nodes, la
     nodes.blocks |= {"a": b._replace(node="a"), "b": a._replace(node="b")}
     nodes.grant()
 
-    def uses_its_new_block():
-        flows = [nodes.flow(nodes.pod("b"), address, UDP) for address in SERVERS]
-        return all(one.source in ADDRESSES and a.first <= one.port <= a.last for one in flows)
+    def uses_its_new_block(name):
+        block = nodes.blocks[name]
+        flows = [nodes.flow(nodes.pod(name), address, UDP) for address in SERVERS]
+        return all(one.source in ADDRESSES and block.first <= one.port <= block.last for one in flows)
 
-    wait_until(uses_its_new_block, 15, "b has proven the block", 0.2)
+    # The reason in a status could still be that of the old block.
+    wait_until(lambda: all(map(uses_its_new_block, "ab")), 15, "both nodes have proven their blocks", 0.2)
     nodes.wait_reason()
     exchange(nodes.translated_flows())
 
