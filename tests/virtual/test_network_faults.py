@@ -284,6 +284,18 @@ def test_a_master_without_a_link_for_its_adverts_leaves_if_a_filter_drops_direct
     assert world.watch(10) == ["", "a"]
 
 
+@MACS
+def test_a_master_without_a_link_for_its_adverts_does_not_leave_for_a_host_that_answered_before(world, mac):
+    """Such a host, as a router with proxy ARP, also keeps the backup from taking over."""
+    a, b = start_with_cable(world, mac_address=mac, advert_interface=CABLE, ignore_carrier=True)
+    world.add_hosts(1)[0].kernel.add_address("eth0", f"{VIP4}/24")
+    world.run(40)
+    a.unplug(CABLE)
+    b.unplug(CABLE)
+    world.run(20)
+    assert (world.masters(), len(a.takeovers())) == ("a", 1)
+
+
 def test_a_master_whose_device_is_removed_preempts_again_unless_that_repeats(world):
     a, _ = world.start_group(2, mac_address="Virtual", preemption={"enabled": True})
     for master in "ab":

@@ -13,7 +13,8 @@ lost its carrier, a backup sends ARP or neighbor discovery probes on the address
 takes over only if no host answers for the address. The network of the address interface may have
 been interrupted too, so masters keep probing. If another host then answers, the master that took
 over without adverts steps down, and the other master announces the addresses again. A host that
-goes on answering still has its advert interface, so the master without one steps down then.
+goes on answering still has its advert interface, so the master without one steps down then. It
+stays if that host answered long before, as a router with proxy ARP does.
 """
 
 import asyncio
@@ -75,6 +76,8 @@ class CarrierMonitor:
         self._last_reply_at = 0.0
         self._was_backup = False
         """Whether this member has been a backup since the advert interface lost its carrier."""
+        self._had_stranger = False
+        """Whether a host outside the group answered before the advert interface lost its carrier."""
         self._is_master = False
         self._may_take_over = False
         self._is_cut_off = False
@@ -89,11 +92,13 @@ class CarrierMonitor:
         *,
         is_master: bool,
         ask: Callable[[], None],
+        has_stranger: bool = False,
     ) -> LinkStatus:
         """Evaluate both interfaces. Call this whenever one of them has changed.
 
         While a missing carrier is being ignored, ``judge_again`` is called four times a second.
-        ``ask`` sends a probe for the virtual IP on ``link``.
+        ``ask`` sends a probe for the virtual IP on ``link``. ``has_stranger`` says that a host
+        outside the group is known to answer such probes.
         """
         self.stop()
         may_serve = self._is_usable(config, link)
@@ -107,6 +112,7 @@ class CarrierMonitor:
         if not was_cut_off:
             self._first_reply_at = self._last_reply_at = self._loop.time()
             self._was_backup = False
+            self._had_stranger = has_stranger
         self._is_master = is_master
         self._was_backup |= not is_master
         if self._is_cut_off and may_serve:
@@ -118,6 +124,8 @@ class CarrierMonitor:
     def _is_unopposed(self) -> bool:
         """Return whether the replies to our probes allow this member to be master."""
         if self._loop.time() - self._last_reply_at > _PROBE_TIMEOUT_S:
+            return True
+        if self._had_stranger and not self._was_backup:
             return True
         limit_s = _STEP_DOWN_AFTER_S if self._was_backup else _GIVE_WAY_AFTER_S
         return self._is_master and self._last_reply_at - self._first_reply_at < limit_s

@@ -7,6 +7,8 @@ from typing import NamedTuple
 
 _RECENT_S = 60.0
 """How long the status shows an interfering host after it was last seen."""
+_LASTING_S = 5.0
+"""A conflict that is younger may be a member's takeover, as drivers report a lost carrier late."""
 
 
 class Sighting(NamedTuple):
@@ -64,6 +66,11 @@ class Statistics:
         """Count that the host with this MAC has answered for a virtual IP."""
         self.address_conflicts += 1
         self.other_owner = _update_sighting(self.other_owner, mac, now)
+
+    def has_lasting_conflict(self, now: float) -> bool:
+        """Return whether a host that sends no adverts has answered for a virtual IP for a while."""
+        other = self.other_owner
+        return other is not None and other.is_recent(now) and time.time() - other.since > _LASTING_S
 
 
 def _update_sighting(previous: Sighting | None, host: str, now: float) -> Sighting:
