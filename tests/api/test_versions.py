@@ -8,7 +8,9 @@ import pytest
 
 from carp_operator.api.group import read_group
 from carp_operator.api.group_schema import group_crd
+from carp_operator.api.names import FIELD_MANAGER
 from carp_operator.api.node_schema import node_crd
+from carp_operator.kube.bodies import status_body
 from lab.control_plane import ControlPlane
 from lab.groups import CARP_NODE, GROUP, entries, ready, wait_condition
 from lab.kube_client import LONG_S, Json, KubeClient
@@ -140,6 +142,10 @@ def test_a_status_that_an_older_definition_took_stays_true_with_a_newer_one(
     wait_until(drops_it, LONG_S, "the older definition is in force")
     ready(api)
     operator.stop()
+    owners = api.get(GROUP, "web")["metadata"]["managedFields"]
+    assert [owner["operation"] for owner in owners if "f:status" in owner["fieldsV1"]] == ["Apply"], (
+        "after a rollback, an operator up to 0.5.0 cannot remove a condition that a patch has written"
+    )
     install(group_crd())
     operator.start()
     api.wait(GROUP, "web", lambda group: "readyCount" in group["status"], "has the field of the newer definition")
@@ -149,6 +155,21 @@ def test_a_status_that_an_older_definition_took_stays_true_with_a_newer_one(
     wait_condition(api, "web", "Ready", "False", "NoMaster")
     operator.settle()
     assert "master" not in api.get(GROUP, "web")["status"], "the master is no member any more"
+
+
+def test_a_condition_that_a_patch_has_written_in_part_can_be_removed(agents, api, operator):
+    """An operator up to 0.5.0 patches the status beside an older definition, and then owns these fields twice."""
+    ready(api)
+    operator.stop()
+    status = api.get(GROUP, "web")["status"]
+    pending = {"type": "Reconciling", "status": "True", "lastTransitionTime": "2026-01-01T00:00:00Z"}
+    conditions = [one for one in status["conditions"] if one["type"] != "Reconciling"]
+    patched = {"status": {"conditions": [*conditions, pending | {"reason": "Pending", "message": "waiting for a"}]}}
+    api.patch(GROUP, "web", patched, subresource="status")
+    applied = status | {"conditions": [*conditions, pending | {"reason": "Pending", "message": "waiting for b"}]}
+    api.apply(status_body("web", applied), FIELD_MANAGER, subresource="status")
+    operator.start()
+    api.wait(GROUP, "web", lambda group: "waiting for b" not in str(group["status"]), "has lost the condition")
 
 
 def test_an_agent_of_the_version_before_can_report(api: KubeClient) -> None:

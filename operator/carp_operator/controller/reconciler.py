@@ -255,8 +255,6 @@ class Reconciler:
         self._metrics.last_reconcile.set_to_current_time()
         if errors:
             self._retry_later(changes, errors[0])
-        if self._services and plan.statuses:
-            self.wake()  # A Service may be waiting for its group to run.
         return plan.again_in_s
 
     def _retry_later(self, changes: Changes, error: ApiError) -> None:
@@ -431,6 +429,8 @@ class Reconciler:
         with _unless_deleted():
             stored = await self._write(Kind.GROUP, self._api.store_status, path, body)
             self._cache.put_answer(Kind.GROUP, body, stored)
+        if self._services:
+            self.wake()  # A Service may be waiting for its group to run.
 
     async def _write_event(self, event: Event) -> None:
         namespace = event.namespace or _EVENTS_NAMESPACE

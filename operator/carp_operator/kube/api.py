@@ -87,6 +87,7 @@ _UNKNOWN_FIELD = "field not declared in schema"
 
 The HTTP status is 500, as for many other failures, so only the text identifies this error.
 """
+_DRY_RUN = {"dryRun": "All"}
 _CONTENT_TYPES = {
     "apply": "application/apply-patch+yaml",
     "merge": "application/merge-patch+json",
@@ -117,6 +118,10 @@ class ApiError(OperatorError):
     @property
     def is_conflict(self) -> bool:
         return self.status == 409
+
+    @property
+    def is_invalid(self) -> bool:
+        return self.status == 422
 
     @property
     def is_timeout(self) -> bool:
@@ -274,10 +279,31 @@ class Api:
         )
 
     def store_spec(self, path: str, body: Mapping[str, Any]) -> Json:
-        """Create or update a custom resource, even if the installed CRD is from an older release.
+        """Create or update a custom resource, even if the installed CRD is older."""
+        return self._apply_known_fields(path, "spec", body)
 
-        Server-side apply fails as a whole if the CRD does not define a field. We then fall back to
-        a JSON patch, which drops that field and stores the rest.
+    def store_status(self, path: str, body: Mapping[str, Any]) -> Json:
+        """Replace the whole status of a custom resource, even if the installed CRD is older.
+
+        Server-side apply keeps fields that a patch once wrote, such as a master that is gone. If it
+        keeps only a part of a condition, the result is even invalid. A JSON patch then replaces the
+        status.
+        """
+        path = f"{path}/status"
+        try:
+            applied = self._apply_known_fields(path, "status", body)
+            if applied.get("status") == body["status"]:
+                return applied
+        except ApiError as error:
+            if not error.is_invalid:
+                raise
+        return self._replace_section(path, "status", body["status"])
+
+    def _apply_known_fields(self, path: str, section: str, body: Mapping[str, Any]) -> Json:
+        """Apply ``body`` without those fields of ``section`` that the installed CRD lacks.
+
+        Server-side apply fails as a whole for such a field, but other writes drop it. We make those
+        only as a dry run. Otherwise they would own the fields, and no apply could remove them.
         """
         try:
             return self.apply(path, body)
@@ -285,32 +311,23 @@ class Api:
             if _UNKNOWN_FIELD not in str(error):
                 raise
         try:
-            return self._replace_section(path, "spec", body["spec"])
+            known = self._replace_section(path, section, body[section], _DRY_RUN)
         except ApiError as error:
-            if not error.is_missing:
+            if not error.is_missing or section == "status":
                 raise
-        return self.create(path.rpartition("/")[0], body)
+            known = self.request("POST", path.rpartition("/")[0], body, query=_DRY_RUN)
+        return self.apply(path, {**body, section: known[section]})
 
-    def store_status(self, path: str, body: Mapping[str, Any]) -> Json:
-        """Replace the whole status of a custom resource, even if the installed CRD is older.
-
-        Server-side apply keeps fields that a JSON patch once wrote, such as a master that is gone.
-        If the result differs from ``body``, a JSON patch therefore replaces the status.
-        """
-        try:
-            applied = self.apply(f"{path}/status", body)
-            if applied.get("status") == body["status"]:
-                return applied
-        except ApiError as error:
-            if _UNKNOWN_FIELD not in str(error):
-                raise
-        return self._replace_section(f"{path}/status", "status", body["status"])
-
-    def _replace_section(self, path: str, section: str, value: Mapping[str, Any]) -> Json:
+    def _replace_section(
+        self,
+        path: str,
+        section: str,
+        value: Mapping[str, Any],
+        query: Mapping[str, str] | None = None,
+    ) -> Json:
         patch = [{"op": "add", "path": f"/{section}", "value": value}]
-        return self.request(
-            "PATCH", path, patch, kind="json patch", query={"fieldManager": FIELD_MANAGER}
-        )
+        query = {"fieldManager": FIELD_MANAGER, **(query or {})}
+        return self.request("PATCH", path, patch, kind="json patch", query=query)
 
     def merge(self, path: str, body: Mapping[str, Any]) -> Json:
         """Send a JSON merge patch."""

@@ -77,7 +77,7 @@ class CarrierMonitor:
         self._was_backup = False
         """Whether this member has been a backup since the advert interface lost its carrier."""
         self._had_stranger = False
-        """Whether a host outside the group answered before the advert interface lost its carrier."""
+        """Whether a host outside the group answered while adverts could still arrive."""
         self._is_master = False
         self._may_take_over = False
         self._is_cut_off = False

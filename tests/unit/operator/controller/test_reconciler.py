@@ -250,6 +250,16 @@ async def test_a_service_gets_its_address_although_somebody_changed_it_meanwhile
             await loop
 
 
+async def test_a_refused_status_is_not_written_again_at_once():
+    api = PickyApi()
+    cache, reconciler = small_world(api, ServicePlanner())
+    api.refused.add("/apis/kubecarp.io/v1alpha1/carpgroups/first/status")
+    put_group(api, cache, "first", "10.77.0.100")
+    await reconciler._reconcile()
+    assert api.refused <= set(api.attempts)
+    assert not reconciler._woken.is_set()
+
+
 async def test_a_slow_round_is_no_hang_and_pauses_when_the_server_asks():
     api, refused_at = PickyApi(), []
     cache, reconciler = small_world(api)
