@@ -227,7 +227,10 @@ def _check_machine() -> None:
             timeout=STEP_LIMIT_S,
             check=False,
         )
-        shutil.rmtree(layers)
+        # A deletion that is interrupted would leave a storage with incomplete layers.
+        discarded = cache_folder("buildah.old")
+        shutil.rmtree(discarded, ignore_errors=True)
+        shutil.rmtree(layers.rename(discarded))
     free = shutil.disk_usage(cache_folder("")).free // 10**6
     if free < SPACE_MB:
         raise ImageError(
