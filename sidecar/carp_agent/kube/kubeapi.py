@@ -53,6 +53,8 @@ _TCP_USER_TIMEOUT_MS = 2000
 Even the kernel of a busy server acknowledges at once. The timeout is short because a report about a
 dead node must not wait for an API server that died with that node.
 """
+_BUSY_GRACE_S = 5.0
+"""How long we do not warn of the status 429. A server sends it while it loads a new CRD."""
 _TOKEN = re.compile(r"[\x21-\x7e]+")
 _SERVER = re.compile(
     r"https://(\[[0-9a-fA-F:.]+\]|[A-Za-z0-9][-A-Za-z0-9._]*)(?::(\d{1,5}))?(/[^\s?#]*)?"
@@ -138,6 +140,7 @@ class ApiHealth:
         self._log = log
         self._lock = threading.Lock()
         self._outage_since: float | None = None
+        self._has_warned = False
         self._requests: dict[tuple[str, int], int] = {}
         self.last: float | None = None
         """The monotonic time of the last response from a working server."""
@@ -159,21 +162,23 @@ class ApiHealth:
         is_outage = status in {0, 401, 429} or status >= 500
         with self._lock:
             self._requests[verb, status] = self._requests.get((verb, status), 0) + 1
-            outage_since = self._outage_since
+            outage_since = now if self._outage_since is None else self._outage_since
+            had_warned = self._has_warned
+            is_in_grace = status == 429 and now - outage_since < _BUSY_GRACE_S
+            must_warn = is_outage and not (had_warned or is_in_grace)
+            self._has_warned = is_outage and (had_warned or must_warn)
+            self._outage_since = outage_since if is_outage else None
             if not is_outage:
                 self.last = now
-                self._outage_since = None
-            elif outage_since is None:
-                self._outage_since = now
         if self._log is None:
             return
-        if is_outage and outage_since is None:
+        if must_warn:
             # No report can show the outage while it lasts, and afterwards none has to.
             self._log.warning(
                 f"the API server cannot be used: {why}; what runs goes on without it",
                 event="api-outage",
             )
-        elif not is_outage and outage_since is not None:
+        elif had_warned and not is_outage:
             self._log.info(
                 f"the API server answers again, after {now - outage_since:.1f} s",
                 outage_s=round(now - outage_since, 1),

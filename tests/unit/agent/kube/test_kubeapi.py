@@ -7,6 +7,7 @@ import sys
 import threading
 import time
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -115,6 +116,19 @@ def test_a_kept_connection_carries_many_requests(tmp_path: Path) -> None:
     assert first.headers["user-agent"] == "test/1"
     assert (second.method, second.target, json.loads(second.body)) == ("PATCH", "/two?x=1", [{"ä": 1}])
     assert (second.headers["content-type"], second.headers["accept"]) == ("application/json-patch+json", "a/b")
+
+
+@pytest.mark.parametrize("busy_s, messages", [(2, 0), (8, 2)])
+def test_only_a_lasting_request_to_wait_is_logged(tmp_path, monkeypatch, busy_s, messages):
+    with TlsServer(lambda *_: None) as server:
+        client = Client(server, tmp_path)
+    with monkeypatch.context() as patch:
+        for second in range(busy_s):
+            patch.setattr(kubeapi, "time", SimpleNamespace(monotonic=lambda now=second: now))
+            client.contact.note("GET", 429, "storage is (re)initializing")
+        client.contact.note("GET", 200)
+    client.close()
+    assert len(client.messages) == messages
 
 
 def test_token_is_read_for_every_request(tmp_path: Path) -> None:
