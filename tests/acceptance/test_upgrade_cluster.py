@@ -101,7 +101,8 @@ def unnoticed(cluster, step, record_property):
         results = {name: prober.stop() for name, prober in probers.items()}
     for name, result in results.items():
         record_property(f"{step}_{name}", f"{result.lost} of {result.sent} lost")
-    assert {name: result.outages for name, result in results.items() if result.lost} == {}, step
+    losses = {name: result for name, result in results.items() if result.lost}
+    assert not losses, f"{step}: {losses}"
     for name in "intranet", "checked":
         assert results[name].macs == {f"00:00:5e:00:01:{old_vhids[name]:02x}"}, (step, name)
     assert {mac.startswith("00:00:5e") for mac in results["interface"].macs} == {False}, step
