@@ -119,3 +119,18 @@ def test_a_tunnel_needs_unicast_adverts_and_no_virtual_mac(lab: Lab, tunnel: str
     assert member.group()["warnings"] == [
         f"vpn0 is a tunnel and has no MAC address: {changes}, or name another interface"
     ]
+
+
+@pytest.mark.acceptance
+@pytest.mark.needs("nft")
+@pytest.mark.parametrize("virtual_mac", [True, False])
+def test_a_master_without_its_advert_link_gives_way_if_protocol_112_is_filtered(lab, virtual_mac):
+    master, backup = members(lab, virtual_mac=virtual_mac, advert_interface=CABLE, **STEADY)
+    for host in master.host, backup.host:
+        chain = "type filter hook egress device eth0 priority 0; ip protocol 112 drop;"
+        host.namespace.run("nft", f"table netdev firewall {{ chain sent {{ {chain} }}; }}")
+    lab.unplug(master.host, CABLE)
+    backup.wait_state("MASTER")
+    master.wait_state("BACKUP")
+    stays([master, backup], ["BACKUP", "MASTER"], 3)
+    lab.client.namespace.run("ping", "-c1", "-W10", group()["addresses"][0])
