@@ -175,8 +175,10 @@ def _member_row(member: MemberSnapshot, detail: Detail, now: float) -> list[obje
     if node and node.cordoned:
         flags.append("cordoned")
     cause = member.reason
-    if member.state == "Master":
-        cause = "it was the first to start" if cause == "nobody-there" else describe_cause(cause)
+    if member.state == "Master" and cause == "nobody-there":
+        cause = "it was the first to start"
+    elif member.state == "Master" and cause:
+        cause = f"took over: {describe_cause(cause)}"
     why = "; ".join(filter(None, (cause, member.message, ", ".join(flags))))
     return [
         f"  {member.node}",
