@@ -122,7 +122,7 @@ def test_the_grace_for_kube_proxy_does_not_hide_a_pod_that_has_gone(web, goal):
         web.plane.kubectl("delete", "pod", "-l", "app=web", f"--field-selector=spec.nodeName={master}", "--wait=false")
         wait_moved(web, address, master)
         goal("move", 1000 * (time.monotonic() - began), limit_ms=6000)
-        wait_named(web, address, master, "its rules lead to a former pod")
+        wait_named(web, address, master, "leads to a former pod")
     finally:
         web[master].start_program("kube-proxy")
 
