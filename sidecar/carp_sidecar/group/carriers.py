@@ -76,7 +76,7 @@ class CarrierMonitor:
         self._last_reply_at = 0.0
         self._was_backup = False
         """Whether this member has been a backup since the advert interface lost its carrier."""
-        self._had_stranger = False
+        self._had_conflict = False
         """Whether a host outside the group answered while adverts could still arrive."""
         self._is_master = False
         self._may_take_over = False
@@ -92,12 +92,12 @@ class CarrierMonitor:
         *,
         is_master: bool,
         ask: Callable[[], None],
-        has_stranger: bool = False,
+        has_conflict: bool = False,
     ) -> LinkStatus:
         """Evaluate both interfaces. Call this whenever one of them has changed.
 
         While a missing carrier is being ignored, ``judge_again`` is called four times a second.
-        ``ask`` sends a probe for the virtual IP on ``link``. ``has_stranger`` says that a host
+        ``ask`` sends a probe for the virtual IP on ``link``. ``has_conflict`` says that a host
         outside the group is known to answer such probes.
         """
         self.stop()
@@ -112,7 +112,7 @@ class CarrierMonitor:
         if not was_cut_off:
             self._first_reply_at = self._last_reply_at = self._loop.time()
             self._was_backup = False
-            self._had_stranger = has_stranger
+            self._had_conflict = has_conflict
         self._is_master = is_master
         self._was_backup |= not is_master
         if self._is_cut_off and may_serve:
@@ -125,7 +125,7 @@ class CarrierMonitor:
         """Return whether the replies to our probes allow this member to be master."""
         if self._loop.time() - self._last_reply_at > _PROBE_TIMEOUT_S:
             return True
-        if self._had_stranger and not self._was_backup:
+        if self._had_conflict and not self._was_backup:
             return True
         limit_s = _STEP_DOWN_AFTER_S if self._was_backup else _GIVE_WAY_AFTER_S
         return self._is_master and self._last_reply_at - self._first_reply_at < limit_s

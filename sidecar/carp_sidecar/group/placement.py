@@ -533,7 +533,7 @@ class Placement:
             desired.advert_link,
             is_master=is_master,
             ask=self._sender.ask_first_address,
-            has_stranger=group.statistics.has_lasting_conflict(group.now()),
+            has_conflict=group.statistics.has_lasting_conflict(group.now()),
         )
         demotion = 0 if status.may_serve else None  # None takes the member out of the election.
         # A master that leaves for a lost carrier may return, so its successor has to hold.

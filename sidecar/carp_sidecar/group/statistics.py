@@ -23,6 +23,8 @@ class Sighting(NamedTuple):
     """When the host was first seen, as Unix time."""
     seen_at: float
     """When the host was last seen, as the time of the event loop."""
+    first_seen_at: float = 0.0
+    """When the host was first seen, as the time of the event loop."""
 
     def is_recent(self, now: float) -> bool:
         """Return whether the status should still show this host."""
@@ -70,10 +72,10 @@ class Statistics:
     def has_lasting_conflict(self, now: float) -> bool:
         """Return whether a host that sends no adverts has answered for a virtual IP for a while."""
         other = self.other_owner
-        return other is not None and other.is_recent(now) and time.time() - other.since > _LASTING_S
+        return other is not None and other.is_recent(now) and now - other.first_seen_at > _LASTING_S
 
 
 def _update_sighting(previous: Sighting | None, host: str, now: float) -> Sighting:
     if previous and previous.host == host and previous.is_recent(now):
-        return Sighting(host, previous.since, now)
-    return Sighting(host, time.time(), now)
+        return previous._replace(seen_at=now)
+    return Sighting(host, time.time(), seen_at=now, first_seen_at=now)
