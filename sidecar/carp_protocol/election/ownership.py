@@ -280,7 +280,11 @@ class Ownership:
         self._enter(_Event.ADDED, None)
         if self._takeover_began_at is not None:
             self.took_s = now - self._takeover_began_at
-        if not self._pending_ipv6:
+        if self._pending_ipv6:
+            # The kernel may never report that they answer, for example if it had them already.
+            interval_s = self._engine.config.advertisement_interval_s
+            self._silent_until = now + widest_rank_delay_s(interval_s)
+        else:
             self._release_packets()
 
     def answers(self, address: str, now: float) -> None:
@@ -403,12 +407,10 @@ class Ownership:
                 is_new_master = self._takeover_began_at is not None
                 if is_new_master and self._reason in _REASONS_WITH_LIVE_PREDECESSOR:
                     # The previous master stops serving at our first advert, so that advert waits
-                    # until the kernel answers for the addresses.
-                    config = self._engine.config
-                    self._silent_until = now + widest_rank_delay_s(config.advertisement_interval_s)
-                    self._pending_ipv6 = {
-                        str(address) for address in config.addresses if address.version == 6
-                    }
+                    # until the kernel answers for the addresses, however slow the kernel is.
+                    self._silent_until = now + self._kernel_timeout_s
+                    addresses = self._engine.config.addresses
+                    self._pending_ipv6 = {str(one) for one in addresses if one.version == 6}
                 self._request_addresses(now)
             case ReleaseAddresses():
                 self._release(now)

@@ -126,11 +126,24 @@ def test_ipv6_addresses_answer_a_moment_after_the_kernel_has_added_them() -> Non
     assert owner.ownership.packets_to_send()
 
 
-def test_a_successor_does_not_stay_silent_for_long() -> None:
+def test_a_successor_with_a_slow_kernel_lets_its_predecessor_serve() -> None:
+    owner = successor()
+    assert owner.advance(0.4) == 0
+    assert owner.added() == [AddressesHeld]
+    assert owner.ownership.packets_to_send()
+
+
+def test_a_successor_whose_kernel_never_answers_sends_nobody_away() -> None:
+    owner = successor()
+    assert owner.advance(0.5) == 1, "only its bow-out"
+    assert owner.reasons()[-1] is Reason.ADDRESS_FAILED
+
+
+def test_a_successor_does_not_wait_long_for_the_news_that_an_ipv6_address_answers() -> None:
     owner = successor(V6)
+    owner.added()
     assert owner.advance(0.15) > 0
-    assert not any(isinstance(effect, AddressesHeld) for effect in owner.seen)
-    assert owner.added() == [AddressesHeld], "clients learn where the addresses are when they are there"
+    assert any(isinstance(effect, AddressesHeld) for effect in owner.seen)
 
 
 @pytest.mark.parametrize("says_nothing", [False, True])
@@ -430,8 +443,8 @@ def test_a_successor_announces_nothing_before_its_kernel_answers_for_the_address
 @pytest.mark.parametrize("refusal", ["", "the kernel refused it"], ids=["master", "stepped down"])
 def test_an_ipv6_address_that_answers_when_nothing_waits_for_it_changes_nothing(refusal: str) -> None:
     owner = successor(V6)
-    owner.advance(0.15)
     owner.added(refusal)
+    owner.advance(0.15)
     owner.ownership.answers(V6, owner.member.now)
     assert owner.look() == []
 
