@@ -175,7 +175,7 @@ def test_an_upgrade_loses_no_probe_and_no_connection(release, tmp_path, record_p
             cluster.wait_ready("after-upgrade")
         if not is_first:
             with connections_kept("rollback"), unnoticed(cluster, "rollback", record_property):
-                helm(cluster, "rollback")
+                helm(cluster, "rollback", 1)
                 cluster.apply(carp_group("after-rollback", "10.77.0.111"))
                 cluster.wait_ready("after-rollback")
                 cluster.wait_ready("after-upgrade", address="10.77.0.110")

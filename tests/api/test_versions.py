@@ -106,6 +106,8 @@ def test_a_field_that_the_crd_lacks_is_reported_and_not_written_again(
     assert min(written) == 1, (
         "only node a has changed, and every few minutes, when the watch begins again, all are tried once more"
     )
+    api.delete(CARP_NODE, "c")
+    api.wait(CARP_NODE, "c", lambda node: node["spec"]["groups"], "is created again, although it lacks the field")
 
 
 _WRITES = 'carp_operator_api_writes_total{kind="CarpNode",result="ok"}'

@@ -1,26 +1,32 @@
 """The tutorial for a first Service, and the same steps in the README, pasted on a client of a real cluster.
 
-The fixture has installed the chart, because steps 1 and 2 of the tutorial need Docker and a registry.
+The lab has no registry. Its nodes already have the image of the Dockerfile, which ``tools.image`` builds, and a
+stand-in for ``docker`` tells them under which name step 1 pushes it.
 """
 
+import contextlib
+import functools
 import sys
 from pathlib import Path
 
 import pytest
 
-from lab.documentation import code_blocks
+from lab.documentation import ROOT, code_blocks
 from lab.image import KUBECARP
 from lab.namespace import wait_until
+from lab.node import CTR
+from lab.real_cluster import RealCluster
 from lab.services import assigned
 from tools.programs import find
 
 pytestmark = [
-    pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah", "curl"),
-    pytest.mark.timeout(600),
-    pytest.mark.acceptance,
+    pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "helm4", "containerd", "buildah", "curl"),
+    pytest.mark.timeout(900),
 ]
 
 PAGE = "docs/tutorials/first-service.md"
+(BUILD_IMAGE,) = code_blocks(PAGE, "1. Build the image")
+(INSTALL_CHART,) = code_blocks(PAGE, "2. Install the chart")
 (CREATE_POOL,) = code_blocks(PAGE, "3. Create a pool")
 CREATE_SERVICE, REQUEST = code_blocks(PAGE, "4. Expose a Deployment")
 SHOW_MASTER, HAND_OVER = code_blocks(PAGE, "Watch the address move")
@@ -32,25 +38,50 @@ IN_THE_LAB = {
     "192.0.2.200-192.0.2.209": "10.77.0.101-10.77.0.110",
     "--image=nginx --replicas=3": f"--image={KUBECARP} --replicas=3 -- python3 -m http.server 80",
 }
+DOCKER = """
+docker() {
+    case "$*" in
+        "build -t $3 .") test -f Dockerfile; built=$3 ;;
+        "push $built") echo "$built" ;;
+        *) return 1 ;;
+    esac
+}
+"""
 COMMAND_S = 400
 CHANGE_S = 60
 
 
-@pytest.fixture
-def paste(kubecarp):
-    """A function that runs commands in a shell on the client, which has kubectl and the plugin."""
+def run_on_client(cluster, commands):
+    """Runs commands in a shell in the clone, with kubectl, Helm and the plugin."""
+    for example, replacement in IN_THE_LAB.items():
+        commands = commands.replace(example, replacement)
     folders = [find("kubectl").parent, Path(sys.executable).parent, "/usr/bin", "/bin"]
     environment = [
         f"PATH={':'.join(map(str, folders))}",
-        f"KUBECONFIG={kubecarp.plane.admin}",
-        f"HOME={kubecarp.lab.directory}",
+        f"KUBECONFIG={cluster.plane.admin}",
+        f"HOME={cluster.lab.directory}",
     ]
+    script = f'helm() {{ "{find("helm4")}" "$@"; }}\n{DOCKER}\n{commands}'
+    return cluster.client.namespace.run(
+        "env", "-i", f"--chdir={ROOT}", *environment, "bash", "-ec", script, timeout_s=COMMAND_S
+    )
 
-    def run(commands):
-        for example, replacement in IN_THE_LAB.items():
-            commands = commands.replace(example, replacement)
-        return kubecarp.client.namespace.run("env", "-i", *environment, "bash", "-ec", commands, timeout_s=COMMAND_S)
 
+@pytest.fixture(scope="module")
+def kubecarp():
+    """An empty cluster after steps 1 and 2."""
+    with contextlib.closing(RealCluster(packages=False)) as cluster:
+        pushed = run_on_client(cluster, BUILD_IMAGE).strip()
+        for node in cluster.nodes.values():
+            node.run(*CTR, "images", "tag", KUBECARP, pushed)
+        assert "STATUS: deployed" in run_on_client(cluster, INSTALL_CHART)
+        yield cluster
+
+
+@pytest.fixture
+def paste(kubecarp):
+    """A function that runs commands on the client. What they create is deleted after the test."""
+    run = functools.partial(run_on_client, kubecarp)
     yield run
     run(f"{CLEAN_UP.strip()} --ignore-not-found")
     wait_until(
