@@ -16,7 +16,7 @@ from carp_common.egress import Block
 from carp_common.kernel import conntrack
 from carp_common.kernel.netfilter import Netfilter
 from carp_detour.departure import REMOVED, REPLACED
-from carp_detour.egress.proofs import PATIENCE_S
+from carp_detour.egress.proofs import ANSWER_LIFETIME_S, PATIENCE_S
 from carp_operator.egress.blocks import LAYOUT
 from lab.debian_packages import unpacked
 from lab.detour_nodes import ADDRESSES, WITHOUT_DUP, ask, behind_a_small_mtu
@@ -207,6 +207,18 @@ def test_pods_keep_the_address_of_a_node_whose_replies_a_switch_drops(nodes, lab
     lab.switch.run("nft", rules)
     nodes.wait_reason("NoReplies", "b")
     assert nodes.sources("b") == busy.sources() == nodes.own("b")
+
+
+@acceptance
+def test_a_detour_that_gets_little_processor_time_keeps_the_address_and_the_connections(nodes):
+    switch_on(nodes)
+    flows = nodes.translated_flows("b")
+    for _ in range(int(PATIENCE_S) + 5):
+        with nodes.detours["b"].frozen():
+            time.sleep(ANSWER_LIFETIME_S + 0.2)
+        time.sleep(0.3)
+        assert nodes.sources("b") == ADDRESSES
+        exchange(flows)
 
 
 @acceptance

@@ -10,6 +10,8 @@ PATIENCE_S = 10.0
 This is much longer than a failover, in which a new connection should wait for the next master
 instead of leaving with the wrong address.
 """
+ANSWER_LIFETIME_S = 2.0
+"""How long the kernel remembers that a probe has returned."""
 _INTERVAL_S = 1.0
 _FIRST_INTERVAL_S = 0.1
 
@@ -28,8 +30,9 @@ class Proofs:
 
     def step(self, needed: set[Source], answered: frozenset[Source], now: float) -> None:
         """Record which of the ``needed`` sources have been answered lately."""
-        # While this process is held up it sends no probes, so that time says nothing.
-        elapsed_s = min(now - self._stepped_at, _INTERVAL_S)
+        # A late step shows no silence, because the answers may have expired before it read them.
+        gap_s = now - self._stepped_at
+        elapsed_s = min(gap_s, _INTERVAL_S) if gap_s < ANSWER_LIFETIME_S else 0.0
         self._stepped_at = now
         self._silent_s = {
             source: self._silent_s[source] + elapsed_s if source in self._silent_s else 0.0

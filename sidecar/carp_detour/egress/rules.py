@@ -30,6 +30,7 @@ from carp_common.kernel import priorities, segments
 from carp_detour.egress.plan import Plan, Ports, Translation
 from carp_detour.egress.ports import Share
 from carp_detour.egress.probes import Answer
+from carp_detour.egress.proofs import ANSWER_LIFETIME_S
 from carp_detour.kernel.leases import Lease
 from carp_detour.liveness.probe_rules import FOREIGN
 
@@ -40,7 +41,6 @@ LEASES = {size: Lease(table, "lease", _LEASE_S, b"carp-egr") for size, table in 
 PODS = "pods"
 PROVEN = "proven"
 """The set in which the next process finds the proven addresses. No rule uses it."""
-_ANSWERED_S = 2.0
 _MAX_ANSWERED = 16_384
 _ECHO_PORT = (7).to_bytes(2)
 _VIRTUAL_MAC_DEVICES = b"carp"
@@ -393,7 +393,7 @@ def _record_answers(table: nft.Table, version: ip.Version, *, is_strict: bool) -
             # nft: @th,0,32 set @th,16,32
             yield table.rule(name, id_to_port)
         # nft: update @returned-tcp { ip daddr . th dport timeout 2s } drop
-        yield table.rule(name, key, ip.add_to_set(name, _ANSWERED_S), ip.DROP)
+        yield table.rule(name, key, ip.add_to_set(name, ANSWER_LIFETIME_S), ip.DROP)
     # nft: drop
     yield answer(ip.DROP)
     yield table.base_chain("returned", nft.PRE_ROUTING, priorities.EGRESS_PROBES_RETURNED)

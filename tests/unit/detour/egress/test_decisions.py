@@ -78,6 +78,13 @@ def test_one_answer_proves_an_address_and_only_10_s_of_silence_end_the_proof():
     assert (proofs.proven, proofs.failed, proofs.interval_s) == (NONE, ADDRESS, 1)
 
 
+def test_a_node_that_reads_its_answers_only_after_they_have_expired_keeps_the_proof():
+    proofs = Proofs(ADDRESS)
+    for now in range(0, 120, 3):
+        proofs.step(ADDRESS, NONE, now)
+    assert (proofs.proven, proofs.failed) == (ADDRESS, NONE)
+
+
 def test_a_proof_outlasts_a_restart_and_a_stall_but_not_its_block():
     proofs = Proofs(ADDRESS)
     for now in (100, 200):
