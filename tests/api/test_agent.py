@@ -215,14 +215,14 @@ def test_an_idle_agent_costs_nothing_and_writes_nothing(
 ) -> None:
     wait_running(cluster.api, "a", program(cluster.api, "a", entry()))
     wait_state(cluster.api, "a", "Master")
-    time.sleep(2.0)
-    before = cluster.api.get(CARP_NODE, "a")["metadata"]["resourceVersion"]
+    wait_status(cluster.api, "a", lambda one: one["groups"][0]["clientList"]["state"] == "Alone", "has found no backup")
+    before = cluster.api.get(CARP_NODE, "a")
     began, used = time.monotonic(), member.agent_cpu_s()
     time.sleep(15.0)
     share = (member.agent_cpu_s() - used) / (time.monotonic() - began)
     record_property("idle_cpu_share", share)
     assert share <= IDLE_CPU_LIMIT
-    assert cluster.api.get(CARP_NODE, "a")["metadata"]["resourceVersion"] == before
+    assert cluster.api.get(CARP_NODE, "a") == before
 
 
 def test_the_agent_reports_a_missing_key_and_waits_for_it(cluster: Cluster, member: KubeMember) -> None:

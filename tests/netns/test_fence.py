@@ -6,6 +6,7 @@ The fence is a lease in the kernel that the master has to renew.
 import contextlib
 import errno
 import json
+import os
 import socket
 import sys
 import time
@@ -150,7 +151,9 @@ def test_another_program_that_changes_nftables_costs_no_packet(lab: Lab) -> None
         )
         for vhid, (mac, interval) in enumerate(kinds, 1)
     ]
-    member = Sidecar(lab, lab["a"], groups).start()
+    # The kernel does not interrupt so large a transaction, which would take the master's processor for half a second.
+    own_cpu, other_cpu = (["taskset", "--cpu-list", str(pick(os.sched_getaffinity(0)))] for pick in (min, max))
+    member = Sidecar(lab, lab["a"], groups).start(under=own_cpu)
     for one in groups:
         member.wait_for(
             lambda shown: shown["state"] == "MASTER" and shown["fence"]["active"] == "Nftables",
@@ -164,7 +167,7 @@ def test_another_program_that_changes_nftables_costs_no_packet(lab: Lab) -> None
             f"chain c{n} {{ ip daddr 10.{n >> 8}.{n & 255}.1 tcp dport {n + 1} counter; }}\n" for n in range(20_000)
         )
     )
-    command = ["nice", "-n", "19", "sh", "-c", f"while nft -f {rules}; do echo done; done"]
+    command = [*other_cpu, "nice", "-n", "19", "sh", "-c", f"while nft -f {rules}; do echo done; done"]
     busy = [member.host.namespace.start(command, lab.directory / "busy.log") for _ in range(3)]
     with contextlib.ExitStack() as stack:
         probers = {
