@@ -1,7 +1,7 @@
 """The tutorial for a first Service, and the same steps in the README, pasted on a client of a real cluster.
 
 The lab has no registry. Its nodes already have the image of the Dockerfile, which ``tools.image`` builds, and a
-stand-in for ``docker`` tells them under which name step 1 pushes it.
+stand-in for ``docker`` prints the name under which step 1 pushes it, so that they can tag it.
 """
 
 import contextlib

@@ -407,7 +407,7 @@ class Ownership:
                 is_new_master = self._takeover_began_at is not None
                 if is_new_master and self._reason in _REASONS_WITH_LIVE_PREDECESSOR:
                     # The previous master stops serving at our first advert, so that advert waits
-                    # until the kernel answers for the addresses, however slow the kernel is.
+                    # until the kernel answers for the addresses, or misses its deadline.
                     self._silent_until = now + self._kernel_timeout_s
                     addresses = self._engine.config.addresses
                     self._pending_ipv6 = {str(one) for one in addresses if one.version == 6}
