@@ -45,6 +45,11 @@ DEFAULT_INTERVAL_S = {Mode.STRICT: 0.2, Mode.COMPATIBLE: 1.0}
 In Strict mode, five packets a second limit an outage to a quarter of a second. carp(4) has no
 intervals below a second.
 """
+PATIENT_INTERVAL_S = 1.0
+"""The default interval of a group with a hook, which also defaults to ``Detection.DEAD_TIME``.
+
+A call of the hook cannot be undone, so such a group waits for 3 s, as carp(4) does.
+"""
 
 
 class Dialect(Enum):
@@ -291,7 +296,7 @@ class GroupConfig:
     advertisement_interval_s: float = 1.0
     """0.01 to 60 in Strict mode, and whole seconds in Compatible mode.
 
-    If a document leaves this out, ``DEFAULT_INTERVAL_S`` applies.
+    If a document leaves this out, ``DEFAULT_INTERVAL_S`` or ``PATIENT_INTERVAL_S`` applies.
     """
     authentication: Authentication = Authentication()
     mac_address: MacAddress = MacAddress.AUTO

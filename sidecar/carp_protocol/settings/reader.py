@@ -28,9 +28,11 @@ from carp_protocol.packets.auth import PASSWORD_LENGTH, STRICT_KEY_LENGTH
 from carp_protocol.settings.config import (
     DEFAULT_DETECTION,
     DEFAULT_INTERVAL_S,
+    PATIENT_INTERVAL_S,
     SHORTEST_FENCED_S,
     Action,
     Authentication,
+    Detection,
     Dialect,
     Fence,
     GroupConfig,
@@ -108,9 +110,13 @@ def read_document(document: Mapping[str, Any], *, load_key: LoadKey) -> SidecarC
     problems = Problems()
     top = Fields(document, "", problems)
     groups: dict[int, GroupConfig] = {}
-    for index, table in enumerate(top.tables("group")):
+    tables = top.tables("group")
+    with_hook = {_sync_group_of(table) for table in tables if _has_hook(table)} - {""}
+    for index, table in enumerate(tables):
         before = len(problems.found)
-        group = read_group(Fields(table, f"group[{index}]", problems), load_key)
+        fields = Fields(table, f"group[{index}]", problems)
+        # The groups of a sync group move together, so they wait together.
+        group = read_group(fields, load_key, is_patient=_sync_group_of(table) in with_hook)
         if len(problems.found) == before:
             groups[index] = group
     config = read_settings(top, tuple(groups.values()))
@@ -120,6 +126,15 @@ def read_document(document: Mapping[str, Any], *, load_key: LoadKey) -> SidecarC
     if problems.found:
         raise ConfigError(problems.found)
     return config
+
+
+def _has_hook(table: object) -> bool:
+    return isinstance(table, Mapping) and bool(table.get("hook"))
+
+
+def _sync_group_of(table: object) -> str:
+    name = table.get("sync_group") if isinstance(table, Mapping) else None
+    return name if isinstance(name, str) else ""
 
 
 def read_settings(top: Fields, groups: tuple[GroupConfig, ...]) -> SidecarConfig:
@@ -153,16 +168,24 @@ def read_settings(top: Fields, groups: tuple[GroupConfig, ...]) -> SidecarConfig
     return config
 
 
-def read_group(fields: Fields, load_key: LoadKey) -> GroupConfig:
-    """Read one group. An invalid value is recorded as an error, and replaced by its default."""
+def read_group(fields: Fields, load_key: LoadKey, *, is_patient: bool = False) -> GroupConfig:
+    """Read one group. An invalid value is recorded as an error, and replaced by its default.
+
+    With ``is_patient``, the group gets the defaults of a group with a hook.
+    """
     _replace_old_spellings(fields, GROUP)
     addresses = _read_addresses(fields)
     authentication = _read_authentication(fields.table("authentication"), load_key)
     node_port_ranges = _parse_each(fields, "node_port_ranges", parse_port_range)
+    hook = fields.texts("hook")
+    is_patient |= bool(hook)
+    detection = Detection.DEAD_TIME if is_patient else DEFAULT_DETECTION[authentication.mode]
+    interval_s = PATIENT_INTERVAL_S if is_patient else DEFAULT_INTERVAL_S[authentication.mode]
     group: GroupConfig = _read_table(
         fields,
         GROUP,
-        {"detection": DEFAULT_DETECTION[authentication.mode]},
+        {"detection": detection},
+        hook=hook,
         addresses=tuple(addresses),
         subnets=tuple(
             subnet
@@ -171,7 +194,7 @@ def read_group(fields: Fields, load_key: LoadKey) -> GroupConfig:
         ),
         interface_pattern=_read_interface_pattern(fields),
         advskew=_read_advskew(fields),
-        advertisement_interval_s=_read_interval_s(fields, authentication.mode),
+        advertisement_interval_s=_read_interval_s(fields, authentication.mode, interval_s),
         authentication=authentication,
         peers=_read_peers(fields.table("peers")),
         reset_after_s=_read_reset_after_s(fields),
@@ -432,8 +455,8 @@ def _read_advskew(fields: Fields) -> int:
     return fields.integer("advskew", 0, 0, 255)
 
 
-def _read_interval_s(fields: Fields, mode: Mode) -> float:
-    interval_s = fields.duration_s("advertisement_interval", DEFAULT_INTERVAL_S[mode])
+def _read_interval_s(fields: Fields, mode: Mode, default_s: float) -> float:
+    interval_s = fields.duration_s("advertisement_interval", default_s)
     shortest, longest = _STRICT_INTERVAL_S
     if mode is Mode.STRICT and not shortest <= interval_s <= longest:
         fields.problem(

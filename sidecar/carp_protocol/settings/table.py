@@ -513,7 +513,12 @@ GROUP = Table(
         caveats=(caveats.WITHOUT_PROBE_PORT, caveats.WITHOUT_PASSWORD),
     ),
     Setting(
-        "hook", _TEXTS, "A program to run when the state changes.", Scope.FILE, dispensable=True
+        "hook",
+        _TEXTS,
+        "A program to run when the state changes. With it, the default of detection is DeadTime, "
+        "and that of advertisement_interval is 1s.",
+        Scope.FILE,
+        dispensable=True,
     ),
     Setting(
         "prepare",

@@ -59,6 +59,9 @@ def to_document(config: SidecarConfig, keys: WriteKeys) -> dict[str, Any]:
     }
     if config.groups:
         document["group"] = [_with_keys(group, keys) for group in config.groups]
+    if any(group.hook for group in config.groups):  # A hook changes the default.
+        for table, group in zip(document["group"], config.groups, strict=True):
+            table["detection"] = group.detection.value
     return document
 
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from carp_common.output import shell_quote
 from carp_protocol.errors import ConfigError
 from carp_protocol.packets.auth import STRICT_KEY_LENGTH
-from carp_protocol.settings.config import Detection, GroupConfig, Mode
+from carp_protocol.settings.config import GroupConfig, Mode
 from carp_protocol.settings.notes import group_notes
 from carp_protocol.settings.reader import read_document
 from carp_sidecar.check.access import access_problem, permission_problem
@@ -22,15 +22,10 @@ from carp_sidecar.runtime.sandbox import SHIPPED, Sandbox
 
 _PLACEHOLDER_KEYS = {Mode.STRICT: b"00" * STRICT_KEY_LENGTH, Mode.COMPATIBLE: b"password"}
 """Stand in for the real keys, which may not exist yet."""
-_FAST_DETECTION = (
-    "kubecarp probes a master whose advert is late, so a short pause of that host can move the "
-    "addresses and back. Open connections survive a pause of up to reset_after, but not those that "
-    'began during it. To wait for three adverts as before, add detection = "DeadTime" to each group'
-)
 
 
 def review(text: str, mode: Mode) -> Iterator[str]:
-    """Yield notes about settings without effect, the faster detection, and unusable files.
+    """Yield notes about settings without effect, and about unusable files.
 
     ``text`` is the new configuration, all of whose groups have this ``mode``.
     """
@@ -50,8 +45,6 @@ def review(text: str, mode: Mode) -> Iterator[str]:
     for group in config.groups:
         yield from (f"{group.name}: {note}" for note in group_notes(config, group))
         yield from _program_notes(group, sandbox)
-    if any(group.detection is Detection.PROBE for group in config.groups):
-        yield _FAST_DETECTION
     # A key file with a relative name moves together with the configuration.
     for file in sorted(filter(Path.is_absolute, key_files)):
         yield from _key_notes(file, sandbox)

@@ -171,6 +171,7 @@ def _settings(instance: Instance, *, has_virtual_mac: bool) -> dict[str, Any]:
     return {
         "priority": instance.priority,
         "advertisement_interval": format_duration_s(instance.interval_s),
+        "detection": "DeadTime",
         "preemption": preemption,
         "mac_address": "Virtual" if has_virtual_mac else "Interface",
         "authentication": {"mode": "Strict", "key_file": KEY_FILE},
