@@ -58,6 +58,10 @@ _FIRST_CANARY = 1 << 31
 
 The leases of groups have lower numbers.
 """
+_NO_FIB = (
+    "if this host is a gateway, a pause of the master may reset the connections that it forwards; "
+    "use a kernel that has CONFIG_NFT_FIB_INET"
+)
 _SEND_BUFFER = 1 << 22  # bytes: 255 groups of 32 addresses
 _READ_SIZE = 1 << 16
 
@@ -353,11 +357,7 @@ class Fence:
         groups = dict(self._groups)
         masters = set(self._masters)
         numbers = {group.number for name, group in groups.items() if name in masters}
-        build = partial(self._tables.build, [*groups.values()], numbers)
-        if len(groups) > _FEW_GROUPS:
-            build = partial(in_slices, self._loop, build)
-        transaction = await self._loop.run_in_executor(self._thread, build)
-        if error := await self._exchange(transaction):
+        if error := await self._replace_tables([*groups.values()], numbers):
             return f"the kernel refuses nftables rules ({os.strerror(error)})"
         self._lease_lengths = {group.lease_ms for group in groups.values()}
         self._written_numbers = frozenset(group.number for group in groups.values())
@@ -383,6 +383,18 @@ class Fence:
                 self._count_removal()
             return problem
         return "packets on the loopback interface do not reach nftables rules"
+
+    async def _replace_tables(self, groups: Sequence[FencedGroup], masters: set[int]) -> int:
+        """Send the transaction, and return its errno. Only a gateway's rules are optional."""
+        build = partial(self._tables.build, groups, masters)
+        if len(groups) > _FEW_GROUPS:
+            build = partial(in_slices, self._loop, build)
+        error = await self._exchange(await self._loop.run_in_executor(self._thread, build))
+        if error and any(group.may_be_gateway for group in groups):
+            plain = [group._replace(may_be_gateway=False) for group in groups]
+            if not (error := await self._replace_tables(plain, masters)):
+                log_event(_log, logging.INFO, _NO_FIB)
+        return error
 
     async def _is_installed(self, after_s: float = 0.0) -> bool:
         """Return whether the kernel still has the tables that we wrote, after waiting ``after_s``.

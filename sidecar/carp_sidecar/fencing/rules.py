@@ -33,6 +33,10 @@ The table ``inet`` also carries out the *hold* of a new master. While a group is
 ACK, unlike one that refuses or aborts a connection (RFC 9293, 3.10.7.1). Holding only the resets
 lets all traffic flow that can continue, whether a socket, a container or another node serves it.
 
+On a gateway, such a reset has another source: a server that sees a different translation sends it,
+or the firewall does in the name of a client. So the hold also drops those resets that leave through
+the group's interface from an address that this host does not have.
+
 A backup has a lease that never ends, so that it can route packets to the addresses as if there were
 no fence. During a handover, the old master still answers IP packets, but neither ARP nor neighbor
 discovery. Those answers would mislead clients and switches that already know the successor.
@@ -318,10 +322,7 @@ def _group_chain(table: nft.Table, number: int) -> Iterator[bytes]:
     if table.family == nft.INET:
         # tcp flags rst tcp flags ! ack meta priority != ca7d:0
         #     meta mark & NUMBER | NUMBER == @hold counter drop
-        is_held = _is_bare_reset() + nft.match(
-            nft.meta(ip.META_PRIORITY), priorities.DEAD_POD_PRIORITY, nft.NOT_EQUAL
-        )
-        yield table.rule(chain, is_held, _load_constant(number), nft.lookup("hold"), _DROP)
+        yield table.rule(chain, _is_bare_reset(), _drop_in_hold(number))
 
 
 def _rules_of_netdev(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterator[bytes]:
@@ -353,6 +354,8 @@ def _rules_of_inet(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterator[
     """
     yield from _output(table)
     yield from _resets(table)
+    if gateways := [group for group in groups if group.may_be_gateway]:
+        yield from _forwarded_resets(table, gateways)
     marks = {
         address: group.reply_mark
         for group in groups
@@ -394,6 +397,23 @@ def _resets(table: nft.Table) -> Iterator[bytes]:
         from_group = version.matches() + version.source() + _to_group(version)
         # tcp flags rst tcp flags ! ack ip saddr vmap @groups4
         yield table.rule("resets", _is_bare_reset(), from_group)
+
+
+def _forwarded_resets(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterator[bytes]:
+    """Apply the hold to the resets from other addresses that leave through a group's interface."""
+    chain = "forwarded-resets"
+    yield table.chain(chain)
+    # fib saddr type local accept
+    yield table.rule(chain, ip.is_from_local(), ip.ACCEPT)
+    for group in groups:
+        # oif INTERFACE meta priority != ca7d:0 meta mark & NUMBER | NUMBER == @hold counter drop
+        interfaces = [nft.match(nft.meta(nft.META_OIF), struct.pack("=I", group.number // 256))]
+        if group.has_own_device:
+            name = group.device.encode().ljust(len(_LOOPBACK_NAME), b"\0")
+            interfaces.append(nft.match(nft.meta(nft.META_OIFNAME), name))
+        yield from (table.rule(chain, one, _drop_in_hold(group.number)) for one in interfaces)
+    # tcp flags rst tcp flags ! ack goto forwarded-resets
+    yield table.rule("resets", _is_bare_reset(), nft.goto(chain))
 
 
 def _input(table: nft.Table, closed: Sequence[bytes]) -> Iterator[bytes]:
@@ -544,6 +564,13 @@ def _carries(value: int) -> bytes:
 def _is_bare_reset() -> bytes:
     is_tcp = ip.is_protocol(PROTOCOL_NUMBERS["TCP"])
     return is_tcp + ip.has_tcp_flags(ip.RST) + ip.has_tcp_flags(ip.ACK, any_of_them=False)
+
+
+def _drop_in_hold(number: int) -> bytes:
+    """Drop a reset while this group holds, unless the detour has sent it for a dead pod."""
+    priority = nft.meta(ip.META_PRIORITY)
+    is_ordinary = nft.match(priority, priorities.DEAD_POD_PRIORITY, nft.NOT_EQUAL)
+    return is_ordinary + _load_constant(number) + nft.lookup("hold") + _DROP
 
 
 def _arp_address(offset: int) -> bytes:

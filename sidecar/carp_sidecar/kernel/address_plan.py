@@ -176,6 +176,7 @@ def _fenced_group(group: GroupConfig, parent: Link, device: str) -> FencedGroup:
         reply_mark=reply_table(group, parent),
         closed_ports=group.node_port_ranges if closes_node_ports else (),
         service_ports=group.service_ports,
+        may_be_gateway=not group.is_from_operator,
     )
 
 

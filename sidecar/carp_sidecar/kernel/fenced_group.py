@@ -34,6 +34,8 @@ class FencedGroup(NamedTuple):
     """The NodePorts that cannot be reached at the addresses."""
     service_ports: tuple[ServicePorts, ...] = ()
     """The exceptions from ``closed_ports``."""
+    may_be_gateway: bool = False
+    """Whether a hold also covers the connections that this host forwards."""
 
     @property
     def has_own_device(self) -> bool:
