@@ -103,6 +103,7 @@ _NOISE_OPTION = 4
 _KNOWS_NOISE = bytes([_NOISE_OPTION, 2, 0, 0])
 _HOLD_OPTION = 5
 _HOLD = struct.Struct("!x?")
+_MAC_OPTION = 6
 _DELAYED_INTERVALS = 1.5
 """An advert counts as delayed if it arrives this many intervals late.
 
@@ -137,6 +138,8 @@ class Extension(NamedTuple):
     """Whether the sender encrypts its client list with Noise, as all versions after 0.4 do."""
     is_holding: bool | None = None
     """Whether the sender holds its resets now. Versions up to 0.5 do not report it."""
+    mac: bytes = b""
+    """The MAC of the sender's interface for clients, if its adverts use another interface."""
 
     def encode(self) -> bytes:
         """Return the extension as bytes."""
@@ -167,6 +170,8 @@ class Extension(NamedTuple):
             fields += _KNOWS_NOISE
         if self.is_holding is not None:
             fields += _option(_HOLD_OPTION, _HOLD.pack(self.is_holding))
+        if self.mac:
+            fields += _option(_MAC_OPTION, self.mac)
         return fields
 
     @classmethod
@@ -203,7 +208,8 @@ class Extension(NamedTuple):
         is_holding = None
         if len(options.get(_HOLD_OPTION, b"")) == _HOLD.size:
             (is_holding,) = _HOLD.unpack(options[_HOLD_OPTION])
-        optional = provisional_s, fitness, claim, own_address, knows_noise, is_holding
+        mac = options.get(_MAC_OPTION, b"")
+        optional = provisional_s, fitness, claim, own_address, knows_noise, is_holding, mac
         return cls._make((kind, interval_ms, *fields, *optional))
 
 
@@ -236,6 +242,8 @@ class Peer:
     """The time as master that the peer's last advert reported, and when that advert arrived."""
     knows_hold: bool = False
     """Whether the peer holds its resets after a takeover, and answers by unicast when asked so."""
+    mac: bytes = b""
+    """The MAC of the peer's interface for clients, if it has reported one."""
 
     def note_advert(self, master_for_s: float, now: float) -> float:
         """Record an advert, and return how much longer it took to arrive than the one before."""
@@ -272,6 +280,8 @@ class StrictCodec:
         That is a configuration error. Every packet reports the address, so that no other member
         adds it.
         """
+        self.mac = b""
+        """The MAC of this host's interface for clients. Set it if the adverts use another one."""
         self.objections: dict[int, tuple[IPv4Address | IPv6Address, float]] = {}
         """For each peer that reports such an ``own_address``, the address and the time."""
         self._reply_limit = KeyedTokenBucket(rate_per_s=5, burst=8)
@@ -460,6 +470,7 @@ class StrictCodec:
             own_address=self.own_address,
             knows_noise=True,
             is_holding=bool(rank.is_holding),
+            mac=self.mac,
             **fields,
         )
         return self._sign(header, extension)
@@ -585,6 +596,7 @@ class StrictCodec:
         peer.demotion = header.demotion
         peer.fitness = extension.fitness
         peer.knows_hold = extension.is_holding is not None
+        peer.mac = extension.mac or peer.mac
         peer.generation = extension.generation
         if not header.is_bow_out:
             peer.advskew = header.advskew

@@ -12,9 +12,9 @@ With ``ignore_carrier``, a missing carrier has neither effect. But if only the a
 lost its carrier, a backup sends ARP or neighbor discovery probes on the address interface, and
 takes over only if no host answers for the address. The network of the address interface may have
 been interrupted too, so masters keep probing. If another host then answers, the master that took
-over without adverts steps down, and the other master announces the addresses again. A host that
-goes on answering still has its advert interface, so the master without one steps down then. It
-stays if that host answered long before, as a router with proxy ARP does.
+over without adverts steps down, and the other master announces the addresses again. A member that
+goes on answering still has its advert interface, so the master without one steps down then. It does
+not give way to any other host, which may be a router with proxy ARP.
 """
 
 import asyncio
@@ -76,8 +76,7 @@ class CarrierMonitor:
         self._last_reply_at = 0.0
         self._was_backup = False
         """Whether this member has been a backup since the advert interface lost its carrier."""
-        self._had_conflict = False
-        """Whether a host outside the group answered while adverts could still arrive."""
+        self._member_replied_at = 0.0
         self._is_master = False
         self._may_take_over = False
         self._is_cut_off = False
@@ -92,13 +91,11 @@ class CarrierMonitor:
         *,
         is_master: bool,
         ask: Callable[[], None],
-        has_conflict: bool = False,
     ) -> LinkStatus:
         """Evaluate both interfaces. Call this whenever one of them has changed.
 
         While a missing carrier is being ignored, ``judge_again`` is called four times a second.
-        ``ask`` sends a probe for the virtual IP on ``link``. ``has_conflict`` says that a host
-        outside the group is known to answer such probes.
+        ``ask`` sends a probe for the virtual IP on ``link``.
         """
         self.stop()
         may_serve = self._is_usable(config, link)
@@ -112,7 +109,6 @@ class CarrierMonitor:
         if not was_cut_off:
             self._first_reply_at = self._last_reply_at = self._loop.time()
             self._was_backup = False
-            self._had_conflict = has_conflict
         self._is_master = is_master
         self._was_backup |= not is_master
         if self._is_cut_off and may_serve:
@@ -123,9 +119,9 @@ class CarrierMonitor:
 
     def _is_unopposed(self) -> bool:
         """Return whether the replies to our probes allow this member to be master."""
-        if self._loop.time() - self._last_reply_at > _PROBE_TIMEOUT_S:
-            return True
-        if self._had_conflict and not self._was_backup:
+        # A backup gives way to any host, because it would otherwise become a second master.
+        opposed_at = self._last_reply_at if self._was_backup else self._member_replied_at
+        if self._loop.time() - opposed_at > _PROBE_TIMEOUT_S:
             return True
         limit_s = _STEP_DOWN_AFTER_S if self._was_backup else _GIVE_WAY_AFTER_S
         return self._is_master and self._last_reply_at - self._first_reply_at < limit_s
@@ -149,7 +145,7 @@ class CarrierMonitor:
         is_past_boot = link.index in self._had_carrier or self._loop.time() >= self._grace_ends_at
         return link.up and config.ignore_carrier and is_past_boot
 
-    def claimed(self) -> bool:
+    def claimed(self, *, is_member: bool = True) -> bool:
         """Record that another host has answered an ARP or neighbor discovery probe for the address.
 
         Return whether the caller must call ``judge`` at once, because this member is about to take
@@ -159,6 +155,8 @@ class CarrierMonitor:
         if now - self._last_reply_at > _MAX_GAP_S:
             self._first_reply_at = now
         self._last_reply_at = now
+        if is_member:
+            self._member_replied_at = now
         return self._is_cut_off and self._may_take_over
 
     def stop(self) -> None:

@@ -485,8 +485,15 @@ class Placement:
     def address_claimed(self, mac: str) -> None:
         """Handle an ARP or neighbor discovery packet from another host that has a virtual IP."""
         self.mac_choice.address_answered(from_virtual_mac=mac == self.given.virtual_mac_address)
-        if self._carriers and self._carriers.claimed():
+        if self._carriers and self._carriers.claimed(is_member=self._is_member(mac)):
             self._evaluate_links()
+
+    def _is_member(self, mac: str) -> bool:
+        """Return whether the MAC is the group's virtual one, or one that a member has signed."""
+        strict = self._group.engine.strict
+        peers = strict.peers.values() if strict else ()
+        is_signed = any(peer.mac.hex(":") == mac for peer in peers)
+        return is_signed or mac == self.given.virtual_mac_address
 
     def _waits_to_start(self) -> bool:
         """Return whether the group may not start yet. If so, schedule another check.
@@ -533,7 +540,6 @@ class Placement:
             desired.advert_link,
             is_master=is_master,
             ask=self._sender.ask_first_address,
-            has_conflict=group.statistics.has_lasting_conflict(group.now()),
         )
         demotion = 0 if status.may_serve else None  # None takes the member out of the election.
         # A master that leaves for a lost carrier may return, so its successor has to hold.

@@ -108,6 +108,7 @@ class Sender:
         inputs = (
             plan.addresses,
             plan.mac,
+            desired.link.mac,
             desired.advert_link.mac,
             desired.sources,
             desired.is_router,
@@ -120,6 +121,8 @@ class Sender:
             group.config, plan, desired.link, desired.advert_link, group.services.netlink.snapshot
         )
         group.engine.sources = self._templates.sources
+        if group.engine.strict and desired.advert_link.index != desired.link.index:
+            group.engine.strict.mac = bytes.fromhex(desired.link.mac.replace(":", ""))
         if not previous or previous.announcements.keys() != self._templates.announcements.keys():
             self.interface.watch(self.member, plan.addresses)
         if previous:

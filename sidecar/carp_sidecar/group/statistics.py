@@ -7,8 +7,6 @@ from typing import NamedTuple
 
 _RECENT_S = 60.0
 """How long the status shows an interfering host after it was last seen."""
-_LASTING_S = 5.0
-"""A conflict that is younger may be a member's takeover, as drivers report a lost carrier late."""
 
 
 class Sighting(NamedTuple):
@@ -23,8 +21,6 @@ class Sighting(NamedTuple):
     """When the host was first seen, as Unix time."""
     seen_at: float
     """When the host was last seen, as the time of the event loop."""
-    first_seen_at: float = 0.0
-    """When the host was first seen, as the time of the event loop."""
 
     def is_recent(self, now: float) -> bool:
         """Return whether the status should still show this host."""
@@ -69,13 +65,8 @@ class Statistics:
         self.address_conflicts += 1
         self.other_owner = _update_sighting(self.other_owner, mac, now)
 
-    def has_lasting_conflict(self, now: float) -> bool:
-        """Return whether a host that sends no adverts has answered for a virtual IP for a while."""
-        other = self.other_owner
-        return other is not None and other.is_recent(now) and now - other.first_seen_at > _LASTING_S
-
 
 def _update_sighting(previous: Sighting | None, host: str, now: float) -> Sighting:
     if previous and previous.host == host and previous.is_recent(now):
         return previous._replace(seen_at=now)
-    return Sighting(host, time.time(), seen_at=now, first_seen_at=now)
+    return Sighting(host, time.time(), seen_at=now)
