@@ -5,6 +5,7 @@ from ipaddress import ip_address
 import pytest
 
 from carp_common.frames import GROUP_MAC_IPV4, GROUP_MAC_IPV6
+from carp_protocol.election.hold import CONTACT_S
 from lab.attacker import refitted
 from lab.sidecar import VIP4, VIP6, group
 from virtual.host import CHECK
@@ -65,10 +66,11 @@ FAULTS = {
 
 @PRIORITIES
 @pytest.mark.parametrize("fault", FAULTS)
-def test_a_master_that_returns_within_reset_after_continues(world, fault, priorities):
+@pytest.mark.parametrize("lengths_s", [(0.4, 1), (2.79,)])
+def test_a_master_that_returns_within_reset_after_continues(world, fault, priorities, lengths_s):
     a, b = start(world, priorities)
     begin, end = FAULTS[fault]
-    for seconds in (0.4, 1, 2.9):
+    for seconds in lengths_s:
         begin(a)
         run_without_resets(world, seconds, b)
         assert seconds < 1 or world.client().server == "b"
@@ -100,48 +102,6 @@ def test_a_master_returns_at_once_although_its_preemption_has_a_delay(world, fau
     assert world.masters() == "a"
 
 
-@pytest.mark.parametrize("fault", FAULTS)
-def test_a_short_interruption_does_not_make_the_hook_of_the_master_stop_its_service(world, fault):
-    a, _ = start(world, hook=["/hook"])
-    since = world.now
-    begin, end = FAULTS[fault]
-    begin(a)
-    world.run(2)
-    end(a)
-    world.run(5)
-    assert (world.masters(), set(a.hook_states(since))) == ("a", {"MASTER"})
-
-
-def test_a_master_whose_hook_has_run_does_not_return_and_does_not_promote_itself(world):
-    a, b = start(world, hook=["/hook"])
-    world.client().is_sending = False  # The successor keeps holding.
-    since = world.now
-    a.unplug()
-    world.run(3.1)
-    assert a.hook_states(since) == ["INIT"]
-    world.run(5)
-    a.heal()
-    a.cut()  # Its port forwards a moment later.
-    world.run(0.3)
-    a.heal()
-    world.run(5)
-    assert (a.hook_states(since), b.state) == (["INIT", "BACKUP"], "MASTER")
-
-
-@pytest.mark.parametrize("fault", ["hung sidecar", "carrier"])
-def test_a_master_that_is_interrupted_all_the_time_stops_returning(world, fault):
-    a, b = start(world)
-    since = world.now
-    begin, end = FAULTS[fault]
-    for _ in range(14):
-        begin(a)
-        world.run(1)
-        end(a)
-        world.run(1)
-    assert (world.masters(), len(b.takeovers(since))) == ("b", 11)
-    assert "ten times within a minute" in a.log()
-
-
 @pytest.mark.parametrize("fault", ["pause", "carrier"])
 def test_a_master_does_not_return_if_the_hosts_cannot_hold(world, fault):
     a, b = start(world)
@@ -159,11 +119,14 @@ def test_a_master_does_not_return_if_the_hosts_cannot_hold(world, fault):
 
 
 @pytest.mark.parametrize("setting, hold_s", [("0s", 0), ("500ms", 0.5), ("3s", 3), ("Never", 3), ("90s", 90)])
-def test_the_successor_of_a_dead_master_holds_for_reset_after(world, setting, hold_s):
+def test_the_successor_of_a_dead_master_holds_until_reset_after_its_last_advert(world, setting, hold_s):
     a, b = start(world, reset_after=setting)
+    a.wait_for_advert()
+    world.run(0.001)
     a.cut_power()
-    world.until(lambda: b.has(VIP4), 0.4)
-    assert world.until(lambda: resets(b), 100) == pytest.approx(hold_s, abs=0.01)
+    replaced_s = world.until(lambda: b.has(VIP4), 0.4)
+    remaining_s = hold_s + CONTACT_S - replaced_s if hold_s else 0
+    assert world.until(lambda: resets(b), 100) == pytest.approx(remaining_s, abs=0.01)
 
 
 @pytest.mark.parametrize("end", ["stop", "kill", "handover", "demote"])
@@ -276,7 +239,7 @@ def test_the_hold_gets_no_longer_when_a_second_successor_replaces_the_first(worl
     world.until(lambda: b.has(VIP4), 1)
     run_without_resets(world, 1.5, b)
     b.request("handover")
-    run_without_resets(world, 1.3, c)
+    run_without_resets(world, 1.1, c)
     world.run(0.5)
     assert resets(c)
 

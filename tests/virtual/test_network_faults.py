@@ -32,7 +32,7 @@ def test_a_split_brain_heals_in_favor_of_the_better_master(world, fault, mac):
     a.port().is_mute = fault != "deaf backup"
     a.port().is_deaf = fault == "cut master"
     b.port().is_deaf = fault == "deaf backup"
-    world.run(3)
+    world.run(2.5)
     assert world.masters() == "ab"
     a.heal()
     b.heal()
@@ -285,11 +285,12 @@ def test_a_master_without_a_link_for_its_adverts_leaves_if_a_filter_drops_direct
 
 
 @MACS
-def test_a_master_without_a_link_for_its_adverts_does_not_leave_for_a_host_that_answered_before(world, mac):
+@pytest.mark.parametrize("master_for_s", [5, 40])
+def test_a_master_without_a_link_for_its_adverts_does_not_leave_for_a_host_that_is_no_member(world, mac, master_for_s):
     """Such a host, as a router with proxy ARP, also keeps the backup from taking over."""
     a, b = start_with_cable(world, mac_address=mac, advert_interface=CABLE, ignore_carrier=True)
     world.add_hosts(1)[0].kernel.add_address("eth0", f"{VIP4}/24")
-    world.run(40)
+    world.run(master_for_s)
     a.unplug(CABLE)
     b.unplug(CABLE)
     world.run(20)

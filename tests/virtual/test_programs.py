@@ -40,7 +40,7 @@ def test_the_last_call_on_any_host_names_the_master_after_a_reload_and_after_a_p
     world.run(1)
     assert [call.argv[-3:] for call in a.calls] == [["MASTER", "MASTER", "reload"]]
     world.partition(a)
-    world.run(3)
+    world.run(2)
     assert b.hook_states()[-1] == "MASTER"
     world.partition()
     world.run(3)

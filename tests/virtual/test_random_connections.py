@@ -15,6 +15,7 @@ from virtual.test_random_faults import cause_faults, log, start_members
 SEEDS = range(int(os.environ.get("SEEDS", "1")))
 RESET_AFTER_S = 3.0
 DUE_S = RESET_AFTER_S + 1.5
+INTERVAL_S = 0.2
 INTERRUPTIONS = ("cut", "unplug", "pause")
 
 
@@ -25,7 +26,7 @@ def has_client_list():
 
 def start(world, count, preempts):
     """Every master is established when this returns."""
-    start_members(world, count, "far apart", preemption={"enabled": preempts})
+    start_members(world, count, "far apart", hook=[], preemption={"enabled": preempts})
     world.client().is_sending = False
     world.run(35)
     for _ in range(2):
@@ -81,7 +82,8 @@ def test_every_client_of_a_master_that_stays_away_is_reset_after_reset_after(wor
     connections = connect(world, has_busy=world.dice.random() < 0.5)
     began = world.now
     interrupt(world, master(world), world.dice.choice(INTERRUPTIONS), DUE_S)
-    assert [RESET_AFTER_S <= one.reset_at - began <= DUE_S for one in connections] == [True] * len(connections)
+    earliest_s = RESET_AFTER_S - INTERVAL_S  # The time counts from the last advert.
+    assert [earliest_s <= one.reset_at - began <= DUE_S for one in connections] == [True] * len(connections)
 
 
 def test_silent_clients_are_reset_although_a_detour_drops_their_first_reply(world):

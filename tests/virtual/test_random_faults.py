@@ -129,11 +129,8 @@ def start_members(world, count, priorities, **fields):
     mac = world.dice.choice(["Virtual", "Interface"])
     ranks = world.dice.sample(PRIORITIES[priorities][:count], count)
     for host, priority in zip(world.add_hosts(count), ranks, strict=True):
-        host.configure(
-            group(
-                priority=priority, mac_address=mac, hook=["/hook"], health_checks=[CHECK | {"period": "1s"}], **fields
-            )
-        ).start()
+        defaults = {"hook": ["/hook"], "detection": "Probe", "health_checks": [CHECK | {"period": "1s"}]}
+        host.configure(group(priority=priority, mac_address=mac, **defaults | fields)).start()
     world.run(2)
 
 

@@ -52,7 +52,7 @@ def test_the_master_stays_however_long_a_backup_was_cut_off(world, priorities, i
 def test_a_master_that_was_cut_off_stays_only_within_reset_after(world, priorities, setting, limit_s):
     a, _ = start(world, priorities, reset_after=setting)
     assert master_after_split(world, a, limit_s - 0.2) == "a"
-    assert master_after_split(world, a, limit_s + 0.5) == "b"
+    assert master_after_split(world, a, limit_s + 0.2) == "b"
 
 
 def test_a_successor_stays_although_its_clients_have_become_idle(world, priorities):

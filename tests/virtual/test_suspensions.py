@@ -3,6 +3,7 @@
 import pytest
 
 from virtual.host import CHECK
+from virtual.test_interruptions import start
 
 HANDED_OVER = "this host handed the group over on request; `carp-sidecar undemote {name}` resumes it"
 
@@ -34,6 +35,21 @@ def test_a_backup_says_how_long_it_waits_for_a_successor_that_cannot_serve(world
     assert why(a) == "the successor of a handover has time to become able to serve; it resumes in 25 s"
     world.run(27)
     assert a.group()["state"] == "MASTER"
+
+
+def test_a_backup_says_how_long_it_waits_for_a_master_that_an_outage_has_hit_too(world):
+    a, b = start(world, health_checks=[CHECK], reset_after="30s")
+    for host in (a, b):
+        host.unplug()
+    world.run(20)
+    for host in (a, b):
+        host.heal()
+    world.run(1)
+    a.service().exit_code = 1
+    world.run(1)
+    assert why(b) == "the master has `reset_after` to recover from an outage of both hosts; it resumes in 28 s"
+    world.run(29)
+    assert (world.masters(), why(b)) == ("b", "")
 
 
 @pytest.mark.parametrize("enabled, expected", [(False, ""), (True, HANDED_OVER)])

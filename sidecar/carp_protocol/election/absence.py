@@ -1,9 +1,19 @@
 """Handles the absence of a master that may return, from both sides.
 
-The successor holds its resets (``hold.py``), and says so in its adverts. A master that was
-*interrupted*, by a long pause or a lost carrier, takes the addresses back from such a successor,
-because its connections are still intact. It then continues with its former claim, exactly like a
-master that was cut off without noticing it.
+The successor holds its resets (``hold.py``), and says so in its adverts. That hold is the only
+clock: a master that was *interrupted*, by a long pause or a lost carrier, takes the addresses back
+while the successor holds, because its connections are still intact. It then continues with its
+former claim, exactly like a master that was cut off without noticing it.
+
+A return costs the connections that the successor has accepted, so it has to be worth that:
+
+- A master with a hook does not return, because the hook may have stopped its service.
+- A master returns only while it can serve.
+- After two returns within a minute, the group is *flapping*. A master that steps down then stays a
+  backup. One that is only paused or cut off would continue without asking, so the backups wait for
+  it as carp(4) does, instead of standing in a third time.
+
+A former master without the right to return still goes first if no member has replaced it.
 """
 
 from typing import NamedTuple
@@ -20,10 +30,10 @@ from carp_protocol.rank import Claim, Rank
 
 _REASONS_OF_SILENCE = (Reason.MASTER_TIMED_OUT, Reason.MASTER_HOST_DEAD, Reason.NOBODY_THERE)
 _GAP_S = 1.0
-"""A backup that gets no advert for longer may have been without contact."""
+"""A backup whose next advert or timer is later than this may have been without contact."""
 _FLAPPING = (
-    "this host was paused or lost its carrier ten times within a minute, so it leaves the "
-    "addresses to its successor; check its cable and its load"
+    "the master has returned twice within a minute, so until that minute is over, a master that "
+    "steps down does not return, and a failover takes 3 s; check the cables and the load"
 )
 
 
@@ -42,6 +52,8 @@ class _Interruption(NamedTuple):
     provisional_until: float
     was_holding: bool
     predecessor: _Run | None
+    has_right: bool
+    """Whether it may take the addresses back from a successor."""
 
 
 class Absence:
@@ -55,37 +67,45 @@ class Absence:
         self._its_predecessor: _Run | None = None
         """The last master that did not hold, for which a holding one waits."""
         self._its_hold_began_at: float | None = None
+        self._stand_in = 0
+        """The ID of the last master if it was holding, and otherwise 0. It can be this member."""
         self._heard_since = 0.0
         """Since when adverts have arrived without a long gap, which proves contact."""
+        self._listens_since = 0.0
+        """When this backup last woke from a pause, or got a bow-out."""
         self.is_unplugged = False
-        """Whether the clients cannot reach that master, although its adverts arrive."""
+        """Whether the last master may return, and was heard although no client reaches it."""
 
     # ---- this member was master ------------------------------------------------------------------
 
     def interrupt(self, now: float) -> None:
         """Note that this member steps down against its will, if it is a Strict master."""
         member = self._member
-        if not (member.strict and member.state is State.MASTER):
-            return
-        if member.is_flapping(now):
-            member.effects.append(ReportProblem(_FLAPPING))
-        else:
-            member.interrupted_at.append(now)
-            term = member.claim.current(now).term
-            was_holding = member.hold_ends_at(now) is not None
+        if member.strict and member.state is State.MASTER:
             self._interruption = _Interruption(
-                now, term, member.provisional_until, was_holding, self._last_master
+                at=now,
+                term=member.claim.current(now).term,
+                provisional_until=member.provisional_until,
+                was_holding=member.hold_ends_at(now) is not None,
+                predecessor=self._last_master,
+                has_right=not (member.has_hook or member.is_flapping(now)),
             )
 
     @property
     def is_interrupted(self) -> bool:
-        """Whether this member was master, and may still continue."""
+        """Whether this member was master, and knows of no successor that has ended its hold."""
         return self._interruption is not None
 
+    @property
+    def has_right(self) -> bool:
+        """Whether this member was master, and may still take the addresses back."""
+        return self._interruption is not None and self._interruption.has_right
+
     def is_brief(self, now: float) -> bool:
-        """Return whether this member was master until at most ``reset_after`` ago."""
-        interruption = self._interruption
-        return interruption is not None and now - interruption.at <= self._member.config.hold_s
+        """Return whether this member may return, and was master at most ``reset_after`` ago."""
+        if self._interruption is None or not self.has_right:
+            return False
+        return now - self._interruption.at <= self._member.config.hold_s
 
     def keeps_standing(self, now: float) -> bool:
         """Return whether a member whose link is back need not become provisional.
@@ -99,9 +119,9 @@ class Absence:
     def may_return(self, successor: Rank, now: float) -> bool:
         """Return whether this member takes the addresses back from the sender of an advert."""
         member = self._member
-        if self._interruption is None or not member.may_be_master:
+        if self._interruption is None or not (self.has_right and member.may_be_master):
             return False
-        if member.hold_off.blocking(Motive.RETURN, now):
+        if not member.can_serve or member.hold_off.blocking(Motive.RETURN, now):
             return False
         own = member.rank._replace(
             provisional_s=max(0, int(self._provisional_until(self._interruption) - now)),
@@ -114,33 +134,53 @@ class Absence:
     def _provisional_until(self, interruption: _Interruption) -> float:
         return min(interruption.provisional_until, self._member.provisional_until)
 
+    def _count_return(self, now: float) -> None:
+        member = self._member
+        # The adverts of the two masters may arrive in turn for a moment.
+        if now - member.returned_at[-1] > _GAP_S:
+            was_flapping = member.is_flapping(now)
+            member.returned_at.append(now)
+            if member.is_flapping(now) and not was_flapping:
+                member.effects.append(ReportProblem(_FLAPPING))
+
     # ---- another member was master ---------------------------------------------------------------
 
     def follow(self, master: MasterSeen, advert: Message) -> None:
         """Record an advert that this member has received as a backup."""
-        config = self._member.config
+        now = master.seen_at
+        sender_id = master.rank.sender_id
+        awaited_id = self._its_predecessor.master.rank.sender_id if self._its_predecessor else 0
+        if sender_id == awaited_id and self._stand_in not in (0, sender_id):
+            self._count_return(now)
+        self._stand_in = sender_id if advert.rank.is_holding else 0
         before = self._last_master.master if self._last_master else None
-        is_continuous = before is not None and master.seen_at - before.seen_at <= _GAP_S
-        if not is_continuous:
-            self._heard_since = master.seen_at
-        self._last_master = _Run(master, self._epoch_of(master.rank.sender_id))
-        self.is_unplugged = advert.rank.fitness is Fitness.UNREACHABLE
-        master_for_s = advert.master_for_s or 0.0
+        if before is None or now - before.seen_at > advert.interval_s + _GAP_S:
+            self._heard_since = now
+        self._last_master = _Run(master, self._epoch_of(sender_id))
+        self._note_fitness(advert.rank)
         if advert.rank.is_holding:
-            self._its_hold_began_at = master.seen_at - master_for_s
+            self._its_hold_began_at = now - (advert.master_for_s or 0.0)
         else:
             self._its_hold_began_at = None
             self._its_predecessor = self._last_master
-        # The hooks of both hosts have run by then, and may have moved the service too.
-        is_late = master_for_s > config.hold_s and not self.is_brief(master.seen_at)
-        if not advert.rank.is_holding or (config.hook and is_late):
             self._interruption = None
+        self._member.hold_off.await_recovery(self._recovery_ends_at(advert, now))
 
-    def note_bow_out(self, rank: Rank) -> None:
+    def note_bow_out(self, rank: Rank, now: float) -> None:
         """Record that the master of this backup leaves."""
-        self.is_unplugged = rank.fitness is Fitness.UNREACHABLE
+        self._note_fitness(rank)
+        self._listens_since = now
+        self._stand_in = 0
         if not self.is_unplugged:
             self._last_master = None
+
+    def _note_fitness(self, master: Rank) -> None:
+        self.is_unplugged = master.fitness is Fitness.UNREACHABLE and not self._member.has_hook
+
+    def note_late_timer(self, late_s: float, now: float) -> None:
+        """Count the absence of the master from now on, if this member has been paused itself."""
+        if late_s > _GAP_S:
+            self._listens_since = now
 
     def receive_as_master(self, message: Message, origin: Origin) -> None:
         """End the hold if a fresh packet shows that the former master has given up or restarted."""
@@ -168,20 +208,22 @@ class Absence:
         if member.hold_ends_at(now) is not None:
             # It has only stood in, so a handover that the user had asked for still applies.
             member.hold_off.stood_in()
+            self._stand_in = member.rank.sender_id
         if member.rank.fitness is Fitness.UNREACHABLE:
             self.interrupt(now)
 
-    def is_recovering_too(self, advert: Message, now: float) -> bool:
-        """Return whether this backup has just recovered from an outage that hit its master too.
+    def _recovery_ends_at(self, advert: Message, now: float) -> float:
+        """Return until when this backup waits for a master that an outage has hit too, or 0.
 
         The master's checks may pass a moment later, so its demotion is no reason to replace it yet.
         """
         member = self._member
         hold_s = member.config.hold_s
         up_for_s = now - member.since
-        was_away = member.reason is Reason.LINK_UP and up_for_s < DOUBT_S
         has_resumed = advert.rank.is_holding and (advert.master_for_s or 0.0) < up_for_s + hold_s
-        return bool(was_away and has_resumed and now - member.hold_off.steady_since < hold_s)
+        if member.reason is not Reason.LINK_UP or not has_resumed:
+            return 0.0
+        return min(member.hold_off.steady_since + hold_s, member.since + DOUBT_S)
 
     def _epoch_of(self, sender_id: int) -> int:
         strict = self._member.strict
@@ -199,17 +241,30 @@ class Absence:
         interruption = self._interruption
         has_predecessor = bool(self._last_master or interruption or has_conflict)
         if self.is_unplugged or (reason in _REASONS_OF_SILENCE and has_predecessor):
-            member.hold.begin(now)
+            member.hold.begin(now, self._silent_since(self._last_master, now))
         elif self._its_hold_began_at is not None and interruption is None:
-            member.hold.begin(self._its_hold_began_at)  # The master before it may still return.
-            member.hold.note_contact(self._heard_since)
+            # The master before it may still return.
             self._last_master = self._its_predecessor
+            began_at = self._its_hold_began_at
+            heard_at = self._last_master.master.seen_at if self._last_master else began_at
+            member.hold.begin(began_at, max(heard_at, min(member.since, began_at)))
+            member.hold.note_contact(self._heard_since)
         elif interruption and interruption.was_holding:
-            member.hold.begin(now)
+            member.hold.begin(now, now)
             self._last_master = interruption.predecessor
-        if interruption and reason in (Reason.RETURNED, Reason.NOBODY_THERE):
+        if interruption and self.has_right and reason in (Reason.RETURNED, Reason.NOBODY_THERE):
             member.claim.resume(interruption.term)
             member.provisional_until = self._provisional_until(interruption)
+            self._count_return(now)
         self._interruption = None
         self._its_hold_began_at = None
+        self._stand_in = 0
         self.is_unplugged = False
+
+    def _silent_since(self, former: _Run | None, now: float) -> float:
+        """Return since when this backup has listened for the former master in vain."""
+        member = self._member
+        if member.is_flapping(now) and not self.is_interrupted:
+            return now - member.config.hold_s  # It has no right to return once more.
+        heard_at = former.master.seen_at if former else now
+        return max(heard_at, member.since, self._listens_since)

@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from carp_protocol.effects import Announce, ReportProblem, State
+from carp_protocol.election.hold import CONTACT_S
 from carp_protocol.election.member import Member
 from carp_protocol.election.timing import FOLLOW_UP_S, HANDOVER_LIMIT_S, PARKED_S
 from carp_protocol.packets.compatible import CompatibleCodec
@@ -42,8 +43,9 @@ class Advertiser:
         """
         member = self._member
         silent_s = now - self.advertised_at
-        if self.due_at is not None and silent_s > member.timing.stall_limit_s:
-            member.interrupted_at.append(now)
+        # A reload may have shortened the interval, so the silence alone proves no pause.
+        is_overdue = self.due_at is not None and now > self.due_at
+        if is_overdue and silent_s > member.timing.stall_limit_s:
             pause = f"this host sent no advert for {silent_s:.1f} s, and continues as master"
             member.effects.append(ReportProblem(f"{pause}; {PAUSE_CAUSES}"))
         self._send(member.codec.advert(member.current_rank(now), now - member.since, now), now)
@@ -52,6 +54,10 @@ class Advertiser:
         self.due_at = member.timing.next_advert_at(member.rank.advskew, now)
         if again and member.strict:
             self.due_at = min(self.due_at, now + FOLLOW_UP_S)
+        # A former master that was only cut off answers the last advert of a hold.
+        last_call_at = (member.hold_ends_at(now) or now) - CONTACT_S
+        if member.strict and last_call_at > now + FOLLOW_UP_S:
+            self.due_at = min(self.due_at, last_call_at)
 
     def reassert(self, now: float) -> None:
         """Advertise and announce at once, to win clients and switches back from another master."""
@@ -100,10 +106,11 @@ class Advertiser:
             return silent_s > 2 * HANDOVER_LIMIT_S
         if member.state is not State.MASTER or silent_s <= member.timing.stall_limit_s:
             return False
-        if not (member.strict and member.hold.is_possible) or member.is_flapping(now):
+        if not (member.strict and member.hold.is_possible):
             return True
         backups_hold = all(peer.knows_hold for peer in member.strict.peers.values())
-        return not (backups_hold and silent_s <= member.config.hold_s + member.timing.interval_s)
+        limit_s = max(member.config.hold_s, member.timing.shortest_dead_time_s)
+        return not (backups_hold and silent_s <= limit_s)
 
     def with_rollout_copies(self, packet: bytes, now: float) -> list[bytes]:
         """Return the packet, and its copies for Compatible members with an older address list."""

@@ -35,7 +35,7 @@ _MAX_TERM = 2**31 - 1
 _BUSY_S = 2.0
 """A master is busy for this long after a client packet.
 
-That is less than the default of ``reset_after``, so a master that is cut off has stopped being busy
+That is less than the default of ``reset_after``, so a master that is cut off stops being busy about
 when its successor gets a positive term.
 """
 _UNDISPUTED_INTERVALS = 3
@@ -103,7 +103,9 @@ class ClaimTracker:
         if now >= self._busy_until:
             self._busy_from = counts_at
         self._busy_until = now + _BUSY_S
-        if math.isinf(self._promotion_at):
+        if self.hold.was_in_contact:
+            self._promotion_at = min(self._promotion_at, now)  # Only the hold delays it.
+        elif math.isinf(self._promotion_at):
             self._promotion_at = max(counts_at, self._master_since + self.config.hold_s)
 
     def match(self, rival: Claim, rival_since: float, now: float) -> None:

@@ -162,7 +162,7 @@ class Engine:
         """Handle the loss or the return of the interface's carrier.
 
         Without a carrier, the member leaves the election and releases the addresses at once. A
-        Strict master takes them back afterwards, unless its successor has reset the clients.
+        Strict master may take them back afterwards (``absence.py``).
         """
         member = self._member
         if not up and member.state is not State.INIT:
@@ -176,8 +176,8 @@ class Engine:
                 self._start_search(now)
             elif self._absence.is_interrupted:
                 # Its port may not forward yet, so it listens, but for less long than a backup.
-                listen_s = _LISTEN_INTERVALS * member.timing.interval_s
-                self._schedule.plan(Reason.NOBODY_THERE, now, listen_s)
+                interval_s = member.patient_interval_s(member.timing.interval_s, now)
+                self._schedule.plan(Reason.NOBODY_THERE, now, _LISTEN_INTERVALS * interval_s)
 
     def receive_packet(self, data: bytes, origin: Origin, now: float) -> None:
         """Handle a received CARP packet. ``data`` is the payload of the IP packet."""
@@ -314,7 +314,7 @@ class Engine:
     @property
     def may_return(self) -> bool:
         """Whether this member was master until an interruption, and may still continue."""
-        return self._absence.is_interrupted
+        return self._absence.has_right
 
     def damping_pause_s(self, now: float) -> float:
         """Return the pause between moves while a check times out on every master, or 0."""
@@ -426,6 +426,10 @@ class Engine:
             self._member.is_fitness_ranked = counts
             self._member.update_derived_settings()
 
+    def share_hook(self, has_hook: bool) -> None:
+        """Set whether any group of the sync group has a hook, so that none returns alone."""
+        self._member.is_synced_with_hook = has_hook
+
     def use_sender_id(self, sender_id: int) -> None:
         """Continue under another sender ID, which the other members verify like a new member."""
         member = self._member
@@ -481,6 +485,8 @@ class Engine:
         self._step_down_if_stalled(now)
         if self._was_paused(now):
             self._schedule.note_pause(now)
+        if self._member.state is State.BACKUP:
+            self._absence.note_late_timer(now - (self.next_timer() or now), now)
         if self._handover_until is not None and now >= self._handover_until:
             self._end_handover(self._handover_until, now)
         if self._advertiser.due_at is not None and now >= self._advertiser.due_at:

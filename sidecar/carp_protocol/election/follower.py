@@ -73,7 +73,6 @@ class Follower:
         if was_paused:
             self._schedule.note_pause(now)
         master = sender_of_advert(member.master, message, origin, now)
-        self._track_master(master, message.interval_s, now)
         member.hold_off.master_advertised(master.source, master.rank, now)
         member.hold_off.damping.observe(message.rank, now, is_own=False)
         if message.rank.claim:
@@ -83,6 +82,7 @@ class Follower:
         provisional_s = min(message.rank.provisional_s or 0, PROVISIONAL_S)
         member.provisional_until = now + provisional_s + 1 if provisional_s else now
         self._absence.follow(master, message)
+        self._track_master(master, message.interval_s, now)
         if self._absence.may_return(message.rank, now):
             self._return(message, master, now)
         else:
@@ -115,7 +115,7 @@ class Follower:
         is_damped = member.hold_off.damping.delays_takeover(
             message.rank, message.master_for_s or 0.0, now
         )
-        if reason and not (is_damped or self._absence.is_recovering_too(message, now)):
+        if reason and not is_damped:
             # After a handover, a demoted BSD host may have taken over before a healthy backup
             # could. The member that handed over waits longer than usual, so that the healthy backup
             # can go first.
@@ -151,7 +151,7 @@ class Follower:
         if member.master and not member.master.sends_from(origin.source):
             return
         self._schedule.note_vacancy(now, message.peer_id)
-        self._absence.note_bow_out(message.rank)
+        self._absence.note_bow_out(message.rank, now)
         member.master = None
         self.reset()
         # The master leaves on purpose, so its successor is not provisional.
@@ -191,6 +191,7 @@ class Follower:
         if (
             not (member.uses_detector and member.may_be_master)
             or master.source in member.unprobeable_sources
+            or member.is_flapping(now)
         ):
             self.detector = None
             return

@@ -5,12 +5,14 @@ off itself. So it takes the addresses at once, which can be undone. A reset cann
 waits. The clients retransmit their packets in the meantime, and their connections continue if the
 former master returns.
 
-The hold lasts for ``reset_after``, counted from when the successor is in contact with its network.
-Before that, the silence of the former master proves nothing. A successor that cannot serve keeps
-holding, because a client that it resets has nowhere to go. Neither doubt lasts over a minute.
+The hold ends when the former master has been absent for ``reset_after``. That time counts from its
+last advert, so a successor that has waited for the dead time has little or nothing left to wait.
+But silence proves nothing to a host that is cut off. If nobody reaches the successor right after
+its takeover, the absence therefore counts from the first contact.
 
-If the first contact comes even later, the hold begins again. It ends early if the former master
-shows that it has given its connections up.
+A successor that cannot serve keeps holding, because a client that it resets has nowhere to go.
+Neither doubt lasts over a minute. If the first contact comes even later, the hold begins again. It
+ends early if the former master shows that it has given its connections up.
 """
 
 import math
@@ -18,6 +20,12 @@ from typing import NamedTuple
 
 DOUBT_S = 60.0
 """The longest hold of a master that has no contact or cannot serve."""
+CONTACT_S = 0.1
+"""The time in which other hosts react to an advert or an announcement.
+
+A successor that is reached this soon after its takeover was not cut off. And a hold lasts this much
+longer than ``reset_after``, so that a former master that is back can answer one last advert.
+"""
 
 
 class Turnout(NamedTuple):
@@ -37,26 +45,35 @@ class ResetHold:
     def __init__(self) -> None:
         self.began_at: float | None = None
         """When the former master was replaced. None if there is no hold."""
+        self.silent_since = 0.0
+        """Since when this member has listened for the former master in vain."""
         self.lacks_contact = False
         """Whether this master has no evidence yet that it is not the one that is cut off."""
+        self.was_in_contact = False
+        """Whether other hosts have reached this master right after its takeover."""
         self._contact_at = math.inf
         self.is_possible = True
         """Whether this host can drop resets. The caller keeps it up to date."""
 
-    def begin(self, since: float) -> None:
+    def begin(self, since: float, silent_since: float) -> None:
         """Hold for a master that was replaced at the time ``since``."""
         self.began_at = since
+        self.silent_since = silent_since
         self.lacks_contact = True
+        self.was_in_contact = False
         self._contact_at = math.inf
 
     def end(self) -> None:
         """Stop holding, and stop waiting for contact."""
         self.began_at = None
         self.lacks_contact = False
+        self.was_in_contact = False
 
     def note_contact(self, since: float) -> None:
         """Record that other hosts have reached this one since that time."""
-        if self.lacks_contact and self.began_at is None:
+        if self.began_at is not None:
+            self.was_in_contact |= since < self.began_at + CONTACT_S
+        elif self.lacks_contact:
             self.began_at = since
         self.lacks_contact = False
         self._contact_at = min(self._contact_at, since)
@@ -65,9 +82,9 @@ class ResetHold:
         """Return when the hold ends, or None if there is none."""
         if self.began_at is None or not self.is_possible:
             return None
-        doubt_ends_at = self.began_at + DOUBT_S
-        if not can_serve:
-            return max(self.began_at + limit_s, doubt_ends_at)
-        if not limit_s:
+        if can_serve and not limit_s:
             return self.began_at
-        return max(self.began_at + limit_s, min(self._contact_at + limit_s, doubt_ends_at))
+        if self.lacks_contact or not can_serve:
+            return self.began_at + max(limit_s, DOUBT_S)
+        absent_since = self.silent_since if self.was_in_contact else self._contact_at
+        return max(absent_since + limit_s, self.began_at) + CONTACT_S

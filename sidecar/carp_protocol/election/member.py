@@ -15,14 +15,14 @@ from carp_protocol.packets.counter import Identity
 from carp_protocol.packets.messages import MasterSeen, Message, Origin
 from carp_protocol.packets.strict import StrictCodec
 from carp_protocol.rank import Rank
-from carp_protocol.settings.config import Detection, GroupConfig, Mode
+from carp_protocol.settings.config import PATIENT_INTERVAL_S, Detection, GroupConfig, Mode
 
 _CONFIGURED_DEMOTION_NAME = "configuration"
 _MAX_PENDING_EFFECTS = 1024
 """The limit on queued effects, in case of a caller that does not fetch the effects after every
 input.
 """
-_FLAP_COUNT = 10
+_FLAP_COUNT = 2
 _FLAP_WINDOW_S = 60.0
 _PEER_RECORD_MAX_AGE_S = 30.0
 """How long the last packet of a peer counts as a sign that the peer still exists.
@@ -45,12 +45,13 @@ class Member:
         self.master: MasterSeen | None = None
         self.claim = ClaimTracker(config)
         self.hold = self.claim.hold
-        self.interrupted_at = deque([-math.inf] * _FLAP_COUNT, maxlen=_FLAP_COUNT)
-        """When this member was last paused or unplugged as master."""
+        self.returned_at = deque([-math.inf] * _FLAP_COUNT, maxlen=_FLAP_COUNT)
+        """When a master of the group, which can be this member, last returned."""
         self.demotions = Demotions()
         self.demotions.is_in_sync_group = bool(config.sync_group)
         self.is_fitness_ranked = True
         """Whether the fitness is part of this member's rank."""
+        self.is_synced_with_hook = False
         self.demotions.set(_CONFIGURED_DEMOTION_NAME, config.demotion)
         self.random_bits = random_bits
         self.strict: StrictCodec | None = None
@@ -119,14 +120,28 @@ class Member:
         return bool(self.strict) and self.is_fitness_ranked and not self.config.preemption.enabled
 
     def is_flapping(self, now: float) -> bool:
-        """Return whether this master is interrupted so often that it should not return."""
-        return now - self.interrupted_at[0] < _FLAP_WINDOW_S
+        """Return whether masters have returned so often that none should (``absence.py``)."""
+        return now - self.returned_at[0] < _FLAP_WINDOW_S
+
+    def patient_interval_s(self, interval_s: float, now: float) -> float:
+        """Return the interval by which this backup measures the silence of a master."""
+        return max(interval_s, PATIENT_INTERVAL_S) if self.is_flapping(now) else interval_s
+
+    @property
+    def has_hook(self) -> bool:
+        """Whether a program is told when this group or its sync group moves."""
+        config = self.config
+        return bool(config.hook or (config.sync_group and self.is_synced_with_hook))
+
+    @property
+    def can_serve(self) -> bool:
+        """Whether this member would serve at least some clients."""
+        fitness = self.demotions.ranked_fitness
+        return fitness is Fitness.LIMITED or not fitness.is_unable
 
     def hold_ends_at(self, now: float) -> float | None:
         """Return when this master's hold ends (``hold.py``), or None if it does not hold."""
-        fitness = self.demotions.ranked_fitness
-        can_serve = fitness is Fitness.LIMITED or not fitness.is_unable
-        ends_at = self.hold.ends_at(self.config.hold_s, can_serve=can_serve)
+        ends_at = self.hold.ends_at(self.config.hold_s, can_serve=self.can_serve)
         if ends_at is not None and now < ends_at:
             return ends_at
         self.hold.began_at = None  # A later change of the fitness must not bring it back.

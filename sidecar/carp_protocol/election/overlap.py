@@ -48,7 +48,8 @@ class Overlap:
             return False
         if message.rank.claim and member.sends_claim:
             member.claim.match(message.rank.claim, now - (message.master_for_s or 0.0), now)
-        rank = member.current_rank(now)
+        advertised = member.current_rank(now)
+        rank = advertised
         if rank.claim:
             rank = rank._replace(claim=member.claim.defended(rank.claim, now))
         mode_and_dialect = member.config.authentication.mode, member.config.authentication.dialect
@@ -58,7 +59,9 @@ class Overlap:
             rival = sender_of_advert(self.rival, message, origin, now)
             action = self.tie.receive_advert(rival, self.sources, self._own_dead_time_s, now)
         self._report(message, origin, now, won=action is not TieAction.STEP_DOWN)
-        if action in (TieAction.STAY, TieAction.CHALLENGE):
+        # A master that stays only for the sake of its last adverts must not draw the clients.
+        is_leaving = not loses and should_step_down(advertised, message.rank, *mode_and_dialect)
+        if action in (TieAction.STAY, TieAction.CHALLENGE) and not is_leaving:
             self._advertiser.reassert(now)
         if action is TieAction.CHALLENGE:
             # The random part keeps the next adverts of the two masters from crossing as well.

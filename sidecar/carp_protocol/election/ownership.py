@@ -66,7 +66,7 @@ The successor repeats its announcement after 7, 15 and 31 ms, which corrects any
 reply of this host has misled.
 """
 _REMOVE_RETRY_S = 0.5
-_REASONS_WITH_LIVE_PREDECESSOR = frozenset(
+REASONS_WITH_LIVE_PREDECESSOR = frozenset(
     {
         Reason.MASTER_BOWED_OUT,
         Reason.MASTER_DEMOTED,
@@ -405,7 +405,7 @@ class Ownership:
                 # The engine also sends this effect when a master has lost an address. There is no
                 # previous master in that case.
                 is_new_master = self._takeover_began_at is not None
-                if is_new_master and self._reason in _REASONS_WITH_LIVE_PREDECESSOR:
+                if is_new_master and self._reason in REASONS_WITH_LIVE_PREDECESSOR:
                     # The previous master stops serving at our first advert, so that advert waits
                     # until the kernel answers for the addresses, or misses its deadline.
                     self._silent_until = now + self._kernel_timeout_s

@@ -3,7 +3,7 @@
 ``rules.py`` decides whether the backup is the better member. The table ``_BLOCKS`` has the reasons
 why a better member should still wait, such as a handover that the user has just requested. None of
 them delays the replacement of a master that is dead or leaves. ``follower.py`` applies them, and
-also gives a slow or returning master some time (``damping.py`` and ``absence.py``).
+also gives a slow master some time (``damping.py``).
 """
 
 import math
@@ -81,6 +81,10 @@ class Suspension(Enum):
     """Another host has the first group of the sync group, and would get the addresses back."""
     FORCED_HANDOVER = "forced-handover"
     """The successor of a forced or prepared handover still has time to become able to serve."""
+    RECOVERY = "recovery"
+    """Both hosts are back from an outage, and the checks of the master may pass in a moment."""
+    CHECKS = "checks"
+    """It was master until an interruption, and its health checks have not passed since."""
 
 
 _BLOCKS = {
@@ -91,6 +95,8 @@ _BLOCKS = {
     Suspension.MAC_TEST: Motive.PRIORITY | Motive.CORRECTION,
     Suspension.SYNC_GROUP: Motive.PRIORITY | Motive.CORRECTION | Motive.RETURN,
     Suspension.FORCED_HANDOVER: Motive.FITNESS,
+    Suspension.RECOVERY: ~Motive.RETURN,
+    Suspension.CHECKS: Motive.RETURN,
 }
 """The takeovers that each suspension blocks. The status shows the first one that applies."""
 _BLOCKED_BY = {motive: [one for one in _BLOCKS if motive in _BLOCKS[one]] for motive in Motive}
@@ -121,6 +127,10 @@ class PreemptionHoldOff:
     """Until this time the master may still change its MAC."""
     forced_until: float = 0.0
     """Until this time the successor keeps the addresses even if it cannot serve yet."""
+    recovering_until: float = 0.0
+    """Until this time the master keeps the addresses, because an outage has hit it too."""
+    waits_for_checks: bool = False
+    """Whether the health checks have yet to pass after an interruption. The caller sets it."""
     _is_successor_demoted: bool = False
     _successor: tuple[str, int] | None = None
     """The IP address of a carp(4) successor, and the lowest advskew that it has sent."""
@@ -145,6 +155,10 @@ class PreemptionHoldOff:
                 return _forever_if(self.waits_for_first)
             case Suspension.FORCED_HANDOVER:
                 return self.forced_until
+            case Suspension.RECOVERY:
+                return self.recovering_until
+            case Suspension.CHECKS:
+                return _forever_if(self.waits_for_checks)
 
     def blocking(self, motive: Motive, now: float, delay_s: float = 0.0) -> Suspension | None:
         """Return the first suspension that blocks this kind of takeover, or None if none does."""
@@ -174,6 +188,10 @@ class PreemptionHoldOff:
     def await_mac(self, until: float) -> None:
         """Give the master until then to change its MAC."""
         self.patient_until = until
+
+    def await_recovery(self, until: float) -> None:
+        """Give the master until then to recover from an outage."""
+        self.recovering_until = until
 
     def forgive_refusal(self) -> None:
         """End the back-off after the kernel refused the addresses."""

@@ -36,8 +36,10 @@ class TakeoverSchedule:
         carp(4) has no tie-break, so Compatible members add a random fraction of one advskew step,
         which separates equal backups.
         """
-        jitter_s = 0.0 if self._member.strict else self._member.random_bits(8) / 256 / 256
-        self._dead_at = now + self._member.timing.dead_time_s(master_interval_s) + jitter_s
+        member = self._member
+        jitter_s = 0.0 if member.strict else member.random_bits(8) / 256 / 256
+        interval_s = member.patient_interval_s(master_interval_s, now)
+        self._dead_at = now + member.timing.dead_time_s(interval_s) + jitter_s
         self._is_dead_time_extended = False
 
     def plan(self, reason: Reason, now: float, delay_s: float | None = None) -> None:

@@ -114,7 +114,12 @@ def shared_fitness(situations: Sequence[SyncedGroupState]) -> Fitness:
 
     Otherwise one group could move to a fitter host on its own.
     """
-    return worst(Fitness.UNREACHABLE if group.unable else group.fitness for group in situations)
+    return worst(map(_fitness_for_others, situations))
+
+
+def _fitness_for_others(group: SyncedGroupState) -> Fitness:
+    # ``UNREACHABLE`` makes the successor wait for a return, so a planned exit must not cause it.
+    return worst([group.fitness, Fitness.FAILING]) if group.unable else group.fitness
 
 
 def _capped_sum(demotions: Mapping[str, int]) -> int:

@@ -56,6 +56,8 @@ _DEAD_MARGIN = 1 / 8
 """Strict mode adds this fraction of the interval to the dead time, so that the advert after two
 lost ones still arrives in time.
 """
+_MAX_SKEW_S = 0.25
+"""In Strict mode, the worst advskew adds an interval to the dead time, but no more than this."""
 _PHASES = 8
 """The adverts of a host's groups are spread over this many points in the interval.
 
@@ -141,10 +143,10 @@ class Timing:
     def dead_time_s(self, master_interval_s: float) -> float:
         """Return how long a backup waits without an advert before it takes over.
 
-        That is interval * (3 + 1/8 + advskew / 256) in Strict mode, and 3 * advbase + advskew / 256
-        in carp(4).
+        That is interval * (3 + 1/8) + min(interval, 0.25 s) * advskew / 256 in Strict mode, and
+        3 * advbase + advskew / 256 in carp(4).
         """
-        skew_s = self._skew_s(self.advskew, master_interval_s)
+        skew_s = self._skew_s(self.advskew, min(master_interval_s, _MAX_SKEW_S))
         margin_s = _DEAD_MARGIN * master_interval_s if self.skew_unit_s is None else 0.0
         return (
             _DEAD_FACTOR * master_interval_s
@@ -154,6 +156,11 @@ class Timing:
 
     def _skew_s(self, advskew: int, interval_s: float) -> float:
         return advskew / 256 * (interval_s if self.skew_unit_s is None else self.skew_unit_s)
+
+    @property
+    def shortest_dead_time_s(self) -> float:
+        """How long the best Strict backup waits for this master, unless it probes."""
+        return (_DEAD_FACTOR + _DEAD_MARGIN) * self.interval_s
 
     @property
     def stall_limit_s(self) -> float:

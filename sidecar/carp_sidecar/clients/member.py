@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection, Sequence
 from ipaddress import ip_address
 from typing import NamedTuple, Protocol
 
-from carp_protocol.settings.config import SHORTEST_RESET_AFTER_S, Detection, GroupConfig
+from carp_protocol.settings.config import SHORTEST_RESET_AFTER_S, GroupConfig
 from carp_sidecar.clients.audience import Audience
 from carp_sidecar.clients.follower import Endpoint, Subscription
 from carp_sidecar.clients.stream import MAX_RECORDS
@@ -13,9 +13,8 @@ from carp_sidecar.clients.table import AWAY, NOWHERE, UNKNOWN, Quota, Record, Ta
 from carp_sidecar.clients.tasks import Tasks, in_batches, take_turn
 
 _POLL_S = 0.02
-_MISSED_ADVERTS = 3
-_PROBING_S = 1.0
-"""An upper bound for the time in which probes detect a crash."""
+_RESTART_S = 1.0
+"""How much longer than a silence a planned absence may last."""
 _SSH_PORT = (22).to_bytes(2)
 
 
@@ -47,6 +46,8 @@ class Role(NamedTuple):
     """When this master stops dropping the resets for unknown connections. None if it drops none."""
     may_return: bool = False
     """Whether this former master was only interrupted, and may take the addresses back."""
+    silent_since: float | None = None
+    """When this master last heard the predecessor for which it holds. None if it does not hold."""
 
 
 class Host(Protocol):
@@ -138,11 +139,8 @@ class Member:
 
     @property
     def grace_s(self) -> float:
-        """How long a planned absence may last: as long as a crash, including its detection."""
-        config = self.config
-        if config.detection is Detection.DEAD_TIME:
-            return self.limit_s + _MISSED_ADVERTS * config.advertisement_interval_s
-        return self.limit_s + _PROBING_S
+        """How long a planned absence may last."""
+        return self.limit_s + _RESTART_S
 
     def endpoint(self, packed: bytes) -> Endpoint | None:
         """Return where the member with this address listens, or None if it has no address."""

@@ -27,8 +27,8 @@ class NewMaster:
         self._waker = waker
         self._copied = member.table.inherited.copy()
         """The predecessor's list. A client stays in it when its packets pass through this host."""
-        self._served_at = member.now()
-        """When the predecessor last confirmed that it still serves."""
+        self._served_at = member.role().silent_since or member.now()
+        """When the predecessor last advertised, or confirmed that it still serves."""
         self._has_left = asyncio.Event()
         self.has_left_for_good = False
         """Whether the predecessor has said that it does not plan to return."""

@@ -4,18 +4,19 @@ The hook is called after each state transition, and in a few cases without one, 
 call always reports the current state. ``prepare`` is called on the successor before a planned
 handover. ``group/hooks.py`` runs the programs.
 
-A hook may stop the service, which would end its connections. So the calls for a master that is only
-interrupted wait for ``reset_after``, and are dropped if it returns in that time.
+A master that steps down is told at once, and before its successor is. It does not return
+afterwards (``carp_protocol.election.absence``).
 """
 
 import asyncio
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any
 
 from carp_common.logs import log_event
-from carp_protocol.effects import State
+from carp_protocol.effects import Reason, State
+from carp_protocol.election.ownership import REASONS_WITH_LIVE_PREDECESSOR, YIELDING_S
 from carp_protocol.election.preparation import PREPARE_LIMIT_S
 from carp_protocol.settings.config import GroupConfig
 from carp_sidecar.group.hooks import QUEUE_LIMIT_S, HookRunner
@@ -39,13 +40,6 @@ _CALLED_OFF_S = 2.0
 """If a successor is still a backup this long after ``prepare``, the handover was cancelled."""
 
 
-class _Postponed(NamedTuple):
-    """The calls that wait for an interrupted master."""
-
-    calls: list[tuple[Sequence[str], Mapping[str, Any]]]
-    timer: asyncio.TimerHandle
-
-
 class HookCalls:
     """Turns the events of all groups into calls of their programs."""
 
@@ -60,7 +54,6 @@ class HookCalls:
         self._guardian = guardian
         """The link to our parent process, which kills hooks after a crash and limits a shutdown."""
         self._rival_timers: dict[str, asyncio.TimerHandle] = {}
-        self._postponed: dict[str, _Postponed] = {}
         self._programs = HookRunner(on_process=guardian.set_hook)
 
     def on_start(self, runner: GroupRunner) -> None:
@@ -70,7 +63,9 @@ class HookCalls:
     def on_event(self, group: GroupConfig, event: Mapping[str, Any]) -> None:
         """Call the program, if any, that this event of the group requires."""
         if event["event"] == "transition":
-            self._on_transition(group, event)
+            # A predecessor that is alive steps down only when it hears this host, and goes first.
+            is_second = Reason(event["reason"]) in REASONS_WITH_LIVE_PREDECESSOR
+            self._programs.fire(group.hook, event, after_s=YIELDING_S if is_second else 0.0)
         elif event["event"] == "prepare":
             call = {
                 **event,
@@ -82,30 +77,6 @@ class HookCalls:
             self._programs.fire(group.prepare, call, partial(self._prepared, group.name))
         elif event.get("won"):  # There were two masters, and this host stays master.
             self._repeat_after_rival(group.name, event["event"], self._loop.time() + _REPEAT_S)
-        runner = self._runners.get(group.name)
-        if not (runner and (runner.engine.may_return or runner.engine.state is State.MASTER)):
-            self._call_postponed(group.name)
-
-    def _on_transition(self, group: GroupConfig, event: Mapping[str, Any]) -> None:
-        runner = self._runners.get(group.name)
-        name = group.name
-        is_interruption = event["from"] == "MASTER" and runner and runner.engine.may_return
-        if is_interruption and name not in self._postponed:
-            timer = self._loop.call_later(group.hold_s, self._call_postponed, name)
-            self._postponed[name] = _Postponed([], timer)
-        if name not in self._postponed:
-            self._programs.fire(group.hook, event)
-        elif event["to"] == "MASTER":
-            self._postponed.pop(name).timer.cancel()
-            self._programs.fire(group.hook, {**event, "from": "MASTER"})
-        else:
-            self._postponed[name].calls.append((group.hook, event))
-
-    def _call_postponed(self, name: str) -> None:
-        if postponed := self._postponed.pop(name, None):
-            postponed.timer.cancel()
-            for hook, event in postponed.calls:
-                self._programs.fire(hook, event)
 
     def repeat(self, name: str, reason: str, state: State = State.MASTER) -> None:
         """Run the group's hook without a transition, if the group is in ``state``.
@@ -130,8 +101,6 @@ class HookCalls:
 
     async def wait_briefly(self) -> None:
         """Give quick programs time to finish while the daemon still answers requests."""
-        for name in list(self._postponed):
-            self._call_postponed(name)
         await self._programs.wait(_BRIEF_WAIT_S)
 
     async def close(self) -> None:

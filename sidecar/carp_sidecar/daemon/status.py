@@ -196,6 +196,8 @@ _SUSPENDED_BECAUSE = {
     Suspension.MAC_TEST: "the master may still change its MAC",
     Suspension.SYNC_GROUP: "another host has the first group of the sync group",
     Suspension.FORCED_HANDOVER: "the successor of a handover has time to become able to serve",
+    Suspension.RECOVERY: "the master has `reset_after` to recover from an outage of both hosts",
+    Suspension.CHECKS: "the health checks have not passed since this host was interrupted",
 }
 
 
@@ -216,11 +218,13 @@ def _suspension(engine: Engine, preemption: Preemption, now: float) -> Suspensio
     master = engine.master
     if master and (sparing := engine.hold_off.sparing(master.rank, engine.rank, now)):
         return sparing
+    if engine.hold_off.waits_for_checks:
+        return Suspension.CHECKS
     if not preemption.enabled:
         return None
     suspension = engine.hold_off.suspension(preemption.delay_s, now)
-    # These two apply to ordinary backups as well, which would not preempt anyway.
-    if suspension in (Suspension.MAC_TEST, Suspension.SYNC_GROUP):
+    # These apply to ordinary backups as well, which would not preempt anyway.
+    if suspension in (Suspension.MAC_TEST, Suspension.SYNC_GROUP, Suspension.RECOVERY):
         return suspension if master and engine.rank.advskew < master.rank.advskew else None
     return suspension
 

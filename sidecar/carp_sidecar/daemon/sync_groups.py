@@ -164,8 +164,10 @@ class SyncGroups:
         interval_s = max(runner.config.advertisement_interval_s for runner in runners)
         states = [_state_of(runner, now) for runner in runners]
         are_all_strict = all(runner.engine.strict is not None for runner in runners)
+        has_hook = any(runner.config.hook for runner in runners)
         for runner in runners:
             runner.engine.count_fitness(are_all_strict)
+            runner.engine.share_hook(has_hook)
             is_elsewhere = runner is not runners[0] and not states[0].is_master
             runner.engine.hold_off.follow_first_group(is_elsewhere=is_elsewhere)
         amounts = sync_group.shared_demotions(states, interval_s, now)
@@ -212,15 +214,16 @@ def _state_of(runner: GroupRunner, now: float) -> SyncedGroupState:
     engine = runner.engine
     has_recently_failed = now < engine.hold_off.refused_until and not engine.state.holds_addresses
     has_just_changed = now - engine.since < runner.config.advertisement_interval_s
+    lacks_link = runner.placement.lacks_link
     return SyncedGroupState(
         demotions={
             name: amount or 0
             for name, amount in engine.demotions.items()
             if name != SHARED_DEMOTION_NAME
         },
-        unable=engine.demotions.excluded or has_recently_failed or runner.placement.lacks_link,
+        unable=engine.demotions.excluded or has_recently_failed or lacks_link,
         is_master=engine.state.holds_addresses,
         follows=engine.state is State.BACKUP and engine.master is not None,
-        fitness=engine.demotions.own_fitness,
+        fitness=Fitness.UNREACHABLE if lacks_link else engine.demotions.own_fitness,
         has_just_lost=has_just_changed and engine.reason is Reason.BETTER_MASTER,
     )

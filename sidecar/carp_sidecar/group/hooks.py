@@ -39,6 +39,7 @@ class _Job(NamedTuple):
     program: tuple[str, ...]
     change: dict[str, Any]
     done: Callable[[bool], object] | None
+    after_s: float
 
 
 class HookRunner:
@@ -66,17 +67,19 @@ class HookRunner:
         hook: Sequence[str],
         change: Mapping[str, Any],
         done: Callable[[bool], object] | None = None,
+        *,
+        after_s: float = 0.0,
     ) -> None:
         """Queue the command ``hook`` for the event ``change``, and return at once.
 
         Pass ``done`` if the call is not for a transition, and something waits for its result.
-        ``done`` receives whether the program exited with code 0.
+        ``done`` receives whether the program exited with code 0. ``after_s`` delays the call.
         """
         if not hook:
             return
         group = str(change["group"])
         queue = self._pending.setdefault(group, deque())
-        job = _Job(tuple(hook), dict(change), done)
+        job = _Job(tuple(hook), dict(change), done, after_s)
         if len(queue) >= _MAX_QUEUED and done:
             done(False)  # We would have to skip a transition to make room.
             return
@@ -114,8 +117,9 @@ class HookRunner:
     async def _work(self, group: str) -> None:
         try:
             while queue := self._pending[group]:
+                await asyncio.sleep(queue[0].after_s)
                 async with self._concurrency:
-                    hook, change, done = queue.popleft()
+                    hook, change, done, _ = queue.popleft()
                     outcome = await run_program(
                         _arguments(hook, change),
                         timeout_s=self._timeout_s,

@@ -24,6 +24,7 @@ from carp_protocol.effects import State
 from carp_protocol.election.engine import Engine
 from carp_protocol.election.failure_detector import ProbeAnswer
 from carp_protocol.election.health import HealthStatus, health_demotions, health_fitness
+from carp_protocol.election.hold import CONTACT_S
 from carp_protocol.election.ownership import AddressState, Ownership
 from carp_protocol.election.sync_group import SHARED_DEMOTION_NAME
 from carp_protocol.fitness import Fitness
@@ -500,13 +501,23 @@ class GroupRunner:
             self.addresses.keep_device_down()
         self._probe_for_conflicts(desired.link)
         self.direct_path.look_for_rivals()
-        # A sync group polls all its groups together.
-        if not self.config.sync_group and self.poll_clients():
-            self.engine.client_seen(self._now())
+        self._count_clients()
         if self.placement.mac_choice.is_provisional:
             members = {*self.succession.peer_sources(), self._reporter.followed} - {""}
             self.placement.test_mac_again(members)
         self.placement.review_mac()
+
+    @contained
+    def _confirm_contact(self) -> None:
+        """Find out whether clients have followed a takeover at once, which may end the hold."""
+        self._process()
+        self._count_clients()
+        self._services.sync(self.config.sync_group)
+
+    def _count_clients(self) -> None:
+        # A sync group polls all its groups together.
+        if not self.config.sync_group and self.poll_clients():
+            self.engine.client_seen(self._now())
 
     def poll_clients(self) -> bool:
         """Return whether clients have reached the interface of this master since the last call.
@@ -575,6 +586,7 @@ class GroupRunner:
             self.breaker.call(self._send, packets)
         if self.addresses.parking.is_waiting:
             self.breaker.call(self.addresses.parking.review)
+        self._review_checks()
         urgency = Urgency.ADVERT if self.engine.state.holds_addresses else Urgency.ELECTION
         due = self.ownership.next_timer()
         if due is not None and self.hold_keeper.ends_at is not None:
@@ -584,6 +596,12 @@ class GroupRunner:
             self._closed.set()
         if self.config.sync_group:
             self._notify_sync_group()
+
+    def _review_checks(self) -> None:
+        """Keep an interrupted master from returning before its health checks have passed again."""
+        required = self.config.required_checks
+        is_waiting = self.engine.may_return and not self.health.has_recovered(required)
+        self.engine.hold_off.waits_for_checks = is_waiting
 
     def _notify_sync_group(self) -> None:
         """Notify the sync group if something that it depends on has changed.
@@ -624,10 +642,12 @@ class GroupRunner:
                     # Only the clients that arrive from now on count. Other groups announce first.
                     self._client_count = None
                     self._services.loop.call_soon(self.breaker.call, self.poll_clients)
+                    if self.engine.hold.lacks_contact:
+                        self._services.loop.call_later(CONTACT_S, self._confirm_contact)
                     is_return = self.engine.reason is effects.Reason.RETURNED
                     self.hold_keeper.resume_forwarding(is_return=is_return)
-            case effects.StateChanged(reason=effects.Reason.LINK_UP):
-                self.health.retry_failing()
+            case effects.StateChanged(reason=effects.Reason.LINK_UP | effects.Reason.STALLED):
+                self.health.recheck()
                 self._reporter.note(effect)
             case effects.SplitBrain(won=True):
                 self.hold_keeper.resume_forwarding(is_return=True)

@@ -10,7 +10,7 @@ import ssl
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-from carp_protocol.election.health import HealthStatus, Thresholds
+from carp_protocol.election.health import HealthStatus, Thresholds, health_demotions, health_fitness
 from carp_protocol.errors import BadPacket
 from carp_protocol.settings.config import Exec, HealthCheck, HttpGet, LinkUp, Ping, TcpSocket
 from carp_sidecar.health_checks.http import StatusParser, request, server_name
@@ -70,6 +70,8 @@ class CheckState:
         """The failing HTTP status that ``message`` reports, or 0 if it reports none."""
         self.wake = asyncio.Event()
         """Set this event to run the check now."""
+        self.is_outdated = False
+        """Whether the check has not passed since ``HealthChecker.recheck``."""
         self._initial_status = before
         self._refused_since: float | None = None
 
@@ -205,11 +207,20 @@ class HealthChecker:
             if isinstance(state.check.action, LinkUp):
                 state.wake.set()
 
-    def retry_failing(self) -> None:
-        """Run the failing checks now, because the network that they may need is back."""
+    def recheck(self) -> None:
+        """Run all checks now, because this host was away and their results are outdated."""
         for state in self._states.values():
-            if state.thresholds.passing is False:
-                state.wake.set()
+            state.is_outdated = True
+            state.wake.set()
+
+    def has_recovered(self, required: int) -> bool:
+        """Return whether enough checks have passed since ``recheck`` for this host to serve."""
+        statuses = [
+            (state.check, HealthStatus.FAILING if state.is_outdated else state.standing)
+            for state in self._states.values()
+        ]
+        demotions = health_demotions(statuses, required, demoted=False)
+        return not health_fitness(statuses, demotions).is_unable
 
     async def close(self) -> None:
         """Stop all checks, and kill their running programs."""
@@ -234,6 +245,8 @@ class HealthChecker:
                 check, self._links
             )
             _log.debug("health check %s: passed=%s, %s", check.name, passed, message)
+            if passed and not state.wake.is_set():  # Otherwise the attempt began too early.
+                state.is_outdated = False
             before = state.standing
             is_relevant = not state.tolerates(was_refused=was_refused, now=loop.time())
             if is_relevant and state.observe(

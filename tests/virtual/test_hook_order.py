@@ -1,0 +1,147 @@
+"""A group with a hook waits, and its calls tell the truth, in order."""
+
+import pytest
+
+from lab.sidecar import VIP4, group
+from virtual.host import CHECK
+from virtual.test_interruptions import FAULTS, PRIORITIES, resets
+from virtual.test_random_faults import SEEDS, cause_faults, is_final, wait_for
+from virtual.test_returns import interrupt
+
+OTHER = "10.78.0.100"
+
+
+def at_defaults(*arguments, **fields):
+    return {name: value for name, value in group(*arguments, **fields).items() if name != "advertisement_interval"}
+
+
+def start(world, priorities=(200, 100), *, has_second_group=False, **fields):
+    """Return an established master and its backups. The second group is in the same sync group, and has no hook."""
+    outside = world.add_segment()
+    for host, priority in zip(world.add_hosts(len(priorities)), priorities, strict=True):
+        groups = [at_defaults(priority=priority, hook=["/hook"], **fields)]
+        if has_second_group:
+            host.plug_in(outside, "eth1", f"10.78.0.{host.number}/24")
+            groups.append(at_defaults("other", 2, priority=priority, addresses=[OTHER], interface="eth1"))
+            groups = [one | {"sync_group": "both"} for one in groups]
+        host.configure(*groups)
+    a, b, *others = world.hosts
+    world.start_in_order(b, a, *others)
+    b.request("handover", group="web", to=a.address)
+    world.run(35)
+    assert world.masters("web") == "a"
+    return world.hosts
+
+
+def first_call(host, states, since):
+    calls = [call for call in host.calls if call.argv[0] == "/hook" and call.began >= since]
+    return next(call.began for call in calls if call.environment["KUBECARP_TO"] in states)
+
+
+@pytest.mark.parametrize("has_second_group", [False, True])
+@pytest.mark.parametrize("fault", ["cut", "pause", "hung sidecar"])
+def test_a_pause_of_up_to_two_seconds_runs_no_hook_and_moves_nothing(world, fault, has_second_group):
+    a, b = start(world, (200, 255), has_second_group=has_second_group)
+    since = world.now
+    for seconds in (0.4, 1, 2, 2, 2):
+        a.wait_for_advert()
+        world.run(0.99)
+        interrupt(world, a, fault, seconds)
+        world.run(3)
+    assert (a.hook_states(since), b.takeovers(since)) == ([], [])
+
+
+@pytest.mark.parametrize("end", ["begin_stop", "kill"])
+def test_a_stop_and_a_crash_move_the_address_at_once(world, end):
+    a, b = start(world)
+    getattr(a, end)()
+    assert world.until(lambda: b.has(VIP4)) < 0.2
+
+
+LEAVING = {
+    "cable": lambda host: host.unplug(),
+    "handover": lambda host: host.request("handover", group="web"),
+    "demote": lambda host: host.request("demote"),
+    "resign": lambda host: host.request("resign"),
+    "stop": lambda host: host.begin_stop(),
+    "check": lambda host: setattr(host.service(), "exit_code", 1),
+}
+LEAVING_TOGETHER = {
+    "other cable": lambda host: host.unplug("eth1"),
+    "resign of the other group": lambda host: host.request("resign", group="other"),
+}
+
+
+@pytest.mark.parametrize(
+    "way, has_second_group", [*((way, False) for way in LEAVING), *((way, True) for way in LEAVING | LEAVING_TOGETHER)]
+)
+def test_the_former_master_is_told_before_its_successor_which_then_resets(world, way, has_second_group):
+    a, b = start(world, has_second_group=has_second_group, health_checks=[CHECK])
+    since = world.now
+    (LEAVING | LEAVING_TOGETHER)[way](a)
+    world.until(lambda: b.has(VIP4))
+    world.run(0.2)
+    assert first_call(a, ("BACKUP", "INIT"), since) < first_call(b, ("MASTER",), since)
+    assert resets(b)
+
+
+@pytest.mark.parametrize("way", ["resign", "check"])
+def test_a_planned_exit_of_a_sync_group_without_a_hook_causes_no_hold(world, way):
+    for host in world.add_hosts(2):
+        fields = {"sync_group": "both", "advskew": 50 * host.number}
+        checks = [CHECK | {"demotion": "Exclude"}]
+        host.configure(group(health_checks=checks, **fields), group("two", 2, addresses=["10.77.0.101"], **fields))
+    a, b = world.start_in_order(*world.hosts)
+    a.request("resign", group="web") if way == "resign" else LEAVING["check"](a)
+    world.run(1)
+    assert [(one["state"], one["hold_s"]) for one in b.status()["groups"]] == [("MASTER", 0)] * 2
+
+
+@PRIORITIES
+@pytest.mark.parametrize("fields", [{}, {"detection": "Probe"}, {"reset_after": "30s"}], ids=str)
+@pytest.mark.parametrize("seconds", [1, 3.5, 5.5])
+def test_a_master_does_not_return_after_its_hook_was_told_to_stop(world, seconds, fields, priorities):
+    a, b = start(world, priorities, **fields)
+    since = world.now
+    interrupt(world, a, "carrier", seconds)
+    world.run(10)
+    assert (a.hook_states(since), b.hook_states(since)) == (["INIT", "BACKUP"], ["MASTER"])
+
+
+@pytest.mark.parametrize("interface", ["eth0", "eth1"])
+def test_no_group_of_a_sync_group_returns_if_one_has_a_hook(world, interface):
+    a, _ = start(world, has_second_group=True)
+    since = world.now
+    a.unplug(interface)
+    world.run(1)
+    a.heal(interface)
+    world.run(15)
+    assert (world.masters("web"), world.masters("other"), a.takeovers(since)) == ("b", "b", [])
+
+
+def test_the_former_master_goes_first_after_a_restart_of_the_switch(world):
+    a, b = start(world, (100, 200))
+    since = world.now
+    begin, end = FAULTS["carrier"]
+    for step in (begin, end):
+        step(a)
+        step(b)
+        world.run(30)
+    assert (a.hook_states(since), b.hook_states(since)) == (["INIT", "BACKUP", "MASTER"], ["INIT", "BACKUP"])
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("priorities", [(255, 255), (200, 100, 100)], ids=str)
+def test_after_random_faults_the_last_promotion_is_that_of_the_master(world, priorities, seed):
+    start(world, priorities, health_checks=[CHECK | {"period": "1s"}])
+    cause_faults(world)
+    wait_for(world, lambda: is_final(world))
+    world.run(10)
+    promotions = [
+        (call.began, host.name)
+        for host in world.hosts
+        for call in host.calls
+        if call.environment.get("KUBECARP_TO") == "MASTER"
+    ]
+    assert max(promotions)[1] == world.masters()
+    assert all("returned" not in host.takeovers() for host in world.hosts)
