@@ -152,7 +152,7 @@ bench-clients: $(VENV)/.all programs ## measure how long psql, curl, mosquitto_s
 bench-overload: $(VENV)/.all programs ## count the moves under a check that times out on every master, beside keepalived (ten minutes)
 	@PYTHONPATH=sidecar:tests $(PY) -m bench.overload $(ARGS)
 
-bench-interruptions: $(VENV)/.all programs ## count the connections that a pause, a lost carrier or a death of a host costs, beside keepalived
+bench-interruptions: $(VENV)/.all programs ## count the older and new connections that a pause, a lost carrier or a death costs hosts, hooks and gateways, beside the last release and keepalived (twelve minutes)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.host_interruptions $(ARGS)
 
 bench-goals: $(VENV)/.all programs ## judge the times that tests record, on a quiet machine (root; ARGS="tests/api tests/cluster" for those layers)

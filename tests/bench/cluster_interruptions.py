@@ -1,5 +1,6 @@
-"""Measures what interruptions and the death of a node cost the open connections of many kinds of Services at once."""
+"""Measures what interruptions and the death of a node cost the clients of many kinds of Services at once."""
 
+import random
 import time
 from datetime import UTC, datetime
 from functools import partial
@@ -7,13 +8,15 @@ from itertools import product
 from typing import NamedTuple
 
 from bench.cluster_table import Row, Shape, Table
-from bench.interruptions import FAULTS, LEGEND, Clients, by_variant, pause
+from bench.interruptions import FAULTS, LEGEND, by_variant
 from carp_operator.api.names import HANDOVER_ANNOTATION, HANDOVER_TO_ANNOTATION
-from lab import one_pod, spread, survival
+from lab import losses, one_pod, spread, survival
 from lab.groups import GROUP
+from lab.mixed_clients import LOW_RATES, MixedClients
 from lab.namespace import wait_until
 from lab.real_cluster import READY_S, VIP
 from lab.services import SERVICE, addresses_of, assigned, carp_pool
+from lab.short_faults import pause
 from lab.web_server import ask, web_service
 
 VICTIM = "node-2"
@@ -115,28 +118,32 @@ def _masters(cluster, contender):
 def _measure(cluster, contender, _master, *, suffer, is_wanted):
     names = {address: one.title for address, one in _variants(cluster, contender).items() if is_wanted(one)}
     wait_until(lambda: all(ask(cluster, address) for address in names), READY_S, "every address answers", 0.3)
-    with Clients(cluster.client.namespace, list(names)) as clients:
+    with MixedClients(cluster.client.namespace, list(names), LOW_RATES) as clients:
         masters = _masters(cluster, contender)
+        time.sleep(1 + random.random())  # The fault begins at any moment between two adverts.
         return {"variants": by_variant(suffer(cluster, clients), names, masters, VICTIM)}
 
 
 def _interruption(fault, cluster, clients):
-    return clients.interrupt(partial(fault, cluster.lab, cluster[VICTIM].host))
+    return losses.interrupt(clients, partial(fault, cluster.lab, cluster[VICTIM].host))
 
 
 def _death(cluster, clients):
-    return clients.outlive(cluster.lab, cluster[VICTIM].host, cluster[VICTIM].power_off)
+    victim = cluster[VICTIM]
+    cluster.lab.cut(victim.host)
+    return losses.outlive(clients, victim.host, time.monotonic(), victim.power_off)
 
 
 def _death_without_api(cluster, clients):
     cluster.plane.stop_api()
+    time.sleep(1 + random.random())
     return _death(cluster, clients)
 
 
 def _death_after_drain(cluster, clients):
     options = ["--ignore-daemonsets", "--delete-emptydir-data", f"--pod-selector=app!={one_pod.NAME}"]
     cluster.plane.run("kubectl", "drain", VICTIM, *options, timeout_s=READY_S)
-    time.sleep(2)
+    time.sleep(3 + random.random())
     return _death(cluster, clients)
 
 

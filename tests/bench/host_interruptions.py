@@ -1,146 +1,168 @@
-"""Measure what interruptions and the death of a host cost open connections on plain hosts, beside keepalived.
+"""Measure what interruptions and the death of a host cost the clients of two plain hosts.
 
-Run it with ``make bench-interruptions``. Each program has two hosts in one network, and both suffer at the same time.
-They have their default intervals and no preemption. Each run has new hosts.
+Run it with ``make bench-interruptions``. This checkout, another commit and keepalived each get their own labs, which
+run side by side. All have their default timers and no preemption.
 """
 
 import argparse
-import contextlib
+import os
 import sys
-from collections import defaultdict
-from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
+import tempfile
+import time
+from concurrent.futures import ProcessPoolExecutor, as_completed
 from functools import partial
-from itertools import count, product
+from pathlib import Path
 
 from bench import results
-from bench.interruptions import FAULTS, LEGEND, Clients, by_variant, lines
+from bench.host_variants import variants
+from bench.interruptions import FAULTS, LEGEND, by_variant, lines
 from bench.machine import machine
-from lab.namespace import LabError, become_root, wait_until
+from lab import pair_events, pair_setups
+from lab.namespace import LabError, become_root
 from lab.network import Lab
-from lab.peers import Keepalived
-from lab.sidecar import Sidecar, group, hand_over, wait_single_master
-from lab.web_server import web_server
+from lab.pair_gateways import GATEWAYS
+from lab.pair_programs import KeepalivedPair, KubecarpPair
+from lab.released import unpack
 
+PREVIOUS_RELEASE = "7fb5c9c3"
+CONTENDERS = ("kubecarp", "other", "keepalived")
 DEATH = "a host dies"
-ROWS = [DEATH, *FAULTS]
-READY_S = 30.0
-_AT_ONCE = "reset_after 0s"
-"""This variant gives up connections in any interruption, so only a death measures it."""
-_MACS = {"virtual MAC": True, "MAC of the interface": False}
+_CABLE = "cable pulled"
+_PRIMARY = "former primary wakes"
+_STALLS = {
+    f"{name} {length_s:g} s": partial(event, length_s=length_s)
+    for name, event in (("pause", pair_events.pause), ("daemon hangs", pair_events.hung_daemon))
+    for length_s in (0.4, 1, 2)
+}
+_FLAPS = {
+    f"{count} flaps every {period_s} s": partial(pair_events.flapping_carrier, period_s=period_s, count=count)
+    for period_s, count in ((8, 12), (2, 15))
+}
+EVENTS = {
+    DEATH: pair_events.death,
+    **{name: partial(pair_events.interruption, fault=fault) for name, fault in FAULTS.items()},
+    **_STALLS,
+    **_FLAPS,
+    _CABLE: pair_events.pulled_cable,
+    _PRIMARY: pair_events.former_primary_wakes,
+}
 
 
-def _addresses(number):
-    return [f"10.77.0.{number}", f"fd77::{number}"]
+def _apart(*events):
+    return [[event] for event in events]
 
 
-def _start_kubecarp(lab, hosts, numbers):
-    """Return the name of each address. Only a handover makes a master an established one."""
-    settings = {name: {"virtual_mac": is_virtual} for name, is_virtual in _MACS.items()}
-    variants = [*product(settings.items(), (0, 1)), ((_AT_ONCE, {"reset_after": "0s"}), 0)]
-    names, groups, masters = {}, [], {}
-    for ((name, fields), master), number in zip(variants, numbers, strict=False):
-        groups.append(group(f"group-{number}", number, addresses=_addresses(number), **fields))
-        masters[f"group-{number}"] = master
-        names |= dict.fromkeys(_addresses(number), name)
-    sidecars = [Sidecar(lab, host, groups).start() for host in hosts]
-    for name, master in masters.items():
-        wanted, other = sidecars[master], sidecars[1 - master]
-        if wait_single_master(sidecars, name) is wanted:
-            hand_over(wanted, other, name)
-            wanted.request("undemote", group=name)
-        hand_over(other, wanted, name)
-        other.request("undemote", group=name)
-        other.wait_for(lambda one: one["client_list"]["state"] == "Copied", "has the client list", READY_S, name)
-    return names
+SETUPS = {
+    "many addresses": (variants, _apart(DEATH, *FAULTS)),
+    "no hook": (pair_setups.plain, _apart(DEATH, "pause 1 s", *_FLAPS)),
+    "DeadTime": (pair_setups.dead_time, [[DEATH], [*_STALLS]]),
+    "hook": (pair_setups.hooked, [[DEATH], [*_STALLS, _CABLE], *_apart(*_FLAPS)]),
+    "imported": (pair_setups.imported, [[DEATH], [*_STALLS, _CABLE]]),
+    **{f"gateway, {name}": (setup, [["pause 1 s"]]) for name, setup in GATEWAYS.items()},
+    "database": (pair_setups.database, [[_PRIMARY]]),
+}
+"""How each setup starts, and the events of each of its labs. Events share a lab only if they should move no address,
+because a master does not return often."""
+_START_GAP_S = 0.7
+"""The time between the starts of the first labs, which would otherwise compete for the processors."""
+_LEGEND = f"""\
+{LEGEND}
+The setup with *many addresses* has both MACs, both families and both masters. In all others, the master is hit. With a
+*hook*, and in the *imported* group, a script starts and stops the server. A *flap* is a second without carrier. The
+runs spread their faults evenly over the advertisement interval, at the same points for each program.
+"""
 
 
-def _start_keepalived(lab, hosts, numbers):
-    """Return the name of each address. keepalived needs an instance for each address family."""
-    names, peers = {}, []
-    for ((name, is_virtual), master), number in zip(product(_MACS.items(), hosts), numbers, strict=False):
-        folder = lab.directory / f"instances-{number}"
-        folder.mkdir()
-        options = {"vrid": number, "virtual_mac": is_virtual, "preempt": False}
-        for host in hosts:
-            peer = Keepalived(host, folder, *_addresses(number), priority=200 if host is master else 100, **options)
-            peer.start()
-            peers.append(peer)
-        names |= dict.fromkeys(_addresses(number), name)
-    wait_until(lambda: sum(peer.count("MASTER") for peer in peers) >= len(names), READY_S, "keepalived elects", 0.1)
-    return names
-
-
-CONTENDERS = {"kubecarp": (_start_kubecarp, "ab"), "keepalived": (_start_keepalived, "cd")}
-"""How each program starts, and its hosts. The first host is the victim."""
-
-
-def _start_server(lab, host):
-    (container,) = web_server(80)["spec"]["template"]["spec"]["containers"]
-    command = [sys.executable, *container["command"][1:]]
-    host.namespace.start(command, lab.directory / "servers.log", {"NODE": host.name})
-    wait_until(lambda: ":80 " in host.namespace.run("ss", "-Hltn"), READY_S, f"the server on {host.name} listens", 0.1)
-
-
-def measure(row, programs):
-    """Return the result of one run for each program."""
-    with Lab.simple(4) as lab, contextlib.ExitStack() as stack:
-        numbers = count(100, 2)
-        faults = {}
-        for program in programs:
-            start, host_names = CONTENDERS[program]
-            hosts = [lab[name] for name in host_names]
-            for host in hosts:
-                _start_server(lab, host)
-            names = start(lab, hosts, numbers)
-            if row != DEATH:
-                names = {address: name for address, name in names.items() if name != _AT_ONCE}
-            masters = {address: host.name for host in hosts for address in host.held_addresses()}
-            clients = stack.enter_context(Clients(lab.client.namespace, list(names)))
-            faults[program] = partial(_suffer, lab, row, clients, hosts[0], names, masters)
-        with ThreadPoolExecutor(len(faults)) as pool:
-            return dict(zip(faults, pool.map(lambda suffer: suffer(), faults.values()), strict=True))
-
-
-def _suffer(lab, row, clients, victim, names, masters):
-    if row == DEATH:
-        counts = clients.outlive(lab, victim, victim.namespace.kill_all)
-    else:
-        counts = clients.interrupt(partial(FAULTS[row], lab, victim))
-    return by_variant(counts, names, masters, victim.name)
+def measure(setup, events, program, phase):
+    """Return the result of one run of each event."""
+    start, _ = SETUPS[setup]
+    if start is variants:
+        start = partial(variants, resets_at_once=events == [DEATH])
+    found = {}
+    with Lab.simple(2) as lab:
+        site = start(lab, program)
+        names = site.addresses if isinstance(site.addresses, dict) else None
+        masters = {address: lab[name].name for name in "ab" for address in lab[name].held_addresses()}
+        victim = site.master().name
+        for event in events:
+            counts = EVENTS[event](site, phase)
+            found[event] = by_variant(counts, names, masters, victim) if names else [("", *counts.values())]
+    return found
 
 
 def table(document):
     found = document["found"]
     rows = [line for row in found for program, runs in found[row].items() for line in lines(row, program, runs)]
-    return f"{LEGEND}\n{results.markdown(['what happens', 'program', 'result'], rows)}"
+    return f"{_LEGEND}\n{results.markdown(['what happens', 'program', 'result'], rows)}"
+
+
+def _parse():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--runs", type=int, default=5, help="of each row (default 5)")
+    parser.add_argument("--jobs", type=int, default=20, help="labs at the same time; half for deaths (default 20)")
+    parser.add_argument("--only", action="append", choices=list(EVENTS), help="this event alone (repeatable)")
+    parser.add_argument("--setup", action="append", choices=list(SETUPS), help="this setup alone (repeatable)")
+    parser.add_argument("--contender", action="append", choices=CONTENDERS, help="this program (repeatable)")
+    parser.add_argument(
+        "--other", default=PREVIOUS_RELEASE, metavar="COMMIT", help="the contender 'other' (default: the last release)"
+    )
+    return parser.parse_args()
+
+
+def _programs(arguments, folder):
+    """Return the chosen programs by their names in the table."""
+    chosen = arguments.contender or CONTENDERS
+    programs = {"kubecarp": KubecarpPair()} if "kubecarp" in chosen else {}
+    if "other" in chosen:
+        programs[f"kubecarp {arguments.other}"] = KubecarpPair(unpack(arguments.other, folder) / "sidecar")
+    if "keepalived" in chosen:
+        programs["keepalived"] = KeepalivedPair()
+    return programs
+
+
+def _labs(arguments):
+    """Return the setup and the events of each lab that one program needs for one run."""
+    wanted = arguments.only or EVENTS
+    labs = [(setup, events) for setup in arguments.setup or SETUPS for events in SETUPS[setup][1]]
+    return [(setup, chosen) for setup, events in labs if (chosen := [event for event in events if event in wanted])]
+
+
+def _run(labs, programs, runs, jobs, document):
+    """Add the results of these labs to the document. Each run has all labs, so every program meets the same load."""
+    with ProcessPoolExecutor(jobs) as pool:
+        futures = {}
+        for run in range(runs):
+            for setup, events in sorted(labs, key=lambda lab: lab[1][0] not in _FLAPS):  # The longest go first.
+                for name, program in programs.items():
+                    futures[pool.submit(measure, setup, events, program, (run + 0.5) / runs)] = setup, events, name
+                    time.sleep(_START_GAP_S if len(futures) < jobs else 0)
+        for future in as_completed(futures):
+            setup, events, name = futures[future]
+            try:
+                for event, counts in future.result().items():
+                    document["found"][f"{setup}: {event}"][name].append(counts)
+            except (LabError, OSError) as error:
+                document["failed"] += 1
+                print(f"{setup}: {', '.join(events)}: a run of {name} failed: {str(error)[:400]}", file=sys.stderr)
+            document["highest load"] = max(document["highest load"], round(os.getloadavg()[0], 1))
+            results.save("interruptions", document, table)
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--runs", type=int, default=5, help="of each row (default 5)")
-    parser.add_argument("--jobs", type=int, default=3, help="runs at the same time; deaths run alone (default 3)")
-    parser.add_argument("--only", action="append", choices=ROWS, help="this row alone (repeatable)")
-    parser.add_argument("--contender", action="append", choices=list(CONTENDERS), help="this program (repeatable)")
-    arguments = parser.parse_args()
+    arguments = _parse()
     become_root()
-    rows = arguments.only or ROWS
-    document = {"machine": machine("make bench-interruptions"), "found": {row: defaultdict(list) for row in rows}}
-    failed = 0
-    for jobs, some in ((1, {DEATH}), (arguments.jobs, FAULTS)):
-        with ProcessPoolExecutor(jobs) as pool:
-            plan = [row for row in reversed(rows) if row in some for _ in range(arguments.runs)]
-            futures = [pool.submit(measure, row, arguments.contender or list(CONTENDERS)) for row in plan]
-            for row, future in zip(plan, futures, strict=True):
-                try:
-                    for program, run in future.result().items():
-                        document["found"][row][program].append(run)
-                except (LabError, OSError) as error:
-                    failed += 1
-                    print(f"{row}: the run failed: {str(error)[:400]}", file=sys.stderr)
-                results.save("interruptions", document, table)
-    print(table(document))
-    if failed:
-        sys.exit(f"{failed} runs failed, and are not in the table")
+    labs = _labs(arguments)
+    with tempfile.TemporaryDirectory() as folder:
+        programs = _programs(arguments, Path(folder))
+        found = {f"{setup}: {event}": {name: [] for name in programs} for setup, events in labs for event in events}
+        document = {"machine": machine("make bench-interruptions"), "highest load": 0, "failed": 0, "found": found}
+        # The figures of a death are times, which need a quieter machine than counts do.
+        deaths = [lab for lab in labs if lab[1] == [DEATH]]
+        _run(deaths, programs, arguments.runs, max(1, arguments.jobs // 2), document)
+        _run([lab for lab in labs if lab not in deaths], programs, arguments.runs, arguments.jobs, document)
+    print(f"{table(document)}\nThe highest load was {document['highest load']}.")
+    if document["failed"]:
+        sys.exit(f"{document['failed']} labs failed, and their runs are not in the table")
 
 
 if __name__ == "__main__":
