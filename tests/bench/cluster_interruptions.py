@@ -128,23 +128,25 @@ def _interruption(fault, cluster, clients):
     return losses.interrupt(clients, partial(fault, cluster.lab, cluster[VICTIM].host))
 
 
-def _death(cluster, clients):
+def _death(cluster, clients, began=None):
     victim = cluster[VICTIM]
     cluster.lab.cut(victim.host)
-    return losses.outlive(clients, victim.host, time.monotonic(), victim.power_off)
+    return losses.outlive(clients, victim.host, time.monotonic(), victim.power_off, began)
 
 
 def _death_without_api(cluster, clients):
+    began = time.monotonic()
     cluster.plane.stop_api()
     time.sleep(1 + random.random())
-    return _death(cluster, clients)
+    return _death(cluster, clients, began)
 
 
 def _death_after_drain(cluster, clients):
+    began = time.monotonic()
     options = ["--ignore-daemonsets", "--delete-emptydir-data", f"--pod-selector=app!={one_pod.NAME}"]
     cluster.plane.run("kubectl", "drain", VICTIM, *options, timeout_s=READY_S)
     time.sleep(3 + random.random())
-    return _death(cluster, clients)
+    return _death(cluster, clients, began)
 
 
 def _addresses_of_pool(number):

@@ -34,8 +34,12 @@ def interrupt(clients, fault):
     return {address: count(connections, address, began) | lasted for address in clients.addresses}
 
 
-def outlive(clients, victim, died, power_off):
-    """Return the counts and times of each address. Call this as soon as the host ``victim`` is cut off for good."""
+def outlive(clients, victim, died, power_off, began=None):
+    """Return the counts and times of each address. Call this as soon as the host ``victim`` is cut off for good.
+
+    Losses count from ``began``, if something has led up to the death. Times always count from ``died``.
+    """
+    began = began or died
     with ThreadPoolExecutor(1) as thread:
         knocking = thread.submit(clients.namespace.call, _knock, clients.addresses)
         power_off()
@@ -44,7 +48,7 @@ def outlive(clients, victim, died, power_off):
     connections = clients.finish(2.0)
     found = {}
     for address in clients.addresses:
-        older, _ = _split(connections, address, died)
+        older, _ = _split(connections, address, began)
         living = [one for one in older if one.server != victim.name]
         until_reset = [(one.kind, min(DEATH_S, one.ended_at - died)) for one in older if one.error]
         waits = {
@@ -53,7 +57,7 @@ def outlive(clients, victim, died, power_off):
             "reset of a silent client": [wait_s for kind, wait_s in until_reset if kind == IDLE],
             "pause of a survivor": [one.longest_wait_s for one in older if one.kind == BUSY and not one.error],
         }
-        found[address] = count(connections, address, died) | {
+        found[address] = count(connections, address, began) | {
             "lost with a living server": _lost(living),
             "with a living server": len(living),
             "waits s": {name: round(max(times), 3) for name, times in waits.items() if times},
