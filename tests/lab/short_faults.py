@@ -3,19 +3,24 @@
 import contextlib
 import os
 import signal
+import subprocess
 import time
 from pathlib import Path
 
+from lab.namespace import COMMAND_TIMEOUT_S, LabError
 from lab.network import BRIDGE_FORWARDING
 
 
 @contextlib.contextmanager
 def _cut_off(lab, host):
-    lab.cut(host)
-    yield
-    # ``lab.heal`` runs several programs, which would make the fault longer.
+    """The program that ends the fault starts beforehand, because its start would make the fault longer."""
     commands = "".join(f"link set dev {port.device} state {BRIDGE_FORWARDING}\n" for port in host.ports)
-    lab.switch.run("bridge", "-batch", "-", stdin=commands)
+    with subprocess.Popen(lab.switch.command(["bridge", "-batch", "-"]), stdin=subprocess.PIPE, text=True) as bridge:
+        lab.cut(host)
+        yield
+        bridge.communicate(commands, COMMAND_TIMEOUT_S)
+    if bridge.returncode:
+        raise LabError(f"the ports of {host.name} do not forward again")
 
 
 def _signal(pids, number):
