@@ -14,6 +14,8 @@ from carp_sidecar.group.sender import Sender
 from carp_sidecar.group.state import GroupState
 
 _RESUME_S = 1.0
+_PAUSED_INTERVALS = 1.25
+"""A master that has had no input for this long may have been replaced."""
 
 
 class HoldKeeper:
@@ -26,6 +28,7 @@ class HoldKeeper:
         """When ``review`` has to end the hold. None while resets pass."""
         self._was_on = False
         self._resuming_until = 0.0
+        self._reviewed_at = 0.0
         self._awaited = ""
         """The address of the master for which the log has announced a hold."""
         self._last_poll: tuple[float, int] | None = None
@@ -44,6 +47,12 @@ class HoldKeeper:
             self._last_poll = None
         self.ends_at = engine.hold_ends_at(now)
         self._log_change(is_holding=self.ends_at is not None)
+        paused_after_s = _PAUSED_INTERVALS * group.config.advertisement_interval_s
+        was_paused = now - max(self._reviewed_at, engine.since) > paused_after_s
+        self._reviewed_at = now
+        if was_paused and engine.state is State.MASTER and self._forwards():
+            # Its next advert draws the clients back, before it learns of a successor.
+            self._hold_briefly(now)
         if self.ends_at is None and now < self._resuming_until:
             self.ends_at = self._resuming_until
         # A successor that has stepped down keeps holding, until the fence releases its addresses.
@@ -58,8 +67,8 @@ class HoldKeeper:
         which ``is_return`` stands for, it holds for a moment.
         """
         group = self._group
-        if group.config.is_from_operator or not group.services.forwarded.may_exist():
-            return  # Only one node ever translates the connection of a Service.
+        if not self._forwards():
+            return
         snapshot = group.services.netlink.snapshot
         host_addresses = {
             ip_address(one.address).packed
@@ -68,9 +77,18 @@ class HoldKeeper:
         }
         virtual = [address.packed for address in group.config.addresses]
         group.services.forwarded.resume(virtual, host_addresses)
-        if is_return and group.config.hold_s and group.engine.hold.is_possible:
-            self._resuming_until = group.now() + _RESUME_S
+        if is_return:
+            self._hold_briefly(group.now())
             self.review(group.now())
+
+    def _forwards(self) -> bool:
+        # Only one node ever translates the connection of a Service.
+        group = self._group
+        return not group.config.is_from_operator and group.services.forwarded.may_exist()
+
+    def _hold_briefly(self, now: float) -> None:
+        if self._group.config.hold_s and self._group.engine.hold.is_possible:
+            self._resuming_until = now + _RESUME_S
 
     def _log_change(self, *, is_holding: bool) -> None:
         engine = self._group.engine
