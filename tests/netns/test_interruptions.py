@@ -6,11 +6,14 @@ tests/virtual/test_interruptions.py tests the times. Here ``reset_after`` is lon
 import contextlib
 import select
 import socket
+import struct
 import time
 import tomllib
+from ipaddress import ip_address
 
 import pytest
 
+from carp_protocol.packets.header import checksum
 from lab.documentation import code_blocks
 from lab.namespace import wait_until
 from lab.released import unpack
@@ -97,7 +100,7 @@ def test_busy_and_idle_connections_survive_an_interruption_of_the_master(lab, cl
 def test_the_settings_of_the_guide_keep_connections_through_a_pause_of_8_s(lab, clients, may_move):
     shown = code_blocks(GUIDE, "On Linux hosts")
     if not may_move:
-        shown += code_blocks(GUIDE, "If the address must not move")
+        shown += code_blocks(GUIDE, "If the address must not move in a long pause")
     a, b = start(lab, reset_after="3s")
     opened = connect(clients)
     fields = STEADY | {"addresses": BOTH} | tomllib.loads("".join(shown))
@@ -167,6 +170,41 @@ def test_a_connection_through_nat_keeps_its_port_if_the_server_is_the_first_to_r
             wait_until(lambda: held_resets(b), LIMIT_S, "b drops its reset", 0.2)
             inside.send(b"?")
             assert inside.recv(9) == b"!"
+
+
+@pytest.mark.slow
+def test_the_hold_drops_the_resets_of_forwarded_connections_but_not_those_of_other_addresses(lab):
+    far, other_vip, gateway = "10.99.0.1", "10.77.0.101", lab["b"].namespace
+    gateway.sysctl("net.ipv4.ip_forward", 1)
+    for interface in "all", "eth0":
+        gateway.sysctl(f"net.ipv4.conf.{interface}.send_redirects", 0)
+    gateway.ip(f"route add {far} via {lab['c'].address(4)}")
+    reject = "type filter hook forward priority 0; ip protocol tcp reject with tcp reset"
+    gateway.run("nft", f"table ip firewall {{ chain passing {{ {reject}; }}; }}")
+    lab.client.namespace.ip(f"route add {far} via {lab['b'].address(4)}")
+    a, b = start(lab)
+    gateway.ip(f"addr add {other_vip} dev eth0")
+    targets = [far, VIP4, other_vip, lab["b"].address(4)]
+    with interrupted(lab, a, "cut"):
+        b.wait_state("MASTER", LIMIT_S)
+        wait_until(lambda: ask_unknown(lab, targets) and held_resets(b) >= 2, LIMIT_S, "b drops its resets", 0.2)
+        assert ask_unknown(lab, targets) == set(targets[2:])
+    wait_master(a, b)
+    wait_until(lambda: far in ask_unknown(lab, targets), LIMIT_S, "b holds no longer", 0.2)
+
+
+def ask_unknown(lab, targets):
+    """Send each target a segment of a connection that it does not know, and return those that answer with a reset."""
+    source = ip_address(lab.client.address(4)).packed
+    with lab.client.namespace.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_TCP) as raw:
+        for target in targets:
+            segment = struct.pack("!HHIIBBHHH", 40_000, 80, 1, 1, 5 << 4, 0x10, 1000, 0, 0)
+            pseudo_header = source + ip_address(target).packed + struct.pack("!HH", socket.IPPROTO_TCP, len(segment))
+            raw.sendto(segment[:16] + checksum(pseudo_header + segment).to_bytes(2) + segment[18:], (target, 0))
+        answered = set()
+        while select.select([raw], [], [], 0.5)[0]:
+            answered.add(raw.recvfrom(99)[1][0])
+        return answered
 
 
 @pytest.mark.acceptance

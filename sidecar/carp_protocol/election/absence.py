@@ -154,7 +154,7 @@ class Absence:
             self._count_return(now)
         self._stand_in = sender_id if advert.rank.is_holding else 0
         before = self._last_master.master if self._last_master else None
-        if before is None or now - before.seen_at > advert.interval_s + _GAP_S:
+        if before is None or now - before.seen_at > max(_GAP_S, 1.25 * advert.interval_s):
             self._heard_since = now
         self._last_master = _Run(master, self._epoch_of(sender_id))
         self._note_fitness(advert.rank)
@@ -250,7 +250,7 @@ class Absence:
             member.hold.begin(began_at, max(heard_at, min(member.since, began_at)))
             member.hold.note_contact(self._heard_since)
         elif interruption and interruption.was_holding:
-            member.hold.begin(now, now)
+            member.hold.begin(now)
             self._last_master = interruption.predecessor
         if interruption and self.has_right and reason in (Reason.RETURNED, Reason.NOBODY_THERE):
             member.claim.resume(interruption.term)

@@ -55,10 +55,10 @@ class ResetHold:
         self.is_possible = True
         """Whether this host can drop resets. The caller keeps it up to date."""
 
-    def begin(self, since: float, silent_since: float) -> None:
-        """Hold for a master that was replaced at the time ``since``."""
+    def begin(self, since: float, silent_since: float | None = None) -> None:
+        """Hold for a master that was replaced at ``since``, and may have been silent before."""
         self.began_at = since
-        self.silent_since = silent_since
+        self.silent_since = since if silent_since is None else silent_since
         self.lacks_contact = True
         self.was_in_contact = False
         self._contact_at = math.inf

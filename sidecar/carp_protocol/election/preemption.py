@@ -127,16 +127,16 @@ class PreemptionHoldOff:
     """Until this time the master may still change its MAC."""
     forced_until: float = 0.0
     """Until this time the successor keeps the addresses even if it cannot serve yet."""
-    recovering_until: float = 0.0
-    """Until this time the master keeps the addresses, because an outage has hit it too."""
-    waits_for_checks: bool = False
-    """Whether the health checks have yet to pass after an interruption. The caller sets it."""
     _is_successor_demoted: bool = False
     _successor: tuple[str, int] | None = None
     """The IP address of a carp(4) successor, and the lowest advskew that it has sent."""
     damping: Damping = field(default_factory=Damping)
     _was_handed_over: bool = False
     """The value of ``handed_over`` before this member last became master."""
+    recovering_until: float = 0.0
+    """Until this time the master keeps the addresses, because an outage has hit it too."""
+    waits_for_checks: bool = False
+    """Whether the health checks have yet to pass after an interruption. The caller sets it."""
 
     def ends_at(self, suspension: Suspension, delay_s: float = 0.0) -> float:
         """Return when a suspension ends, which is in the past if it does not apply."""

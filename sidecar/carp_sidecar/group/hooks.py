@@ -117,7 +117,8 @@ class HookRunner:
     async def _work(self, group: str) -> None:
         try:
             while queue := self._pending[group]:
-                await asyncio.sleep(queue[0].after_s)
+                if queue[0].after_s:
+                    await asyncio.sleep(queue[0].after_s)
                 async with self._concurrency:
                     hook, change, done, _ = queue.popleft()
                     outcome = await run_program(

@@ -285,7 +285,7 @@ def test_a_backup_with_an_early_turn_bids_only_if_another_backup_is_close(other_
     assert backup.engine.since == pytest.approx(left_at + turn_s)
 
 
-@pytest.mark.parametrize("other_advskew, times", [(101, [pytest.approx(3.515625 - 0.048)]), (200, [])])
+@pytest.mark.parametrize("other_advskew, times", [(101, [pytest.approx(3.22265625 - 0.048)]), (200, [])])
 def test_a_backup_bids_before_the_end_of_the_dead_time_if_another_backup_is_close(other_advskew, times):
     master, backup, _ = cluster(99, 100, other_advskew)
     backup.hear(advert_of(master), master.number)

@@ -179,7 +179,8 @@ def test_the_groups_of_a_sync_group_have_the_fitness_of_the_worst():
     fine = SyncedGroupState({}, unable=False, is_master=True, follows=False)
     assert shared_fitness([fine, fine._replace(demotions={"manual": 200})]) is ABLE
     assert shared_fitness([fine, fine._replace(fitness=RECOVERING)]) is RECOVERING
-    assert shared_fitness([fine, fine._replace(unable=True)]) is UNREACHABLE
+    assert shared_fitness([fine, fine._replace(unable=True)]) is FAILING
+    assert shared_fitness([fine, fine._replace(unable=True, fitness=UNREACHABLE)]) is UNREACHABLE
 
 
 def test_a_backup_that_becomes_able_does_not_wait_for_a_master_that_has_announced_a_pause():

@@ -71,7 +71,7 @@ def test_an_overlap_is_reported_once_as_a_race_and_once_as_a_split_brain():
 
 def test_another_rival_or_a_dead_time_of_silence_begins_a_new_overlap():
     master, first, second = master_for(5)
-    for rival, after_s in ((first, 0), (second, 0), (second, 3.25), (second, 3.5)):
+    for rival, after_s in ((first, 0), (second, 0), (second, 3.125), (second, 3.5)):
         master.advance(after_s)
         hear_master(master, rival, master.now)
     assert [report.source for report in reports(master)] == [address_of(1), address_of(3), address_of(3)]

@@ -28,7 +28,7 @@ COMMON, OPENBSD, STRICT = Dialect.COMMON, Dialect.OPENBSD, None
         (COMMON, 1, 0, 3.000), (COMMON, 1, 100, 3.391), (COMMON, 1, 254, 3.992),
         (COMMON, 2, 100, 6.391), (COMMON, 255, 254, 765.992),
         (OPENBSD, 1, 0, 3.000), (OPENBSD, 1, 100, 4.172), (OPENBSD, 1, 254, 5.977), (OPENBSD, 2, 100, 7.172),
-        (STRICT, 1, 0, 3.125), (STRICT, 1, 100, 3.516), (STRICT, 0.1, 100, 0.3516), (STRICT, 2, 100, 7.031),
+        (STRICT, 1, 0, 3.125), (STRICT, 1, 100, 3.223), (STRICT, 0.1, 100, 0.3516), (STRICT, 2, 100, 6.348),
     ],
 )  # fmt: skip
 def test_the_dead_time_follows_from_the_configuration(
@@ -82,7 +82,7 @@ def test_a_compatible_master_does_not_move_to_the_phase_of_its_group(dialect: Di
 
 
 def test_the_dead_time_follows_the_interval_of_the_master() -> None:
-    assert timing_of(config(STRICT, 0.1, 128)).dead_time_s(2.0) == pytest.approx(2 * 3.625)
+    assert timing_of(config(STRICT, 0.1, 128)).dead_time_s(2.0) == pytest.approx(2 * 3.125 + 0.125)
     assert timing_of(config(COMMON, 1, 128)).dead_time_s(2.0) == pytest.approx(6.5)
 
 

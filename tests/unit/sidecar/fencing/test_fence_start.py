@@ -1,6 +1,7 @@
 """A group that has waited for its rules starts with a working fence."""
 
 import asyncio
+import errno
 from unittest.mock import Mock
 
 from carp_sidecar.fencing import fence
@@ -24,4 +25,17 @@ async def test_the_fence_counts_as_writing_until_it_knows_that_its_rules_work(mo
     guarded.start()
     await is_ready.wait()
     assert (set(was_writing), guarded.is_writing("web")) == ({True}, False)
+    await guarded.close()
+
+
+async def test_a_kernel_without_fib_still_gets_the_other_rules(monkeypatch):
+    is_ready = asyncio.Event()
+    monkeypatch.setattr(fence, "_exchange", lambda requests: errno.ENOENT * (b"fib\0" in b"".join(requests)))
+    monkeypatch.setattr(fence, "Exemptions", Mock())
+    monkeypatch.setattr(fence.socket, "socket", Mock())
+    guarded = fence.Fence(asyncio.get_running_loop(), "owner", is_ready.set)
+    guarded.guard("web", FencedGroup(513, "eth0", (bytes([192, 0, 2, 1]),), 2500, may_be_gateway=True))
+    guarded.start()
+    await is_ready.wait()
+    assert guarded.problem == ""
     await guarded.close()

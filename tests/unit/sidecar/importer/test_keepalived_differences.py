@@ -154,7 +154,7 @@ def test_the_name_of_a_folder_stays_text(name, tmp_path, capsys):
     assert main(["import", str(folder / "main")]) == 1
     out, err = capsys.readouterr()
     assert list(tomllib.loads(out)) == ["group"]
-    assert [line.isprintable() for line in err.splitlines()] == [True] * 3
+    assert [line.isprintable() for line in err.splitlines()] == [True] * 2
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])

@@ -97,6 +97,7 @@ def test_defaults_of_keepalived_are_written_out() -> None:
         "addresses": ["10.77.0.100/24"],
         "priority": 100,
         "advertisement_interval": "1s",
+        "detection": "DeadTime",
         "preemption": {"enabled": True},
         "mac_address": "Interface",
         "authentication": {"mode": "Strict", "key_file": "/etc/kubecarp/key"},
@@ -182,7 +183,7 @@ def test_a_hook_calls_the_scripts_as_keepalived_does(tmp_path: Path) -> None:
     assert said("INIT", "closed") == ["stopped", "any INSTANCE web STOP 100"]
     assert said("HANDOVER", "requested") == []
     assert said("MASTER", "no-successor", "HANDOVER") == said("BACKUP", "called-off", "BACKUP") == []
-    assert said("MASTER", "split-brain", "MASTER") == ["rival"]
+    assert said("MASTER", "split-brain", "MASTER") == ["rival", "to master", "any INSTANCE web MASTER 100"]
 
 
 def test_a_script_of_another_user_is_translated_and_reported() -> None:
@@ -333,8 +334,7 @@ def test_the_import_command_converts_a_keepalived_file(tmp_path: Path, capsys: p
     assert main(["import", str(old), "--config-id", "b"]) == 0
     out, err = capsys.readouterr()
     assert tomllib.loads(out)["group"][0]["priority"] == 7
-    note, summary = err.splitlines()
-    assert ('detection = "DeadTime"' in note, summary) == (True, "Everything was translated")
+    assert err.splitlines() == ["Everything was translated"]
 
     old.write_text("include conf.d/*.conf\nvirtual_server 10.77.0.100 80 {\n}\n")
     assert main(["import", str(old), "-o", str(new)]) == 1
