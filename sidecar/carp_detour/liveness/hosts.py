@@ -313,9 +313,9 @@ class HostMonitor:
             due = host.detector.next_timer()
             if failure:
                 host.missing_s = 0.0
-                # Counting from the last reply lets the hold end just before the sidecar, which
-                # counts from its takeover, wakes the clients. Linux would not reply to a second
-                # tickle within half a second.
+                # Counting from the last reply lets the hold end no later than that of the sidecar,
+                # which then wakes the clients. Linux would not reply to a second tickle within
+                # half a second.
                 host.away_s = min(now - host.answered_at, 2 * self._interval_s)
                 host.avoid_at = now + _FLAPPING_TIMEOUT_S if host.is_flapping(now) else now
         if due is not None and due < self.next_step:
