@@ -1,12 +1,13 @@
 """Writes the results of a chaos run as JSON and Markdown."""
 
 import json
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from bench.machine import machine
+from chaos.connections import compare
 from chaos.diagram import draw
 from chaos.invariants import figures
 from chaos.scene import Result
@@ -18,7 +19,7 @@ ABOUT = """\
 
 We caused random faults on hosts that share addresses, and checked which hosts answer for them. In {minutes:.0f}
 minutes with {faults} faults, the checker found **{wrong} violations** of the limits in `tests/chaos/bounds.py`
-and the rules in `tests/chaos/connections/rules.py`.
+and the rules in `tests/chaos/connections`.
 """
 METHOD = """\
 ## How to read the tables
@@ -130,6 +131,31 @@ def _connections(rounds: Sequence[Mapping[str, Any]]) -> list[str]:
         names = ("connections", "survived", "compared", "fixed", "stalled_s")
         counts += [sum(one[name] for one in some) for name in names]
         lines.append(f"| {setup} | " + " | ".join(f"{count:.0f}" for count in counts) + " |")
+    if mixed := sum("mixed" in one for one in rounds):
+        lines += ["", f"{mixed} rounds were played again with a mixed group."]
+    return lines + _losses(rounds)
+
+
+def _losses(rounds: Sequence[Mapping[str, Any]]) -> list[str]:
+    lines = ["", "## Lost connections", ""]
+    lines += ["A loss belongs to the last fault that began before the client noticed it."]
+    lines += ["The connection was opened either before that fault, or during it and the recovery from it.", ""]
+    names = ["lost"]
+    titles = ["setup", "fault", "how many times", "opened before", "opened during"]
+    if compared := [one for one in rounds if "lost_by_release" in one]:
+        lines += [compare.METHOD, f"The table has the {len(compared)} rounds that both have finished.", ""]
+        rounds = compared
+        names.append("lost_by_release")
+        titles += ["release: before", "release: during"]
+    rows = defaultdict(list)
+    for one in rounds:
+        for place, fault in enumerate(one["faults"]):
+            counts = [one[name][place][kind] for name in names for kind in compare.KINDS_OF_LOSS]
+            rows[one["setup"], fault[0]].append([1, *counts])
+    lines += ["| " + " | ".join(titles) + " |", "|---" * len(titles) + "|"]
+    for (setup, fault), counts in sorted(rows.items()):
+        sums = (str(sum(column)) for column in zip(*counts, strict=True))
+        lines.append(f"| {setup} | `{fault}` | " + " | ".join(sums) + " |")
     return lines
 
 

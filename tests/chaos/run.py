@@ -22,8 +22,10 @@ client hangs, is reset before a host that it depends on has been away for reset_
 loses a connection that one of two twins keeps: a group with reset_after = "Never", and an
 address that never moves. A connection to a spread address, and a pod's egress connection,
 have to survive as long as the pod's node.
-tests/chaos/connections/rules.py has the rules. Time limits grow by the time for which the
-programs had to wait for a processor.
+A further client keeps opening connections, also during the faults. With a hook, a pause,
+a cut or a hung sidecar of up to 2 s must cost none of them, and run no hook.
+rules.py and elections.py in tests/chaos/connections have the rules. Time limits grow by the
+time for which the programs had to wait for a processor.
 
 The report is in build/chaos, with a diagram of each round. A round with a violation
 also leaves its timeline, its packets and the logs there.
@@ -31,18 +33,20 @@ also leaves its timeline, its packets and the logs there.
 
 import argparse
 import itertools
+import multiprocessing
 import random
 import sys
 import tempfile
 import time
 from collections.abc import Callable
+from concurrent import futures
 from pathlib import Path
 from typing import Any
 
 from bench.bar import Bar
 from chaos import report
 from chaos.connections import plan as connections
-from chaos.connections.play import play_round
+from chaos.connections.compare import play_all
 from chaos.plan import FAULTS, ROUNDS_OF_A_SCENE, Options, make_round, make_scenery
 from chaos.scene import Scene
 from lab.namespace import LabError, become_root
@@ -105,10 +109,10 @@ def _arguments() -> argparse.Namespace:
     seed, _, only = (asked.replay or str(asked.seed)).partition(":")
     asked.seed = int(seed)
     asked.only = int(only) if only else None
-    possible = ["connections"] if asked.release else PARTS
+    possible = ["connections"] if asked.release or asked.compare or asked.mixed else PARTS
     asked.parts = [part for part in asked.parts.split(",") if part in possible and _options(asked, part).words]
     if not asked.parts:
-        parser.error("no part fits --parts, --faults and --release together; leave one of them out")
+        parser.error("no part fits --parts, --faults and the commits together; leave one of them out")
     return asked
 
 
@@ -125,7 +129,8 @@ def _options(asked: argparse.Namespace, part: str) -> Options:
 
 def _settings(asked: argparse.Namespace) -> str:
     """Return the options that a replay needs, each with a space before it."""
-    values = {name: getattr(asked, name) for name in ("hosts", "mac", "mode", "faults", "setups", "release")}
+    names = ("hosts", "mac", "mode", "faults", "setups", "release", "compare", "mixed")
+    values = {name: getattr(asked, name) for name in names}
     return "".join(f" --{name} {value}" for name, value in values.items() if value != _parser().get_default(name))
 
 
@@ -134,20 +139,28 @@ def _play_connections(asked: argparse.Namespace, for_s: float, rounds: list[dict
     options = _options(asked, "connections")
     ends_s = time.monotonic() + for_s
     with tempfile.TemporaryDirectory(prefix="kubecarp-chaos-") as folder:
-        sources = unpack(asked.release, Path(folder)) / "sidecar" if asked.release else SOURCES
-        knows_egress = (sources / "carp_detour/egress").exists()
+        commits = (asked.release, asked.compare, asked.mixed)
+        release, compared, mixed = (commit and unpack(commit, Path(folder)) / "sidecar" for commit in commits)
+        knows_egress = all((one / "carp_detour/egress").exists() for one in (release, compared, mixed) if one)
         setups = [one for one in asked.setups.split(",") if knows_egress or not connections.SETUPS[one].has_egress]
         if not setups:
-            raise LabError(f"{asked.release} has no egress; choose other --setups")
-        for number in itertools.count() if asked.only is None else [asked.only]:
-            began_s = time.monotonic()
-            plan = connections.make_plan(asked.seed, number, setups, options.words, options.macs)
-            faults = ", ".join(step.fault for step in plan.steps)
-            bar.show(f"round {number}, {plan.setup}, {len(report.failures(rounds, []))} violations: {faults}")
-            rounds.append(play_round(plan, asked.output, sources))
-            bar.advance(time.monotonic() - began_s)
-            if time.monotonic() >= ends_s:
-                return
+            raise LabError("that release has no egress; choose other --setups")
+        numbers = itertools.count() if asked.only is None else iter([asked.only])
+        running: set[futures.Future[dict[str, Any]]] = set()
+        with futures.ProcessPoolExecutor(asked.jobs, multiprocessing.get_context("spawn")) as pool:
+            while True:
+                began_s = time.monotonic()
+                free = asked.jobs - len(running) if began_s < ends_s or not rounds else 0
+                for number in itertools.islice(numbers, free):
+                    plan = connections.make_plan(asked.seed, number, setups, options.words, options.macs)
+                    faults = ", ".join(step.fault for step in plan.steps)
+                    bar.show(f"round {number}, {plan.setup}, {len(report.failures(rounds, []))} violations: {faults}")
+                    running.add(pool.submit(play_all, plan, asked.output, release or SOURCES, compared, mixed))
+                if not running:
+                    return
+                done, running = futures.wait(running, return_when=futures.FIRST_COMPLETED)
+                rounds += [one.result() for one in done]
+                bar.advance(time.monotonic() - began_s)
 
 
 def play(
@@ -207,6 +220,13 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--release", metavar="COMMIT", help="check connections with the programs of this commit (0.4.0 or later)"
     )
+    parser.add_argument(
+        "--compare",
+        metavar="COMMIT",
+        help="play each round with this commit too, and fail if it loses fewer connections",
+    )
+    parser.add_argument("--mixed", metavar="COMMIT", help="play each round again, while one member runs this commit")
+    parser.add_argument("--jobs", type=int, default=1, help="of connections: how many rounds run side by side")
     parser.add_argument("--hosts", default="3..5", help="of addresses: a number or a range")
     parser.add_argument("--mac", choices=("virtual", "physical", "both"), default="both")
     parser.add_argument("--mode", default="Strict", help="of addresses: Strict, Compatible, or both with a comma")

@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 
 from chaos.connections.network import ADVERT_INTERFACE, GROUPS, MEMBERS, OUTSIDE, TWIN
-from chaos.connections.rules import DUE_S, NOWHERE_S, Absence, StepDown
+from chaos.connections.rules import DUE_S, MAX_RETURNS, NOWHERE_S, RETURN_WINDOW_S, Absence, Fault, StepDown
 from chaos.evidence import reaches, require
 from lab.namespace import Namespace, wait_until
 
@@ -21,6 +21,9 @@ BOOT_S = 2.0
 """A namespace boots at once, but no real host is back sooner. This is still less than ``reset_after``."""
 GAP_SHARE = 0.7
 """After this share of a host's absence, new clients arrive."""
+FLAPS = 4
+FLAP_UP_S = 1.5
+_LOST_CARRIERS = ("link-down", "flap", "switch-restart")
 _PLANNED = ("handover", "demotion", "drain", "restart", "crash")
 _POWER_CUTS = ("reboot", "death")
 _NO_MULTICAST = """table bridge snooping {{
@@ -53,16 +56,17 @@ class Faults:
         self.absences = []
         self.splits = []
         self.done = []
-        """The name, the victim, the start and the end of each fault so far."""
 
     def cause(self, step):
-        """Cause a fault, and return when it has ended."""
+        """Cause a fault, and return when it has ended and the members have settled."""
         master = self._master = self._members.master()
         roles = {"master": master, "backup": self._other_than(master, step), "drained": self._members.drained}
         name = roles[step.victim]
         began_s = time.monotonic()
         victim = getattr(self, "_" + step.fault.replace("-", "_"))(name, step) or name
-        self.done.append((step.fault, victim, began_s, time.monotonic()))
+        self.done.append(Fault(step.fault, victim, began_s, time.monotonic()))
+        self._members.settle()
+        self.done[-1] = self.done[-1]._replace(settled_s=time.monotonic())
 
     def step_downs(self, group, preemption):
         """Return the times in which a former master lacked the addresses. Without the detour, it cannot serve then.
@@ -76,24 +80,34 @@ class Faults:
             if move.is_master:
                 continue
             back_s = next((one.at_s for one in moves[place + 1 :] if one.host == move.host), math.inf)
-            elected_s = max(one.at_s for one in moves[:place] if one.host == move.host)
             is_handover = any(began_s <= move.at_s <= ended_s for began_s, ended_s in self._handovers)
             returns = preemption and move.host == MEMBERS[0] and not is_handover
             ended_s = back_s if returns else math.inf
             step_down = StepDown(move.host, move.at_s, ended_s, group is TWIN)
-            step_downs.append(self._with_cause(step_down, elected_s))
+            step_down = self._with_cause(step_down, moves)
+            interruptions = sum(
+                one.host == move.host and not one.is_intended and move.at_s - one.began_s < RETURN_WINDOW_S
+                for one in step_downs
+            )
+            if interruptions >= MAX_RETURNS and not step_down.is_intended:
+                step_down = step_down._replace(forgoes_return=True)
+            step_downs.append(step_down)
         return step_downs
 
-    def _with_cause(self, step_down, elected_s):
+    def _with_cause(self, step_down, moves):
         """Add whether a step-down was asked for, or was that of a successor which only filled a gap."""
-        earlier = [fault for fault in self.done if fault[2] - 0.001 <= step_down.began_s]  # A log has milliseconds.
-        if not earlier or earlier[-1][0] in _PLANNED:
+        earlier = [
+            fault for fault in self.done if fault.began_s - 0.001 <= step_down.began_s
+        ]  # A log has milliseconds.
+        if not earlier or earlier[-1].name in _PLANNED:
             return step_down
-        fault, victim, began_s, _ = earlier[-1]
-        if fault in _POWER_CUTS:
-            return step_down._replace(is_intended=step_down.host != victim)  # A host that has booted may preempt.
-        was_stand_in = elected_s >= began_s
-        return step_down._replace(is_intended=was_stand_in, was_stand_in=was_stand_in)
+        fault = earlier[-1]
+        if fault.name in _POWER_CUTS:
+            return step_down._replace(is_intended=step_down.host != fault.victim)  # After its boot, it may preempt.
+        before = [one for one in moves if one.host == step_down.host and one.at_s < fault.began_s - 0.001]
+        was_stand_in = not (before and before[-1].is_master)
+        stops_server = self._setup.has_hook and fault.name in _LOST_CARRIERS and fault.victim in (step_down.host, "all")
+        return step_down._replace(is_intended=was_stand_in, was_stand_in=was_stand_in, forgoes_return=stops_server)
 
     def _other_than(self, name, step):
         others = [other for other in MEMBERS if other not in (name, self._members.drained)]
@@ -180,6 +194,12 @@ class Faults:
             self._require_no_carrier(name)
             self._sit_out(name, step)
 
+    def _flap(self, name, step):
+        self._link_down(name, step)
+        for _ in range(FLAPS - 1):
+            time.sleep(FLAP_UP_S)
+            self._link_down(name, step)
+
     def _require_no_carrier(self, name):
         (link,) = self._lab[name].namespace.ip_json("link", "show", "eth0")
         require("LOWER_UP" not in link["flags"], f"{name} has no carrier")
@@ -192,10 +212,22 @@ class Faults:
             self._traffic.paused = name
             _signal_each(pids, signal.SIGSTOP)
             self._sit_out(name, step)
-            state = Path(f"/proc/{self._members.sidecars[name].pid}/stat").read_text().rpartition(")")[2].split()[0]
+            was_stopped = _is_stopped(self._members.sidecars[name].pid)
             _signal_each(pids, signal.SIGCONT)
             self._traffic.paused = ""
-        require(state == "T", f"the sidecar of {name} stands still")
+        require(was_stopped, f"the sidecar of {name} stands still")
+
+    def _hang(self, name, step):
+        sidecar = self._members.sidecars[name]
+        began_s = time.monotonic()
+        sidecar.freeze()
+        time.sleep(step.lasts_s)
+        was_stopped = _is_stopped(sidecar.pid)
+        sidecar.thaw()
+        require(was_stopped, f"the sidecar of {name} stands still")
+        # The kernel and the detour keep working, so only the addresses of a plain master are out of service.
+        if name == self._master and not self._setup.policy:
+            self._note_absence(name, began_s, time.monotonic())
 
     def _switch_restart(self, name, step):
         devices = [port.device for host in self._lab.hosts for port in host.ports]
@@ -287,6 +319,10 @@ class Faults:
         # The next fault could cut off a client whose reset is still due.
         due_s = DUE_S + (booted_s if name == self._setup.only_pod_on else began_s)
         self._wait(lambda: False, due_s - time.monotonic())
+
+
+def _is_stopped(pid):
+    return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "T"
 
 
 def _signal_each(pids, number):

@@ -24,16 +24,20 @@ _EVERYWHERE = {4: ("0.0.0.0/0",), 6: ("::/0",)}
 
 
 class Members:
-    """The programs of all members. ``sources`` is the folder ``sidecar`` of this checkout or of a release."""
+    """The programs of all members. ``sources`` has for each the folder ``sidecar`` of this checkout or a release."""
 
-    def __init__(self, lab, plan, network, sources):
+    def __init__(self, lab, plan, network, sources, hook):
         self._lab = lab
         self._plan = plan
         self._setup = SETUPS[plan.setup]
         self._network = network
         self._sources = sources
+        self._hook = hook
         # The format of the view belongs to the version of the detour.
-        self._views = SimpleNamespace(**runpy.run_path(str(sources / "carp_common/detour_view.py")))
+        self._views = {
+            name: SimpleNamespace(**runpy.run_path(str(folder / "carp_common/detour_view.py")))
+            for name, folder in sources.items()
+        }
         self.sidecars = {name: self._sidecar(name) for name in MEMBERS}
         self.detours = {}
         self.drained = ""
@@ -51,13 +55,16 @@ class Members:
         common = {
             "virtual_mac": self._plan.virtual_mac,
             "advskew": 100 * MEMBERS.index(name),
-            "advertisement_interval": "1s",
             "preemption": {"enabled": self._plan.preemption},
             "host_ports": "Closed" if self._setup.policy else "Open",
         }
         if self._plan.has_advert_network:
             common["advert_interface"] = ADVERT_INTERFACE
+        if self._setup.has_hook:
+            common["hook"] = self._hook
         tested, twin = (group(one.name, one.vhid, addresses=list(one.addresses.values()), **common) for one in GROUPS)
+        for settings in (tested, twin):
+            del settings["advertisement_interval"]  # Each release uses its own default.
         return [tested, twin | {"reset_after": "Never"}]
 
     @property
@@ -69,7 +76,7 @@ class Members:
         """Start the programs of these members, and wait until their sidecars answer."""
         in_pod = AS_IN_A_POD if self._setup.policy else []
         for name in names:
-            self.sidecars[name].start(wait=False, under=[*in_pod, "env", f"PYTHONPATH={self._sources}"])
+            self.sidecars[name].start(wait=False, under=[*in_pod, "env", f"PYTHONPATH={self._sources[name]}"])
             if self._setup.policy:
                 self._start_detour(name)
         self.show_views()
@@ -85,11 +92,11 @@ class Members:
 
     def _start_detour(self, name):
         if former := self.detours.get(name):
-            for file in (DEPARTURE_FILE, self._views.STATUS_FILE):
+            for file in (DEPARTURE_FILE, self._views[name].STATUS_FILE):
                 (former.folder / file).unlink(missing_ok=True)
-        knows_sidecar = "--control-socket" in (self._sources / "carp_detour/__main__.py").read_text()
+        knows_sidecar = "--control-socket" in (self._sources[name] / "carp_detour/__main__.py").read_text()
         flags = [f"--control-socket={self.sidecars[name].socket_path}"] if knows_sidecar else []
-        self.detours[name] = Detour(self._lab, self._lab[name], flags=flags, sources=self._sources)
+        self.detours[name] = Detour(self._lab, self._lab[name], flags=flags, sources=self._sources[name])
 
     def stop(self, name):
         """Stop the programs of a member, as an upgrade does."""
@@ -106,10 +113,14 @@ class Members:
 
     def show_views(self):
         """Write the view of each detour. A round is too short for Kubernetes to notice a dead node."""
-        views = self._views
+        for name, detour in self.detours.items():
+            views = self._views[name]
+            files.replace(str(detour.folder / views.VIEW_FILE), views.encode(self._view(views, name)))
+
+    def _view(self, views, viewer):
         hosts = tuple(views.Host(name, tuple(map(self._lab[name].address, VERSIONS))) for name in MEMBERS)
         fields = {
-            "frontends": tuple(self._frontend(one, version) for one in GROUPS for version in VERSIONS),
+            "frontends": tuple(self._frontend(views, one, version) for one in GROUPS for version in VERSIONS),
             "addresses": tuple(address for one in GROUPS for address in one.addresses.values()),
         }
         if self._setup.is_spread:
@@ -117,10 +128,9 @@ class Members:
             fields["spread"] = tuple(views.Spread(tuple(one.addresses.values()), nodes) for one in GROUPS)
         if "reset_after" in views.View._fields:
             fields["reset_after"] = tuple((address, math.inf) for address in TWIN.addresses.values())
-        for name, detour in self.detours.items():
-            if self._setup.has_egress:
-                fields["egress"] = tuple(self._egress(name, one, version) for one in GROUPS for version in VERSIONS)
-            files.replace(str(detour.folder / views.VIEW_FILE), views.encode(views.View(name, hosts, **fields)))
+        if self._setup.has_egress:
+            fields["egress"] = tuple(self._egress(viewer, one, version) for one in GROUPS for version in VERSIONS)
+        return views.View(viewer, hosts, **fields)
 
     def _egress(self, name, of_group, version):
         return Egress(
@@ -133,8 +143,7 @@ class Members:
             service_ports=(PORT,),
         )
 
-    def _frontend(self, of_group, version):
-        views = self._views
+    def _frontend(self, views, of_group, version):
         pods = tuple(
             views.Endpoint(views.packed(self._network.pod_address(name, version)), of_group.pod_port, name)
             for name in self._setup.only_pod_on or MEMBERS
@@ -213,7 +222,7 @@ class Members:
                 entry = json.loads(line) if line.startswith("{") and line.endswith("}") else {}
                 if entry.get("event") == "transition" and entry["group"] == of_group.name:
                     at_s = datetime.fromisoformat(entry["time"]).timestamp() - offset_s
-                    states.append(Move(name, at_s, entry["to"] == "MASTER"))
+                    states.append(Move(name, at_s, entry["to"] == "MASTER", entry["reason"]))
         moves = []
         is_master = dict.fromkeys(MEMBERS, False)
         for state in sorted(states, key=lambda state: state.at_s):
@@ -221,6 +230,12 @@ class Members:
                 is_master[state.host] = state.is_master
                 moves.append(state)
         return moves
+
+    def states(self):
+        """Return the state of each running member, by group."""
+        return {
+            one.name: {name: self.sidecars[name].group(one.name)["state"] for name in self.running} for one in GROUPS
+        }
 
     def logs(self):
         """Return the log of each program, by a name for its file."""

@@ -8,13 +8,17 @@ from pathlib import Path
 from typing import NamedTuple
 
 from chaos.connections.rules import Connection
-from chaos.connections.traffic import KINDS
+from chaos.connections.traffic import KINDS, SHORT
+from lab.connections import Repeating
 
 MEMBERS = "abc"
 OUTSIDE = "client"
 VERSIONS = (4, 6)
 PORT = 80
 ADVERT_INTERFACE = "eth1"
+_PUBLIC_PORT = 2222
+_INNER_PORT = 22
+"""A gateway forwards the public port to this one."""
 
 
 class Group(NamedTuple):
@@ -53,13 +57,26 @@ table {table} {{
     chain arriving {{ type nat hook prerouting priority -100; {arriving} }}
     chain own {{ type nat hook output priority -100; {own} }}
     chain leaving {{ type nat hook postrouting priority 100; {leaving} }}
-    chain forwarded {{ type filter hook forward priority 0; ct state invalid drop; }}
+    chain forwarded {{ type filter hook forward priority 0; ct state invalid drop; {forwarded} }}
 }}
 """
 _MASQUERADE = "meta mark set meta mark | 0x4000"
-_CLIENT_FIREWALL = """table inet firewall {
-    chain input { type filter hook input priority 0; meta l4proto tcp ct state != established drop; }
-}"""
+_CLIENT_FIREWALL = f"""table inet firewall {{
+    chain input {{ type filter hook input priority 0; tcp sport != {_INNER_PORT} ct state != established drop; }}
+}}"""
+"""With the exception, the client resets a packet that a gateway has translated wrongly, as most clients do."""
+_GATEWAYS = {
+    "snat": {"leaving": "{family} daddr {far} snat to {address};"},
+    "masquerade": {"leaving": "{family} daddr {far} masquerade;"},
+    "forward": {
+        "arriving": f"{{family}} daddr {{address}} tcp dport {_PUBLIC_PORT} dnat to {{inner}};",
+        "leaving": "{family} saddr {far} snat to {address};",
+    },
+    "reject": {"forwarded": "{family} saddr {far} meta l4proto tcp ct state new reject with tcp reset;"},
+}
+"""The rules of each kind of gateway for one group, by chain."""
+_STREAM_KINDS = (SHORT, SHORT, SHORT, "idle", SHORT, SHORT, SHORT, "active", SHORT, SHORT, SHORT, "downloading", SHORT)
+"""Their number is odd, so that each kind gets both IP versions."""
 _PARTNER_FIREWALL = """table {family} partner {{
     chain input {{
         type filter hook input priority 0
@@ -71,6 +88,10 @@ _PARTNER_FIREWALL = """table {family} partner {{
 def _set(namespace, value, *paths):
     for path in paths:
         namespace.call(Path("/proc/sys/net", path).write_text, str(value))
+
+
+def _with_port(address, port):
+    return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
 
 
 def _in_pod_network(name, version, number):
@@ -96,7 +117,7 @@ class Network:
         client.run("nft", "-f", "-", stdin=_CLIENT_FIREWALL)
         for version, source in _SOURCES.items():
             client.ip(*(f"addr add {source.format(place)}/{_PREFIXES[version]} dev eth0" for place in (1, 2)))
-        if setup.is_gateway or setup.has_egress:
+        if setup.gateway or setup.has_egress:
             self._add_far_server()
 
     def add_advert_network(self):
@@ -109,17 +130,27 @@ class Network:
         far = self._lab.host("far")
         client = self._lab.client.namespace
         self._lab.plug_in(far, self._lab.client.port().segment, "eth0", "10.77.0.254/24", "fd77::254/64")
-        _set(
-            client, 0, *(f"{place}/accept_redirects" for place in ("ipv4/conf/all", "ipv4/conf/eth0", "ipv6/conf/eth0"))
-        )
+        places = ("ipv4/conf/all", "ipv4/conf/eth0", "ipv6/conf/eth0")
+        for namespace in (client, far.namespace):
+            _set(namespace, 0, *(f"{place}/accept_redirects" for place in places))
         for group, version in itertools.product(_WITH_FIXED, VERSIONS):
             far.namespace.ip(f"addr add {group.far[version]} dev lo")
             client.ip(f"route add {group.far[version]} via {group.addresses[version]}")
+            if self._setup.gateway in ("forward", "reject"):  # The server sees the client's address.
+                table = str(100 + _WITH_FIXED.index(group))
+                far.namespace.ip(f"route add default via {group.addresses[version]} table {table}")
+                far.namespace.run("ip", f"-{version}", "rule", "add", "from", group.far[version], "lookup", table)
             if self._setup.has_egress:
                 ends = {"server": group.far[version], "admitted": group.addresses[version]}
                 far.namespace.run("nft", _PARTNER_FIREWALL.format(family=_FAMILIES[version], **ends))
-        # Any gateway picks such a connection up when the client next sends, so it depends on none.
-        self._traffic.serve("far", far.namespace, PORT, lambda _: frozenset())
+        for port in (PORT, _INNER_PORT):
+            self._traffic.serve("far", far.namespace, port, lambda _: frozenset())
+
+    def _through_gateway(self, group, version):
+        """Return the address and the port at which the client reaches the far server."""
+        if self._setup.gateway == "forward":
+            return group.addresses[version], _PUBLIC_PORT
+        return group.far[version], PORT
 
     def pod_address(self, name, version):
         """Return the address of a member's pod, which changes with each boot."""
@@ -136,10 +167,14 @@ class Network:
         """Give a new member its routes and its server."""
         self._boots[name] += 1
         host = self._lab[name].namespace
-        if self._setup.has_pods or self._setup.is_gateway:
+        if self._setup.has_pods or self._setup.gateway:
             _set(host, 1, "ipv4/ip_forward", "ipv6/conf/all/forwarding")
-        if self._setup.is_gateway or self._setup.has_egress:
+        if self._setup.gateway or self._setup.has_egress:
             host.ip(*(f"route add default via {self._lab['far'].address(version)}" for version in VERSIONS))
+        if self._setup.has_hook:  # The hook starts the servers of the virtual IPs.
+            for address in _FIXED[name].addresses.values():
+                self._traffic.start_service(name, host, address, PORT)
+            return
         if not self._setup.has_pods:
             self._traffic.serve(name, host, PORT, lambda _: frozenset(name))
             return
@@ -171,19 +206,23 @@ class Network:
 
     def write_nat(self):
         """Write the NAT rules of all members, for the pods that exist now."""
-        if self._setup.has_pods or self._setup.is_gateway:
+        if self._setup.has_pods or self._setup.gateway:
             for name in MEMBERS:
                 tables = "".join(self._nat_table(name, version) for version in VERSIONS)
                 self._lab[name].namespace.run("nft", "-f", "-", stdin=tables)
 
     def _nat_table(self, name, version):
         family = _FAMILIES[version]
-        chains = {"arriving": "", "own": "", "leaving": "meta mark & 0x4000 != 0 masquerade fully-random;"}
+        chains = dict.fromkeys(("arriving", "own", "forwarded"), "")
+        chains["leaving"] = "meta mark & 0x4000 != 0 masquerade fully-random;"
         for group in _WITH_FIXED:
             frontend = f"{family} daddr {group.addresses[version]} tcp dport {PORT}"
             to_own_pod = f"{self._dnat(name, version, group)};"
-            if self._setup.is_gateway:
-                chains["leaving"] += f"{family} daddr {group.far[version]} snat to {group.addresses[version]};"
+            if self._setup.gateway:
+                far = group.far[version]
+                words = {"address": group.addresses[version], "far": far, "inner": _with_port(far, _INNER_PORT)}
+                for chain, rule in _GATEWAYS[self._setup.gateway].items():
+                    chains[chain] += rule.format(family=family, **words)
             elif self._setup.policy:
                 to_any_pod = "".join(
                     f"{frontend} {self._choice(version, place)} {_MASQUERADE} {self._dnat(other, version, group)};"
@@ -204,12 +243,12 @@ class Network:
         return f"ip saddr & 0.0.0.3 == 0.0.0.{place}" if version == 4 else f"ip6 saddr & ::3 == ::{place}"
 
     def _dnat(self, name, version, group):
-        address = self.pod_address(name, version)
-        return f"dnat to {address if version == 4 else f'[{address}]'}:{group.pod_port}"
+        return f"dnat to {_with_port(self.pod_address(name, version), group.pod_port)}"
 
     def open_connections(self, origins, members, draw):
         """Begin to open connections of every kind and their twins, from ``origins`` and from the living pods."""
-        fixed = _FIXED[members.master()]
+        master = members.master()
+        masters = {TESTED.name: master, TWIN.name: members.master(TWIN), _FIXED[master].name: master}
         is_spread = self._setup.is_spread and not members.drained and len(members.running) == len(MEMBERS)
         now = time.monotonic()
         for origin in origins:
@@ -217,7 +256,7 @@ class Network:
             self._lab[origin].namespace.run("ip", "neigh", "flush", "nud", "incomplete")
         # A flush rejects the packets that wait for the lookup, so no SYN may be on its way before the last one.
         for origin in origins:
-            self._lab[origin].namespace.call(self._open_from, origin, now, draw, fixed, is_spread)
+            self._lab[origin].namespace.call(self._open_from, origin, now, draw, masters, is_spread)
         for name in members.running if self._setup.has_egress else ():
             self._lab[self._pod_name(name)].namespace.call(self._open_egress, name, now)
 
@@ -232,15 +271,28 @@ class Network:
                 seen = Connection(kind, OUTSIDE, version, now, is_twin=group is TWIN, port=port)
                 self._traffic.connect(seen, _SOURCES[version].format(0), (group.addresses[version], PORT))
 
+    def open_next_of_stream(self, number):
+        """Begin to open one connection of the stream. It passes through the hosts if they are gateways."""
+        kind = _STREAM_KINDS[number % len(_STREAM_KINDS)]
+        version = VERSIONS[number % len(VERSIONS)]
+        seen = Connection(kind, OUTSIDE, version, time.monotonic(), port=40_000 + number // 2, is_of_stream=True)
+        seen.is_incoming = not self._setup.gateway
+        destination = (TESTED.addresses[version], PORT) if seen.is_incoming else self._through_gateway(TESTED, version)
+        self._lab.client.namespace.call(self._traffic.connect, seen, _SOURCES[version].format(0), destination)
+
     def _open_egress(self, name, now):
         for kind, version, group in itertools.product(KINDS, VERSIONS, GROUPS):
             seen = Connection(kind, name, version, now, is_twin=group is TWIN, is_incoming=False, is_egress=True)
             self._traffic.connect(seen, self.egress_source(name, version, group), (group.far[version], PORT))
 
-    def _open_from(self, origin, now, draw, fixed, is_spread):
+    def _open_from(self, origin, now, draw, masters, is_spread):
+        fixed = _FIXED[masters[TESTED.name]]
+        # With SNAT to the virtual IP, any gateway picks a connection up when the client next sends.
+        is_portable = self._setup.gateway == "snat"
+        outgoing_kinds = ("idle", "waiting", "occasional", "active") if is_portable else KINDS
         for kind, version in itertools.product(KINDS, VERSIONS):
             is_outside = origin == OUTSIDE
-            goes_out = is_outside and self._setup.is_gateway and kind in ("idle", "waiting", "occasional", "active")
+            goes_out = is_outside and self._setup.gateway and kind in outgoing_kinds
             for place in range(len(MEMBERS)) if is_outside else [draw.randrange(len(MEMBERS))]:
                 source = _SOURCES[version].format(place) if is_outside else ""
                 port = next(self._ports) + place
@@ -250,4 +302,21 @@ class Network:
                     incoming = seen(is_spread=is_spread and is_outside)
                     self._traffic.connect(incoming, source, (group.addresses[version], PORT))
                     if goes_out:
-                        self._traffic.connect(seen(is_incoming=False), source, (group.far[version], PORT))
+                        gateways = frozenset(() if is_portable else masters[group.name])
+                        outgoing = seen(is_incoming=False, depends_on=gateways)
+                        self._traffic.connect(outgoing, source, self._through_gateway(group, version))
+
+
+class Stream(Repeating):
+    """A client outside that keeps opening short and long connections, until the ``with`` block ends."""
+
+    _every_s = 0.05
+
+    def __init__(self, network):
+        self._network = network
+
+    def _step(self):
+        self._network.open_next_of_stream(self._steps)
+
+    def _close(self):
+        """The connections belong to the traffic."""

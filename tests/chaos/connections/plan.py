@@ -13,7 +13,10 @@ class Setup(NamedTuple):
     """The traffic policy of a Service. It is empty on plain hosts, which have no detour."""
     is_spread: bool = False
     has_affinity: bool = False
-    is_gateway: bool = False
+    gateway: str = ""
+    """What the hosts do as gateways: ``snat`` to the virtual IP, ``masquerade``, ``forward`` a port, or ``reject``."""
+    has_hook: bool = False
+    """Whether a hook starts and stops the server."""
     has_egress: bool = False
     """Whether the pods also connect to a server outside, which admits only the virtual IPs."""
     only_pod_on: str = ""
@@ -23,7 +26,7 @@ class Setup(NamedTuple):
 SETUPS = {
     "hosts": Setup(has_pods=False),
     "cluster": Setup(policy="Cluster"),
-    "gateway": Setup(has_pods=False, is_gateway=True),
+    "gateway": Setup(has_pods=False, gateway="snat"),
     "local": Setup(policy="Local"),
     "spread-cluster": Setup(policy="Cluster", is_spread=True),
     "containers": Setup(),
@@ -32,6 +35,10 @@ SETUPS = {
     "egress": Setup(policy="Local", has_egress=True),
     "spread-egress": Setup(policy="Cluster", is_spread=True, has_egress=True),
     "only-pod": Setup(policy="Cluster", only_pod_on="b"),
+    "hook": Setup(has_pods=False, has_hook=True),
+    "masquerade": Setup(has_pods=False, gateway="masquerade"),
+    "port-forward": Setup(has_pods=False, gateway="forward"),
+    "firewall": Setup(has_pods=False, gateway="reject"),
 }
 FAULTS = {
     "handover": "the master hands its addresses over, up to three times in a row",
@@ -40,7 +47,9 @@ FAULTS = {
     "crash": "a sidecar gets SIGKILL, and its guardian starts it again",
     "cut": "the switch port of a host passes nothing",
     "pause": "a host stands still with all its programs, as in a live migration",
+    "hang": "only the sidecar of a host stands still",
     "link-down": "a host loses its carrier",
+    "flap": "a host loses its carrier briefly, four times in a row",
     "switch-restart": "all hosts and clients lose their carrier",
     "cut-all": "the switch passes nothing, but all hosts keep their carrier",
     "no-multicast": "the adverts reach no backup, or all but one",
@@ -52,12 +61,12 @@ FAULTS = {
     "death": "a host loses power, which ends the round",
     "drain": "the master is demoted, and later it reboots or dies",
 }
-SHORT_S = (0.2, 2.0)
+SHORT_S = (0.2, 1.9)
 LONG_S = (6.0, 7.0)
 """A fault is clearly shorter or clearly longer than ``reset_after``, so that only one outcome is right."""
 MAX_FAULTS = 3
-_ALWAYS_LONG = ("no-multicast", "cut-adverts", "cut-rack")
-"""A backup misses the adverts only after some seconds, and its neighbor needs time to find it."""
+_LENGTHS_S = {"no-multicast": LONG_S, "cut-adverts": LONG_S, "cut-rack": LONG_S, "flap": SHORT_S}
+"""A backup may miss the adverts only after some seconds, and its neighbor needs time to find it."""
 _VICTIMS = {"demotion": "master", "cut-rack": "backup"}
 
 
@@ -80,6 +89,8 @@ class Plan(NamedTuple):
     steps: tuple[Step, ...]
     virtual_mac: bool = True
     preemption: bool = False
+    older_member: int = 0
+    """Which member runs the other release, if the group is mixed."""
 
     @property
     def has_advert_network(self):
@@ -93,7 +104,7 @@ def make_plan(seed, number, setups=tuple(SETUPS), faults=tuple(FAULTS), macs=("v
     setup = setups[number % len(setups)]
 
     def step(fault, victim):
-        lasts_s = draw.uniform(*(LONG_S if fault in _ALWAYS_LONG else draw.choice([SHORT_S, LONG_S])))
+        lasts_s = draw.uniform(*(_LENGTHS_S.get(fault) or draw.choice([SHORT_S, LONG_S])))
         return Step(fault, victim, round(lasts_s, 2), draw.randrange(2))
 
     steps = []
@@ -110,4 +121,4 @@ def make_plan(seed, number, setups=tuple(SETUPS), faults=tuple(FAULTS), macs=("v
             steps.append(step(fault, _VICTIMS.get(fault) or draw.choice(["master", "backup"])))
         if steps[-1].fault == "death":
             break
-    return Plan(number, setup, tuple(steps), draw.choice(macs) == "virtual", draw.random() < 0.4)
+    return Plan(number, setup, tuple(steps), draw.choice(macs) == "virtual", draw.random() < 0.4, draw.randrange(3))

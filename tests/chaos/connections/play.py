@@ -3,16 +3,18 @@
 import contextlib
 import dataclasses
 import json
+import math
 import random
 import resource
 import time
 from collections import defaultdict
 from functools import partial
 
-from chaos.connections import rules
+from chaos.connections import elections, rules
 from chaos.connections.faults import Faults
+from chaos.connections.hooks import Hooks
 from chaos.connections.members import Members
-from chaos.connections.network import MEMBERS, OUTSIDE, TESTED, TWIN, Network
+from chaos.connections.network import MEMBERS, OUTSIDE, TESTED, TWIN, Network, Stream
 from chaos.connections.plan import SETUPS
 from chaos.connections.stalls import Stalls
 from chaos.connections.traffic import Traffic
@@ -27,14 +29,19 @@ REST_S = 1.0
 RETRANSMIT_S = 2.0
 """TCP doubles its timeout, so after the faults it may wait as long as they have lasted, and this much more."""
 MAX_STALL_S = 60.0
+RULES_OF_MIXED_GROUPS = ("One master", "No hang")
+"""The other rules make promises that the older member may not know."""
 
 
-def play_round(plan, keep, sources=SOURCES):
-    """Return the result for the report. If anything is wrong, write the record and the logs to the folder ``keep``."""
+def play_round(plan, keep, sources=SOURCES, older=None, *, always_keep=False):
+    """Return the result for the report. If anything is wrong, write the record and the logs to the folder ``keep``.
+
+    With ``older``, the group is mixed: one member runs the programs of that folder.
+    """
     _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
     setup = SETUPS[plan.setup]
-    record = rules.Record()
+    record = rules.Record(has_hook=setup.has_hook)
     wait = partial(_wait, record)
     began_s = time.monotonic()
     violations = []
@@ -45,40 +52,53 @@ def play_round(plan, keep, sources=SOURCES):
         network = Network(lab, setup, traffic)
         if plan.has_advert_network:
             network.add_advert_network()
-        members = Members(lab, plan, network, sources)
+        hooks = stack.enter_context(Hooks(lab, traffic, record.calls))
+        folders = dict.fromkeys(MEMBERS, sources) | {MEMBERS[plan.older_member]: older or sources}
+        members = Members(lab, plan, network, folders, hooks.command)
         faults = Faults(lab, setup, network, traffic, members, wait)
         stack.enter_context(Stalls(record.stalls, lambda: members.pids))
-        open_more = partial(_open_more, network, members, traffic, random.Random(str(plan)))
+        draw = random.Random(str(plan))
+
+        def open_more(origins):
+            wait(lambda: not setup.has_hook or hooks.are_serving(members), REST_S)
+            return _open_more(network, members, traffic, draw, origins)
+
         try:
             _start(network, members)
-            for step in plan.steps:
-                violations += open_more([OUTSIDE, *MEMBERS])
-                traffic.speak()
-                wait(lambda: False, REST_S)
-                faults.cause(step)
-                members.settle()
-            # A needless reset may come as late as a necessary one. A death includes that time.
-            wait(lambda: False, REST_S if plan.steps[-1].fault == "death" else rules.DUE_S)
+            record.elected_s = time.monotonic()
+            violations += open_more([OUTSIDE, *MEMBERS])
+            with Stream(network):
+                for place, step in enumerate(plan.steps):
+                    violations += open_more([OUTSIDE, *MEMBERS]) if place else []
+                    traffic.speak()
+                    wait(lambda: False, REST_S)
+                    faults.cause(step)
+                # A needless reset may come as late as a necessary one. A death includes that time.
+                wait(lambda: False, REST_S if plan.steps[-1].fault == "death" else rules.DUE_S)
             if not setup.only_pod_on or setup.only_pod_on in members.running:
                 violations += open_more([OUTSIDE])
+            traffic.end_stream(CONNECT_S)
             record.ended_s = time.monotonic()
-            record.connections = traffic.finish(RETRANSMIT_S + faults.done[-1][3] - faults.done[0][2])
+            record.connections = traffic.finish(RETRANSMIT_S + faults.done[-1].ended_s - faults.done[0].began_s)
+            record.states = members.states()
         except (LabError, OSError) as error:
             errors.append(f"the round did not finish: {error}")
         record.moves = members.moves(TESTED)
         record.twin_moves = members.moves(TWIN)
         record.absences = faults.absences
         record.splits = faults.splits
-        record.faults_s = [first_s for _, _, first_s, _ in faults.done]
+        record.faults = faults.done
         if not setup.policy:
             record.step_downs = faults.step_downs(TESTED, plan.preemption) + faults.step_downs(TWIN, plan.preemption)
         logs = members.logs()
-    violations += rules.check(record)
+    violations += rules.check(record) + elections.check(record)
+    if older:
+        violations = [one for one in violations if one.rule in RULES_OF_MIXED_GROUPS]
     for name, log in logs.items():
         errors += [f"{name}: {line}" for line in log.splitlines() if "Traceback" in line or '"level": "error"' in line]
-    result = _summary(plan, record, faults.done, began_s)
+    result = _summary(plan, record, began_s)
     result |= {"violations": _messages(violations, began_s), "errors": errors}
-    if violations or errors:
+    if violations or errors or always_keep:
         details = {"began_s": began_s, "clock_offset_s": time.time() - time.monotonic()} | dataclasses.asdict(record)
         _keep(keep / f"connections-{plan.number}", result | {"record": details}, logs)
     return result
@@ -114,16 +134,20 @@ def _open_more(network, members, traffic, draw, origins):
     ]
 
 
-def _summary(plan, record, faults, began_s):
+def _summary(plan, record, began_s):
     tested = [one for one in record.connections if one.is_tested]
+    forgone_s = min((one.began_s for one in record.step_downs if one.forgoes_return), default=math.inf)
     return {
         "round": plan.number,
         "setup": plan.setup,
         "mac": "virtual" if plan.virtual_mac else "physical",
         "preemption": plan.preemption,
         "faults": [
-            [*names, round(first_s - began_s, 1), round(last_s - began_s, 1)] for *names, first_s, last_s in faults
+            [one.name, one.victim, round(one.began_s - began_s, 1), round(one.ended_s - began_s, 1)]
+            for one in record.faults
         ],
+        "lost": rules.losses(record),
+        "comparable_faults": sum(one.settled_s < forgone_s for one in record.faults),
         "connections": len(tested),
         "survived": sum(one.survived for one in tested),
         "compared": sum(bool(rules.twins_of(record, one)) for one in tested),
@@ -135,10 +159,13 @@ def _summary(plan, record, faults, began_s):
 def _messages(violations, began_s):
     """Return one message for all connections that have the same violation and the same path."""
     alike = defaultdict(list)
+    messages = []
     for rule, what, one in violations:
+        if one is None:
+            messages.append(f"{rule}: {what}")
+            continue
         target = "+".join(sorted(one.depends_on)) or "the address" if one.is_incoming else "a server outside"
         alike[f"{rule}: {what}: from {one.origin} to {target}"].append(one)
-    messages = []
     for text, connections in sorted(alike.items()):
         kinds = sorted({one.kind for one in connections} | {f"IPv{one.version}" for one in connections})
         opened_s = min(one.opened_s for one in connections) - began_s

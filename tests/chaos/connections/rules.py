@@ -17,6 +17,13 @@ the twin, or the comparison would prove nothing. Its other clients must not suff
 Spread. A connection from outside to a spread address depends only on the node of its pod.
 
 The egress connection of a pod needs no comparison. It survives every fault that leaves its own node running.
+
+Besides the clients that connect between the faults, a *stream* of short and long connections begins all the time. These
+have no twins. Those that a stand-in accepts may be lost, so they are only counted, but none may hang.
+
+Brief fault. With a hook, a pause, a cut or a hung sidecar of up to 2 s costs no connection, whenever it was opened.
+
+``elections.py`` has the rules for masters and hooks.
 """
 
 import math
@@ -32,6 +39,14 @@ RETURN_S = 0.5
 """How long the others may need to notice that a host is back."""
 EARLY_S = 0.5
 """The others count an absence from the host's last answer, which may be this much older than the fault."""
+HOOK_INTERVAL_S = 1.0
+"""The default interval of a group with a hook. Its last advert may be this much older still."""
+BRIEF_S = 2.0
+"""A group with a hook sits out an interruption of this length."""
+MAX_RETURNS = 2
+RETURN_WINDOW_S = 60.0
+SHARE_S = 1.0
+"""How long the other hosts may need to learn of a new connection."""
 RACE_S = 0.15
 """The time around a change of state in which a packet may reach either host."""
 RETRY_S = 0.2
@@ -55,11 +70,13 @@ class Connection:
     """Whether a pod on the host ``origin`` has opened it."""
     is_spread: bool = False
     """Whether it came from outside to a spread address, while the nodes of all pods could have slots."""
+    is_of_stream: bool = False
     source: str = ""
     port: int = 0
     depends_on: frozenset[str] = frozenset()
     server: str = ""
     """The host that has its socket or its pod."""
+    answered_s: float = math.inf
     reset_s: float = math.inf
     hangs: bool = False
     """Whether the client got neither a reset nor the message that each living server sends at the end."""
@@ -106,6 +123,8 @@ class StepDown(NamedTuple):
     """False if the master lost the addresses through an interruption."""
     was_stand_in: bool = False
     """Whether the host was master only while another one was interrupted."""
+    forgoes_return: bool = False
+    """Whether it was interrupted, and need not return: it has done so too often, or its hook stops the server."""
 
 
 class Move(NamedTuple):
@@ -114,6 +133,34 @@ class Move(NamedTuple):
     host: str
     at_s: float
     is_master: bool
+    reason: str = ""
+
+
+class Call(NamedTuple):
+    """A hook ran."""
+
+    host: str
+    at_s: float
+    group: str
+    former_state: str
+    state: str
+    reason: str = ""
+
+    @property
+    def stops(self):
+        """Whether the hook stops the server."""
+        return self.state in ("BACKUP", "INIT")
+
+
+class Fault(NamedTuple):
+    """A fault as it happened."""
+
+    name: str
+    victim: str
+    began_s: float
+    ended_s: float
+    settled_s: float = math.inf
+    """When each group had one master again."""
 
 
 @dataclass(slots=True)
@@ -125,12 +172,17 @@ class Record:
     step_downs: list[StepDown] = field(default_factory=list)
     splits: list[tuple[float, float]] = field(default_factory=list)
     """The start and the end of each time in which the master and a backup reached the clients, but not each other."""
-    faults_s: list[float] = field(default_factory=list)
-    """When each fault began."""
+    faults: list[Fault] = field(default_factory=list)
+    has_hook: bool = False
+    calls: list[Call] = field(default_factory=list)
+    states: dict[str, dict[str, str]] = field(default_factory=dict)
+    """The state of each running member at the end, by group."""
     moves: list[Move] = field(default_factory=list)
     twin_moves: list[Move] = field(default_factory=list)
     stalls: list[tuple[float, float]] = field(default_factory=list)
     """When a program had to wait for a processor, as the start and the length of each wait."""
+    elected_s: float = math.inf
+    """When the groups had their first masters."""
     ended_s: float = math.inf
     """When the servers sent their last message."""
 
@@ -142,11 +194,26 @@ class Record:
                 end_s += max(0.0, began_s + stall_s - max(began_s, start_s))
         return end_s
 
+    def stalled_s(self, start_s, end_s):
+        """Return for how long the programs were kept from running in this time."""
+        return self.after(start_s, end_s - start_s) - end_s
+
+    def is_sat_out(self, fault):
+        """Return whether nothing at all may happen because of this fault."""
+        length_s = fault.ended_s - fault.began_s + self.stalled_s(fault.began_s - HOOK_INTERVAL_S, fault.ended_s + 0.5)
+        return self.has_hook and fault.name in ("pause", "cut", "hang") and length_s <= BRIEF_S
+
+    def culprit(self, connection):
+        """Return the index of the last fault that began before a client noticed its loss."""
+        was_unanswered = connection.answered_s == connection.reset_s == math.inf
+        noticed_s = connection.opened_s if was_unanswered else connection.reset_s
+        return max((place for place, one in enumerate(self.faults) if one.began_s <= noticed_s), default=0)
+
 
 class Violation(NamedTuple):
     rule: str
     what: str
-    connection: Connection
+    connection: Connection | None = None
 
 
 def check(record):
@@ -164,11 +231,36 @@ def _rules_for(connection):
         return []
     if connection.is_twin:
         return [("Never", _woken), ("Never", _false_alarm)]
+    if connection.is_of_stream:
+        return [("No hang", _hang_in_stream), ("Brief fault", _lost_in_brief_fault)]
     return [("No hang", _hang), ("No false alarm", _false_alarm), ("No harm", _harm), ("Spread", _lost_with_living_pod)]
 
 
+def _hang_in_stream(record, connection):
+    """A host that loses power takes the knowledge of its newest connections with it."""
+    shared_s = record.after(connection.answered_s, SHARE_S)
+    is_unknown = any(
+        one.host in connection.depends_on and one.ended_s == math.inf and connection.opened_s <= one.began_s < shared_s
+        for one in record.absences
+    )
+    return "lost, but never reset" if connection.hangs and not is_unknown else ""
+
+
+def _lost_in_brief_fault(record, connection):
+    if connection.survived or not record.faults:
+        return ""
+    place = record.culprit(connection)
+    fault = record.faults[place]
+    # The reset of an older connection may be a late effect of the previous fault.
+    is_recent = place == 0 or connection.opened_s > record.faults[place - 1].settled_s + SHARE_S
+    return f"lost in a {fault.name} of {fault.victim}" if is_recent and record.is_sat_out(fault) else ""
+
+
 def _woken(record, connection):
-    return "reset although it was silent" if connection.is_silent and connection.reset_s < record.ended_s else ""
+    calls = (one for one in record.calls if one.host == connection.server and one.stops)
+    is_closed_by_server = any(connection.opened_s < one.at_s <= connection.reset_s for one in calls)
+    is_woken = connection.is_silent and connection.reset_s < record.ended_s and not is_closed_by_server
+    return "reset although it was silent" if is_woken else ""
 
 
 def _since_opened(connection, times, hosts):
@@ -204,7 +296,7 @@ def _hang(record, connection):
             return f"not reset within {DUE_S:g} s after {absence.host} had gone"
     for step_down in _step_downs(record, connection, others):
         due_s = record.after(step_down.began_s, DUE_S)
-        is_disturbed = any(step_down.began_s < at_s < due_s for at_s in record.faults_s)
+        is_disturbed = any(step_down.began_s < fault.began_s < due_s for fault in record.faults)
         is_late = due_s < min(step_down.ended_s, connection.reset_s) and not connection.survived
         if step_down.is_intended and is_late and not is_disturbed:
             return f"not reset within {DUE_S:g} s after {step_down.host} had stepped down"
@@ -223,17 +315,20 @@ def _may_be_reset(record, connection, hosts):
     of_replaced = [one for one in _since_opened(connection, record.absences, replaced) if one.only_for is None]
     for absence in _absences_on_path(record, connection, hosts) + of_replaced:
         wait_s = NOWHERE_S if absence.has_only_pod and not connection.is_twin else RESET_AFTER_S
-        allowed_s = min(absence.booted_s, absence.began_s + wait_s - EARLY_S)
+        early_s = EARLY_S + (HOOK_INTERVAL_S if record.has_hook else 0.0)
+        allowed_s = min(absence.booted_s, absence.began_s + wait_s - early_s)
         if _lasts(record, absence.began_s, absence.ended_s, wait_s) and allowed_s <= connection.reset_s:
             return True
     for began_s, ended_s in record.splits:
         if connection.opened_s <= ended_s and began_s <= connection.reset_s and _lasts(record, began_s, ended_s):
             return True
-    # A stand-in loses the connections that it has accepted, but has to pass the outgoing ones back.
+    # A stand-in loses the connections that it has accepted, but has to pass back those that any gateway can carry.
     step_downs = [
-        one for one in _step_downs(record, connection, hosts) if connection.is_incoming or not one.was_stand_in
+        one for one in _step_downs(record, connection, hosts) if connection.depends_on or not one.was_stand_in
     ]
-    return any(one.is_intended and one.began_s - RACE_S <= connection.reset_s for one in step_downs)
+    return any(
+        (one.is_intended or one.forgoes_return) and one.began_s - RACE_S <= connection.reset_s for one in step_downs
+    )
 
 
 def _false_alarm(record, connection):
@@ -267,12 +362,23 @@ def _harm(record, connection):
     is_lost_anyway = any(
         _lasts(record, one.began_s, one.ended_s) and one.began_s - RACE_S <= connection.reset_s for one in times
     )
-    if connection.survived or is_lost_anyway:
+    is_given_up = any(one.forgoes_return for one in _step_downs(record, connection, hosts))
+    if connection.survived or is_lost_anyway or is_given_up:
         return ""
     if connection.is_egress:
         return "lost, although its pod lives"
     twins = twins_of(record, connection)
     return "lost, but kept with Never" if twins and all(twin.survived for twin in twins) else ""
+
+
+def losses(record):
+    """Return for each fault how many connections it has cost: those opened before it, and those opened since."""
+    counts = [{"before": 0, "during": 0} for _ in record.faults]
+    for connection in record.connections:
+        if connection.is_tested and not connection.survived:
+            place = record.culprit(connection)
+            counts[place]["before" if connection.opened_s < record.faults[place].began_s else "during"] += 1
+    return counts
 
 
 def _traits(one):

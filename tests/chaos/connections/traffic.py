@@ -23,12 +23,15 @@ KINDS = {
     "downloading": "gets data all the time",
     "active": "sends requests all the time",
 }
+SHORT = "short"
+"""A further kind of client, which closes its connection after the first answer."""
 TICK_S = 0.25
 _NUMBER = struct.Struct("!I")
 _DATA = b"."
 _SLOW_REQUEST = b"w"
 _LAST_MESSAGE = b"!"
 _LAST_REQUEST = b"?"
+_IP_FREEBIND = 15
 _ABORT = struct.pack("ii", 1, 0)
 
 
@@ -79,6 +82,34 @@ class Traffic:
         with self._lock:
             self._watch(listener, host, partial(self._accept, host, hosts_of))
 
+    def start_service(self, host, namespace, address, port):
+        """Start a server at one address, which the host need not have. Do nothing if it is running."""
+        if self.has_service(host, address, port):
+            return
+        listener = namespace.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_STREAM)
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        listener.setsockopt(socket.IPPROTO_IP, _IP_FREEBIND, 1)
+        listener.bind((address, port))
+        listener.listen(512)
+        with self._lock:
+            self._watch(listener, host, partial(self._accept, host, lambda _: frozenset(host)))
+
+    def has_service(self, host, address, port):
+        """Return whether the server at this address is running."""
+        with self._lock:
+            return bool(self._sockets_at(host, address, port))
+
+    def stop_service(self, host, address, port):
+        """Close the sockets of a server in the ordinary way, as the end of its process would."""
+        with self._lock:
+            for end in self._sockets_at(host, address, port):
+                self._selector.unregister(end)
+                end.close()
+
+    def _sockets_at(self, host, address, port):
+        on_host = (key.fileobj for key in self._selector.get_map().values() if key.data[0] == host)
+        return [end for end in on_host if end.getsockname()[:2] == (address, port)]
+
     def connect(self, seen, source, destination):
         """Begin to open a connection in the network namespace of the calling thread."""
         client = socket.socket(socket.AF_INET6 if seen.version == 6 else socket.AF_INET)
@@ -93,13 +124,23 @@ class Traffic:
             self._watch(client, seen.origin, partial(self._introduce, self._count), selectors.EVENT_WRITE)
 
     def wait_connected(self, limit_s):
-        """Wait until the new connections are answered. Give up the others, and return them."""
-        self._wait(lambda: not any(ends.awaits(_DATA) for ends in self._ends.values()), limit_s)
+        """Wait until the new connections are answered, except the stream's. Give up the others, and return them."""
         with self._lock:
-            failed = [self._ends.pop(number) for number, ends in list(self._ends.items()) if not ends.received]
+            awaited = {number: ends for number, ends in self._ends.items() if not ends.seen.is_of_stream}
+        self._wait(lambda: not any(ends.awaits(_DATA) for ends in awaited.values()), limit_s)
+        with self._lock:
+            failed = [self._ends.pop(number) for number, ends in awaited.items() if not ends.received]
             for ends in failed:
                 self._close(ends.client)
         return [ends.seen for ends in failed]
+
+    def end_stream(self, limit_s):
+        """Wait until the last connections of the stream are answered, and give up the others, which count as lost."""
+        self._wait(lambda: not any(ends.awaits(_DATA) for ends in self._ends.values()), limit_s)
+        with self._lock:
+            for ends in self._ends.values():
+                if not ends.received:
+                    self._close(ends.client)
 
     def speak(self):
         """Send the messages that are due between two faults."""
@@ -143,7 +184,7 @@ class Traffic:
         self._wait(lambda: not any(ends.awaits(_LAST_REQUEST) and not ends.seen.hangs for ends in awaited), limit_s)
         self._wait(lambda: not any(ends.awaits(_LAST_REQUEST) for ends in everybody), 2 * TICK_S)
         for ends in everybody:
-            ends.seen.survived = _LAST_REQUEST[0] in ends.received
+            ends.seen.survived |= _LAST_REQUEST[0] in ends.received
         return [ends.seen for ends in everybody]
 
     def _run(self):
@@ -190,7 +231,7 @@ class Traffic:
             self._close(server)
             return
         ends.server = server
-        ends.seen.depends_on = depends_on
+        ends.seen.depends_on |= depends_on
         ends.seen.server = host
         self._watch(server, host, partial(self._answer, ends))
         self._send(ends, server, _DATA)
@@ -203,7 +244,12 @@ class Traffic:
         data = self._receive(ends, client)
         if ends.seen.kind == "waiting" and not ends.received:
             self._send(ends, client, _SLOW_REQUEST)
+        if data and not ends.received:
+            ends.seen.answered_s = time.monotonic()
         ends.received.update(data)
+        if data and ends.seen.kind == SHORT:
+            ends.seen.survived = True
+            self._close(client)
 
     def _receive(self, ends, end):
         try:

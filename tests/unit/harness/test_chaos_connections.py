@@ -6,8 +6,10 @@ from dataclasses import replace
 
 import pytest
 
+from chaos.connections import elections
+from chaos.connections.compare import excesses
 from chaos.connections.plan import FAULTS, SETUPS, make_plan
-from chaos.connections.rules import Absence, Connection, Move, Record, StepDown, check
+from chaos.connections.rules import Absence, Call, Connection, Fault, Move, Record, StepDown, check, losses
 from chaos.report import MAX_MISSES, ineffective
 
 IDLE = Connection("idle", "client", 4, opened_s=1, depends_on=frozenset("ab"))
@@ -161,7 +163,8 @@ def test_the_client_of_an_only_pod_waits_for_a_minute_or_until_its_host_boots(re
 
 @pytest.mark.parametrize("faults_s, expected", [([9.9], ["No hang"]), ([9.9, 12], [])])
 def test_a_client_is_woken_after_a_handover_unless_the_next_fault_prevents_it(faults_s, expected):
-    assert broken(replace(IDLE, reset_s=20), step_downs=[StepDown("a", 10)], faults_s=faults_s) == expected
+    faults = [Fault("cut", "b", at_s, at_s + 1) for at_s in faults_s]
+    assert broken(replace(IDLE, reset_s=20), step_downs=[StepDown("a", 10)], faults=faults) == expected
 
 
 @pytest.mark.parametrize("dead, expected", [("a", ["Spread"]), ("b", [])])
@@ -181,3 +184,107 @@ def test_the_own_clients_of_a_master_may_lose_it_only_after_a_long_absence(ended
     lost, kept = (replace(one, origin="a", depends_on=frozenset("a"), reset_s=17) for one in (IDLE, FIXED))
     facts = {"absences": [Absence("a", 10, ended_s)], "step_downs": [StepDown("a", 10, is_intended=False)]}
     assert broken(lost, kept, **facts) == expected
+
+
+STREAMED = replace(IDLE, depends_on=frozenset("a"), opened_s=5, answered_s=5, is_of_stream=True)
+PAUSE = Fault("pause", "a", 10, 11.9, settled_s=12.2)
+STARTED = [Call("a", 1, "web", "BACKUP", "MASTER"), Call("b", 1, "web", "INIT", "BACKUP")]
+
+
+def messages(**facts):
+    return [violation.what for violation in elections.check(Record(**facts))]
+
+
+def hook_messages(fault, *calls, master="a"):
+    states = {"web": {host: "MASTER" if host == master else "BACKUP" for host in "ab"}}
+    return messages(has_hook=True, faults=[fault], calls=[*STARTED, *calls], states=states)
+
+
+def test_a_loss_belongs_to_the_last_fault_before_it_and_is_counted_by_when_the_connection_was_opened():
+    connections = [
+        replace(STREAMED, reset_s=11),
+        replace(STREAMED, opened_s=11, reset_s=13),
+        replace(STREAMED, opened_s=11, answered_s=math.inf),
+        replace(STREAMED, opened_s=11, reset_s=21),
+        replace(STREAMED, survived=True),
+        replace(IDLE, is_twin=True),
+    ]
+    record = Record(connections, faults=[PAUSE, Fault("death", "a", 20, 25)])
+    assert losses(record) == [{"before": 1, "during": 2}, {"before": 1, "during": 0}]
+
+
+@pytest.mark.parametrize(
+    "facts, expected",
+    [
+        ({"has_hook": True, "faults": [PAUSE]}, ["Brief fault"]),
+        ({"has_hook": True, "faults": [PAUSE], "stalls": [(11, 0.5)]}, []),
+        ({"has_hook": True, "faults": [PAUSE._replace(name="link-down")]}, []),
+        ({"faults": [PAUSE]}, []),
+    ],
+    ids=["hook", "stalled", "lost carrier", "no hook"],
+)
+def test_only_a_group_with_a_hook_has_to_keep_the_connections_of_a_brief_fault(facts, expected):
+    assert broken(replace(STREAMED, opened_s=11, reset_s=12), **facts) == expected
+
+
+@pytest.mark.parametrize("died_s, expected", [(5.2, []), (8, ["No hang"])])
+def test_a_client_of_the_stream_may_hang_only_if_its_host_died_right_after_the_handshake(died_s, expected):
+    assert broken(replace(STREAMED, hangs=True), absences=[Absence("a", died_s)]) == expected
+
+
+def test_a_master_that_need_not_return_may_lose_its_connections():
+    step_downs = [StepDown("a", 10, 11, is_intended=False, forgoes_return=True)]
+    assert broken(replace(IDLE, reset_s=11), FIXED, KEPT, step_downs=step_downs) == []
+
+
+@pytest.mark.parametrize("times_s, count", [((1, 5), 0), ((1, 5, 9), 1), ((1, 5, 62), 0)])
+def test_a_master_returns_at_most_twice_in_a_minute(times_s, count):
+    assert len(messages(moves=[Move("a", at_s, True, "returned") for at_s in times_s])) == count
+
+
+@pytest.mark.parametrize("ended_s, count", [(12, 0), (16, 1)])
+def test_a_master_does_not_return_after_reset_after(ended_s, count):
+    faults = [Fault("pause", "a", 10, ended_s, ended_s + 1)]
+    assert len(messages(faults=faults, moves=[Move("a", ended_s + 0.1, True, "returned")])) == count
+
+
+@pytest.mark.parametrize("at_s, stalls, count", [(11, [], 0), (15, [], 1), (15, [(14.4, 0.6)], 0)])
+def test_a_backup_takes_over_only_in_a_fault_or_a_stall(at_s, stalls, count):
+    assert len(messages(faults=[PAUSE], stalls=stalls, moves=[Move("b", at_s, True, "master-timed-out")])) == count
+
+
+def test_a_brief_pause_runs_no_hook_and_the_last_call_to_master_runs_on_the_master():
+    stand_in = Call("b", 10.2, "web", "BACKUP", "MASTER", "master-host-dead"), Call("b", 12, "web", "MASTER", "BACKUP")
+    assert hook_messages(PAUSE) == []
+    assert hook_messages(PAUSE, *stand_in) == [
+        "a brief pause of a ran the hook of b (MASTER, master-host-dead)",
+        "the last call to MASTER ran on b, which is not the master",
+    ]
+
+
+@pytest.mark.parametrize("stopped_s, count", [(10, 0), (13, 1)])
+def test_a_master_without_a_carrier_gets_its_call_before_its_successor(stopped_s, count):
+    calls = Call("a", stopped_s, "web", "MASTER", "INIT"), Call("b", 12, "web", "BACKUP", "MASTER")
+    back = Call("a", 16, "web", "INIT", "BACKUP")
+    assert len(hook_messages(Fault("link-down", "a", 10, 16, 17), *calls, back, master="b")) == count
+
+
+def test_a_master_does_not_return_after_its_hook_has_stopped_the_server():
+    fault = Fault("link-down", "a", 10, 11, 12)
+    stop = Call("a", 10, "web", "MASTER", "BACKUP")
+    assert hook_messages(fault, stop) == ["a is MASTER, but its last call was BACKUP"]
+    back = Call("a", 11, "web", "BACKUP", "MASTER", "returned")
+    assert hook_messages(fault, stop, back) == ["a returned after its hook was told to stop"]
+
+
+@pytest.mark.parametrize(
+    "ours, theirs, comparable, count",
+    [((55,), (40,), 1, 0), ((56,), (40,), 1, 1), ((56, 50), (40, 40), 1, 0), ((90,), (0,), 0, 0)],
+    ids=["noise", "more", "not repeated", "need not return"],
+)
+def test_a_round_costs_more_than_in_a_release_only_beyond_the_noise(ours, theirs, comparable, count):
+    def plays(counts):
+        common = {"connections": 100, "faults": [["cut"]], "comparable_faults": comparable}
+        return [common | {"lost": [{"before": 0, "during": lost}]} for lost in counts]
+
+    assert len(excesses(plays(ours), plays(theirs))) == count
