@@ -139,6 +139,7 @@ def _connections(rounds: Sequence[Mapping[str, Any]]) -> list[str]:
 def _losses(rounds: Sequence[Mapping[str, Any]]) -> list[str]:
     lines = ["", "## Lost connections", ""]
     lines += ["A loss belongs to the last fault that began before the client noticed it."]
+    lines += ["If the client noticed it only at the end, it belongs to the first fault that moved the address."]
     lines += ["The connection was opened either before that fault, or during it and the recovery from it.", ""]
     names = ["lost"]
     titles = ["setup", "fault", "how many times", "opened before", "opened during"]

@@ -2,13 +2,16 @@
 
 import pytest
 
+from chaos.connections.compare import play_all
 from chaos.connections.plan import Plan, Step
 from chaos.connections.play import play_round
 from lab.released import unpack
+from lab.sidecar import SOURCES
 
 pytestmark = pytest.mark.needs("netns", "nft", "ipv6")
 VERSION_0_4_0 = "5f5ab707"
 VERSION_0_5_0 = "0afa4a69"
+VERSION_0_6_0 = "7fb5c9c3"
 INTERRUPTIONS = {
     "pause": Plan(0, "hosts", (Step("pause", lasts_s=2.0),)),
     "cut": Plan(0, "cluster", (Step("cut", lasts_s=2.0),)),
@@ -19,6 +22,16 @@ INTERRUPTIONS = {
     "advert network": Plan(0, "hosts", (Step("cut-adverts", "backup", 7.0),)),
     "neighbor": Plan(0, "hosts", (Step("handover"), Step("cut-rack", "backup", 7.0))),
 }
+ON_PLAIN_HOSTS = {
+    "hook, pause": ("hook", Step("pause", lasts_s=1.0), "Hook: a brief pause"),
+    "hook, hang": ("hook", Step("hang", lasts_s=1.5), "Brief fault: lost in a hang"),
+    "hook, carrier": ("hook", Step("link-down", lasts_s=6.0), "Hook: in a link-down"),
+    "masquerade": ("masquerade", Step("pause", lasts_s=1.0), "No false alarm: lost, but kept"),
+    "port forward": ("port-forward", Step("pause", lasts_s=1.0), "No false alarm: lost, but kept"),
+    "firewall": ("firewall", Step("pause", lasts_s=1.0), "No false alarm: lost, but kept"),
+    "flap": ("hosts", Step("flap", lasts_s=1.0), "Return: a returned more than 2 times"),
+}
+"""The setup, the fault, and the rule that 0.6.0 violates."""
 
 
 @pytest.mark.slow
@@ -79,3 +92,34 @@ def test_a_round_finds_that_0_5_0_loses_connections_to_living_pods_of_a_spread_a
     plan = Plan(0, "spread-cluster", (Step("death"),))
     result = play_round(plan, tmp_path, unpack(VERSION_0_5_0, tmp_path) / "sidecar")
     assert any(message.startswith("Spread") for message in result["violations"]), result
+
+
+@pytest.mark.acceptance
+@pytest.mark.parametrize("name", ON_PLAIN_HOSTS)
+def test_an_interruption_of_a_plain_host_violates_no_rule(tmp_path, name):
+    setup, step, _ = ON_PLAIN_HOSTS[name]
+    result = play_round(Plan(0, setup, (step,)), tmp_path)
+    assert result["violations"] + result["errors"] == []
+
+
+@pytest.mark.acceptance
+@pytest.mark.parametrize("name", ON_PLAIN_HOSTS)
+def test_a_round_finds_the_harm_of_an_early_move_in_0_6_0(tmp_path, name):
+    setup, step, violation = ON_PLAIN_HOSTS[name]
+    result = play_round(Plan(0, setup, (step,)), tmp_path, unpack(VERSION_0_6_0, tmp_path) / "sidecar")
+    assert any(message.startswith(violation) for message in result["violations"]), result
+
+
+@pytest.mark.acceptance
+@pytest.mark.parametrize("older_member", [0, 1], ids=["master", "backup"])
+def test_a_group_with_a_hook_keeps_one_master_while_a_member_has_the_defaults_of_0_6_0(tmp_path, older_member):
+    plan = Plan(0, "hook", (Step("pause", lasts_s=1.0), Step("handover")), older_member=older_member)
+    result = play_round(plan, tmp_path, older=unpack(VERSION_0_6_0, tmp_path) / "sidecar")
+    assert result["violations"] + result["errors"] == []
+
+
+@pytest.mark.acceptance
+@pytest.mark.timeout(300)
+def test_a_comparison_finds_that_a_pause_costs_more_in_0_5_0(tmp_path):
+    result = play_all(INTERRUPTIONS["pause"], tmp_path, unpack(VERSION_0_5_0, tmp_path) / "sidecar", compared=SOURCES)
+    assert any(message.startswith("Costs more") for message in result["violations"]), result

@@ -4,6 +4,7 @@ Each fault raises LabError unless it can show that it took effect.
 """
 
 import contextlib
+import itertools
 import json
 import math
 import os
@@ -85,11 +86,7 @@ class Faults:
             ended_s = back_s if returns else math.inf
             step_down = StepDown(move.host, move.at_s, ended_s, group is TWIN)
             step_down = self._with_cause(step_down, moves)
-            interruptions = sum(
-                one.host == move.host and not one.is_intended and move.at_s - one.began_s < RETURN_WINDOW_S
-                for one in step_downs
-            )
-            if interruptions >= MAX_RETURNS and not step_down.is_intended:
+            if not step_down.is_intended and _recent_returns(step_downs, move.at_s) >= MAX_RETURNS:
                 step_down = step_down._replace(forgoes_return=True)
             step_downs.append(step_down)
         return step_downs
@@ -319,6 +316,13 @@ class Faults:
         # The next fault could cut off a client whose reset is still due.
         due_s = DUE_S + (booted_s if name == self._setup.only_pod_on else began_s)
         self._wait(lambda: False, due_s - time.monotonic())
+
+
+def _recent_returns(step_downs, now):
+    """Count the returns in a group by its stand-ins, because a master that was cut off logs no change of state."""
+    times_s = [one.began_s for one in step_downs if one.was_stand_in and now - one.began_s < RETURN_WINDOW_S]
+    # Two stand-ins that step down together make way for one return.
+    return sum(later - earlier > 1 for earlier, later in itertools.pairwise([-math.inf, *times_s]))
 
 
 def _is_stopped(pid):

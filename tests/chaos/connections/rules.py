@@ -204,7 +204,15 @@ class Record:
         return self.has_hook and fault.name in ("pause", "cut", "hang") and length_s <= BRIEF_S
 
     def culprit(self, connection):
-        """Return the index of the last fault that began before a client noticed its loss."""
+        """Return the index of the last fault that began before a client noticed its loss.
+
+        A client that noticed it only at the end has lost its connection in the first fault that moved the address.
+        """
+        if connection.answered_s < self.ended_s <= connection.reset_s:
+            for place, fault in enumerate(self.faults):
+                since_s = max(fault.began_s - RACE_S, connection.opened_s)
+                if any(since_s <= move.at_s <= fault.settled_s for move in self.moves):
+                    return place
         was_unanswered = connection.answered_s == connection.reset_s == math.inf
         noticed_s = connection.opened_s if was_unanswered else connection.reset_s
         return max((place for place, one in enumerate(self.faults) if one.began_s <= noticed_s), default=0)

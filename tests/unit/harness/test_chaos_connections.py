@@ -93,7 +93,7 @@ def test_a_stall_extends_only_the_time_limit_that_it_falls_into(stall, expected)
 
 
 def test_a_seed_decides_the_plan_and_every_setup_meets_every_fault():
-    plans = [make_plan(1, number) for number in range(1000)]
+    plans = [make_plan(1, number) for number in range(3000)]
     assert plans[9] == make_plan(1, 9) != make_plan(2, 9)
     met = {(plan.setup, step.fault) for plan in plans for step in plan.steps}
     on_nodes = {(name, "cut-adverts") for name, setup in SETUPS.items() if setup.policy}
