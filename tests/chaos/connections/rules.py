@@ -304,7 +304,8 @@ def _hang(record, connection):
             return f"not reset within {DUE_S:g} s after {absence.host} had gone"
     for step_down in _step_downs(record, connection, others):
         due_s = record.after(step_down.began_s, DUE_S)
-        is_disturbed = any(step_down.began_s < fault.began_s < due_s for fault in record.faults)
+        # A flapping carrier is one fault with several absences.
+        is_disturbed = any(step_down.began_s < one.began_s < due_s for one in (*record.faults, *record.absences))
         is_late = due_s < min(step_down.ended_s, connection.reset_s) and not connection.survived
         if step_down.is_intended and is_late and not is_disturbed:
             return f"not reset within {DUE_S:g} s after {step_down.host} had stepped down"

@@ -167,6 +167,11 @@ def test_a_client_is_woken_after_a_handover_unless_the_next_fault_prevents_it(fa
     assert broken(replace(IDLE, reset_s=20), step_downs=[StepDown("a", 10)], faults=faults) == expected
 
 
+def test_the_next_absence_of_a_flapping_master_may_delay_the_reset_of_its_stand_in():
+    facts = {"faults": [Fault("flap", "c", 8, 16)], "absences": [Absence("c", 8, 10), Absence("c", 12, 14)]}
+    assert broken(replace(IDLE, reset_s=20), step_downs=[StepDown("b", 10)], **facts) == []
+
+
 @pytest.mark.parametrize("dead, expected", [("a", ["Spread"]), ("b", [])])
 def test_a_connection_to_a_spread_address_depends_only_on_the_node_of_its_pod(dead, expected):
     lost = replace(IDLE, is_spread=True, server="b", reset_s=13)
