@@ -32,6 +32,8 @@ class Backup:
         """The connections that the master may not know, because it never fetched our list."""
         if not leftovers.are_reported:
             self._unshared = member.table.inherited | member.table.own
+        self._dead: dict[bytes, bytes] | None = None
+        """The closed sockets, for as long as their report may have to be repeated."""
         self._copied_from = ""
         self._former_copy: dict[bytes, bytes] = {}
         """The last list of a master that sends its list again."""
@@ -70,6 +72,12 @@ class Backup:
                 if message.kind is not Kind.BEGIN and not self._has_met_master:
                     self._has_met_master = True
                     self._member.tasks.start(self._clean_up())
+                elif message.kind is not Kind.BEGIN and self._dead is not None:
+                    self._member.tasks.start(self._report_lost(self._dead))
+
+    def unreported(self) -> dict[bytes, bytes]:
+        """Return the connections of the last time as master whose clients may not be awake."""
+        return self._unshared
 
     def _compare_copies(self, kind: Kind) -> None:
         """Report the connections that the same master no longer lists.
@@ -156,6 +164,10 @@ class Backup:
         dead = await self._leftovers.find_dead()
         await self._report_lost(dead)
         await member.close_sockets(list(dead.items()))
+        # The master may have been away just then, so the next one that we meet gets the report too.
+        self._dead = dead
+        await asyncio.sleep(_STALE_S)
+        self._dead = None
         await _free([self._unshared])
 
     async def _report_lost(self, dead: Collection[bytes]) -> None:

@@ -198,7 +198,9 @@ class GroupClients:
             if role.is_master:
                 self._member.tasks.cancel()
                 self._upstream.subscribe(role)
+                unreported = self._phase.unreported() if isinstance(self._phase, Backup) else {}
                 self._phase = Master(self._member, self._upstream)
+                self._member.tasks.start(self._phase.wake_unlisted(unreported))
         if isinstance(self._phase, Master):
             self._phase.review()
         elif isinstance(self._phase, Backup):

@@ -102,6 +102,12 @@ class Master:
             keys = await select(keys, lambda key: key not in takeover)
         await self._waker.wake(keys)
 
+    async def wake_unlisted(self, connections: dict[bytes, bytes]) -> None:
+        """Wake the clients of this host's last time as master that the predecessor did not list."""
+        async for batch in in_batches(list(connections), MAX_RECORDS):
+            table = self._member.table
+            self._give_up([(key, connections[key]) for key in batch if key not in table])
+
     def from_master(self, message: Message) -> None:
         """Handle a message of the predecessor."""
         if message.kind is Kind.DEAD:

@@ -48,6 +48,8 @@ class Role(NamedTuple):
     """Whether this former master was only interrupted, and may take the addresses back."""
     silent_since: float | None = None
     """When this master last heard the predecessor for which it holds. None if it does not hold."""
+    has_third_member: bool = False
+    """Whether this member knows at least two others."""
 
 
 class Host(Protocol):

@@ -29,6 +29,10 @@ class NewMaster:
         """The predecessor's list. A client stays in it when its packets pass through this host."""
         self._served_at = member.role().silent_since or member.now()
         """When the predecessor last advertised, or confirmed that it still serves."""
+        if member.role().has_third_member:
+            # That member may still hear the predecessor, and says so after the next advert.
+            report_s = member.config.advertisement_interval_s + 2 * _ASK_INTERVAL_S
+            self._served_at = max(self._served_at, member.now() + report_s - member.limit_s)
         self._has_left = asyncio.Event()
         self.has_left_for_good = False
         """Whether the predecessor has said that it does not plan to return."""

@@ -50,6 +50,7 @@ def role_of(runner: GroupRunner | None, snapshot: Links) -> Role:
         has_only_advert_link=_has_only_advert_link(runner),
         holds_until=runner.hold_keeper.ends_at,
         may_return=engine.may_return,
+        has_third_member=engine.strict is not None and len(engine.strict.peers) > 1,
         silent_since=None if engine.hold.began_at is None else engine.hold.silent_since,
     )
 
