@@ -80,7 +80,7 @@ def test_the_former_master_is_told_before_its_successor_which_then_resets(world,
     since = world.now
     (LEAVING | LEAVING_TOGETHER)[way](a)
     world.until(lambda: b.has(VIP4))
-    world.run(0.2)
+    world.run(0.25)
     assert first_call(a, ("BACKUP", "INIT"), since) < first_call(b, ("MASTER",), since)
     assert resets(b)
 

@@ -285,6 +285,18 @@ def test_a_master_without_a_link_for_its_adverts_leaves_if_a_filter_drops_direct
 
 
 @MACS
+def test_a_compatible_master_without_a_link_for_its_adverts_leaves(world, mac):
+    authentication = {"mode": "Compatible", "key_file": str(world.directory / "password")}
+    (world.directory / "password").touch(mode=0o600)
+    (world.directory / "password").write_text("secret")
+    fields = {"authentication": authentication, "advertisement_interval": "1s", "ignore_carrier": True}
+    a, _ = start_with_cable(world, mac_address=mac, advert_interface=CABLE, **fields)
+    a.unplug(CABLE)
+    world.run(15)
+    assert world.masters() == "b"
+
+
+@MACS
 @pytest.mark.parametrize("master_for_s", [5, 40])
 def test_a_master_without_a_link_for_its_adverts_does_not_leave_for_a_host_that_is_no_member(world, mac, master_for_s):
     """Such a host, as a router with proxy ARP, also keeps the backup from taking over."""

@@ -1,5 +1,7 @@
 """A master returns only when that helps: in time, able to serve, and at most twice in a minute."""
 
+import math
+
 import pytest
 
 from lab.sidecar import VIP4, group
@@ -94,7 +96,7 @@ def test_the_address_leaves_a_flapping_carrier_after_two_returns(world, period_s
         world.run(period_s - 1)
     assert (world.masters(), len(a.takeovers(since))) == ("b", 2)
     assert len(b.takeovers(since)) == (1 if fields else 3)
-    assert "returned twice within a minute" in a.log()
+    assert "second time within a minute" in a.log()
 
 
 @pytest.mark.parametrize("fault", ["cut", "pause", "hung sidecar"])
@@ -116,6 +118,7 @@ def test_a_failover_is_quick_again_a_minute_after_the_returns(world, quiet_s, li
         interrupt(world, a, "pause", 1)
         world.run(2)
     world.run(quiet_s)
+    assert bool(b.group()["flapping_s"]) == (quiet_s < 60)
     a.cut_power()
     assert limit_s - 0.4 < world.until(lambda: b.has(VIP4)) < limit_s
 
@@ -159,3 +162,95 @@ def test_a_shorter_interval_is_not_reported_as_a_pause(world):
     a.reload(group(advertisement_interval="100ms"))
     world.run(2)
     assert "sent no advert" not in a.log()
+
+
+def test_a_flapping_master_does_not_come_back_by_preemption(world):
+    a, _ = world.start_group(2, preemption={"enabled": True})
+    world.run(35)
+    since = world.now
+    for _ in range(6):
+        interrupt(world, a, "carrier", 1)
+        world.run(7)
+    assert (world.masters(), len(a.takeovers(since))) == ("b", 2)
+    assert "returned twice within a minute; it resumes in" in a.group()["preemption_suspended"]
+    world.run(30)
+    assert world.masters() == "a"
+
+
+@pytest.mark.parametrize("fields", [{}, WAITING], ids=["Probe", "DeadTime"])
+def test_a_third_member_that_hears_both_masters_spares_silent_clients_and_counts_no_flapping(world, fields):
+    a, b, c = start(world, (200, 150, 100), **fields)
+    silent = connect(world)[1]
+    world.lan.network.partition({a.number}, {b.number})
+    world.run(8)
+    assert (world.masters(), silent.reset_at) == ("ab", math.inf)
+    assert c.group()["flapping_s"] == 0
+
+
+@pytest.mark.parametrize("then, after_s", [("carrier", 2.5), ("carrier", 2.9), ("death", 2.5)])
+def test_the_silent_clients_of_a_stand_in_are_reset_although_the_master_is_away_again(world, then, after_s):
+    a, _ = start(world)
+    connect(world)
+    interrupt(world, a, "cut", 1)
+    world.run(5)
+    a.cut()
+    world.run(1)
+    accepted = ClientConnection(world.clock, world.client(), is_busy=False)
+    a.heal()
+    world.run(after_s)
+    a.cut_power() if then == "death" else interrupt(world, a, then, 1)
+    world.run(15)
+    assert accepted.reset_at < math.inf
+
+
+@pytest.mark.parametrize("seconds", [0.5, 1.5])
+def test_a_backup_that_is_cut_off_again_and_again_slows_no_failover(world, seconds):
+    a, b, c = start(world, (200, 150, 100))
+    connect(world)
+    for _ in range(3):
+        interrupt(world, b, "cut", seconds)
+        world.run(2)
+    assert [host.group()["flapping_s"] for host in (a, b, c)] == [0, 0, 0]
+
+
+def test_a_flapping_switch_costs_no_connection(world):
+    a, b = start(world, (100, 200))
+    connections = connect(world)
+    for _ in range(4):
+        b.unplug()
+        interrupt(world, a, "carrier", 1)
+        b.heal()
+        world.run(8)
+    assert (world.masters(), [one.works for one in connections]) == ("a", [True, True])
+
+
+def test_a_check_that_fails_for_a_moment_after_the_carrier_is_back_prevents_no_return(world):
+    a, _ = start(world, health_checks=[CHECK | {"period": "60s"}])
+    a.service().exit_code = 1
+    interrupt(world, a, "carrier", 1)
+    world.clock.after(0.25, a.programs.clear)
+    world.run(1)
+    assert world.watch(5) == ["a"]
+
+
+@pytest.mark.parametrize("after_s", [0.005, 0.02, 0.05, 0.09, 0.11])
+def test_a_waiting_backup_whose_cut_ends_just_after_its_takeover_resets_no_client(world, after_s):
+    _, b = start(world, **WAITING)
+    connections = connect(world)
+    b.cut()
+    world.until(lambda: b.has(VIP4))
+    world.run(after_s)
+    b.heal()
+    world.run(5)
+    assert (world.masters(), [one.works for one in connections]) == ("a", [True, True])
+
+
+@pytest.mark.parametrize("fault", ["pause", "carrier"])
+def test_a_long_interval_leaves_a_master_two_seconds_to_return(world, fault):
+    a, _ = start(world, advertisement_interval="3s")
+    connections = connect(world)
+    a.wait_for_advert()
+    world.run(2.9)
+    interrupt(world, a, fault, 1.9)
+    world.run(10)
+    assert (world.masters(), [one.works for one in connections]) == ("a", [True, True])

@@ -10,10 +10,10 @@ A return costs the connections that the successor has accepted, so it has to be 
 - A master with a hook does not return, because the hook may have stopped its service.
 - A master returns only while it can serve.
 - After two returns within a minute, the group is *flapping*. A master that steps down then stays a
-  backup. One that is only paused or cut off would continue without asking, so the backups wait for
-  it as carp(4) does, instead of standing in a third time.
+  backup, and does not preempt. One that is only paused or cut off would continue without asking, so
+  the backups wait for it as carp(4) does, instead of standing in a third time.
 
-A former master without the right to return still goes first if no member has replaced it.
+A former master without the right to return still gets a head start if all members were away.
 """
 
 from typing import NamedTuple
@@ -32,8 +32,8 @@ _REASONS_OF_SILENCE = (Reason.MASTER_TIMED_OUT, Reason.MASTER_HOST_DEAD, Reason.
 _GAP_S = 1.0
 """A backup whose next advert or timer is later than this may have been without contact."""
 _FLAPPING = (
-    "the master has returned twice within a minute, so until that minute is over, a master that "
-    "steps down does not return, and a failover takes 3 s; check the cables and the load"
+    "the master returns for the second time within a minute; for the rest of that minute there is "
+    "no third return, and a failover takes 3 s; check the cables and the load of its host"
 )
 
 
@@ -42,6 +42,13 @@ class _Run(NamedTuple):
 
     master: MasterSeen
     epoch: int
+
+
+class _StandIn(NamedTuple):
+    """The last master, if it was holding. It can be this member."""
+
+    sender_id: int
+    since: float
 
 
 class _Interruption(NamedTuple):
@@ -67,8 +74,7 @@ class Absence:
         self._its_predecessor: _Run | None = None
         """The last master that did not hold, for which a holding one waits."""
         self._its_hold_began_at: float | None = None
-        self._stand_in = 0
-        """The ID of the last master if it was holding, and otherwise 0. It can be this member."""
+        self._stand_in: _StandIn | None = None
         self._heard_since = 0.0
         """Since when adverts have arrived without a long gap, which proves contact."""
         self._listens_since = 0.0
@@ -134,13 +140,13 @@ class Absence:
     def _provisional_until(self, interruption: _Interruption) -> float:
         return min(interruption.provisional_until, self._member.provisional_until)
 
-    def _count_return(self, now: float) -> None:
+    def _count_return(self, left_at: float, now: float) -> None:
+        """Count the return of a master that was replaced at ``left_at``."""
         member = self._member
-        # The adverts of the two masters may arrive in turn for a moment.
-        if now - member.returned_at[-1] > _GAP_S:
-            was_flapping = member.is_flapping(now)
-            member.returned_at.append(now)
-            if member.is_flapping(now) and not was_flapping:
+        # A backup may hear both masters in turn, which is still one return.
+        if member.returned_at[-1] < left_at:
+            member.note_return(now)
+            if member.is_flapping(now):
                 member.effects.append(ReportProblem(_FLAPPING))
 
     # ---- another member was master ---------------------------------------------------------------
@@ -149,28 +155,35 @@ class Absence:
         """Record an advert that this member has received as a backup."""
         now = master.seen_at
         sender_id = master.rank.sender_id
-        awaited_id = self._its_predecessor.master.rank.sender_id if self._its_predecessor else 0
-        if sender_id == awaited_id and self._stand_in not in (0, sender_id):
-            self._count_return(now)
-        self._stand_in = sender_id if advert.rank.is_holding else 0
+        if self._stand_in and self._was_replaced_by(self._stand_in, sender_id):
+            self._count_return(self._stand_in.since, now)
+        since = now - (advert.master_for_s or 0.0)
+        self._stand_in = _StandIn(sender_id, since) if advert.rank.is_holding else None
         before = self._last_master.master if self._last_master else None
         if before is None or now - before.seen_at > max(_GAP_S, 1.25 * advert.interval_s):
             self._heard_since = now
         self._last_master = _Run(master, self._epoch_of(sender_id))
         self._note_fitness(advert.rank)
         if advert.rank.is_holding:
-            self._its_hold_began_at = now - (advert.master_for_s or 0.0)
+            self._its_hold_began_at = since
         else:
             self._its_hold_began_at = None
             self._its_predecessor = self._last_master
             self._interruption = None
         self._member.hold_off.await_recovery(self._recovery_ends_at(advert, now))
 
+    def _was_replaced_by(self, stand_in: _StandIn, sender_id: int) -> bool:
+        """Return whether the sender is a master that has been silent since the stand-in began."""
+        if self._its_predecessor is None or sender_id == stand_in.sender_id:
+            return False
+        awaited = self._its_predecessor.master
+        return awaited.rank.sender_id == sender_id and awaited.seen_at < stand_in.since
+
     def note_bow_out(self, rank: Rank, now: float) -> None:
         """Record that the master of this backup leaves."""
         self._note_fitness(rank)
         self._listens_since = now
-        self._stand_in = 0
+        self._stand_in = None
         if not self.is_unplugged:
             self._last_master = None
 
@@ -208,7 +221,8 @@ class Absence:
         if member.hold_ends_at(now) is not None:
             # It has only stood in, so a handover that the user had asked for still applies.
             member.hold_off.stood_in()
-            self._stand_in = member.rank.sender_id
+            if not member.hold.lacks_contact:  # Otherwise this host was the one that was cut off.
+                self._stand_in = _StandIn(member.rank.sender_id, member.since)
         if member.rank.fitness is Fitness.UNREACHABLE:
             self.interrupt(now)
 
@@ -255,10 +269,13 @@ class Absence:
         if interruption and self.has_right and reason in (Reason.RETURNED, Reason.NOBODY_THERE):
             member.claim.resume(interruption.term)
             member.provisional_until = self._provisional_until(interruption)
-            self._count_return(now)
+            # If no backup has taken over for a whole dead time, all were away together.
+            is_alone = now - interruption.at < member.timing.shortest_dead_time_s
+            if reason is Reason.RETURNED or is_alone:
+                self._count_return(interruption.at, now)
         self._interruption = None
         self._its_hold_began_at = None
-        self._stand_in = 0
+        self._stand_in = None
         self.is_unplugged = False
 
     def _silent_since(self, former: _Run | None, now: float) -> float:
@@ -267,4 +284,6 @@ class Absence:
         if member.is_flapping(now) and not self.is_interrupted:
             return now - member.config.hold_s  # It has no right to return once more.
         heard_at = former.master.seen_at if former else now
-        return max(heard_at, member.since, self._listens_since)
+        # A long interval must not use up the time of a master that has paused only just now.
+        spare_s = max(0.0, member.timing.interval_s - _GAP_S)
+        return min(now, max(heard_at + spare_s, member.since, self._listens_since))

@@ -3,7 +3,6 @@
 from dataclasses import replace
 
 from carp_protocol.effects import Announce, ReportProblem, State
-from carp_protocol.election.hold import CONTACT_S
 from carp_protocol.election.member import Member
 from carp_protocol.election.timing import FOLLOW_UP_S, HANDOVER_LIMIT_S, PARKED_S
 from carp_protocol.packets.compatible import CompatibleCodec
@@ -54,10 +53,8 @@ class Advertiser:
         self.due_at = member.timing.next_advert_at(member.rank.advskew, now)
         if again and member.strict:
             self.due_at = min(self.due_at, now + FOLLOW_UP_S)
-        # A former master that was only cut off answers the last advert of a hold.
-        last_call_at = (member.hold_ends_at(now) or now) - CONTACT_S
-        if member.strict and last_call_at > now + FOLLOW_UP_S:
-            self.due_at = min(self.due_at, last_call_at)
+        if member.strict:
+            self.due_at = min(self.due_at, member.hold.last_call_at(member.config.hold_s, now))
 
     def reassert(self, now: float) -> None:
         """Advertise and announce at once, to win clients and switches back from another master."""

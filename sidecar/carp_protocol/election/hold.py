@@ -87,4 +87,12 @@ class ResetHold:
         if self.lacks_contact or not can_serve:
             return self.began_at + max(limit_s, DOUBT_S)
         absent_since = self.silent_since if self.was_in_contact else self._contact_at
-        return max(absent_since + limit_s, self.began_at) + CONTACT_S
+        return max(absent_since + limit_s, self.began_at + CONTACT_S) + CONTACT_S
+
+    def last_call_at(self, limit_s: float, now: float) -> float:
+        """Return when to send an advert that a former master can answer before the hold ends."""
+        if self.began_at is None or not self.is_possible:
+            return math.inf
+        ends_at = self.ends_at(limit_s, can_serve=True) or now
+        calls = self.began_at + CONTACT_S, ends_at - CONTACT_S
+        return min((at for at in calls if now < at < ends_at), default=math.inf)

@@ -121,7 +121,12 @@ class Member:
 
     def is_flapping(self, now: float) -> bool:
         """Return whether masters have returned so often that none should (``absence.py``)."""
-        return now - self.returned_at[0] < _FLAP_WINDOW_S
+        return now < self.hold_off.flapping_until
+
+    def note_return(self, now: float) -> None:
+        """Record that a master has returned."""
+        self.returned_at.append(now)
+        self.hold_off.flapping_until = self.returned_at[0] + _FLAP_WINDOW_S
 
     def patient_interval_s(self, interval_s: float, now: float) -> float:
         """Return the interval by which this backup measures the silence of a master."""

@@ -83,6 +83,8 @@ class Suspension(Enum):
     """The successor of a forced or prepared handover still has time to become able to serve."""
     RECOVERY = "recovery"
     """Both hosts are back from an outage, and the checks of the master may pass in a moment."""
+    FLAPPING = "flapping"
+    """Masters have returned twice within a minute."""
     CHECKS = "checks"
     """It was master until an interruption, and its health checks have not passed since."""
 
@@ -91,6 +93,7 @@ _BLOCKS = {
     Suspension.HANDOVER: Motive.PRIORITY,
     Suspension.ADDRESS_FAILED: ~Motive(0),
     Suspension.OVERLOAD: Motive.PRIORITY,
+    Suspension.FLAPPING: Motive.PRIORITY,
     Suspension.DELAY: Motive.PRIORITY,
     Suspension.MAC_TEST: Motive.PRIORITY | Motive.CORRECTION,
     Suspension.SYNC_GROUP: Motive.PRIORITY | Motive.CORRECTION | Motive.RETURN,
@@ -135,6 +138,8 @@ class PreemptionHoldOff:
     """The value of ``handed_over`` before this member last became master."""
     recovering_until: float = 0.0
     """Until this time the master keeps the addresses, because an outage has hit it too."""
+    flapping_until: float = -math.inf
+    """A minute after the last but one return of a master."""
     waits_for_checks: bool = False
     """Whether the health checks have yet to pass after an interruption. The caller sets it."""
 
@@ -157,6 +162,8 @@ class PreemptionHoldOff:
                 return self.forced_until
             case Suspension.RECOVERY:
                 return self.recovering_until
+            case Suspension.FLAPPING:
+                return self.flapping_until
             case Suspension.CHECKS:
                 return _forever_if(self.waits_for_checks)
 

@@ -343,7 +343,7 @@ GROUP = Table(
         "Time between two adverts, 10ms to 60s in Strict mode. Compatible: whole seconds, 1s to "
         "254s.",
         Scope.CARP_POOL,
-        left_out="200ms, or 1s in Compatible mode",
+        left_out="200ms, or 1s in Compatible mode or with a hook",
     ),
     Setting(
         "authentication",
@@ -438,7 +438,7 @@ GROUP = Table(
         "How a backup finds out that a master whose advert is late is dead. Probe: it asks the "
         "master's host and sidecar. DeadTime: it waits until three are missing.",
         Scope.CARP_POOL,
-        left_out="Probe, or DeadTime in Compatible mode",
+        left_out="Probe, or DeadTime in Compatible mode or with a hook",
         dispensable=True,
         old=OldSpelling(
             "suspicion", Flag(), lambda on: "Probe" if on else "DeadTime", key="suspicion"

@@ -183,6 +183,9 @@ def _notes(group: _Group) -> list[str]:
         notes.append(f"out of the election{reasons}")
     elif demotion["total"]:
         notes.append(f"demoted by {demotion['total']}{reasons}")
+    if flapping_s := group.get("flapping_s"):
+        remaining = format_duration(flapping_s)
+        notes.append(f"the master has returned twice, so a failover is slow for {remaining}")
     if why := group.get("preemption_suspended"):
         notes.append(f"preemption is suspended because {why}")
     return notes + list(group["warnings"])
@@ -219,6 +222,7 @@ def group_detail(status: Mapping[str, Any], group: _Group) -> list[str]:
         ),
         ("Demotion", _demotion_detail(group["demotion"])),
         ("Mode", f"{group['mode']}, an advert every {format_interval(group['interval_s'])}"),
+        *([("Detection", group["detection"])] if "detection" in group else []),
         ("MAC", group["virtual_mac"] or "interface"),
         ("Fence", _fence_detail(group["fence"])),
         ("Transitions", f"{group['transitions']}{_counts(group['transitions_by_reason'])}"),

@@ -128,6 +128,7 @@ def group_status(
         "advskew": config.advskew,
         "mode": config.authentication.mode.value,
         "interval_s": config.advertisement_interval_s,
+        "detection": config.detection.value,
         "virtual_mac": config.virtual_mac_address if config.has_virtual_mac else None,
         "preemption": config.preemption.enabled and not suspended,
         "preemption_suspended": suspended,
@@ -135,6 +136,7 @@ def group_status(
         # an established one. This is the time that remains.
         "provisional_s": engine.provisional_s(now),
         "hold_s": max(0, math.ceil((runner.hold_keeper.ends_at or now) - now)),
+        "flapping_s": math.ceil(max(0.0, engine.hold_off.flapping_until - now)),
         "parked": runner.addresses.parking.is_parked,
         "fitness": engine.demotions.fitness.name.lower(),
         "demotion": {
@@ -197,6 +199,7 @@ _SUSPENDED_BECAUSE = {
     Suspension.SYNC_GROUP: "another host has the first group of the sync group",
     Suspension.FORCED_HANDOVER: "the successor of a handover has time to become able to serve",
     Suspension.RECOVERY: "the master has `reset_after` to recover from an outage of both hosts",
+    Suspension.FLAPPING: "the master has returned twice within a minute",
     Suspension.CHECKS: "the health checks have not passed since this host was interrupted",
 }
 

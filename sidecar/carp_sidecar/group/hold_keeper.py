@@ -50,7 +50,7 @@ class HoldKeeper:
         paused_after_s = _PAUSED_INTERVALS * group.config.advertisement_interval_s
         was_paused = now - max(self._reviewed_at, engine.since) > paused_after_s
         self._reviewed_at = now
-        if was_paused and engine.state is State.MASTER and self._forwards():
+        if was_paused and engine.strict and engine.state is State.MASTER and self._forwards():
             # Its next advert draws the clients back, before it learns of a successor.
             self._hold_briefly(now)
         if self.ends_at is None and now < self._resuming_until:

@@ -489,11 +489,12 @@ class Placement:
             self._evaluate_links()
 
     def _is_member(self, mac: str) -> bool:
-        """Return whether the MAC is the group's virtual one, or one that a member has signed."""
+        """Return whether the MAC is the group's virtual one, or can be that of another member."""
         strict = self._group.engine.strict
         peers = strict.peers.values() if strict else ()
-        is_signed = any(peer.mac.hex(":") == mac for peer in peers)
-        return is_signed or mac == self.given.virtual_mac_address
+        if not (self._group.config.has_virtual_mac or (strict and all(one.mac for one in peers))):
+            return True  # Compatible members and older releases sign no MAC, so any may be theirs.
+        return mac in (self.given.virtual_mac_address, *(peer.mac.hex(":") for peer in peers))
 
     def _waits_to_start(self) -> bool:
         """Return whether the group may not start yet. If so, schedule another check.

@@ -23,6 +23,11 @@ _START_SPREAD_S = 0.1
 """The first attempts are spread over this time, so that the checks of many groups do not run in one
 burst.
 """
+_RECHECK_PAUSES_S = (0.1, 0.2, 0.4, 0.8, 1.6)
+"""A passing check that fails just after an interruption is repeated, and that does not count.
+
+The network often needs a moment after its carrier is back.
+"""
 _HEAD_START_S = 0.25
 """How long we wait for one address of a host name before we also try the next one."""
 _READ_BYTES = 8192
@@ -72,6 +77,7 @@ class CheckState:
         """Set this event to run the check now."""
         self.is_outdated = False
         """Whether the check has not passed since ``HealthChecker.recheck``."""
+        self.recheck_pauses_s: list[float] = []
         self._initial_status = before
         self._refused_since: float | None = None
 
@@ -211,6 +217,7 @@ class HealthChecker:
         """Run all checks now, because this host was away and their results are outdated."""
         for state in self._states.values():
             state.is_outdated = True
+            state.recheck_pauses_s = list(_RECHECK_PAUSES_S) if state.thresholds.passing else []
             state.wake.set()
 
     def has_recovered(self, required: int) -> bool:
@@ -247,6 +254,9 @@ class HealthChecker:
             _log.debug("health check %s: passed=%s, %s", check.name, passed, message)
             if passed and not state.wake.is_set():  # Otherwise the attempt began too early.
                 state.is_outdated = False
+            elif not passed and state.is_outdated and state.recheck_pauses_s:
+                await asyncio.sleep(state.recheck_pauses_s.pop(0))
+                continue
             before = state.standing
             is_relevant = not state.tolerates(was_refused=was_refused, now=loop.time())
             if is_relevant and state.observe(

@@ -117,7 +117,7 @@ def test_a_master_that_has_returned_twice_in_a_minute_stops_returning_and_says_s
     master.engine.link_changed(False, master.now)
     sentences = [effect.sentence for effect in master.effects() if isinstance(effect, ReportProblem)]
     assert master.engine.may_return is may_return
-    assert ["twice within a minute" in sentence for sentence in sentences] == [True]
+    assert ["second time within a minute" in sentence for sentence in sentences] == [True]
 
 
 def test_a_compatible_master_does_not_return():

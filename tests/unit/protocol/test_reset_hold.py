@@ -10,7 +10,7 @@ from carp_protocol.election.hold import ResetHold
     [
         pytest.param(3, [100.05], True, 102.1, id="counted from the last advert"),
         pytest.param(3, [110, 100], True, 102.1, id="early contact that is reported late"),
-        pytest.param(0.5, [100], True, 100.1, id="nothing left to wait"),
+        pytest.param(0.5, [100], True, 100.2, id="nothing left to wait"),
         pytest.param(3, [110, 120], True, 113.1, id="counted from the first contact"),
         pytest.param(3, [], True, 160, id="no contact"),
         pytest.param(3, [159], True, 162.1, id="late contact"),

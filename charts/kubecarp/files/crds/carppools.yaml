@@ -190,7 +190,7 @@ spec:
                     type: string
                     maxLength: 16
                     description: 'Time between two adverts, 10ms to 60s in Strict mode. Compatible: whole seconds, 1s to 254s.
-                      Default: 200ms, or 1s in Compatible mode.'
+                      Default: 200ms, or 1s in Compatible mode or with a hook.'
                     pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                   macAddress:
                     type: string
@@ -509,7 +509,7 @@ spec:
                     maxLength: 8
                     description: 'How a backup finds out that a master whose advert is late is dead. Probe: it asks the master''s
                       host and sidecar. DeadTime: it waits until three are missing. Default: Probe, or DeadTime in Compatible
-                      mode.'
+                      mode or with a hook.'
                     enum:
                     - Probe
                     - DeadTime
