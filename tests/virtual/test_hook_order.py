@@ -51,6 +51,26 @@ def test_a_pause_of_up_to_two_seconds_runs_no_hook_and_moves_nothing(world, faul
     assert (a.hook_states(since), b.takeovers(since)) == ([], [])
 
 
+def test_a_pause_of_the_backup_runs_no_hook(world):
+    a, b = start(world)
+    since = world.now
+    for tenths in range(20, 50, 2):
+        a.wait_for_advert()
+        world.run(0.5)
+        interrupt(world, b, "pause", tenths / 10)
+        world.run(2)
+    assert (a.hook_states(since), b.hook_states(since)) == ([], [])
+
+
+def test_a_master_that_wakes_before_a_backup_has_taken_over_does_not_restart_its_service(world):
+    a, b = start(world)
+    since = world.now
+    a.wait_for_advert()
+    interrupt(world, a, "pause", 3.25)
+    world.run(5)
+    assert (a.hook_states(since), b.hook_states(since)) == ([], [])
+
+
 @pytest.mark.parametrize("end", ["begin_stop", "kill"])
 def test_a_stop_and_a_crash_move_the_address_at_once(world, end):
     a, b = start(world)

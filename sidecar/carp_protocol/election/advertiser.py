@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from carp_protocol.effects import Announce, ReportProblem, State
+from carp_protocol.election.hold import CONTACT_S
 from carp_protocol.election.member import Member
 from carp_protocol.election.timing import FOLLOW_UP_S, HANDOVER_LIMIT_S, PARKED_S
 from carp_protocol.packets.compatible import CompatibleCodec
@@ -106,7 +107,8 @@ class Advertiser:
         if not (member.strict and member.hold.is_possible):
             return True
         backups_hold = all(peer.knows_hold for peer in member.strict.peers.values())
-        limit_s = max(member.config.hold_s, member.timing.shortest_dead_time_s)
+        # A backup that has waited for the dead time still holds for a moment.
+        limit_s = max(member.config.hold_s, member.timing.shortest_dead_time_s + 2 * CONTACT_S)
         return not (backups_hold and silent_s <= limit_s)
 
     def with_rollout_copies(self, packet: bytes, now: float) -> list[bytes]:

@@ -208,6 +208,7 @@ class Follower:
         should_ask = bool(self._requests_at) and now >= self._requests_at[0]
         if should_ask:
             self._requests_at = [at for at in self._requests_at if at > now]
+            self._schedule.wait_for_advert(now)
         if detector and (due := detector.next_timer()) is not None and now >= due:
             should_probe, failure = detector.handle_timer(now)
             if should_probe:

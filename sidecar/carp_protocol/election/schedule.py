@@ -95,6 +95,11 @@ class TakeoverSchedule:
             self._dead_at = max(self._dead_at, verified_at)
             self._is_dead_time_extended = True
 
+    def wait_for_advert(self, now: float) -> None:
+        """Leave the master time to answer a request, which is late if this process was paused."""
+        if self._dead_at is not None:
+            self._dead_at = max(self._dead_at, now + self._member.timing.interval_s / 4)
+
     def note_vacancy(self, now: float, chosen_id: int = 0) -> None:
         """Record that the master of this Strict backup has left or has to leave."""
         member = self._member

@@ -38,8 +38,8 @@ def unable_master(mode=Mode.STRICT, **fields):
     [
         (2.75, State.MASTER, []),
         (3, State.MASTER, ["this host sent no advert for 3.0 s, and continues as master"]),
-        (3.1, State.MASTER, ["this host sent no advert for 3.1 s, and continues as master"]),
-        (3.2, State.BACKUP, ["this host sent no advert for 3.2 s, which is too long to continue"]),
+        (3.3, State.MASTER, ["this host sent no advert for 3.3 s, and continues as master"]),
+        (3.4, State.BACKUP, ["this host sent no advert for 3.4 s, which is too long to continue"]),
     ],
 )
 def test_a_paused_master_says_for_how_long_it_was_silent_and_whether_it_continues(silent_s, state, sentences):
