@@ -15,6 +15,8 @@ from carp_sidecar.clients.waker import Waker
 _ASK_INTERVAL_S = 0.2
 """How often a new master asks the former master whether it still serves."""
 _SHORTEST_WAIT_S = 0.01
+_DETOUR_LAG_S = 0.3
+"""The detour holds packets by its own clock, and would drop the reply to an earlier tickle."""
 
 
 class NewMaster:
@@ -29,6 +31,8 @@ class NewMaster:
         """The predecessor's list. A client stays in it when its packets pass through this host."""
         self._served_at = member.role().silent_since or member.now()
         """When the predecessor last advertised, or confirmed that it still serves."""
+        if member.host.has_detour:
+            self._served_at = min(self._served_at + _DETOUR_LAG_S, member.now())
         if member.role().has_third_member:
             # That member may still hear the predecessor, and says so after the next advert.
             report_s = member.config.advertisement_interval_s + 2 * _ASK_INTERVAL_S
