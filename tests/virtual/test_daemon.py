@@ -114,7 +114,7 @@ def test_the_daemon_frees_reference_cycles_within_seconds(world):
 NOT_FOR_THE_CLUSTER = {
     "host": "node pid fence gate loop_lateness_s memory_blocks unreadable_kernel_messages listening_s",
     "group": "id since_s priority mode interval_s preemption preemption_suspended provisional_s peers "
-    "transitions_by_reason address_conflicts adverts takeover_s hold_s side_effects",
+    "transitions_by_reason address_conflicts adverts takeover_s hold_s side_effects detection flapping_s",
 }
 """Settings, counters, and what the log or another field of a group repeats."""
 RENAMED_BY_THE_AGENT = {"host": "version started config vhids_in_use", "group": "virtual_mac wrong_key other_owner"}

@@ -123,6 +123,16 @@ def test_a_failover_is_quick_again_a_minute_after_the_returns(world, quiet_s, li
     assert limit_s - 0.4 < world.until(lambda: b.has(VIP4)) < limit_s
 
 
+def test_a_master_does_not_continue_beside_a_successor_that_never_holds(world):
+    a, b = start(world, reset_after="0s", **WAITING)
+    a.wait_for_advert()
+    a.freeze()
+    world.until(lambda: b.has(VIP4))
+    world.run(0.01)
+    a.thaw()
+    assert world.watch(5) == ["b"]
+
+
 def test_a_long_reset_after_allows_no_third_return(world):
     a, _ = start(world, reset_after="30s")
     connect(world)

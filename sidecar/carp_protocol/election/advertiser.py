@@ -104,7 +104,7 @@ class Advertiser:
             return silent_s > 2 * HANDOVER_LIMIT_S
         if member.state is not State.MASTER or silent_s <= member.timing.stall_limit_s:
             return False
-        if not (member.strict and member.hold.is_possible):
+        if not (member.strict and member.hold.is_possible and member.config.hold_s):
             return True
         backups_hold = all(peer.knows_hold for peer in member.strict.peers.values())
         # A backup that has waited for the dead time still holds for a moment.
