@@ -153,7 +153,13 @@ def property_of(seed):
     )[seed % 3]
 
 
-MORE_SEEDS = [pytest.param(seed, marks=pytest.mark.acceptance) for seed in range(QUICK_SEEDS, 1000)]
+HARD_SEEDS = (
+    62,  # Only some groups of a sync group have counted two returns.
+    776,  # A backup knows its competitor in only one group of a sync group.
+)
+MORE_SEEDS = [
+    pytest.param(seed, marks=() if seed in HARD_SEEDS else pytest.mark.acceptance) for seed in range(QUICK_SEEDS, 1000)
+]
 
 
 @pytest.mark.parametrize("seed", [*range(QUICK_SEEDS), *MORE_SEEDS])

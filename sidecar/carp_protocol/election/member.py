@@ -126,7 +126,7 @@ class Member:
     def note_return(self, now: float) -> None:
         """Record that a master has returned."""
         self.returned_at.append(now)
-        self.hold_off.flapping_until = self.returned_at[0] + _FLAP_WINDOW_S
+        self.hold_off.note_flapping(self.returned_at[0] + _FLAP_WINDOW_S)
 
     def patient_interval_s(self, interval_s: float, now: float) -> float:
         """Return the interval by which this backup measures the silence of a master."""

@@ -192,6 +192,10 @@ class PreemptionHoldOff:
         """Record whether another host has the first group of the sync group."""
         self.waits_for_first = is_elsewhere
 
+    def note_flapping(self, until: float) -> None:
+        """Count the group as flapping until then, as well as for the time that it already does."""
+        self.flapping_until = max(self.flapping_until, until)
+
     def await_mac(self, until: float) -> None:
         """Give the master until then to change its MAC."""
         self.patient_until = until

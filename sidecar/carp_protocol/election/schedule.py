@@ -188,7 +188,7 @@ class TakeoverSchedule:
         member = self._member
         knows_backup = member.strict and len(member.strict.peers) > bool(member.master)
         may_bid = (
-            (knows_backup or self._has_time_to_bid)
+            (knows_backup or self._always_bids)
             and self._bidding.is_pending
             and member.may_be_master
         )
@@ -198,16 +198,17 @@ class TakeoverSchedule:
         return max(due, min(self._takeover.noticed_at, turn_at)) if self._takeover else due
 
     @property
-    def _has_time_to_bid(self) -> bool:
-        """Whether the turn is so late that a bid does not delay the takeover.
+    def _always_bids(self) -> bool:
+        """Whether a bid is worth sending because it may reach backups that this one does not know.
 
-        A bid is then always worth sending, because it may reach backups that this member does not
-        know.
+        It is if the turn is so late that the bid does not delay the takeover. It also is in a sync
+        group, whose groups may know different backups and must choose the same one.
         """
         member = self._member
         if not (member.strict and self._takeover):
             return False
-        return self._takeover.at - self._takeover.noticed_at >= bid_lead_s(member.timing.interval_s)
+        time_left_s = self._takeover.at - self._takeover.noticed_at
+        return bool(member.config.sync_group) or time_left_s >= bid_lead_s(member.timing.interval_s)
 
     def _bid(self, strict: StrictCodec, now: float) -> None:
         member = self._member
@@ -215,6 +216,6 @@ class TakeoverSchedule:
         master_id = self._vacancy.former_id if self._vacancy else 0
         if member.master:
             master_id = member.master.rank.sender_id
-        if self._has_time_to_bid or may_collide(member.rank, strict.peers.values(), master_id):
+        if self._always_bids or may_collide(member.rank, strict.peers.values(), master_id):
             member.packets.append(strict.bid(member.rank))
             self._bidding.sent(member.timing.interval_s, now)

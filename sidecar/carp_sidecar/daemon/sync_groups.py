@@ -165,9 +165,11 @@ class SyncGroups:
         states = [_state_of(runner, now) for runner in runners]
         are_all_strict = all(runner.engine.strict is not None for runner in runners)
         has_hook = any(runner.config.hook for runner in runners)
+        flapping_until = max(runner.engine.hold_off.flapping_until for runner in runners)
         for runner in runners:
             runner.engine.count_fitness(are_all_strict)
             runner.engine.share_hook(has_hook)
+            runner.engine.hold_off.note_flapping(flapping_until)
             is_elsewhere = runner is not runners[0] and not states[0].is_master
             runner.engine.hold_off.follow_first_group(is_elsewhere=is_elsewhere)
         amounts = sync_group.shared_demotions(states, interval_s, now)
