@@ -165,3 +165,17 @@ def test_after_random_faults_the_last_promotion_is_that_of_the_master(world, pri
     ]
     assert max(promotions)[1] == world.masters()
     assert all("returned" not in host.takeovers() for host in world.hosts)
+
+
+def test_a_backup_with_the_former_default_interval_follows_when_its_carrier_returns(world):
+    a, b = world.add_hosts(2)
+    a.configure(at_defaults(priority=200, hook=["/hook"]))
+    b.configure(group(priority=100, hook=["/hook"], detection="Probe", advertisement_interval="200ms"))
+    world.start_in_order(b, a)
+    b.request("handover")
+    world.run(3)
+    takeovers = b.takeovers()
+    for _ in range(10):
+        interrupt(world, b, "carrier", 0.6)
+        world.run(1.5)
+    assert (world.masters(), b.takeovers()) == ("a", takeovers)

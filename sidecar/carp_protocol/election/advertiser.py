@@ -56,6 +56,11 @@ class Advertiser:
             self.due_at = min(self.due_at, now + FOLLOW_UP_S)
         if member.strict:
             self.due_at = min(self.due_at, member.hold.last_call_at(member.config.hold_s, now))
+        if member.strict and member.has_hook:
+            # After a lost carrier, a backup listens for three of its own intervals. Up to 0.6.0,
+            # the default interval of a group with a hook was shorter.
+            for peer in member.strict.peers.values():
+                self.due_at = min(self.due_at, now + peer.interval_s)
 
     def reassert(self, now: float) -> None:
         """Advertise and announce at once, to win clients and switches back from another master."""

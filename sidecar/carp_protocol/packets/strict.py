@@ -12,6 +12,7 @@ An answer also contains the last counter that was seen from the challenger. If t
 counter has fallen behind, for example because its state file was lost, it jumps past that value.
 """
 
+import math
 import struct
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -244,6 +245,8 @@ class Peer:
     """Whether the peer holds its resets after a takeover, and answers by unicast when asked so."""
     mac: bytes = b""
     """The MAC of the peer's interface for clients, if it has reported one."""
+    interval_s: float = math.inf
+    """The peer's own advertisement interval."""
 
     def note_advert(self, master_for_s: float, now: float) -> float:
         """Record an advert, and return how much longer it took to arrive than the one before."""
@@ -597,6 +600,7 @@ class StrictCodec:
         peer.fitness = extension.fitness
         peer.knows_hold = extension.is_holding is not None
         peer.mac = extension.mac or peer.mac
+        peer.interval_s = extension.interval_ms / 1000
         peer.generation = extension.generation
         if not header.is_bow_out:
             peer.advskew = header.advskew
