@@ -179,3 +179,15 @@ def test_a_backup_with_the_former_default_interval_follows_when_its_carrier_retu
         interrupt(world, b, "carrier", 0.6)
         world.run(1.5)
     assert (world.masters(), b.takeovers()) == ("a", takeovers)
+
+
+def test_the_backups_of_a_master_with_the_former_default_interval_keep_their_order(world):
+    a, b, c = world.add_hosts(3)
+    a.configure(group(priority=250, hook=["/hook"], detection="Probe", advertisement_interval="200ms"))
+    b.configure(at_defaults(priority=150, hook=["/hook"]))
+    c.configure(at_defaults(priority=200, hook=["/hook"]))
+    world.start_in_order(a, b, c)
+    world.run(3)
+    a.cut_power()
+    world.run(3)
+    assert (world.masters(), b.takeovers()) == ("c", [])

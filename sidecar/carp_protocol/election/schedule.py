@@ -26,6 +26,7 @@ class TakeoverSchedule:
         self._takeover: Takeover | None = None
         self._dead_at: float | None = None
         """When the dead time ends, unless another advert arrives."""
+        self._master_interval_s = 0.0
         self._is_dead_time_extended = False
         self._bidding = Bidding()
         self._vacancy: Vacancy | None = None
@@ -40,6 +41,7 @@ class TakeoverSchedule:
         jitter_s = 0.0 if member.strict else member.random_bits(8) / 256 / 256
         interval_s = member.patient_interval_s(master_interval_s, now)
         self._dead_at = now + member.timing.dead_time_s(interval_s) + jitter_s
+        self._master_interval_s = master_interval_s
         self._is_dead_time_extended = False
 
     def plan(self, reason: Reason, now: float, delay_s: float | None = None) -> None:
@@ -98,7 +100,7 @@ class TakeoverSchedule:
     def wait_for_advert(self, now: float) -> None:
         """Leave the master time to answer a request, which is late if this process was paused."""
         if self._dead_at is not None:
-            self._dead_at = max(self._dead_at, now + self._member.timing.interval_s / 4)
+            self._dead_at = max(self._dead_at, now + self._master_interval_s / 4)
 
     def note_vacancy(self, now: float, chosen_id: int = 0) -> None:
         """Record that the master of this Strict backup has left or has to leave."""
