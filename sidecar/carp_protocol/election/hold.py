@@ -7,7 +7,7 @@ former master returns.
 
 The hold ends when the former master has been absent for ``reset_after``. That time counts from its
 last advert, so a successor that has waited for the dead time has little or nothing left to wait.
-But silence proves nothing to a host that is cut off. If nobody reaches the successor right after
+But silence proves nothing to a host that is cut off. If no host reaches the successor right after
 its takeover, the absence therefore counts from the first contact.
 
 A successor that cannot serve keeps holding, because a client that it resets has nowhere to go.

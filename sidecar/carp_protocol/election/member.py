@@ -120,7 +120,7 @@ class Member:
         return bool(self.strict) and self.is_fitness_ranked and not self.config.preemption.enabled
 
     def is_flapping(self, now: float) -> bool:
-        """Return whether masters have returned so often that none should (``absence.py``)."""
+        """Return whether masters have returned twice within a minute (``absence.py``)."""
         return now < self.hold_off.flapping_until
 
     def note_return(self, now: float) -> None:
@@ -134,7 +134,7 @@ class Member:
 
     @property
     def has_hook(self) -> bool:
-        """Whether a program is told when this group or its sync group moves."""
+        """Whether a hook is called when this group or its sync group moves."""
         config = self.config
         return bool(config.hook or (config.sync_group and self.is_synced_with_hook))
 

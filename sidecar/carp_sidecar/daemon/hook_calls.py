@@ -4,7 +4,7 @@ The hook is called after each state transition, and in a few cases without one, 
 call always reports the current state. ``prepare`` is called on the successor before a planned
 handover. ``group/hooks.py`` runs the programs.
 
-A master that steps down is told at once, and before its successor is. It does not return
+A master that steps down calls its hook at once, before its successor does. It does not return
 afterwards (``carp_protocol.election.absence``).
 """
 
