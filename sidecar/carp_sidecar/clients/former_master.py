@@ -1,13 +1,13 @@
 """The phase after a planned handover: the former master says which connections cannot continue."""
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 
 from carp_sidecar.clients.audience import Subscriber
 from carp_sidecar.clients.leftovers import Leftovers
 from carp_sidecar.clients.member import Member, pause
 from carp_sidecar.clients.stream import MAX_RECORDS, Kind, Message
-from carp_sidecar.clients.table import AWAY, NOWHERE, UNKNOWN, home_at, server_of
+from carp_sidecar.clients.table import AWAY, NOWHERE, UNKNOWN, Record, home_at, server_of
 from carp_sidecar.clients.tasks import in_batches, select
 
 SUCCESSOR_TIMEOUT_S = 2.0
@@ -41,7 +41,13 @@ class FormerMaster:
         self._awaited_host = awaited_host
         self._postponed = postponed
         self._reclaims_above = member.role().reclaims_above
+        self._is_listing = True
         self.task = member.tasks.create(self._leave())
+
+    def observe(self, records: Sequence[Record]) -> None:
+        """List the connections that this host accepts until its kernel has lost the addresses."""
+        if self._is_listing:
+            self._member.audience.publish(self._member.table.observe(records))
 
     async def _leave(self) -> None:
         member = self._member
@@ -52,6 +58,8 @@ class FormerMaster:
             if member.now() >= (ends_at if audience.has_candidate else alone_until):
                 return
             await pause()
+        await pause()  # The kernel's last reports are still on their way.
+        self._is_listing = False
         await self._hand_over(successor)
         # The successor unsubscribes when it has read everything. If this process exited earlier,
         # the kernel would reset our connection to the successor.

@@ -81,13 +81,13 @@ class GroupClients:
             self._member.tasks.call(self._review, heard)
 
     def observe(self, records: list[Record]) -> None:
-        """Add the kernel's reports of connections to the list, if this member is master.
+        """Add the kernel's reports of connections to the list, if this member serves them.
 
         A backup gets reports too if it routes packets of clients, but ignores them.
         """
         if not isinstance(self._phase, Master) and self._member.role().is_master:
             self.review()
-        if isinstance(self._phase, Master):
+        if not isinstance(self._phase, Backup):
             # Another master forwards the replies for its own clients while it lacks the addresses.
             own = self.addresses
             self._phase.observe(

@@ -256,6 +256,21 @@ async def test_a_handover_wakes_all_clients_and_closes_all_sockets():
     assert (b.woken, a.sockets) == ({V4, V6, LOCAL6, POD}, set())
 
 
+@pytest.mark.parametrize("reported_after_s", [0.02, 0.045])
+@on_virtual_clock
+async def test_a_client_that_a_former_master_accepts_while_it_yields_is_woken_too(reported_after_s):
+    a, b = await members()
+    late = connection("192.0.2.202")
+    b.take_over()
+    a.role = a.role._replace(is_master=False, master=b.address, has_handed_over=True)
+    a.group.review()
+    asyncio.get_running_loop().call_later(reported_after_s, a.group.observe, [(late, NUMBERS)])
+    await asyncio.sleep(0.039)
+    a.role = a.role._replace(has_addresses=False)
+    await asyncio.sleep(5)
+    assert late in b.woken
+
+
 @on_virtual_clock
 async def test_the_clients_that_continue_after_a_handover_are_woken_again_when_that_host_dies():
     a, b = await members()
