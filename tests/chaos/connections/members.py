@@ -200,7 +200,9 @@ class Members:
             for name in self.running:
                 status = self.sidecars[name].group(one.name)
                 will_preempt = status["preemption"] and name < master and name != self.drained
-                if will_preempt or status["client_list"]["state"] in ("Unshared", "Missing"):
+                # A connection that a former master opens before it has lost an address would have that as its source.
+                is_yielding = name != master and any(address["held"] for address in status["addresses"])
+                if will_preempt or is_yielding or status["client_list"]["state"] in ("Unshared", "Missing"):
                     return False
         return True
 
