@@ -206,6 +206,11 @@ class SplitBrain:
 
 
 @dataclass(frozen=True, slots=True)
+class RivalReported:
+    """A backup hears a second master. That one draws clients, even if this one cannot hear it."""
+
+
+@dataclass(frozen=True, slots=True)
 class AddressConflict:
     """A host that sends no adverts answers for an address of the group. ``owner`` is its MAC."""
 
@@ -259,6 +264,7 @@ Effect = (
     | MasterDead
     | PacketRejected
     | SplitBrain
+    | RivalReported
     | AddressConflict
     | Prepare
     | SuccessorReady

@@ -75,6 +75,12 @@ def test_a_spread_backup_that_was_cut_off_with_a_neighbor_resets_no_client_of_ot
 
 
 @pytest.mark.acceptance
+def test_a_gateway_resets_no_forwarded_port_beside_a_second_master_that_only_a_backup_hears(tmp_path):
+    result = play_round(Plan(0, "port-forward", (Step("cut-pair", lasts_s=0.9),)), tmp_path)
+    assert result["violations"] + result["errors"] == []
+
+
+@pytest.mark.acceptance
 def test_a_master_that_reboots_during_the_hold_leaves_no_client_of_its_successor_hanging(tmp_path):
     result = play_round(Plan(0, "spread-egress", (Step("reboot"),), preemption=True), tmp_path)
     assert result["violations"] + result["errors"] == []

@@ -28,6 +28,8 @@ STEP = 16
 """Between ranks: what the operator leaves."""
 LAN = Impairments()
 START_S = SOLICIT_COUNT * SOLICIT_SPACING_S
+BID_S = 0.012
+"""How long the best of several backups waits for the bids of the others."""
 
 
 def make_world(seed: int, members: int = 3, mode: Mode = Mode.STRICT, **fields: Any) -> World:
@@ -56,7 +58,7 @@ def test_members_that_start_together_elect_the_best_one(mode: Mode, seed: int) -
     world.run(4)
     assert world.masters() == [1]
     assert world.overlaps == []
-    assert world.longest_gap_s() < (START_S + 0.002 if mode is Mode.STRICT else 3.01)
+    assert world.longest_gap_s() < (START_S + BID_S + 0.002 if mode is Mode.STRICT else 3.01)
 
 
 @pytest.mark.parametrize("seed", SEEDS)

@@ -32,6 +32,42 @@ def test_equal_and_close_priorities_run_one_master_hook(world, best, count, step
     assert world.client().outage_s(since) == 0 or leave == "death"
 
 
+@pytest.mark.parametrize("mac", ["Virtual", "Interface"])
+@pytest.mark.parametrize("late_s", [0.02, 0.148])
+def test_a_slow_winner_of_two_successors_causes_no_outage(world, mac, late_s):
+    """c is held up between its decision and its announcement. b takes over in the meantime, and is then paused."""
+    a, b, c = world.start_group(3, 16, mac_address=mac)
+
+    def hold_up(frame):
+        if frame[12:14] == b"\x08\x06":
+            c.loop.before_send = lambda _: None
+            c.loop.stall(0.06)
+
+    def pause_new_master():
+        if b.group()["state"] == "MASTER":
+            world.clock.after(0.016, b.freeze, 0.15)
+        else:
+            world.clock.after(0.001, pause_new_master)
+
+    since, c.loop.before_send = world.now, hold_up
+    b.freeze(late_s)
+    world.clock.after(late_s + 0.0001, pause_new_master)
+    a.begin_request("resign")
+    world.run(3)
+    assert world.masters() == "b"
+    assert world.client().outage_s(since) == 0
+
+
+def test_a_stand_in_leaves_the_address_at_once_to_a_master_that_returns(world):
+    a, b = world.start_group(2)
+    world.lan.drops = lambda _frame, sender, receiver: a.port() in (sender, receiver)
+    world.until(lambda: b.has(VIP4))
+    world.lan.drops = lambda *_: False
+    world.until(lambda: world.masters() == "a")
+    world.run(0.06)
+    assert not b.has(VIP4)
+
+
 @pytest.mark.parametrize("leave", LEAVES)
 @pytest.mark.parametrize("late_s", [0.6, 3.0])
 def test_a_better_backup_that_was_late_takes_the_address_without_loss(world, leave, late_s):

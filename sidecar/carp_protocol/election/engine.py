@@ -26,6 +26,7 @@ The engine itself changes the state and runs the timers in order. The docstring 
 lists the parts that do the rest.
 """
 
+import math
 from collections.abc import Callable, Sequence
 from operator import attrgetter
 from typing import Any
@@ -40,6 +41,7 @@ from carp_protocol.effects import (
     Reason,
     ReleaseAddresses,
     ReportProblem,
+    RivalReported,
     State,
     StateChanged,
     TakeAddresses,
@@ -142,6 +144,8 @@ class Engine:
         """When this member began to probe the host of ``predecessor``, or None if it did not."""
         self.signed_packet_at: float | None = None
         """When the last packet with a valid signature arrived. It may have been a replay."""
+        self.has_lost_race = False
+        """Whether this member last stepped down for one that had taken over at the same time."""
         self._handover_until: float | None = None
         self._is_closing = False
         self._took_over_despite_conflict = False
@@ -219,6 +223,8 @@ class Engine:
             self._overlap.receive_notice(message, origin, now)
         elif message.is_bid:
             self._schedule.receive_bid(message.rank, now)
+        elif message.hears_rival and message.peer_id == member.rank.sender_id:
+            member.effects.append(RivalReported())
 
     def packets_sent(self, now: float) -> None:
         """Tell the engine that the packets of a master have been sent.
@@ -571,6 +577,10 @@ class Engine:
 
     def _resolve_two_masters(self, message: Message, origin: Origin, now: float) -> None:
         if self._overlap.resolve(message, origin, now):
+            is_predecessor = self.predecessor and self.predecessor.source == origin.source
+            rival_for_s = math.inf if message.master_for_s is None else message.master_for_s
+            longer_s = max(now - self._member.since, rival_for_s)
+            self.has_lost_race = longer_s < HANDOVER_LIMIT_S and not is_predecessor
             self._absence.give_way(now)
             self._change_state(Reason.BETTER_MASTER, now)
 
@@ -589,6 +599,7 @@ class Engine:
     def _take_over(self, reason: Reason, noticed_at: float, now: float) -> None:
         member = self._member
         self.noticed_at = noticed_at
+        self.has_lost_race = False
         if not member.may_be_master:
             member.master = None
             return

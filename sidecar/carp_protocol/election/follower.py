@@ -25,6 +25,7 @@ _REQUEST_INTERVALS = (2.25, 2.75)
 
 Two adverts are missing by then, and the dead time has not ended yet.
 """
+_MAX_GATEWAYS = 8
 
 
 class Follower:
@@ -69,6 +70,7 @@ class Follower:
             # The other backups verify a member when it asks for the master. Until then they would
             # ignore its bids.
             member.packets.append(member.strict.question(member.rank, now))
+        self._warn_former_master(message)
         was_overtaken = self._schedule.review_vacancy(message, now)
         if was_paused:
             self._schedule.note_pause(now)
@@ -87,6 +89,21 @@ class Follower:
             self._return(message, master, now)
         else:
             self._consider_takeover(message, now, was_overtaken=was_overtaken)
+
+    def _warn_former_master(self, advert: Message) -> None:
+        """Tell the master that this backup has followed so far of a new one, which it may not hear.
+
+        Only a gateway needs to know. The groups of the operator are none, and neither are large
+        groups, in which each failover would cause a burst of these packets.
+        """
+        member = self._member
+        if not (member.strict and member.master) or member.config.is_from_operator:
+            return
+        former_id = member.master.rank.sender_id
+        # In a large group, a backup may know few members, and then has to challenge a new master.
+        may_be_large = len(member.strict.peers) >= _MAX_GATEWAYS or advert.peer_id
+        if former_id != advert.rank.sender_id and not may_be_large:
+            member.packets.append(member.strict.rival_notice(member.rank, former_id))
 
     def _return(self, message: Message, successor: MasterSeen, now: float) -> None:
         """Take the addresses back, as soon as the successor has confirmed that it still holds.

@@ -77,7 +77,7 @@ class Member:
         if codec_has_changed:
             self.codec.reconfigure(config, now)
         if has_new_priority and self.strict and self.master:
-            # The other backups decide whether to bid by the priorities that they know. Any packet
+            # The other members choose a successor by the priorities that they know. Any packet
             # tells them the new one.
             self.packets.append(self.strict.question(self.rank, now, self.master))
 

@@ -11,8 +11,9 @@ from carp_protocol.election.advertiser import Advertiser
 from carp_protocol.election.member import Member, sender_of_advert
 from carp_protocol.election.rules import should_step_down
 from carp_protocol.election.tie import TIE_WAIT_S, Tie, TieAction
-from carp_protocol.election.timing import RACE_S
+from carp_protocol.election.timing import RACE_S, VERIFY_WAIT_S
 from carp_protocol.packets.messages import MasterSeen, Message, Origin
+from carp_protocol.rank import Rank
 
 
 class Overlap:
@@ -26,6 +27,8 @@ class Overlap:
         self._is_split_brain_reported = False
         self.sources: Sequence[str] = ()
         self.tie = Tie()
+        self._outranked_at = -math.inf
+        """When this master first heard one that wins only by a rule that older members lack."""
 
     def reset(self) -> None:
         """Forget an open tie. The rival stays known, for the status."""
@@ -54,6 +57,8 @@ class Overlap:
             rank = rank._replace(claim=member.claim.defended(rank.claim, now))
         mode_and_dialect = member.config.authentication.mode, member.config.authentication.dialect
         loses = should_step_down(rank, message.rank, *mode_and_dialect)
+        if loses and self._waits_for_circle(rank, message.rank, now):
+            return False
         action = TieAction.STEP_DOWN if loses else TieAction.STAY
         if loses and should_step_down(message.rank, rank, *mode_and_dialect):
             rival = sender_of_advert(self.rival, message, origin, now)
@@ -73,6 +78,27 @@ class Overlap:
         self._report(message, origin, now, won=True)
         self.end(now)
         self._member.effects.append(Announce())  # Clients may still have the MAC of the loser.
+
+    def _waits_for_circle(self, mine: Rank, theirs: Rank, now: float) -> bool:
+        """Return whether this master steps down only if the winner is still master in a moment.
+
+        Members before 0.6 compare fewer fields. With one of them between two newer ones, each of
+        three masters can lose against the next, and all would step down if their adverts crossed.
+        """
+        member = self._member
+        peers = member.strict.peers.values() if member.strict else ()
+        is_between = any(
+            mine.advskew <= peer.advskew <= theirs.advskew
+            and not peer.knows_hold
+            and peer.sender_id != theirs.sender_id
+            for peer in peers
+        )
+        if not is_between or (mine.demotion, mine.fitness) != (theirs.demotion, theirs.fitness):
+            return False
+        if now - self._outranked_at > self._own_dead_time_s:
+            self._outranked_at = now
+            self._advertiser.postpone(now + VERIFY_WAIT_S)  # The winner answers that advert.
+        return now < self._outranked_at + VERIFY_WAIT_S
 
     @property
     def _own_dead_time_s(self) -> float:

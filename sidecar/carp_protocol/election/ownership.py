@@ -16,7 +16,8 @@ has a deadline:
   member steps down, so that a backup can serve.
 - HELD: The kernel has the addresses. If another program removes them, they are added again.
 - YIELDING: The successor has advertised. For another 40 ms, this host serves the packets that still
-  arrive here, but answers no ARP request.
+  arrive here, but answers no ARP request. The loser of two successors does so for 400 ms. It may
+  have announced last, and then has the clients until the winner has read its advert.
 - DROPPING: The kernel has been asked to remove the addresses. The request is repeated until it
   succeeds. Until then the fence blocks the addresses.
 - FREE: The kernel has none of the addresses.
@@ -47,7 +48,7 @@ from carp_protocol.effects import (
 )
 from carp_protocol.election.conflict import ConflictDetector
 from carp_protocol.election.engine import Engine
-from carp_protocol.election.timing import timing_of, widest_rank_delay_s
+from carp_protocol.election.timing import HANDOVER_LIMIT_S, timing_of, widest_rank_delay_s
 from carp_protocol.rate_limit import KeyedTokenBucket
 
 KERNEL_DEMOTION_NAME = "kernel"
@@ -456,7 +457,8 @@ class Ownership:
         if self.state in (AddressState.FREE, AddressState.DROPPING):
             return
         if self.fenced and self._reason in _REASONS_WITH_SUCCESSOR:
-            self._enter(_Event.SUCCESSOR_ADVERTISED, now + YIELDING_S)
+            yielding_s = HANDOVER_LIMIT_S if self._engine.has_lost_race else YIELDING_S
+            self._enter(_Event.SUCCESSOR_ADVERTISED, now + yielding_s)
             self._effects.append(LeaveToSuccessor())
         else:
             self._drop(now)

@@ -7,7 +7,7 @@ from carp_protocol.effects import Reason, State
 from carp_protocol.election.member import Member
 from carp_protocol.election.rules import Takeover, should_step_down
 from carp_protocol.election.timing import VERIFY_WAIT_S
-from carp_protocol.election.turns import Bidding, Vacancy, bid_lead_s, may_collide
+from carp_protocol.election.turns import Bidding, Vacancy, bid_lead_s
 from carp_protocol.packets.messages import Message
 from carp_protocol.packets.strict import StrictCodec
 from carp_protocol.rank import Rank
@@ -186,9 +186,10 @@ class TakeoverSchedule:
         return None if turn_at is None else max(turn_at, self._bidding.not_before)
 
     def _bid_at(self) -> float | None:
-        """Return when this backup decides whether to send a bid (``turns.py``)."""
+        """Return when this backup sends its bid (``turns.py``)."""
         member = self._member
-        knows_backup = member.strict and len(member.strict.peers) > bool(member.master)
+        knows_master = bool(member.master or self._vacancy)
+        knows_backup = member.strict and len(member.strict.peers) > knows_master
         may_bid = (
             (knows_backup or self._always_bids)
             and self._bidding.is_pending
@@ -215,9 +216,5 @@ class TakeoverSchedule:
     def _bid(self, strict: StrictCodec, now: float) -> None:
         member = self._member
         self._bidding.is_pending = False
-        master_id = self._vacancy.former_id if self._vacancy else 0
-        if member.master:
-            master_id = member.master.rank.sender_id
-        if self._always_bids or may_collide(member.rank, strict.peers.values(), master_id):
-            member.packets.append(strict.bid(member.rank))
-            self._bidding.sent(member.timing.interval_s, now)
+        member.packets.append(strict.bid(member.rank))
+        self._bidding.sent(member.timing.interval_s, now)

@@ -7,13 +7,13 @@ When the master is gone, each backup waits for its *turn*, which comes later the
 (``Timing.rank_delay_s``). The first backup takes over, and its advert cancels the turns of the
 others. This can fail in two ways.
 
-First, two turns may be too close together for an advert to arrive in between. A backup that may
-have such a competitor therefore sends a *bid* shortly before its turn. A backup that receives the
-bid of a better member postpones its own turn. Only living members bid, and they bid while they are
-waiting anyway. A known member that has died therefore delays no takeover, as it would with a fixed
-order. Backups that started during a network fault may not know each other. For that reason, a
-backup whose turn is late enough always bids, and repeats its bid when another member challenges it
-to prove that it is alive.
+First, the advert may come too late for the next turn, because it waits until the kernel has the
+addresses. A backup that knows another backup therefore sends a *bid* shortly before its turn. A
+backup that receives the bid of a better member postpones its own turn. Only living members bid, and
+they bid while they are waiting anyway. A known member that has died therefore delays no takeover,
+as it would with a fixed order. Backups that started during a network fault may not know each other.
+For that reason, a backup whose turn is late enough always bids, and repeats its bid when another
+member challenges it to prove that it is alive.
 
 Second, the best backup may miss its turn because its process was not scheduled. Each backup
 therefore remembers the *vacancy*, the moment at which the master left, and checks a second later
@@ -33,9 +33,9 @@ from carp_protocol.packets.strict import Peer
 from carp_protocol.rank import Rank
 
 _SAFE_ADVSKEW_STEP = 16
-"""Members whose advskews differ by this much need no bid.
+"""Members whose advskews differ by less than this are *close*.
 
-Their turns are 8 ms apart. The operator spaces the best nodes by this step.
+Their turns are less than 8 ms apart. The operator spaces the best nodes by this step.
 """
 _BID_LEAD_S = 0.048
 """A bid is sent this long before the turn, if there is time.
@@ -63,7 +63,10 @@ def is_close(mine: Rank, advskew: int) -> bool:
 
 
 def may_collide(mine: Rank, peers: Iterable[Peer], master_id: int) -> bool:
-    """Return whether the turn of another known backup is close to this member's turn."""
+    """Return whether the turn of another known backup is close to this member's turn.
+
+    It is kept for callers of 0.4 to 0.6. The election now bids whatever the answer is.
+    """
     return any(is_close(mine, peer.advskew) for peer in peers if peer.sender_id != master_id)
 
 
@@ -74,7 +77,7 @@ class Bidding:
     not_before: float = 0.0
     """The earliest time at which this member may take over."""
     is_pending: bool = True
-    """Whether this member still has to decide if it bids."""
+    """Whether this member still has to bid."""
     has_bid: bool = False
     """Whether it has bid, and no better member has."""
 

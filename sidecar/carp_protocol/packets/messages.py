@@ -92,6 +92,8 @@ class Message(NamedTuple):
     """The version number of the sender's configuration."""
     is_delayed: bool = False
     """Whether the advert was signed so long ago that its sender may no longer be master."""
+    hears_rival: bool = False
+    """Whether the sender has left the master ``peer_id`` for another one."""
 
     @property
     def is_bid(self) -> bool:

@@ -17,7 +17,7 @@ import struct
 from collections.abc import Callable
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address, ip_address
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from carp_protocol.errors import BadPacket
 from carp_protocol.fitness import Fitness
@@ -105,6 +105,7 @@ _KNOWS_NOISE = bytes([_NOISE_OPTION, 2, 0, 0])
 _HOLD_OPTION = 5
 _HOLD = struct.Struct("!x?")
 _MAC_OPTION = 6
+_RIVAL_OPTION = 7
 _DELAYED_INTERVALS = 1.5
 """An advert counts as delayed if it arrives this many intervals late.
 
@@ -141,6 +142,8 @@ class Extension(NamedTuple):
     """Whether the sender holds its resets now. Versions up to 0.5 do not report it."""
     mac: bytes = b""
     """The MAC of the sender's interface for clients, if its adverts use another interface."""
+    hears_rival: bool = False
+    """Whether the sender has left the master ``peer_id`` for another one."""
 
     def encode(self) -> bytes:
         """Return the extension as bytes."""
@@ -173,6 +176,8 @@ class Extension(NamedTuple):
             fields += _option(_HOLD_OPTION, _HOLD.pack(self.is_holding))
         if self.mac:
             fields += _option(_MAC_OPTION, self.mac)
+        if self.hears_rival:
+            fields += _option(_RIVAL_OPTION, bytes(2))
         return fields
 
     @classmethod
@@ -211,7 +216,7 @@ class Extension(NamedTuple):
             (is_holding,) = _HOLD.unpack(options[_HOLD_OPTION])
         mac = options.get(_MAC_OPTION, b"")
         optional = provisional_s, fitness, claim, own_address, knows_noise, is_holding, mac
-        return cls._make((kind, interval_ms, *fields, *optional))
+        return cls._make((kind, interval_ms, *fields, *optional, _RIVAL_OPTION in options))
 
 
 def _option(kind: int, value: bytes) -> bytes:
@@ -356,6 +361,16 @@ class StrictCodec:
         """
         return self._encode(Kind.NOTICE, rank)
 
+    def rival_notice(self, rank: Rank, master_id: int) -> bytes:
+        """Return the packet that tells a master that this backup now hears another master."""
+        return self._encode(
+            Kind.NOTICE,
+            rank,
+            peer_id=master_id,
+            peer_counter=self._last_counter(master_id),
+            hears_rival=True,
+        )
+
     def challenge(self, rank: Rank, doubted: Message, now: float) -> list[bytes]:
         """Return a challenge for the sender of a possible replay, unless it has just had one."""
         if not self._challenge_limit.take(doubted.rank.sender_id, now):
@@ -460,7 +475,7 @@ class StrictCodec:
             "peer_counter": self._last_counter(peer_id),
         }
 
-    def _encode(self, kind: Kind, rank: Rank, **fields: int) -> bytes:
+    def _encode(self, kind: Kind, rank: Rank, **fields: Any) -> bytes:
         header = Header(self._vhid, rank.advskew, rank.advbase, rank.demotion, self.counter.next())
         extension = Extension(
             kind,
@@ -551,6 +566,7 @@ class StrictCodec:
             peer_id=extension.peer_id,
             generation=extension.generation,
             is_delayed=delay_s > _DELAYED_INTERVALS * extension.interval_ms / 1000,
+            hears_rival=extension.hears_rival,
         )
 
     def _check_freshness(

@@ -63,8 +63,8 @@ class HoldKeeper:
     def resume_forwarding(self, *, is_return: bool) -> None:
         """Continue the forwarded connections that another master may have carried.
 
-        Until conntrack accepts their packets, this host would reset them. So after an interruption,
-        which ``is_return`` stands for, it holds for a moment.
+        Until conntrack accepts their packets, this host would reset them. So after an interruption
+        or beside a second master, which ``is_return`` stands for, it holds for a moment.
         """
         group = self._group
         if not self._forwards():
@@ -80,6 +80,15 @@ class HoldKeeper:
         if is_return:
             self._hold_briefly(group.now())
             self.review(group.now())
+
+    def rival_reported(self) -> None:
+        """Prepare for packets of connections that a second master forwards part of the time."""
+        group = self._group
+        if (
+            group.engine.state is State.MASTER
+            and group.now() >= self._resuming_until - _RESUME_S / 2
+        ):
+            self.resume_forwarding(is_return=True)
 
     def _forwards(self) -> bool:
         # Only one node ever translates the connection of a Service.

@@ -652,6 +652,8 @@ class GroupRunner:
             case effects.SplitBrain(won=True):
                 self.hold_keeper.resume_forwarding(is_return=True)
                 self._reporter.note(effect)
+            case effects.RivalReported():
+                self.hold_keeper.rival_reported()
             case effects.LeaveToSuccessor():
                 self.addresses.leave_to_successor()
             case effects.RemoveAddresses():

@@ -5,7 +5,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from carp_protocol.effects import AskMaster, MasterDead, PacketRejected, ProbeMaster, Reason, State
+from carp_protocol.effects import AskMaster, MasterDead, PacketRejected, ProbeMaster, Reason, RivalReported, State
 from carp_protocol.election.failure_detector import ProbeAnswer
 from carp_protocol.fitness import Fitness
 from carp_protocol.packets.messages import Kind, MasterSeen
@@ -35,6 +35,18 @@ def report_death(backup):
 def challenge(backup, sender):
     peer = MasterSeen(address_of(backup.number), backup.engine.rank, backup.now)
     backup.hear(sender.engine.strict.question(sender.engine.rank, sender.now, peer), sender.number)
+
+
+def test_a_backup_tells_its_master_of_a_second_one():
+    master, rival, backup = cluster(0, 100, 200)
+    rival.advance(4)
+    backup.packets()
+    backup.hear(advert_of(rival), rival.number)
+    (notice,) = backup.packets()
+    for member in master, rival:
+        member.effects()
+        member.hear(notice, backup.number)
+    assert (master.effects(), rival.effects()) == ([RivalReported()], [])
 
 
 def test_a_backup_asks_its_master_twice_before_the_dead_time_ends():
@@ -275,9 +287,9 @@ def test_the_named_successor_goes_at_once_and_other_backups_after_all_turns(succ
     assert (backup.engine.noticed_at, backup.engine.since) == (left_at, pytest.approx(left_at + turn_s))
 
 
-@pytest.mark.parametrize("other_advskew, times, turn_s", [(10, [0], 0.012), (100, [], 0.004)])
-def test_a_backup_with_an_early_turn_bids_only_if_another_backup_is_close(other_advskew, times, turn_s):
-    master, backup, _ = cluster(0, 8, other_advskew)
+@pytest.mark.parametrize("others, times, turn_s", [([10], [0], 0.012), ([100], [0], 0.012), ([], [], 0.004)])
+def test_a_backup_with_an_early_turn_bids_if_it_knows_another_backup(others, times, turn_s):
+    master, backup, *_ = cluster(0, 8, *others)
     left_at = backup.now
     bow_out(backup, master)
     assert backup.engine.next_timer() >= left_at, "no timer lies in the past"
@@ -285,9 +297,9 @@ def test_a_backup_with_an_early_turn_bids_only_if_another_backup_is_close(other_
     assert backup.engine.since == pytest.approx(left_at + turn_s)
 
 
-@pytest.mark.parametrize("other_advskew, times", [(101, [pytest.approx(3.22265625 - 0.048)]), (200, [])])
-def test_a_backup_bids_before_the_end_of_the_dead_time_if_another_backup_is_close(other_advskew, times):
-    master, backup, _ = cluster(99, 100, other_advskew)
+@pytest.mark.parametrize("others, times", [([200], [pytest.approx(3.22265625 - 0.048)]), ([], [])])
+def test_a_backup_bids_before_the_end_of_the_dead_time_if_it_knows_another_backup(others, times):
+    master, backup, *_ = cluster(99, 100, *others)
     backup.hear(advert_of(master), master.number)
     assert bids(backup, 4) == times
 
