@@ -188,8 +188,9 @@ bench-detour: $(VENV)/.all programs ## measure the detour with 1000 Services and
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.detour_slots
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.detour_egress
 
-bench-costs: $(VENV)/.all programs ## measure processor time, memory and packets of a sidecar (a quarter of an hour)
-	@PYTHONPATH=sidecar:tests $(PY) -m bench.load
+bench-costs: $(VENV)/.all programs cluster-programs ## measure what an idle daemon costs on hosts, and an idle pod beside 0.6.0 and MetalLB (half an hour; ARGS="--parts hosts" or "--parts pods")
+	@$(PROVIDE)
+	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.load $(ARGS)
 
 bench-micro: $(VENV)/.all ## measure the packet path and the engine alone (seconds)
 	@PYTHONPATH=sidecar:tests $(PY) -m bench.micro

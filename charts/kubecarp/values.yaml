@@ -132,7 +132,7 @@ sidecar:
   #seccompProfile: {type: RuntimeDefault}
   # -- Requests only. A CPU limit would stop a master in the middle of its interval: never set one
   #resources:
-    #requests: {cpu: 25m, memory: 64Mi}
+    #requests: {cpu: 100m, memory: 64Mi}
   # -- Run the `exec` health checks of CarpGroups. Users who may edit CarpGroups can then run programs as root on every node
   #allowExecChecks: false
   # -- Further arguments of the sidecar
@@ -157,7 +157,7 @@ sidecar:
   #resetAfter: 3s
   # -- Requests and limits of the detour. A CPU limit would delay its verdicts
   #resources:
-    #requests: {cpu: 10m, memory: 20Mi}
+    #requests: {cpu: 25m, memory: 20Mi}
 
 #nodeLabels:
   # -- Give the node that has an address the label `address.kubecarp.io/ADDRESS=true`. The operator gets the right to change these labels

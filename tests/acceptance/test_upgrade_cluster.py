@@ -11,7 +11,6 @@ from lab.image import released_image
 from lab.manifests import carp_group
 from lab.namespace import wait_until
 from lab.prober import Prober
-from lab.processor_time import sidecars_first
 from lab.real_cluster import NAMESPACE, READY_S, RELEASE, VIP, RealCluster
 from lab.released import RELEASES, unpack
 from lab.services import assigned, carp_pool
@@ -89,7 +88,6 @@ def unnoticed(cluster, step, record_property):
     old_vhids, old_daemonset = vhids(cluster), daemonset(cluster)
     pods = {name: cluster.node_pod(name)["metadata"]["uid"] for name in cluster.nodes}
     with contextlib.ExitStack() as stack:
-        stack.enter_context(sidecars_first(cluster))
         probers = {
             name: stack.enter_context(Prober(cluster.client, address, how=PATIENT))
             for name, address in ADDRESSES.items()

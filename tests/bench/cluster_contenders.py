@@ -34,6 +34,7 @@ class Contender:
     selector: str
     container: str
     programs: Sequence[str] = ()
+    pool = POOL
 
     @property
     def title(self) -> str:
@@ -135,7 +136,10 @@ class Kubecarp(Contender):
 
     def install(self, cluster: RealCluster) -> None:
         cluster.install(self.values)
-        cluster.apply(carp_pool("web", POOL))
+        self.add_pool(cluster)
+
+    def add_pool(self, cluster: RealCluster) -> None:
+        cluster.apply(carp_pool("web", self.pool))
 
     def settle(self, cluster: RealCluster) -> None:
         """The status may be one from before the fault, while its writer was away itself."""
@@ -184,7 +188,7 @@ class MetalLB(Contender):
         cluster.api.wait(
             "apps/v1/Deployment", "controller", ready, "is ready", namespace=self.namespace, timeout_s=READY_S
         )
-        _apply(cluster, [self.resource("IPAddressPool", addresses=[POOL]), self.resource("L2Advertisement")])
+        _apply(cluster, [self.resource("IPAddressPool", addresses=[self.pool]), self.resource("L2Advertisement")])
 
     def resource(self, kind: str, name: str = "web", **spec: Any) -> Json:
         """One of MetalLB's own objects."""

@@ -1,10 +1,11 @@
 """Measures the CPU, memory and packets of an idle sidecar, by number of groups, interval and members.
 
-``make bench-costs``.
+``make bench-costs`` does this, and then measures the pods of a cluster (``idle_pods``).
 
 Writes build/bench/costs.md and .json. Knows no faults; what a host's death costs is for ``outages``.
 """
 
+import argparse
 import hmac
 import os
 import sys
@@ -15,7 +16,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any, NamedTuple
 
-from bench import results
+from bench import idle_pods, results
 from bench.machine import machine
 from lab.namespace import LabError, become_root, wait_until
 from lab.network import Host, Lab
@@ -179,7 +180,19 @@ def table(document: dict[str, Any]) -> str:
 
 def main() -> int:
     """0 when every cell was measured in peace."""
+    parser = argparse.ArgumentParser(prog="make bench-costs", description=__doc__)
+    parser.add_argument("--parts", nargs="+", choices=("hosts", "pods"), default=("hosts", "pods"))
+    parser.add_argument("--contenders", nargs="+", choices=idle_pods.CONTENDERS, default=idle_pods.CONTENDERS)
+    asked = parser.parse_args()
     become_root()
+    code = measure_hosts() if "hosts" in asked.parts else 0
+    if "pods" in asked.parts:
+        idle_pods.run(asked.contenders)
+    return code
+
+
+def measure_hosts() -> int:
+    """Measure every cell, print the table, and return the exit code."""
     facts = {name: value for name, value in machine("make bench-costs").items() if name not in ("keepalived", "ucarp")}
     document: dict[str, Any] = {"machine": facts, "cells": [], "failed": []}
     reference = Reference()

@@ -1,40 +1,25 @@
-"""Gives the sidecars of a real cluster the processor time that they would have on machines of their own.
-
-All nodes and the control plane share the processors of one machine. While pods start, a sidecar there waits for a
-processor for hundreds of milliseconds, but a handover is free of loss only if its members react within 40 ms.
-"""
+"""Finds the processes of the containers on a node of a real cluster, and the processor time that they have used."""
 
 import contextlib
-import os
-import threading
-from concurrent.futures import ThreadPoolExecutor
+from collections import defaultdict
 from pathlib import Path
 
-_SEARCH_S = 0.5
+_CONTAINERS = {"carp-sidecar": "sidecar", "carp-agent": "agent", "carp-detour": "detour", "metallb-speaker": "speaker"}
+"""By the name of their program."""
 
 
-@contextlib.contextmanager
-def sidecars_first(cluster):
-    """During the body, all sidecars run before other programs, also those that start in it."""
-    ended = threading.Event()
-
-    def keep_promoting():
-        while not ended.wait(_SEARCH_S):
-            for node in cluster.nodes.values():
-                for pid in node.host.namespace.processes():
-                    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-                        _promote_if_sidecar(Path("/proc", str(pid)))
-
-    with ThreadPoolExecutor(1) as pool:
-        promoting = pool.submit(keep_promoting)
-        try:
-            yield
-        finally:
-            ended.set()
-    promoting.result()
+def containers_of(node):
+    """Return the processes of the pod that keeps the addresses, by container."""
+    found = defaultdict(list)
+    for pid in node.host.namespace.processes():
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            words = Path(f"/proc/{pid}/cmdline").read_text().split("\0")
+            if names := _CONTAINERS.keys() & {Path(word).name for word in words[:2]}:
+                found[_CONTAINERS[names.pop()]].append(pid)
+    return dict(found)
 
 
-def _promote_if_sidecar(process):
-    if b"carp-sidecar\0run" in (process / "cmdline").read_bytes():
-        for thread in (process / "task").iterdir():
-            os.sched_setscheduler(int(thread.name), os.SCHED_RR, os.sched_param(1))
+def used_s(pids):
+    """Return the processor time of all threads of these processes."""
+    threads = (path for pid in pids for path in Path(f"/proc/{pid}/task").glob("*/schedstat"))
+    return sum(int(path.read_text().split()[0]) for path in threads) / 1e9

@@ -38,7 +38,7 @@ sidecar:
     type: RuntimeDefault
   resources:
     requests:
-      cpu: 25m
+      cpu: 100m
       memory: 64Mi
   allowExecChecks: false
 loadBalancer:
@@ -51,7 +51,7 @@ detour:
   resetAfter: 3s
   resources:
     requests:
-      cpu: 10m
+      cpu: 25m
       memory: 20Mi
 nodeLabels:
   enabled: false

@@ -24,6 +24,8 @@ PATH_PROBE = b"slot"
 PROBE_ACK = b"here"
 
 _MIN_INTERVAL_S = 0.1
+_EARLY_S = 0.01
+"""A round may begin this early, so that it joins the pings of ``HostMonitor`` in one wake-up."""
 _MAX_PROBES_PER_S = 100
 _ATTEMPTS_ON_SAME_NIC = 15
 """How many path probes may be lost if the clients are on the NIC that has the InternalIP.
@@ -35,6 +37,11 @@ _ATTEMPTS_ON_OTHER_NIC = 3
 """How many path probes may be lost if the clients are on another NIC.
 
 This is low, because only the path probe notices a lost link there, and clients are waiting.
+"""
+_QUIET_ROUNDS = 4
+"""A path on the same NIC is not probed for this many rounds after a reply. Filters rarely change.
+
+These rounds count as lost probes, so a new filter is found no later for it.
 """
 _FAILED_RETRY_ROUNDS = 10
 """A failed probe is repeated only once in this many rounds, because switches log what they filter.
@@ -149,7 +156,7 @@ class ProbeTracker:
         not count as failed.
         """
         due = []
-        if now >= self._probe_at:
+        if now >= self._probe_at - _EARLY_S:
             needed = list(self._needed_probes())
             self._interval_s = max(_MIN_INTERVAL_S, len(needed) / _MAX_PROBES_PER_S)
             self._probe_at = now + self._interval_s
@@ -160,11 +167,7 @@ class ProbeTracker:
                 for probe in needed
                 if self._nodes[probe.address] not in missing
             }
-            due = [
-                probe
-                for probe, rounds in self._missed.items()
-                if not self._has_failed(probe) or rounds % _FAILED_RETRY_ROUNDS == 0
-            ]
+            due = list(filter(self._is_due, self._missed))
             self._has_changed = True
         if self._has_changed:
             self._update_results()
@@ -184,6 +187,12 @@ class ProbeTracker:
                     claims.connections & bits or may_get_slots
                 ):
                     yield Probe(address, PATH_PROBE, source)
+
+    def _is_due(self, probe: Probe) -> bool:
+        rounds = self._missed[probe]
+        if self._has_failed(probe):
+            return rounds % _FAILED_RETRY_ROUNDS == 0
+        return rounds > _QUIET_ROUNDS or bool(probe.source) or probe not in self._reached
 
     def _is_overdue(self, probe: Probe) -> bool:
         attempts = _ATTEMPTS_ON_OTHER_NIC if probe.source else _ATTEMPTS_ON_SAME_NIC

@@ -76,6 +76,7 @@ from carp_sidecar.kernel.netlink import Netlink
 from carp_sidecar.packets.probe import Responder
 from carp_sidecar.packets.sockets import check_file_limit
 from carp_sidecar.runtime import logs
+from carp_sidecar.runtime.lateness import LatenessWatch
 from carp_sidecar.runtime.logs import RejectedPackets, iso_time, log_change
 from carp_sidecar.runtime.measurements import Measurements
 from carp_sidecar.runtime.old_names import FIRST_METRICS_ADDRESS, with_old_fields
@@ -152,6 +153,7 @@ class Daemon:
         self._netlink = Netlink(self._loop)
         self._fence = Fence(self._loop, owner(config.state_dir), self._fence_changed)
         self._host_ports = HostPorts()
+        self._lateness_watch = LatenessWatch(is_in_chart=self._has_agent)
         self._egress_wait = EgressWait(path, owner(config.state_dir), self._runners)
         self._detour_wait = DetourWait(config.state_dir, self._runners)
         self._clients = SilentClients(
@@ -308,6 +310,7 @@ class Daemon:
         now = self._loop.time()
         self._lateness_s = now - self._renew_at
         self._measurements.observe_lateness(self._lateness_s)
+        self._lateness_watch.observe(self._lateness_s, now)
         self._netlink.submit(
             [request for runner in self._runners.values() for request in runner.renewals(now)],
             expires=now + _RENEW_S,

@@ -61,6 +61,8 @@ The fence is the set of nftables rules that silences a master that hangs.
 """
 _HEALTH_PREFIX = "health/"
 """The demotion for a health check is named with this prefix and the name of the check."""
+_CHECKS_AT_ONCE = 32
+"""So many groups share a phase. Their checks delay an advert by a few milliseconds at most."""
 _CLOSE_TIMEOUT_S = 2.0
 _POLL_TICKS = 5
 """The number of ticks (3 s) between polls for changes about which the kernel does not notify us."""
@@ -117,6 +119,7 @@ class GroupRunner:
             services.netlink.snapshot,
             self.breaker.around(self._reporter.health),
             self._health_changed,
+            phase=_phase_of_checks(config),
         )
         self.lowest_address = _lowest_address(config)
         """Orders the groups of a sync group in the same way on all hosts."""
@@ -688,6 +691,17 @@ class GroupRunner:
 def _fixed_settings(config: GroupConfig) -> tuple[object, ...]:
     """Return the settings that cannot change while a group runs."""
     return config.vhid, config.mac_address, config.authentication.mode, config.advert_interface
+
+
+def _phase_of_checks(config: GroupConfig) -> float | None:
+    """Return the point in their period at which the HTTP checks of a group run, if any.
+
+    The operator assigns consecutive VHIDs, and each Service has a port of its own at kube-proxy.
+    On plain hosts, many groups may check one small server, which a burst could overwhelm.
+    """
+    if not config.is_from_operator:
+        return None
+    return config.vhid // _CHECKS_AT_ONCE * _CHECKS_AT_ONCE / 256
 
 
 def _lowest_address(config: GroupConfig) -> tuple[int, bytes]:

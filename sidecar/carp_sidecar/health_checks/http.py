@@ -6,6 +6,7 @@ server that passes the kubelet's probe should pass our check.
 
 import re
 from collections.abc import Container
+from functools import lru_cache
 
 from carp_protocol.errors import BadPacket
 from carp_protocol.settings.config import HttpGet
@@ -29,6 +30,7 @@ _ILLEGAL_IN_QUERY = r"[^!-~]"
 """Matches the characters of a query that need escaping. The kubelet escapes no printable ones."""
 
 
+@lru_cache(maxsize=256)
 def request(action: HttpGet) -> bytes:
     """Return the complete HTTP request. Configured headers replace the default ones."""
     headers = [("Host", _host_header(action))]

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import itertools
 import logging
+import math
 import os
 import random
 import ssl
@@ -16,7 +17,9 @@ from carp_protocol.settings.config import Exec, HealthCheck, HttpGet, LinkUp, Pi
 from carp_sidecar.health_checks.http import StatusParser, request, server_name
 from carp_sidecar.health_checks.ping import ping
 from carp_sidecar.health_checks.resolver import look_up
+from carp_sidecar.health_checks.tcp import connect, exchange, exchange_tls
 from carp_sidecar.kernel.links import Links
+from carp_sidecar.runtime.lateness import timeout_while_running
 from carp_sidecar.runtime.subprocesses import run_program
 
 _START_SPREAD_S = 0.1
@@ -28,16 +31,11 @@ _RECHECK_PAUSES_S = (0.1, 0.2, 0.4, 0.8, 1.6)
 
 The network often needs a moment after its carrier is back.
 """
-_HEAD_START_S = 0.25
-"""How long we wait for one address of a host name before we also try the next one."""
-_READ_BYTES = 8192
-_OP_LEGACY_SERVER_CONNECT = 0x4
-"""The ``ssl`` module has a name for this OpenSSL option only since Python 3.12."""
 _MESSAGE_LENGTH = 200
+_ROUNDING_MARGIN = 1e-6
 
 OnChange = Callable[[str, bool, str], None]
 """Called with the check's name, whether it passes now, and a message that says why."""
-_Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 _log = logging.getLogger("carp_sidecar.health")
 
@@ -149,15 +147,19 @@ class HealthChecker:
         on_standing: Callable[[], None],
         *,
         spread: Callable[[], float] = random.random,
+        phase: float | None = None,
     ) -> None:
         """``on_standing`` is called after a status in ``standings()`` has changed.
 
         ``spread`` returns a random number between 0 and 1, which delays a check's first attempt.
+        With a ``phase`` from 0 to 1, HTTP checks run at that point of their period. The checks of
+        groups with the same phase then wake the process once, which costs far less processor time.
         """
         self._links = links
         self._on_change = on_change
         self._on_status_change = on_standing
         self._spread = spread
+        self._phase = phase
         self._states: dict[str, CheckState] = {}
         self._tasks: dict[str, asyncio.Task[None]] = {}
 
@@ -265,12 +267,21 @@ class HealthChecker:
                 self._on_change(check.name, passed, message)
             if state.standing is not before:
                 self._on_status_change()
-            due = max(min(due, loop.time()) + check.period_s, loop.time())
+            due = max(self._next_due(check, min(due, loop.time())), loop.time())
             if state.thresholds.is_recovering:
                 due = min(due, state.thresholds.recovered_at)
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout_at(due):
-                    await state.wake.wait()
+            timer = loop.call_at(due, state.wake.set)
+            try:
+                await state.wake.wait()
+            finally:
+                timer.cancel()
+
+    def _next_due(self, check: HealthCheck, last_due: float) -> float:
+        """Return when a check runs again, which is at most one period after ``last_due``."""
+        if self._phase is None or not isinstance(check.action, HttpGet):
+            return last_due + check.period_s
+        periods = math.floor(last_due / check.period_s - self._phase + _ROUNDING_MARGIN)
+        return (periods + 1 + self._phase) * check.period_s
 
 
 def _report_crash(task: asyncio.Task[None]) -> None:
@@ -285,13 +296,13 @@ async def _attempt(check: HealthCheck, links: Links) -> _Attempt:
             case Exec(command=command):
                 return _Attempt(True, await _exec(command, check.timeout_s))
             case TcpSocket() as action:
-                async with asyncio.timeout(check.timeout_s):
+                async with timeout_while_running(check.timeout_s):
                     return _Attempt(True, await _tcp_socket(action, check.timeout_s))
             case HttpGet() as action:
-                async with asyncio.timeout(check.timeout_s):
+                async with timeout_while_running(check.timeout_s):
                     return _Attempt(True, await _http_get(action, check.timeout_s))
             case Ping(host=host, interface=interface):
-                async with asyncio.timeout(check.timeout_s):
+                async with timeout_while_running(check.timeout_s):
                     await ping(host, interface)
                     return _Attempt(True, "answered")
             case LinkUp(interface=interface):
@@ -344,85 +355,24 @@ async def _exec(command: Sequence[str], timeout_s: float) -> str:
     return outcome.last_line or "exit code 0"
 
 
-async def _connect(action: TcpSocket | HttpGet, timeout_s: float, **options: Any) -> _Connection:
-    """Connect to the first address of the host that accepts it.
-
-    An address that does not respond must not use up the time of the others. So the next attempt
-    starts when one has failed or after a short wait, while the earlier ones continue ("Happy
-    Eyeballs", RFC 8305).
-    """
-    addresses = await look_up(action.host)
-    head_start_s = min(_HEAD_START_S, timeout_s / len(addresses))
-    untried = list(addresses)
-    attempts: set[asyncio.Task[_Connection]] = set()
-    try:
-        while True:
-            if untried:
-                connecting = asyncio.open_connection(untried.pop(0), action.port, **options)
-                attempts.add(asyncio.create_task(connecting))
-            finished, _ = await asyncio.wait(
-                attempts,
-                timeout=head_start_s if untried else None,
-                return_when=asyncio.FIRST_COMPLETED,
-            )
-            for attempt in finished:
-                attempts.remove(attempt)
-                is_last = not attempts and not untried
-                if is_last or attempt.exception() is None:
-                    return attempt.result()
-    finally:
-        for attempt in attempts:
-            attempt.cancel()
-            attempt.add_done_callback(_close_unused)
-
-
-def _close_unused(attempt: asyncio.Task[_Connection]) -> None:
-    if not attempt.cancelled() and attempt.exception() is None:
-        _, writer = attempt.result()
-        writer.transport.abort()
-
-
 async def _tcp_socket(action: TcpSocket, timeout_s: float) -> str:
     # Linux reports a reset only for a connection that was established. So the check passes: the
     # server has merely closed the connection before we did.
     with contextlib.suppress(ConnectionResetError):
-        _, writer = await _connect(action, timeout_s)
-        writer.transport.abort()
+        connection = await connect(await look_up(action.host), action.port, timeout_s)
+        connection.close()
     return "connected"
 
 
 async def _http_get(action: HttpGet, timeout_s: float) -> str:
-    tls = _unverified_tls() if action.scheme.upper() == "HTTPS" else None
-    name = server_name(action) if tls else None
+    name = server_name(action) if action.scheme.upper() == "HTTPS" else None
     passing = action.statuses or range(200, 400)
     parser = StatusParser(passing)
-    status = None
-    reader, writer = await _connect(
-        action, timeout_s, ssl=tls, server_hostname=name, limit=_READ_BYTES
-    )
-    try:
-        writer.write(request(action))
-        while status is None:
-            status = parser.feed_untrusted(await reader.read(_READ_BYTES))
-    finally:
-        writer.transport.abort()
+    with await connect(await look_up(action.host), action.port, timeout_s) as connection:
+        if name is None:
+            status = await exchange(connection, request(action), parser.feed_untrusted)
+        else:
+            status = await exchange_tls(connection, name, request(action), parser.feed_untrusted)
     if status not in passing:
         raise CheckFailed(f"HTTP status {status}", status)
     return f"HTTP status {status}"
-
-
-def _unverified_tls() -> ssl.SSLContext:
-    """Return a TLS context that accepts every certificate, as the kubelet's probes do.
-
-    The check only asks whether the service is alive. The kubelet also accepts two kinds of older
-    servers that Python rejects by default: those without secure renegotiation, and those whose only
-    ciphers are AES-CBC with SHA-1.
-    """
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE
-    context.options |= _OP_LEGACY_SERVER_CONNECT
-    usual_ciphers = [cipher["name"] for cipher in context.get_ciphers()]
-    context.set_ciphers(":".join([*usual_ciphers, "ECDHE+AES+SHA1"]))
-    context.set_alpn_protocols(["http/1.1"])
-    return context

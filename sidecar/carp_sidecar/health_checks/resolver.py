@@ -8,6 +8,7 @@ have to wait too.
 import asyncio
 import socket
 from concurrent.futures import Future, ThreadPoolExecutor
+from functools import lru_cache
 
 _threads = ThreadPoolExecutor(256, "names")
 """The pool for lookups. Threads start on demand.
@@ -26,17 +27,24 @@ async def look_up(host: str) -> list[str]:
     # Many /etc/hosts list localhost only for IPv4, although it means both (RFC 6761, 6.3).
     if host == "localhost":
         return ["127.0.0.1", "::1"] if _has_ipv6_loopback() else ["127.0.0.1"]
+    if _is_address(host):
+        return [host]
+    lookup = _lookups.get(host)
+    if lookup is None or lookup.done():
+        lookup = _lookups[host] = _threads.submit(_resolve_blocking, host)
+    result = await asyncio.shield(asyncio.wrap_future(lookup))
+    if isinstance(result, Exception):
+        raise result from None
+    return result
+
+
+@lru_cache(maxsize=256)
+def _is_address(host: str) -> bool:
     try:
         socket.getaddrinfo(host, None, flags=socket.AI_NUMERICHOST)
     except socket.gaierror:
-        lookup = _lookups.get(host)
-        if lookup is None or lookup.done():
-            lookup = _lookups[host] = _threads.submit(_resolve_blocking, host)
-        result = await asyncio.shield(asyncio.wrap_future(lookup))
-        if isinstance(result, Exception):
-            raise result from None
-        return result
-    return [host]
+        return False
+    return True
 
 
 def _has_ipv6_loopback() -> bool:

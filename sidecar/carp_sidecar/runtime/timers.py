@@ -113,11 +113,18 @@ class Timers:
         """Call ``owner.on_timer`` at the loop time ``due``. None cancels the owner's deadline."""
         if due == owner.armed_for:
             return
+        replaced = owner.armed_for
         owner.armed_for = due
         if due is not None:
             heappush(self._heaps[urgency], (due, next(self._serial), owner))
-            if not self._is_firing and (self._timer is None or due < self._timer.when()):
-                self._arm(due)
+        if self._is_firing:
+            return
+        if self._timer and replaced == self._timer.when():
+            # Each advert replaces a backup's deadline. Waking up for the old one would cost as much
+            # as reading the advert.
+            self._arm_for_earliest()
+        elif due is not None and (self._timer is None or due < self._timer.when()):
+            self._arm(due)
 
     def _arm(self, due: float) -> None:
         if self._timer:

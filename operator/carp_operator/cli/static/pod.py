@@ -66,7 +66,7 @@ def static_pod(settings: PodSettings) -> Json:
         "imagePullPolicy": "IfNotPresent",
         "command": ["carp-sidecar", "run"],
         "args": [f"--config={settings.config_path}"],
-        "resources": {"requests": {"cpu": "25m", "memory": "64Mi"}},
+        "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}},
         "securityContext": {
             "runAsUser": 0,
             "runAsGroup": 0,

@@ -238,8 +238,8 @@ def test_only_a_node_that_may_get_packets_gets_a_path_probe(view, of_b, sources)
     assert tracker_after(view, of_b).step(0) == [Probe(B, PATH_PROBE, source) for source in sources]
 
 
-@pytest.mark.parametrize("address, source, attempts", [(WEB, "", 15), (SECOND_NIC, "10.1.0.1", 3)])
-def test_few_lost_path_probes_change_nothing_and_a_failed_one_is_repeated_rarely(address, source, attempts):
+@pytest.mark.parametrize("address, source, attempts, quiet", [(WEB, "", 15, 4), (SECOND_NIC, "10.1.0.1", 3, 0)])
+def test_few_lost_path_probes_change_nothing_and_a_failed_one_is_repeated_rarely(address, source, attempts, quiet):
     tracker, path_probe, clock = tracker_after(VIEW, claim(address)), Probe(B, PATH_PROBE, source), iter(range(1000))
 
     def after(rounds, missing=""):
@@ -250,7 +250,8 @@ def test_few_lost_path_probes_change_nothing_and_a_failed_one_is_repeated_rarely
     assert after(1) == (1, PathResults())
     tracker.receive(path_probe, is_answered=True)
     assert after(50, missing="b") == (0, PathResults({B}))
-    assert after(attempts) == (attempts, PathResults({B}))
+    assert after(quiet) == (0, PathResults({B})), "a path that has just answered is left alone"
+    assert after(attempts - quiet) == (attempts - quiet, PathResults({B}))
     assert after(29 - attempts) == (29 - attempts, PathResults()), "the link may return within resetAfter"
     assert after(30) == (3, PathResults(filtered={B}))
     tracker.receive(Probe(B, RING_PROBE), is_answered=True, claims=claim())

@@ -471,6 +471,23 @@ async def test_a_check_of_a_silent_server_times_out() -> None:
         assert await _attempt(check(HttpGet(port=port), timeout_s=0.05)) == (False, "no answer within 0.05 s")
 
 
+async def test_a_check_passes_although_this_process_runs_later_than_its_timeout():
+    async def starve():
+        while True:
+            time.sleep(0.06)  # noqa: ASYNC251 - it stands for other programs
+            await asyncio.sleep(0)
+
+    def serve(connection):
+        connection.recv(999)
+        connection.sendall(OK)
+
+    starving = asyncio.create_task(starve())
+    with server_in_a_thread(serve) as port:
+        result = await _attempt(check(HttpGet(port=port), timeout_s=0.05))
+    starving.cancel()
+    assert result == PASSED
+
+
 async def test_a_tcp_check_passes_only_if_the_connection_opens() -> None:
     async with server(None) as port:
         assert await _attempt(check(TcpSocket(port=port))) == (True, "connected")

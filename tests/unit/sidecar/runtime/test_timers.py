@@ -67,6 +67,16 @@ def test_alarms_come_in_order_and_only_the_newest_of_each() -> None:
     assert woken == [("a", 0.5), ("b", 1.0), ("a", 4.0)]
 
 
+def test_a_deadline_that_was_postponed_does_not_wake_the_loop():
+    loop = FakeLoop()
+    timers = Timers(loop)
+    backup = Sleeper(timers, [], "backup")
+    timers.set(backup, 1.0)
+    timers.set(backup, 2.0)
+    loop.run(1.5)
+    assert loop.now == 0
+
+
 def test_a_deadline_that_returns_to_an_earlier_value_fires_once() -> None:
     loop, woken = FakeLoop(), list[tuple[str, float]]()
     timers = Timers(loop)  # type: ignore[arg-type]

@@ -1,0 +1,111 @@
+"""Measures the processor time that the pod on each node of a real cluster uses while nothing happens.
+
+``make bench-costs ARGS="--parts pods"``. Each contender gets a cluster of three nodes, one after the other.
+Writes build/bench/idle-pods.md and .json.
+"""
+
+import contextlib
+import tempfile
+import time
+from functools import partial
+from pathlib import Path
+from statistics import mean
+
+from bench import results
+from bench.cluster_contenders import Kubecarp, MetalLB
+from bench.machine import machine
+from lab.image import released_image
+from lab.namespace import wait_until
+from lab.processor_time import containers_of, used_s
+from lab.real_cluster import READY_S, RealCluster
+from lab.released import unpack
+from lab.web_server import ask
+
+RELEASED = "7fb5c9c3"
+CONTENDERS = ("kubecarp", "0.6.0", "MetalLB")
+CASES = ((20, "Cluster"), (20, "Local"), (100, "Local"))
+"""The number of Services, and their traffic policy. With ``Local``, each Service has a group of its own."""
+SETTLE_S = 20.0
+WATCH_S = 30.0
+_POOL = "10.77.0.100-10.77.0.199"
+
+
+class Released(Kubecarp):
+    """The chart and the image of the release in the folder ``tree``."""
+
+    def __init__(self, tree):
+        self._tree = tree
+
+    def images(self):
+        return [released_image(self._tree)]
+
+    def install(self, cluster):
+        cluster.install(chart=self._tree / "charts/kubecarp")
+        self.add_pool(cluster)
+
+
+def serve(cluster, contender, count, policy):
+    """Apply the Services, and wait until each answers."""
+    addresses = [f"10.77.0.{100 + number}" for number in range(count)]
+    for number, address in enumerate(addresses):
+        cluster.apply(contender.service(f"web-{number}", address, externalTrafficPolicy=policy))
+    for address in addresses:
+        wait_until(partial(ask, cluster, address), READY_S, f"{address} answers", 0.5)
+
+
+def millicores(cluster, seconds=WATCH_S):
+    """Return what each container of the pod uses, as the mean of the nodes."""
+    nodes = [containers_of(node) for node in cluster.nodes.values()]
+
+    def so_far_s():
+        return {name: mean(used_s(node[name]) for node in nodes) for name in nodes[0]}
+
+    before = so_far_s()
+    began = time.monotonic()
+    time.sleep(seconds)
+    elapsed_s = time.monotonic() - began
+    return {name: round((total_s - before[name]) / elapsed_s * 1000, 1) for name, total_s in so_far_s().items()}
+
+
+@contextlib.contextmanager
+def cluster_of(name):
+    """Yield a cluster in which this contender and the web servers run, and the contender."""
+    with tempfile.TemporaryDirectory(prefix="kubecarp-bench-") as folder:
+        contender = {"kubecarp": Kubecarp, "MetalLB": MetalLB}.get(
+            name, lambda: Released(unpack(RELEASED, Path(folder)))
+        )()
+        contender.pool = _POOL
+        with contextlib.closing(RealCluster(packages=False, images=contender.images())) as cluster:
+            contender.prepare(cluster)
+            yield cluster, contender
+
+
+def table(document):
+    """A row for each case, and a column for each contender."""
+
+    def cell(used):
+        parts = ", ".join(f"{name} {one:.0f}m" for name, one in sorted(used.items()))
+        return f"{sum(used.values()):.0f}m" + (f" ({parts})" if len(used) > 1 else "")
+
+    measured = document["contenders"]
+    rows = [
+        [f"{count} Services with {policy}", *(cell(cases[place]) for cases in measured.values())]
+        for place, (count, policy) in enumerate(CASES)
+    ]
+    return results.markdown(["idle pod", *measured], rows)
+
+
+def run(contenders=CONTENDERS):
+    """Measure every case with these contenders, and print the table."""
+    document = {"machine": machine("make bench-costs"), "contenders": {}}
+    for name in contenders:
+        cases = document["contenders"][name] = []
+        with cluster_of(name) as (cluster, contender):
+            for count, policy in CASES:
+                print(f"{name}: {count} Services with {policy}", flush=True)
+                serve(cluster, contender, count, policy)
+                time.sleep(SETTLE_S)
+                cases.append(millicores(cluster))
+                results.save("idle-pods", document)
+    results.save("idle-pods", document, table)
+    print(table(document))
