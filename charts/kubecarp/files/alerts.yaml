@@ -86,7 +86,7 @@
       or histogram_quantile(0.99, rate(carp_loop_lateness_seconds_bucket{namespace="$NAMESPACE"}[10m])) > 0.25
   annotations:
     summary: The sidecar of node {{ $labels.node }} does not get enough processor time
-    description: It sends its adverts late, and a master that is too late steps down. Remove a CPU limit from the sidecar, move load away from the node, or set a longer advertisementInterval.
+    description: It sends its adverts late, and a master that is too late steps down. Raise the Helm value sidecar.resources.requests.cpu, remove a CPU limit from the sidecar, or set a longer advertisementInterval.
     runbook_url: $RUNBOOK#it-keeps-moving
 
 - alert: KubecarpPoolNearlyFull
