@@ -36,8 +36,10 @@ def test_a_few_pauses_are_no_lack_of_processor_time(world):
     assert "lacks processor time" not in str(a.log())
 
 
-@pytest.mark.parametrize("is_from_operator, moments", [(True, 1), (False, 5)])
-def test_the_http_checks_of_services_run_together_and_never_late(world, monkeypatch, is_from_operator, moments):
+@pytest.mark.parametrize(
+    "is_from_operator, name, moments", [(True, "endpoint", 1), (True, "of-a-user", 5), (False, "endpoint", 5)]
+)
+def test_only_the_checks_of_services_run_together_and_none_is_late(world, monkeypatch, is_from_operator, name, moments):
     asked_at = {}
 
     async def answer(action, _timeout_s):
@@ -45,7 +47,7 @@ def test_the_http_checks_of_services_run_together_and_never_late(world, monkeypa
         return "HTTP status 200"
 
     def service(vhid):
-        check = {"name": "endpoint", "http_get": {"port": 30_000 + vhid}, "period": "500ms"}
+        check = {"name": name, "http_get": {"port": 30_000 + vhid}, "period": "500ms"}
         return group(f"g{vhid}", vhid, addresses=[f"10.77.0.{100 + vhid}"], health_checks=[check])
 
     phase_of = runner._phase_of_checks
@@ -56,7 +58,9 @@ def test_the_http_checks_of_services_run_together_and_never_late(world, monkeypa
     (a,) = world.add_hosts(1)
     a.configure(*map(service, range(1, 6))).start()
     world.run(10)
-    assert len({round(times[-1] % 0.5, 4) for times in asked_at.values()}) == moments
     gaps_s = [later - earlier for times in asked_at.values() for earlier, later in pairwise(times)]
     assert max(gaps_s) == pytest.approx(0.5)
     assert len(gaps_s) <= 5 * 21
+    a.freeze(3)
+    world.run(10)
+    assert len({round(times[-1] % 0.5, 4) for times in asked_at.values()}) == moments

@@ -58,6 +58,18 @@ def test_a_slow_winner_of_two_successors_causes_no_outage(world, mac, late_s):
     assert world.client().outage_s(since) == 0
 
 
+def test_the_loser_of_two_successors_leaves_the_address_while_the_winner_still_announces_it(world):
+    """A later frame from the virtual MAC would draw the clients to a host that is about to stop serving."""
+    a, b, c = world.start_group(3, 16, advertisement_interval="1s")
+    world.lan.drops = lambda _frame, sender, receiver: {sender, receiver} == {b.port(), c.port()}
+    a.begin_request("resign")
+    world.until(lambda: world.masters() == "bc")
+    world.lan.drops = lambda *_: False
+    world.until(lambda: world.masters() == "b")
+    world.run(0.06)
+    assert not c.has(VIP4)
+
+
 def test_a_stand_in_leaves_the_address_at_once_to_a_master_that_returns(world):
     a, b = world.start_group(2)
     world.lan.drops = lambda _frame, sender, receiver: a.port() in (sender, receiver)

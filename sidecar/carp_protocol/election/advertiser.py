@@ -9,7 +9,10 @@ from carp_protocol.election.timing import FOLLOW_UP_S, HANDOVER_LIMIT_S, PARKED_
 from carp_protocol.packets.compatible import CompatibleCodec
 from carp_protocol.rate_limit import TokenBucket
 
-PAUSE_CAUSES = "if that repeats, look for a CPU limit, swapping, or pauses of a virtual machine"
+PAUSE_CAUSES = (
+    "if that repeats, look for a CPU limit, a CPU request that is too low, swapping, "
+    "or pauses of a virtual machine"
+)
 
 
 class Advertiser:

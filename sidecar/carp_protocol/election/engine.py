@@ -144,8 +144,8 @@ class Engine:
         """When this member began to probe the host of ``predecessor``, or None if it did not."""
         self.signed_packet_at: float | None = None
         """When the last packet with a valid signature arrived. It may have been a replay."""
-        self.has_lost_race = False
-        """Whether this member last stepped down for one that had taken over at the same time."""
+        self.awaits_winner = False
+        """Whether this member is the loser of two successors, and may still have the clients."""
         self._handover_until: float | None = None
         self._is_closing = False
         self._took_over_despite_conflict = False
@@ -560,6 +560,8 @@ class Engine:
     def _receive_advert(self, message: Message, origin: Origin, now: float) -> None:
         member = self._member
         self._search.found_master()
+        if message.peer_id == member.rank.sender_id:
+            self.awaits_winner = False
         if member.state is State.MASTER and not message.rank.is_bow_out:
             self._resolve_two_masters(message, origin, now)
         elif member.state is State.HANDOVER and not (message.rank.is_bow_out or message.is_delayed):
@@ -576,13 +578,18 @@ class Engine:
         return due is not None and now - due > _MISSED_TIMER_S
 
     def _resolve_two_masters(self, message: Message, origin: Origin, now: float) -> None:
-        if self._overlap.resolve(message, origin, now):
-            is_predecessor = self.predecessor and self.predecessor.source == origin.source
-            rival_for_s = math.inf if message.master_for_s is None else message.master_for_s
-            longer_s = max(now - self._member.since, rival_for_s)
-            self.has_lost_race = longer_s < HANDOVER_LIMIT_S and not is_predecessor
-            self._absence.give_way(now)
-            self._change_state(Reason.BETTER_MASTER, now)
+        member = self._member
+        if not self._overlap.resolve(message, origin, now):
+            return
+        rival_for_s = math.inf if message.master_for_s is None else message.master_for_s
+        is_race = max(now - member.since, rival_for_s) < HANDOVER_LIMIT_S
+        is_predecessor = self.predecessor and self.predecessor.source == origin.source
+        if member.strict and is_race and not is_predecessor:
+            # The winner answers when it has read our adverts, and so has announced itself again.
+            self.awaits_winner = True
+            member.packets.append(member.strict.question(member.rank, now, message))
+        self._absence.give_way(now)
+        self._change_state(Reason.BETTER_MASTER, now)
 
     def _step_down_if_stalled(self, now: float) -> None:
         """Step down if this master has not advertised for too long to simply continue."""
@@ -599,7 +606,7 @@ class Engine:
     def _take_over(self, reason: Reason, noticed_at: float, now: float) -> None:
         member = self._member
         self.noticed_at = noticed_at
-        self.has_lost_race = False
+        self.awaits_winner = False
         if not member.may_be_master:
             member.master = None
             return

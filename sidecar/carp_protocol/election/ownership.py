@@ -16,8 +16,8 @@ has a deadline:
   member steps down, so that a backup can serve.
 - HELD: The kernel has the addresses. If another program removes them, they are added again.
 - YIELDING: The successor has advertised. For another 40 ms, this host serves the packets that still
-  arrive here, but answers no ARP request. The loser of two successors does so for 400 ms. It may
-  have announced last, and then has the clients until the winner has read its advert.
+  arrive here, but answers no ARP request. The loser of two successors may have announced last. So
+  its 40 ms begin only when the winner has answered it, for which it waits up to 400 ms.
 - DROPPING: The kernel has been asked to remove the addresses. The request is repeated until it
   succeeds. Until then the fence blocks the addresses.
 - FREE: The kernel has none of the addresses.
@@ -197,6 +197,8 @@ class Ownership:
 
     def next_effect(self, now: float) -> Effect | None:
         """Remove and return the oldest pending effect, or None if there is none."""
+        if self.state is AddressState.YIELDING and not self._engine.awaits_winner:
+            self._deadline = min(self._deadline or now, now + YIELDING_S)
         while not self._effects:
             effect = self._engine.next_effect()
             if effect is None:
@@ -457,7 +459,7 @@ class Ownership:
         if self.state in (AddressState.FREE, AddressState.DROPPING):
             return
         if self.fenced and self._reason in _REASONS_WITH_SUCCESSOR:
-            yielding_s = HANDOVER_LIMIT_S if self._engine.has_lost_race else YIELDING_S
+            yielding_s = HANDOVER_LIMIT_S if self._engine.awaits_winner else YIELDING_S
             self._enter(_Event.SUCCESSOR_ADVERTISED, now + yielding_s)
             self._effects.append(LeaveToSuccessor())
         else:

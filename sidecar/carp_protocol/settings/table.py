@@ -136,7 +136,7 @@ HEALTH_CHECK = Table(
     Setting(
         "timeout",
         Duration(),
-        "Time that one run may take.",
+        "Time that one run may take. A pause of the sidecar itself does not count.",
         old=OldSpelling("timeoutSeconds", Number(1, 3600), "{}s".format),
         caveats=(caveats.LINK_NEVER_WAITS,),
     ),

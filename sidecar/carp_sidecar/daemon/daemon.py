@@ -63,6 +63,7 @@ from carp_sidecar.daemon.sync_groups import SyncGroups
 from carp_sidecar.fencing.fence import Fence
 from carp_sidecar.group.runner import GroupRunner
 from carp_sidecar.guardian.link import GuardianLink
+from carp_sidecar.health_checks.monitor import ENDPOINT_CHECK
 from carp_sidecar.host.calico import DecoyInterface
 from carp_sidecar.host.host_ports import HostPorts
 from carp_sidecar.host.host_services import HostServices
@@ -419,7 +420,7 @@ class Daemon:
         """Pass an event to the log, the group's hook and the subscribers of the control socket."""
         event = {"event": change["event"], "time": iso_time(), **change}
         # The operator's check for a local pod of a Service fails on most nodes.
-        log_change(_log, event, quiet_check="endpoint" if self._has_agent else "")
+        log_change(_log, event, quiet_check=ENDPOINT_CHECK if self._has_agent else "")
         if group:
             self._hooks.on_event(group, event)
             self._clients.review(group.name)

@@ -694,10 +694,10 @@ def _fixed_settings(config: GroupConfig) -> tuple[object, ...]:
 
 
 def _phase_of_checks(config: GroupConfig) -> float | None:
-    """Return the point in their period at which the HTTP checks of a group run, if any.
+    """Return the point in their period at which the operator's checks of a group run, if any.
 
-    The operator assigns consecutive VHIDs, and each Service has a port of its own at kube-proxy.
-    On plain hosts, many groups may check one small server, which a burst could overwhelm.
+    The operator assigns consecutive VHIDs. The checks of users stay spread, because many groups may
+    check one small server, which a burst would overwhelm.
     """
     if not config.is_from_operator:
         return None

@@ -22,6 +22,8 @@ from carp_sidecar.kernel.links import Links
 from carp_sidecar.runtime.lateness import timeout_while_running
 from carp_sidecar.runtime.subprocesses import run_program
 
+ENDPOINT_CHECK = "endpoint"
+"""The operator's check for a local pod. It asks a port of kube-proxy that only its Service has."""
 _START_SPREAD_S = 0.1
 """The first attempts are spread over this time, so that the checks of many groups do not run in one
 burst.
@@ -57,7 +59,7 @@ class _Attempt(NamedTuple):
     http_status: int = 0
     """The HTTP status that made the attempt fail, or 0 if it did not fail because of one."""
     was_refused: bool = False
-    """Whether the port of the check refused the connection."""
+    """Whether the port of the check refused or reset the connection."""
     timed_out: bool = False
 
 
@@ -152,8 +154,8 @@ class HealthChecker:
         """``on_standing`` is called after a status in ``standings()`` has changed.
 
         ``spread`` returns a random number between 0 and 1, which delays a check's first attempt.
-        With a ``phase`` from 0 to 1, HTTP checks run at that point of their period. The checks of
-        groups with the same phase then wake the process once, which costs far less processor time.
+        With a ``phase`` from 0 to 1, ``ENDPOINT_CHECK`` runs at that point of its period. Groups
+        with the same phase then wake the process once, which costs far less processor time.
         """
         self._links = links
         self._on_change = on_change
@@ -250,6 +252,8 @@ class HealthChecker:
         due = loop.time()
         while True:
             state.wake.clear()
+            # Skip the runs that a pause has taken, or all checks would run together from now on.
+            due += max(0.0, loop.time() - due) // check.period_s * check.period_s
             passed, message, http_status, was_refused, timed_out = await _attempt(
                 check, self._links
             )
@@ -278,7 +282,7 @@ class HealthChecker:
 
     def _next_due(self, check: HealthCheck, last_due: float) -> float:
         """Return when a check runs again, which is at most one period after ``last_due``."""
-        if self._phase is None or not isinstance(check.action, HttpGet):
+        if self._phase is None or check.name != ENDPOINT_CHECK:
             return last_due + check.period_s
         periods = math.floor(last_due / check.period_s - self._phase + _ROUNDING_MARGIN)
         return (periods + 1 + self._phase) * check.period_s
@@ -315,7 +319,8 @@ async def _attempt(check: HealthCheck, links: Links) -> _Attempt:
         return _Attempt(False, str(error), error.http_status, timed_out=error.timed_out)
     except BadPacket as error:
         return _Attempt(False, error.detail)
-    except ConnectionRefusedError as error:
+    except (ConnectionRefusedError, ConnectionResetError) as error:
+        # A server that stops resets the connections that it has not accepted yet.
         return _Attempt(False, _error_message(error), was_refused=True)
     except (OSError, UnicodeError) as error:  # An invalid host name raises UnicodeError.
         return _Attempt(False, _error_message(error))

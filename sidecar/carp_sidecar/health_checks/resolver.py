@@ -6,9 +6,9 @@ have to wait too.
 """
 
 import asyncio
+import contextlib
 import socket
 from concurrent.futures import Future, ThreadPoolExecutor
-from functools import lru_cache
 
 _threads = ThreadPoolExecutor(256, "names")
 """The pool for lookups. Threads start on demand.
@@ -38,8 +38,9 @@ async def look_up(host: str) -> list[str]:
     return result
 
 
-@lru_cache(maxsize=256)
 def _is_address(host: str) -> bool:
+    with contextlib.suppress(OSError):  # This is the usual case, and costs far less.
+        return bool(socket.inet_pton(socket.AF_INET6 if ":" in host else socket.AF_INET, host))
     try:
         socket.getaddrinfo(host, None, flags=socket.AI_NUMERICHOST)
     except socket.gaierror:

@@ -11,6 +11,8 @@ import subprocess
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
+from carp_sidecar.runtime.lateness import timeout_while_running
+
 _TAIL_BYTES = 4096
 """How much of the end of the output is kept. Only the last line is shown."""
 _READ_BYTES = 65_536
@@ -146,7 +148,7 @@ async def run_program(
     timed_out = False
     try:
         on_start(process.pid)
-        async with asyncio.timeout(timeout_s):
+        async with timeout_while_running(timeout_s):
             await process.wait()
     except TimeoutError:
         timed_out = True

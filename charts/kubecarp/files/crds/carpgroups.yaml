@@ -271,7 +271,7 @@ spec:
                     timeout:
                       type: string
                       maxLength: 16
-                      description: 'Time that one run may take. Default: 1s.'
+                      description: 'Time that one run may take. A pause of the sidecar itself does not count. Default: 1s.'
                       pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                       x-kubernetes-validations:
                       - rule: duration(self) >= duration('10ms') && duration(self) <= duration('1h')

@@ -225,7 +225,7 @@ spec:
                           timeout:
                             type: string
                             maxLength: 32
-                            description: Time that one run may take.
+                            description: Time that one run may take. A pause of the sidecar itself does not count.
                             pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                           initialDelay:
                             type: string

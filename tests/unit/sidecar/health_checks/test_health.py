@@ -531,6 +531,12 @@ async def test_the_exit_code_decides_whether_an_exec_check_passes(script: str, p
     assert await _attempt(check(Exec(command=("/bin/sh", "-c", script)))) == (passed, message)
 
 
+async def test_an_exec_check_passes_although_this_process_is_paused_beyond_its_timeout():
+    attempt = asyncio.create_task(_attempt(check(Exec(command=("/bin/sleep", "0.3")), timeout_s=2.0)))
+    asyncio.get_running_loop().call_later(0.2, time.sleep, 2.1)
+    assert await attempt == (True, "exit code 0")
+
+
 async def test_an_exec_check_of_a_missing_program_fails() -> None:
     passed, message = await _attempt(check(Exec(command=("/nonexistent/probe",))))
     assert not passed
@@ -756,6 +762,11 @@ def test_a_passing_check_ignores_refused_connections_for_its_restart_grace():
     state.observe(True, "HTTP status 200", 1.0)
     assert not state.tolerates(was_refused=False, now=2.0)  # Status 503 counts at once.
     assert [state.tolerates(was_refused=True, now=now) for now in (10.0, 39.0, 40.0)] == [True, True, False]
+
+
+async def test_a_reset_counts_like_a_refusal_for_the_restart_grace():
+    with server_in_a_thread(reset_when_closed) as port:
+        assert (await health._attempt(check(HttpGet(port=port)), Links())).was_refused
 
 
 async def test_a_check_fails_when_its_server_stays_away_beyond_the_restart_grace():
