@@ -167,6 +167,18 @@ def test_after_random_faults_the_last_promotion_is_that_of_the_master(world, pri
     assert all("returned" not in host.takeovers() for host in world.hosts)
 
 
+def test_the_master_repeats_its_promotion_after_a_second_master_that_only_a_backup_has_heard(world):
+    a, b, _ = start(world, (200, 150, 100))
+    world.lan.drops = lambda _frame, sender, receiver: {sender, receiver} == {a.port(), b.port()}
+    world.until(lambda: world.masters() == "ab")
+    since = world.now
+    world.run(10)
+    assert a.hook_states(since) == []
+    b.cut_power()
+    world.run(5)
+    assert a.hook_states(since) == ["MASTER"]
+
+
 def test_a_backup_with_the_former_default_interval_follows_when_its_carrier_returns(world):
     a, b = world.add_hosts(2)
     a.configure(at_defaults(priority=200, hook=["/hook"]))

@@ -25,7 +25,7 @@ _REQUEST_INTERVALS = (2.25, 2.75)
 
 Two adverts are missing by then, and the dead time has not ended yet.
 """
-_MAX_GATEWAYS = 8
+_LARGE_GROUP_PEERS = 8
 
 
 class Follower:
@@ -93,7 +93,7 @@ class Follower:
     def _warn_former_master(self, advert: Message) -> None:
         """Tell the master that this backup has followed so far of a new one, which it may not hear.
 
-        Only a gateway needs to know. The groups of the operator are none, and neither are large
+        A gateway and a hook need to know. The groups of the operator do without, and so do large
         groups, in which each failover would cause a burst of these packets.
         """
         member = self._member
@@ -101,7 +101,7 @@ class Follower:
             return
         former_id = member.master.rank.sender_id
         # In a large group, a backup may know few members, and then has to challenge a new master.
-        may_be_large = len(member.strict.peers) >= _MAX_GATEWAYS or advert.peer_id
+        may_be_large = len(member.strict.peers) >= _LARGE_GROUP_PEERS or advert.peer_id
         if former_id != advert.rank.sender_id and not may_be_large:
             member.packets.append(member.strict.rival_notice(member.rank, former_id))
 

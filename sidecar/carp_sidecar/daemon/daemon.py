@@ -219,6 +219,7 @@ class Daemon:
             report=self._report,
             master_heard=self._clients.review,
             turnout=self._clients.turnout,
+            rival_reported=self._hooks.on_rival,
             identity_changed=self._identity_changed,
             sync=self._sync_groups.changed,
             servers=ServerInspector(self._responders.keys),

@@ -18,6 +18,7 @@ from carp_common.logs import log_event
 from carp_protocol.effects import Reason, State
 from carp_protocol.election.ownership import REASONS_WITH_LIVE_PREDECESSOR, YIELDING_S
 from carp_protocol.election.preparation import PREPARE_LIMIT_S
+from carp_protocol.election.timing import timing_of
 from carp_protocol.settings.config import GroupConfig
 from carp_sidecar.group.hooks import QUEUE_LIMIT_S, HookRunner
 from carp_sidecar.group.runner import GroupRunner
@@ -78,6 +79,11 @@ class HookCalls:
         elif event.get("won"):  # There were two masters, and this host stays master.
             self._repeat_after_rival(group.name, event["event"], self._loop.time() + _REPEAT_S)
 
+    def on_rival(self, group: GroupConfig) -> None:
+        """Repeat the hook when a backup has stopped reporting a second master with each advert."""
+        quiet_s = max(_REPEAT_S, timing_of(group).shortest_dead_time_s)
+        self._repeat_after_rival(group.name, "split-brain", self._loop.time() + quiet_s)
+
     def repeat(self, name: str, reason: str, state: State = State.MASTER) -> None:
         """Run the group's hook without a transition, if the group is in ``state``.
 
@@ -131,9 +137,10 @@ class HookCalls:
         """
         del self._rival_timers[name]
         runner = self._runners.get(name)
-        if not (runner and runner.engine.rival):
+        if not runner:
             return
-        at = max(runner.engine.overlap_ends_at, runner.engine.rival.seen_at + _REPEAT_S)
+        rival = runner.engine.rival
+        at = max(runner.engine.overlap_ends_at, rival.seen_at + _REPEAT_S) if rival else due
         if at > due:
             self._repeat_after_rival(name, reason, at)
         else:

@@ -83,11 +83,7 @@ class HoldKeeper:
 
     def rival_reported(self) -> None:
         """Prepare for packets of connections that a second master forwards part of the time."""
-        group = self._group
-        if (
-            group.engine.state is State.MASTER
-            and group.now() >= self._resuming_until - _RESUME_S / 2
-        ):
+        if self._group.now() >= self._resuming_until - _RESUME_S / 2:
             self.resume_forwarding(is_return=True)
 
     def _forwards(self) -> bool:

@@ -655,7 +655,8 @@ class GroupRunner:
             case effects.SplitBrain(won=True):
                 self.hold_keeper.resume_forwarding(is_return=True)
                 self._reporter.note(effect)
-            case effects.RivalReported():
+            case effects.RivalReported() if self.engine.state is State.MASTER:
+                self._services.rival_reported(self.config)
                 self.hold_keeper.rival_reported()
             case effects.LeaveToSuccessor():
                 self.addresses.leave_to_successor()

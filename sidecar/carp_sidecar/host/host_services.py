@@ -65,3 +65,5 @@ class HostServices:
     turnout: Callable[[str], Turnout] = lambda _name: Turnout()
     """Asks the client list of the named group whom this host has reached since its takeover."""
     forwarded: ForwardedConnections = field(default_factory=ForwardedConnections)
+    rival_reported: Callable[[GroupConfig], None] = lambda _group: None
+    """Tells the hooks that a backup hears a second master of the group."""
