@@ -186,6 +186,8 @@ def test_iptables_legacy_needs_no_running_kube_proxy(lab):
         assert "no rules of kube-proxy" in node.call(unsupported_reason, netfilter)
         node.run("iptables-legacy", "-t", "nat", "-N", "KUBE-SERVICES")
         node.run("iptables-legacy", "-t", "nat", "-A", "KUBE-SERVICES", "-j", "RETURN")
+        jump = "-m", "comment", "--comment", "kubernetes service portals", "-j", "KUBE-SERVICES"
+        node.run("iptables-legacy", "-t", "nat", "-A", "PREROUTING", *jump)
         assert node.call(unsupported_reason, netfilter) == ""
 
 

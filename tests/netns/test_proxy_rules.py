@@ -12,7 +12,7 @@ pytestmark = pytest.mark.needs("netns", "nft", "iptables")
 IPV4 = [4]
 IPTABLES = """*nat
 :KUBE-SERVICES -
--A PREROUTING -j KUBE-SERVICES
+-A PREROUTING -m comment --comment "kubernetes service portals" -j KUBE-SERVICES
 -A KUBE-SERVICES -p tcp -j RETURN
 COMMIT
 """
@@ -26,7 +26,13 @@ def lacks_rules(node, families, own=()):
 
 @pytest.mark.parametrize(
     "kind, flush",
-    [("nft", "-F"), ("nft", "-F PREROUTING"), pytest.param("legacy", "-F", marks=pytest.mark.acceptance)],
+    [
+        ("nft", "-F"),
+        ("nft", "-F PREROUTING"),
+        pytest.param("legacy", "-F", marks=pytest.mark.acceptance),
+        pytest.param("legacy", "-F PREROUTING", marks=pytest.mark.acceptance),
+        pytest.param("legacy", "-F KUBE-SERVICES", marks=pytest.mark.acceptance),
+    ],
 )
 def test_flushed_iptables_count_in_the_families_of_the_services(lab, kind, flush):
     node = lab["a"].namespace

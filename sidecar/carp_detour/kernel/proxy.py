@@ -19,6 +19,8 @@ _NEEDED = "the detour needs kube-proxy in the mode nftables or iptables"
 _FAMILIES = {4: IPV4, 16: IPV6}
 _SERVICES_CHAIN = "KUBE-SERVICES"
 _SERVICES_NAME = b"KUBE-SERVICES\0"
+_JUMP_COMMENT = b"kubernetes service portals\0"
+"""The comment of kube-proxy's jumps to that chain. iptables-legacy stores no name for a target."""
 
 
 def unsupported_reason(
@@ -122,6 +124,9 @@ def _has_legacy_rules(_netfilter: Netfilter, family: int) -> bool | None:
     table = legacy_table(family, "nat")
     if _SERVICES_NAME not in table:
         return None
+    # After a flush, any change of a Service fills the chain again, but does not restore the jumps.
+    if _JUMP_COMMENT not in table:
+        return False
     chain = _SERVICES_CHAIN.encode()
     entries = (rule for rule in legacy_rules(family, table) if rule.chain == chain)
     # Even an empty chain has two entries: its name, and the final return.
