@@ -21,7 +21,8 @@ def check_platform(nodes: _Nodes, *, has_pools: bool) -> Iterator[Finding]:
         yield _note(
             "Talos",
             "it can take a virtual IP for the address of its node; exclude all of them with `!` in "
-            "machine.kubelet.nodeIP.validSubnets and cluster.etcd.advertisedSubnets. If its "
+            "nodeIP.validSubnets of KubeNodeConfig (before 1.14, of machine.kubelet) and in "
+            "cluster.etcd.advertisedSubnets. If its "
             "ingress firewall blocks, add a NetworkRuleConfig for port 9112 and the ports of "
             f"your Services. See {_GUIDE}#talos",
         )
