@@ -3,6 +3,7 @@
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
+from carp_common.status.group_report import GroupReport
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.service import Service
 from carp_operator.groups.node_warnings import warnings_of
@@ -47,6 +48,12 @@ class ServiceRisks:
             for warning in warnings_of(world.carp_nodes[name], ready)
             if warning.is_risk
         ]
+        keys += [
+            (name, report.name, message)
+            for name in sorted(ready & world.carp_nodes.keys())
+            for report in world.carp_nodes[name].groups.values()
+            for message in _faults_of(report)
+        ]
         self._due = {key: self._due.get(key, now + _DEBOUNCE_S) for key in keys}
         messages = defaultdict(list)
         for (node, group, message), due in self._due.items():
@@ -57,3 +64,17 @@ class ServiceRisks:
             name: f"{first}; `kubectl carp status` has more" if others else first
             for name, (first, *others) in messages.items()
         }
+
+
+def _faults_of(report: GroupReport) -> Iterator[str]:
+    """Yield the faults of a member that are also warnings of its CarpGroup."""
+    if report.conflicting_mac:
+        yield (
+            f"another host, with the MAC {report.conflicting_mac}, answers for an address of this "
+            "group; remove the address from that host, or remove it from the pool and run "
+            "`kubectl carp reassign` for its Service"
+        )
+    if report.authentication_failed:
+        yield "it receives adverts with a wrong signature; another group may use the same VHID"
+    if report.forwarding_fault:
+        yield f"it cannot reach the pods: {report.forwarding_fault}"

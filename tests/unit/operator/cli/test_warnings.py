@@ -193,6 +193,18 @@ def test_the_states_of_the_client_list(state, reason, reported):
     assert reported_list(with_list(lists, 5, state, reason)[0]) == reported
 
 
+@pytest.mark.parametrize("field", ["addressConflict", "authenticationFailed", "forwardingFault"])
+def test_a_fault_of_a_group_reaches_its_service(field):
+    value, expected = WARNINGS["group"][field]
+    world = serving()
+    world.told.clear()
+    world.agents["a"].seen["lan-1"] = {field: value}
+    wait(world)
+    wait(world, 40)
+    (note,) = [note for name, note in world.told if name == "web" and note.startswith(f"{ADDRESS}: a: ")]
+    assert expected in note
+
+
 def test_a_warning_that_lasts_becomes_one_event_of_the_service():
     world = serving()
     world.told.clear()
