@@ -30,7 +30,7 @@ _MAX_MESSAGE = 32768
 """The API server's limit for the message of a condition."""
 _DEBOUNCE_S = 10.0
 _TRANSIENT = (EgressReason.PENDING, EgressReason.UNSUPPORTED, EgressReason.NO_PODS)
-"""These end a true condition only after ``_DEBOUNCE_S``. A handover or a restart causes them."""
+"""These end a sound condition only after ``_DEBOUNCE_S``. A handover or a restart causes them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,7 +172,12 @@ class EgressPlanner:
             works = outcome.reason is EgressReason.TRANSLATED
             fields = {"reason": str(outcome.reason), "message": storable_text(outcome.message)}
             condition = _condition(EGRESS_CONDITION, str(works), before, now) | fields
-            may_pass = before.get("status") == "True" and outcome.reason in _TRANSIENT
+            # The first pod of a Job is pending for a moment.
+            was_sound = (
+                before.get("status") == "True" or before.get("reason") == EgressReason.NO_PODS
+            )
+            is_new = before.get("reason") != outcome.reason
+            may_pass = was_sound and is_new and outcome.reason in _TRANSIENT
             if may_pass and self._waits(service.key, _DEBOUNCE_S, now):
                 condition = dict(before)
         if grant:

@@ -175,6 +175,15 @@ def test_blocks_are_assigned_anew_if_the_operator_has_forgotten_them(cluster, ca
     assert first_ports(cluster) == {"c": 32768}
 
 
+def test_the_first_pod_of_a_job_is_no_alarm_unless_it_stays_pending(cluster):
+    report(cluster, web={})
+    wait(cluster, 10)
+    report(cluster, web={"b": "Pending"})
+    assert said(cluster)[0] == "NoPods"
+    wait(cluster, 10)
+    assert said(cluster)[0] == "Pending"
+
+
 def test_the_condition_names_a_node_for_which_no_block_is_left(cluster, monkeypatch):
     monkeypatch.setattr(blocks, "LAYOUT", blocks.LAYOUT[:2])
     report(cluster, web={"a": "Pending", "b": "Translated", "c": "Translated"})
