@@ -7,7 +7,7 @@ ones, and keeps open connections alive during a handover. With ``markPods``, the
 respects.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
@@ -64,6 +64,14 @@ class Protections:
     @property
     def line(self) -> str:
         """A summary in one line, grouped by state."""
+        return self._summary(State)
+
+    @property
+    def gaps(self) -> str:
+        """The same without what is protected. It may be empty."""
+        return self._summary((State.NOT_PROTECTED, State.UNKNOWN))
+
+    def _summary(self, shown: Iterable[State]) -> str:
         named = {
             "new connections": self.new_connections,
             "open connections": self.open_connections,
@@ -79,7 +87,9 @@ class Protections:
                 f"{name} ({protection.reason})" if protection.reason else name
             )
         return "; ".join(
-            f"{_HEADINGS[state]}: {', '.join(names)}" for state, names in by_state.items() if names
+            f"{_HEADINGS[state]}: {', '.join(by_state[state])}"
+            for state in shown
+            if by_state[state]
         )
 
 

@@ -203,8 +203,10 @@ def _footer(status: ClusterStatus, snapshot: Snapshot) -> list[RenderableType]:
         lines.append(f"the control plane has the address {control_plane.endpoint}; {server}")
     # The last line says which connections are protected when a node dies or an address moves.
     protections = find_protections(snapshot, has_operator=not status.operator_findings)
-    if protections.is_relevant:
-        lines.append(protections.line)
+    # During a fault, the word "protected" would sound as if clients noticed nothing.
+    summary = protections.line if status.healthy else protections.gaps
+    if protections.is_relevant and summary:
+        lines.append(summary)
     return [Text(), *(Text(clean(line), style="dim") for line in lines)] if lines else []
 
 

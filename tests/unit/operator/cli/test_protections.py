@@ -137,7 +137,13 @@ def test_the_status_document_has_a_state_for_each_protection():
 
 
 def test_the_old_report_of_a_node_that_is_not_ready_does_not_count():
-    assert f" {ALL}" in shown(cluster([ON, ON, HANGS], node("node-c", ready=False)))
+    api = cluster([ON, ON, HANGS], node("node-c", ready=False))
+    protections = json.loads(run(api, "status", "-o", "json")[1])["protections"]
+    assert protections["newConnections"]["state"] == protections["openConnections"]["state"] == "Protected"
+
+
+def test_nothing_is_called_protected_during_a_fault():
+    assert "protected" not in shown(cluster([ON] * 3, node("node-c", ready=False)))
 
 
 def test_not_all_is_well_if_the_kernel_refuses_the_ring():
