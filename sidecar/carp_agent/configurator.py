@@ -8,6 +8,7 @@ hold what the sidecar last accepted. If the sidecar rejects the new entry of a g
 previous entry back.
 """
 
+import errno
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -66,11 +67,11 @@ class Configurator:
             try:
                 files.replace(self._path, new_content)
             except OSError as error:
-                message = (
-                    f"{self._path} cannot be written: {error.strerror}; "
-                    "the sidecar makes its folder when it starts"
+                is_full = error.errno in (errno.ENOSPC, errno.EDQUOT)
+                hint = (
+                    "free some space" if is_full else "the sidecar makes its folder when it starts"
                 )
-                return Outcome((message,))
+                return Outcome((f"{self._path} cannot be written: {error.strerror}; {hint}",))
         elif running is None or not self._needs_reload(node, running):
             # The sidecar runs this file already, or will read it when it starts.
             return Outcome(problems)
