@@ -160,6 +160,8 @@ def test_a_service_without_a_pod_has_a_condition_and_an_event_until_it_has_one(
         ({"addresses": ["10.0.0.1-256"]}, "not a range of addresses"),
         ({"addresses": ["fd00::1-9"]}, "not a range of addresses"),
         ({"addresses": ["10.0.0.200-24"]}, "the range ends before it begins"),
+        ({"addresses": ["10.0.0.101-10.0.0.14"]}, "look for a missing digit, or write 10.0.0.14-10.0.0.101"),
+        ({"addresses": ["10.0.1.1 - 10.0.0.200"]}, "the range ends before it begins"),
         ({"addresses": ["10.0.0.1-fd00::1"]}, "one end of the range is an IPv4 address and the other an IPv6 address"),
         (
             {"addresses": ["10.0.0.1"], "group": {"advertisementInterval": "1ms"}},
@@ -174,6 +176,7 @@ def test_an_invalid_pool_is_refused(shared_control_plane, spec: Json, message: s
 
 def test_ranges_of_metallb_and_a_network_are_accepted(api: KubeClient) -> None:
     ranges = ["10.77.0.200 - 10.77.0.239", "fd77::1 - fd77::9", "10.77.0.200-239", "10.77.0.5/24"]
+    ranges += ["10.77.0.200-10.77.1.9", "10.77.0.9-10.77.0.9"]
     network = {
         "subnets": ["10.77.0.5/24", "fd77::/64"],
         "routes": ["default via fe80::1", "10.9.0.0/16 via 10.77.0.254"],

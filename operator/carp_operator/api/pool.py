@@ -99,6 +99,8 @@ class CarpPool:
     created: str = ""
     """The creation time in RFC 3339 format. An address in two pools belongs to the older one."""
     ranges: tuple[AddressRange, ...]
+    reversed_ranges: tuple[str, ...] = ()
+    """The entries of ``addresses`` that end before they begin, which is often a mistyped digit."""
     auto_assign: bool = True
     priority: int = 0
     spreads: bool = False
@@ -148,6 +150,7 @@ def read_pool(body: Mapping[str, Any]) -> CarpPool:
             generation=int(metadata.get("generation", 0)),
             created=metadata.get("creationTimestamp") or "",
             ranges=_without_overlaps(map(read_range, spec["addresses"])),
+            reversed_ranges=tuple(filter(_is_reversed, spec["addresses"])),
             auto_assign=bool(spec.get("autoAssign", True)),
             priority=int(spec.get("priority", 0)),
             spreads=spec.get("spread") == SPREAD_ON,
@@ -174,15 +177,27 @@ def read_range(text: str) -> AddressRange:
 
     A range is written as ``192.0.2.200-192.0.2.239`` or ``192.0.2.200-239``, with either end first.
     """
-    first, dash, last = text.partition("-")
-    if not dash:
+    if "-" not in text:
         network = ip_network(text, strict=False)
         return AddressRange(
             network.version, int(network.network_address), int(network.broadcast_address)
         )
+    first, last = _ends_of(text)
+    return AddressRange(first.version, *sorted(map(int, (first, last))))
+
+
+def _is_reversed(text: str) -> bool:
+    if "-" not in text:
+        return False
+    first, last = _ends_of(text)
+    return int(last) < int(first)
+
+
+def _ends_of(text: str) -> tuple[IPv4Address | IPv6Address, IPv4Address | IPv6Address]:
+    first, _, last = text.partition("-")
     if last.strip().isdigit():
         last = f"{first.rpartition('.')[0]}.{last.strip()}"
     ends = ip_address(first.strip()), ip_address(last.strip())
     if ends[0].version != ends[1].version:
         raise ValueError(f"{text!r} is not a range; write it as 192.0.2.200-192.0.2.239")
-    return AddressRange(ends[0].version, *sorted(map(int, ends)))
+    return ends

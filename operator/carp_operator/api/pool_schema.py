@@ -26,6 +26,16 @@ _IS_SHORT_RANGE = (
     f"{_HAS_TWO_ENDS} && self.matches('^[0-9. ]+- *(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9]) "
     "*$')"
 )
+
+
+def _as_number(end: str) -> str:
+    """Return the CEL expression for the value of an IPv4 address."""
+    return " + ".join(
+        f"int({end}.split('.')[{place}]) * {256 ** (3 - place)}" for place in range(4)
+    )
+
+
+_IS_IPV4_RANGE = f"{_IS_RANGE} && !self.contains(':')"
 _RANGE = text(
     "An IPv4 or IPv6 range such as 192.0.2.200-192.0.2.239 or 192.0.2.200-239, a subnet such as "
     "192.0.2.192/28, or a single address. 192.0.2.200/28 means the whole subnet 192.0.2.192/28.",
@@ -44,6 +54,14 @@ _RANGE = text(
             f"!({_IS_SHORT_RANGE}) || int({_FIRST}.split('.')[3]) <= int({_LAST})",
             "the range ends before it begins; write 192.0.2.200-239 for a range, or 192.0.2.0/24 "
             "for a subnet",
+        ),
+        rule(
+            f"!({_IS_IPV4_RANGE}) || {_as_number(_FIRST)} <= {_as_number(_LAST)}",
+            "the range ends before it begins; look for a missing digit, or exchange its ends",
+            messageExpression=(
+                "'the range ends before it begins; look for a missing digit, or write ' + "
+                f"{_LAST} + '-' + {_FIRST}"
+            ),
         ),
     ],
 )

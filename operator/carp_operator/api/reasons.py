@@ -164,6 +164,9 @@ class PoolReason(StrEnum):
     OVERLAPS = "Overlaps"
     """An older pool has some of its addresses, and keeps those. Remedy: Remove them from one
     pool."""
+    REVERSED = "Reversed"
+    """A range ends before it begins. Services get the addresses between its ends. Remedy: Look for
+    a missing digit, or exchange the ends."""
     RESERVED = "Reserved"
     """All its addresses belong to nodes, routers or other groups. Remedy: Add free ones."""
     NO_NETWORK = "NoNetwork"

@@ -658,7 +658,9 @@ def _pool_findings(pool: CarpPool) -> Iterable[Finding]:
         )
     for condition in conditions:
         if condition["type"] == ConditionType.READY and condition["reason"] != PoolReason.SERVING:
-            yield Finding(Level.LOOK, str(condition["reason"]), str(condition["message"]))
+            # Such a pool works, and earlier releases accepted it without a word.
+            level = Level.NOTE if condition["reason"] == PoolReason.REVERSED else Level.LOOK
+            yield Finding(level, str(condition["reason"]), str(condition["message"]))
 
 
 def _operator_findings(snapshot: Snapshot, now: float) -> Iterable[Finding]:

@@ -139,6 +139,12 @@ def _ready_condition(pool: CarpPool, pools: Pools, error: str | None) -> Conditi
         return Condition(ConditionType.READY, False, PoolReason.NO_NETWORK, message)
     if message := pools.why_all_reserved(pool, 4, 6):
         return Condition(ConditionType.READY, False, PoolReason.RESERVED, message)
+    if pool.reversed_ranges:
+        message = (
+            f"the range {pool.reversed_ranges[0]} ends before it begins, so Services get addresses "
+            "below its first one; look for a missing digit, or exchange its ends"
+        )
+        return Condition(ConditionType.READY, True, PoolReason.REVERSED, message)
     return Condition(
         ConditionType.READY, True, PoolReason.SERVING, "Services can have its addresses"
     )

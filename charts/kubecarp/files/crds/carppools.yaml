@@ -79,6 +79,15 @@ spec:
                       *(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9]) *$'')) || int(self.split(''-'')[0].trim().split(''.'')[3])
                       <= int(self.split(''-'')[1].trim())'
                     message: the range ends before it begins; write 192.0.2.200-239 for a range, or 192.0.2.0/24 for a subnet
+                  - rule: '!(self.split(''-'').size() == 2 && isIP(self.split(''-'')[0].trim()) && isIP(self.split(''-'')[1].trim())
+                      && !self.contains('':'')) || int(self.split(''-'')[0].trim().split(''.'')[0]) * 16777216 + int(self.split(''-'')[0].trim().split(''.'')[1])
+                      * 65536 + int(self.split(''-'')[0].trim().split(''.'')[2]) * 256 + int(self.split(''-'')[0].trim().split(''.'')[3])
+                      * 1 <= int(self.split(''-'')[1].trim().split(''.'')[0]) * 16777216 + int(self.split(''-'')[1].trim().split(''.'')[1])
+                      * 65536 + int(self.split(''-'')[1].trim().split(''.'')[2]) * 256 + int(self.split(''-'')[1].trim().split(''.'')[3])
+                      * 1'
+                    message: the range ends before it begins; look for a missing digit, or exchange its ends
+                    messageExpression: '''the range ends before it begins; look for a missing digit, or write '' + self.split(''-'')[1].trim()
+                      + ''-'' + self.split(''-'')[0].trim()'
               autoAssign:
                 type: boolean
                 description: If false, a Service gets an address from this pool only if it requests the pool (annotation kubecarp.io/pool)

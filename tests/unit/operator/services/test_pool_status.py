@@ -14,6 +14,13 @@ def test_an_address_that_is_written_twice_counts_once():
     assert status_with(ServiceWorld(), "10.77.0.70-79", "10.77.0.72", "10.77.0.78-81")["total"] == 12
 
 
+def test_a_stored_range_that_ends_before_it_begins_keeps_its_addresses_and_gets_a_warning():
+    status = status_with(ServiceWorld(), "10.77.0.101-10.77.0.14")
+    ready = status["conditions"][0]
+    assert (status["total"], ready["status"], ready["reason"]) == (88, "True", "Reversed")
+    assert "10.77.0.101-10.77.0.14 ends before it begins" in ready["message"]
+
+
 def test_a_pool_of_the_addresses_of_nodes_is_not_ready():
     world = ServiceWorld()
     world.service("web")
