@@ -47,6 +47,7 @@ from carp_agent.errors import AgentError, ApiError, BadResponse, SidecarGone, Si
 from carp_agent.handovers import HandoverRequest, Handovers
 from carp_agent.kube.kubeapi import ApiHealth, Connection, Server
 from carp_agent.kube.watcher import Watcher
+from carp_agent.node_checks.conntrack_table import ConntrackTable
 from carp_agent.node_checks.forwarding import with_demotions
 from carp_agent.node_checks.forwarding_monitor import ForwardingMonitor
 from carp_agent.node_checks.kube_proxy import KubeProxyDetector
@@ -146,6 +147,7 @@ class Agent:
         self._kube_proxy = KubeProxyDetector(
             options.kube_proxy_port, partial(self._inbox.put, "kube-proxy")
         )
+        self._conntrack_table = ConntrackTable(log)
         self._rollout = Rollout(options.gone_after_s)
         self._reporter = Reporter()
         self._forwarding = ForwardingMonitor(
@@ -219,6 +221,7 @@ class Agent:
             now = self.stats.beat = time.monotonic()
             for kind, value in messages.items():
                 self._handle(kind, value, now)
+            self._conntrack_table.review()
             self._start_due_work(now)
         for component in (
             self._node_watcher,

@@ -35,13 +35,14 @@ class NodeWarning(NamedTuple):
 
 def warnings_of(node: CarpNode, ready_nodes: Container[str]) -> Iterator[NodeWarning]:
     """Yield all warnings that last. ``ready_nodes`` are the nodes that Kubernetes calls ready."""
+    # These come first, because a full table or a lack of processor time causes many of the others.
+    for logged in node.logged_warnings:
+        if logged.lasting:
+            yield NodeWarning(Note.WARNING, logged.message, logged.group)
     for report in node.groups.values():
         if report.warnings or report.unfenced or report.client_list_reason:
             yield from _member_warnings(report)
     yield from _detour_warnings(node.detour, ready_nodes)
-    for logged in node.logged_warnings:
-        if logged.lasting:
-            yield NodeWarning(Note.WARNING, logged.message, logged.group)
 
 
 def _member_warnings(report: GroupReport) -> Iterator[NodeWarning]:
