@@ -1,10 +1,10 @@
 """``kubectl carp doctor``: looks for anything in the cluster that would break virtual IPs.
 
-It checks that kubecarp's own pods start, and that the settings of kube-proxy and the CNI plugin are
-compatible with virtual IPs (see ``cni_checks.py``). It names what the platform needs
-(``platform_checks.py``), repeats the warnings of the nodes, and connects to each Service
-(``client_checks.py``). With an address, it also runs ``carp-sidecar doctor`` on all nodes at the
-same time, which tests the network between them.
+It begins with the findings of ``kubectl carp status``, and checks that the settings of kube-proxy
+and the CNI plugin are compatible with virtual IPs (see ``cni_checks.py``). It names what the
+platform needs (``platform_checks.py``), and connects to each Service (``client_checks.py``). With
+an address, it also runs ``carp-sidecar doctor`` on all nodes at the same time, which tests the
+network between them.
 
 Each result is a ``Finding``, whose ``word`` here names the program or object concerned, and whose
 ``sentence`` is the message.
@@ -24,12 +24,13 @@ from typing import Any
 import click
 
 from carp_operator.api.errors import OperatorError
+from carp_operator.api.reasons import Note
 from carp_operator.groups.node_ports import exposure_warning
 from carp_operator.kube import paths
 
 from . import client_checks, cni_checks
 from .cluster import Cluster
-from .findings import Finding, Level, egress_findings, evaluate_pods, warning_findings, worst
+from .findings import Finding, Level, egress_findings, evaluate, worst
 from .platform_checks import check_platform
 from .pod_exec import error_output, run_sidecar
 from .session import DONE, FAILED, Session, cluster_options
@@ -38,9 +39,9 @@ from .snapshot import GroupSnapshot, Snapshot
 from .terminal import Screen, message_table
 from .text import count, listed
 
-_HELP = """Checks whether the pods of kubecarp start, and whether settings of kube-proxy, Calico,
-Flannel or Cilium do harm together with your groups. It names the settings that Talos, k3s, MicroK8s
-and Proxmox need, and shows the warnings of the nodes.
+_HELP = """Begins with all that `kubectl carp status` finds, and then checks whether settings of
+kube-proxy, Calico, Flannel or Cilium do harm together with your groups. It names the settings that
+Talos, k3s, MicroK8s and Proxmox need.
 
 It also connects from this computer to one TCP port of each Service, and notes those that do not
 answer. That does not change the exit code, because this computer may not be meant to reach them.
@@ -92,15 +93,13 @@ def command(
         services=tuple(cluster.services()),
     )
     answered, unanswered = (0, []) if no_connect else _check_services(cluster, snapshot)
-    findings = [
-        *_check_pods(cluster),
-        *dict.fromkeys(_check_settings(cluster, snapshot, address)),
-        *(
-            replace(finding, word=node)
-            for node, finding in warning_findings(snapshot, session.cluster_time(), (), math.inf)
-        ),
-        *unanswered,
-    ]
+    findings = dict.fromkeys(
+        [
+            *_findings_of_status(cluster, session.cluster_time()),
+            *_check_settings(cluster, snapshot, address),
+            *unanswered,
+        ]
+    )
     if findings:
         Screen().show(
             message_table((_label(finding), finding.sentence, "") for finding in findings)
@@ -121,11 +120,16 @@ def _label(finding: Finding) -> str:
     return f"{finding.word} (note):" if finding.level is Level.NOTE else f"{finding.word}:"
 
 
-def _check_pods(cluster: Cluster) -> list[Finding]:
+def _findings_of_status(cluster: Cluster, now: float) -> list[Finding]:
+    """Return what ``kubectl carp status`` finds, with the warnings of any age."""
+    try:
+        snapshot = cluster.snapshot()
+    except OperatorError as error:  # The other checks need fewer rights.
+        return [Finding(Level.NOTE, "status", f"not checked, because {error}")]
     return [
-        replace(finding, word=name)
-        for name, findings in evaluate_pods(cluster.obstacles()).items()
-        for finding in findings
+        replace(finding, word=subject)
+        for subject, finding in evaluate(snapshot, now, recent_s=math.inf).by_urgency()
+        if finding.word not in (Note.MAINTENANCE, Note.CORDONED)
     ]
 
 

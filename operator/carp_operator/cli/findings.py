@@ -127,6 +127,19 @@ class ClusterStatus:
             if worst(self.group_findings[group.name]) > Level.NOTE
         ]
 
+    def by_urgency(self) -> list[tuple[str, Finding]]:
+        """Return each finding with its subject, causes before their effects, and notes last."""
+        subjects = [
+            *self.pod_findings.items(),
+            ("operator", self.operator_findings),
+            *self.node_findings.items(),
+            *((f"pool {name}", findings) for name, findings in self.pool_findings.items()),
+            *self.group_findings.items(),
+            *self.service_findings.items(),
+        ]
+        pairs = [(subject, finding) for subject, findings in subjects for finding in findings]
+        return sorted(pairs, key=lambda pair: pair[1].level is Level.NOTE)
+
     @property
     def level(self) -> Level:
         return worst(finding for findings in self._all_findings() for finding in findings)
@@ -198,12 +211,17 @@ def worst(findings: Iterable[Finding]) -> Level:
 
 
 def evaluate(
-    snapshot: Snapshot, now: float, names: Iterable[str] = (), services: Sequence[Service] = ()
+    snapshot: Snapshot,
+    now: float,
+    names: Iterable[str] = (),
+    services: Sequence[Service] = (),
+    recent_s: float = _RECENT_S,
 ) -> ClusterStatus:
     """Evaluate the snapshot at the time ``now``, in seconds since 1970.
 
     With ``names``, only these groups, their nodes and ``services`` are evaluated, and no pools.
     The caller chooses the Services, so that a fault of one does not fail the check of its siblings.
+    A warning that was logged once counts for ``recent_s``.
     """
     selected = set(names)
     silent = snapshot.silent_hosts()
@@ -216,7 +234,7 @@ def evaluate(
     }
     for name, finding in (
         *_avoided_host_findings(snapshot, silent, now),
-        *warning_findings(snapshot, now, selected),
+        *warning_findings(snapshot, now, selected, recent_s),
         *_detour_off_findings(snapshot),
     ):
         if name in node_findings:

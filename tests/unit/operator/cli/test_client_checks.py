@@ -23,12 +23,12 @@ def policy(name, **labels):
     return {"kind": "NetworkPolicy", "metadata": metadata, "spec": {"podSelector": {"matchLabels": labels}}}
 
 
-def doctor(monkeypatch, error, *bodies, flags=(), is_node=False):
+def doctor(monkeypatch, error, *bodies, flags=(), is_node=False, exit_code=0):
     tried = []
     monkeypatch.setattr(client_checks, "is_local", lambda _: is_node)
     monkeypatch.setattr(client_checks, "connect", lambda *target: tried.append(target) or error)
     code, out, _ = run(FakeApi(*map(node, NODES), group("lan", *members()), *bodies), "doctor", *flags)
-    assert code == 0
+    assert code == exit_code
     return tried, " ".join(out.split())
 
 
@@ -61,13 +61,18 @@ def test_on_a_node_it_says_that_an_answer_proves_nothing_about_the_network(monke
         (errno.ETIMEDOUT, [web()], "does not answer from this computer; check the firewall of node-a"),
         (errno.ETIMEDOUT, [web(loadBalancerSourceRanges=["10.1.0.0/16"])], "check its loadBalancerSourceRanges"),
         (errno.ETIMEDOUT, [web(), policy("deny"), policy("other", app="db")], "check the NetworkPolicy deny, the"),
-        (errno.ETIMEDOUT, [web(), group("lan", *members(master=""))], "no working node has the address"),
     ],
 )
 def test_a_service_without_an_answer_is_a_note_with_its_likely_causes(monkeypatch, error, bodies, words):
     _, out = doctor(monkeypatch, error, *bodies)
     assert out.startswith("default/web (note): 10.0.0.5:80 ")
     assert words in out
+
+
+def test_a_group_without_a_master_comes_first_and_fails_the_command(monkeypatch):
+    _, out = doctor(monkeypatch, errno.ETIMEDOUT, web(), group("lan", *members(master="")), exit_code=1)
+    assert out.startswith("lan: ")
+    assert "no working node has the address" in out
 
 
 def test_a_real_connection():

@@ -10,6 +10,7 @@ from unit.operator.fake_cluster import lease, node
 
 GUIDES = Path(__file__).resolve().parents[4] / "docs/how-to"
 POOL = {"kind": "CarpPool", "metadata": {"name": "lan"}, "spec": {"addresses": ["10.0.0.200-10.0.0.210"]}}
+POOL["status"] = {"conditions": [{"type": "Ready", "status": "True", "reason": "Serving", "message": ""}]}
 
 
 def node_with(part, **fields):

@@ -88,7 +88,7 @@ def test_the_messages_that_others_recognize_by_their_first_words_still_begin_so(
 
 
 @pytest.mark.parametrize("part, field", [(part, field) for part in WARNINGS for field in WARNINGS[part]])
-def test_the_status_shows_each_warning(part, field):
+def test_status_and_doctor_show_each_warning(part, field):
     value, expected = WARNINGS[part][field]
     world = serving()
     for agent in world.agents.values():
@@ -104,6 +104,8 @@ def test_the_status_shows_each_warning(part, field):
     if part == "node":
         world.objects[Kind.CARP_NODE]["a"]["status"][field] = value
     assert expected in words(carp(world, "status")[1])
+    if field != "skippedServices":  # That is no finding, but part of the line about protections.
+        assert expected in words(carp(world, "doctor", "--no-connect")[1])
 
 
 def test_the_detour_logs_a_warning_only_where_it_also_reports_a_problem():
