@@ -94,6 +94,9 @@ def play_round(plan, keep, sources=SOURCES, older=None, *, always_keep=False):
     violations += rules.check(record) + elections.check(record)
     if older:
         violations = [one for one in violations if one.rule in RULES_OF_MIXED_GROUPS]
+        # Only the older member itself could help a client on its host that cannot connect.
+        own_failure = "cannot connect", MEMBERS[plan.older_member]
+        violations = [one for one in violations if (one.what, one.connection and one.connection.origin) != own_failure]
     for name, log in logs.items():
         errors += [f"{name}: {line}" for line in log.splitlines() if "Traceback" in line or '"level": "error"' in line]
     result = _summary(plan, record, began_s)
