@@ -142,6 +142,18 @@ def test_the_hold_covers_containers_and_clients_on_the_successor_but_refuses_a_c
 
 
 @pytest.mark.slow
+def test_a_master_that_was_paused_for_too_long_learns_the_mac_of_its_successor(lab):
+    """Its kernel still has the entries from its time as a backup, and has missed the announcements."""
+    a, b = start(lab, mac_address="Interface", reset_after="Never")
+    neighbors = a.host.namespace
+    neighbors.ip(*(f"neigh replace {address} dev eth0 lladdr 02:00:00:00:00:63 nud stale" for address in BOTH))
+    with interrupted(lab, a, "pause"):
+        b.wait_state("MASTER", LIMIT_S)
+        time.sleep(7)  # b repeats its announcements for 4 s, and a may continue for 6.5 s.
+    wait_until(lambda: "02:00:00:00:00:63" not in neighbors.run("ip", "neigh"), 10, "a forgets the former MAC")
+
+
+@pytest.mark.slow
 def test_a_connection_through_nat_keeps_its_port_if_the_server_is_the_first_to_reach_the_successor(lab):
     far = "10.99.0.1"
     client, server = lab.client.namespace, lab["c"].namespace

@@ -664,6 +664,10 @@ class GroupRunner:
                 self.addresses.remove(effect.request)
             case effects.AddressesFree():
                 self.addresses.forget()
+                if self.engine.reason is effects.Reason.STALLED:
+                    # This host has missed the successor's announcements, so its own clients would
+                    # use the MAC of an earlier master. The answers correct the neighbor table.
+                    self.sender.ask_addresses()
             case effects.Announce():
                 self.sender.announce_all()
             case effects.ProbeMaster():
