@@ -1,4 +1,4 @@
-"""Polls the status file of ``carp-detour``, and detects when that process stops writing it.
+"""Follows the status file of ``carp-detour``, and detects when that process stops writing it.
 
 The detour has no access to the API server, so the agent copies its status into the node's CarpNode
 object.
@@ -10,19 +10,15 @@ import socket
 import threading
 import time
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 from carp_agent import files
 from carp_common.detour_view import STATUS_FILE
+from carp_common.file_changes import changes
 from carp_common.status.detour_report import DETOUR_REPORT
 from carp_common.status.fields import PARSE_ERRORS
 
-_POLL_S = 0.1
-"""The polling interval.
-
-It is short, because the operator waits for this status before it sets the pods of a dead node to
-not ready. Clients behind an ingress controller get errors until then.
-"""
 _STALE_AFTER_S = 15.0
 """After this time without a new status, we report that the detour does not run.
 
@@ -50,15 +46,21 @@ class DetourStatus:
         self._read_at = time.monotonic()
 
     def run(self) -> None:
-        """Poll until ``end()`` is called."""
-        while not self._ended.wait(_POLL_S):
+        """Follow the file until ``end()`` is called.
+
+        A change counts at once, because the operator waits for this status before it sets the pods
+        of a dead node to not ready. Clients behind an ingress controller get errors until then.
+        """
+        for _ in changes(Path(self._path), _STALE_AFTER_S / 10):
+            if self._ended.is_set():
+                return
             self.look(time.monotonic())
 
     def end(self) -> None:
         self._ended.set()
 
     def look(self, now: float) -> None:
-        """Poll the file once."""
+        """Read the file if it has changed."""
         status = self._status
         if (written_at := files.written_at(self._path)) != self._written_at:
             self._written_at = written_at

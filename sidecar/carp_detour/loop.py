@@ -24,6 +24,7 @@ process hangs or is killed, the node falls back to plain kube-proxy. An error in
 reported in the status and retried, and never stops the other steps.
 """
 
+import _thread
 import faulthandler
 import json
 import math
@@ -44,6 +45,7 @@ from carp_common.detour_view import (
     decode_untrusted,
     packed,
 )
+from carp_common.file_changes import changes
 from carp_common.inbox import Inbox, start_thread
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.logs import Log
@@ -57,8 +59,6 @@ from carp_detour.liveness.report import HostReport
 from carp_detour.liveness.snapshot import HostSnapshot
 from carp_detour.part import RENEW_S, Part
 
-_POLL_S = 0.1
-"""How often the loop checks whether the agent has written a new view."""
 _WATCHDOG_S = 120
 """If the loop hangs for this long, the process exits, and Kubernetes restarts the container."""
 _STALE_S = 4 * REWRITE_S
@@ -113,10 +113,13 @@ class DetourLoop:
     def stop(self) -> None:
         """Make ``run()`` return."""
         self._is_stopping = True
+        # A signal handler must take no lock, so another thread ends the wait.
+        _thread.start_new_thread(self._inbox.put, ("stop",))
 
     def run(self) -> int:
         """Run until ``stop()`` is called or the prober crashes, and return the exit code."""
         start_thread("prober", self._prober.run, self._inbox, self._log)
+        start_thread("view", self._watch_view, self._inbox, self._log)
         renew_at = 0.0
         has_crashed = False
         while not (self._is_stopping or has_crashed):
@@ -125,12 +128,18 @@ class DetourLoop:
                 renew_at = time.monotonic() + RENEW_S
                 faulthandler.dump_traceback_later(_WATCHDOG_S, exit=True)
             self._run_once(is_due=is_due)
-            # A new snapshot ends this wait early.
-            has_crashed = "crashed" in self._inbox.take(_POLL_S)
+            # A new snapshot or view ends this wait early.
+            has_crashed = "crashed" in self._inbox.take(max(0.0, renew_at - time.monotonic()))
         self._attempt("view", f"reading {VIEW_FILE}", self._read_view)
         for part in self._parts:
             self._attempt(part, "removing the rules", partial(part.close, self._view))
         return int(has_crashed)
+
+    def _watch_view(self) -> None:
+        for _ in changes(self._folder / VIEW_FILE, REWRITE_S):
+            if self._is_stopping:
+                return
+            self._inbox.put("view")
 
     def _run_once(self, *, is_due: bool) -> None:
         """Apply any change at once. Do the periodic work only if it ``is_due``."""
@@ -250,10 +259,10 @@ class DetourLoop:
         self._applied = view, snapshot
         for part in self._parts:
             self._attempt(part, "changing the rules", partial(self._update, part, view, snapshot))
-        changes = self._report.follow(
+        messages = self._report.follow(
             snapshot, write_time(time.time()), has_rules=not self._unsupported_reason
         )
-        for host, message in changes.items():
+        for host, message in messages.items():
             self._log.info(message, event="host", host=host)
         return True
 

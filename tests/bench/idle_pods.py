@@ -5,6 +5,8 @@ Writes build/bench/idle-pods.md and .json.
 """
 
 import contextlib
+import hmac
+import json
 import tempfile
 import time
 from functools import partial
@@ -20,6 +22,7 @@ from lab.processor_time import containers_of, used_s
 from lab.real_cluster import READY_S, RealCluster
 from lab.released import unpack
 from lab.web_server import ask
+from tools.programs import build
 
 RELEASED = "7fb5c9c3"
 CONTENDERS = ("kubecarp", "0.6.0", "MetalLB")
@@ -53,8 +56,21 @@ def serve(cluster, contender, count, policy):
         wait_until(partial(ask, cluster, address), READY_S, f"{address} answers", 0.5)
 
 
+def run_reference(seconds):
+    """Wake up fifty times a second for a fixed piece of work, and return the processor time that this takes.
+
+    On a virtual machine, that cost varies by a quarter from one minute to the next, and so do all other figures.
+    """
+    began_s = time.thread_time()
+    ends_at = time.monotonic() + seconds
+    while time.monotonic() < ends_at:
+        time.sleep(0.02)
+        hmac.digest(b"key", json.dumps(sorted(map(str, range(100)))).encode(), "sha256")
+    return time.thread_time() - began_s
+
+
 def millicores(cluster, seconds=WATCH_S):
-    """Return what each container of the pod uses, as the mean of the nodes."""
+    """Return what each container of the pod uses, as the mean of the nodes, and what the reference uses."""
     nodes = [containers_of(node) for node in cluster.nodes.values()]
 
     def so_far_s():
@@ -62,9 +78,10 @@ def millicores(cluster, seconds=WATCH_S):
 
     before = so_far_s()
     began = time.monotonic()
-    time.sleep(seconds)
+    reference_s = run_reference(seconds)
     elapsed_s = time.monotonic() - began
-    return {name: round((total_s - before[name]) / elapsed_s * 1000, 1) for name, total_s in so_far_s().items()}
+    used = {name: total_s - before[name] for name, total_s in so_far_s().items()} | {"reference": reference_s}
+    return {name: round(one_s / elapsed_s * 1000, 1) for name, one_s in used.items()}
 
 
 @contextlib.contextmanager
@@ -75,6 +92,7 @@ def cluster_of(name):
             name, lambda: Released(unpack(RELEASED, Path(folder)))
         )()
         contender.pool = _POOL
+        build(*contender.programs)
         with contextlib.closing(RealCluster(packages=False, images=contender.images())) as cluster:
             contender.prepare(cluster)
             yield cluster, contender
@@ -83,9 +101,10 @@ def cluster_of(name):
 def table(document):
     """A row for each case, and a column for each contender."""
 
-    def cell(used):
+    def cell(case):
+        used = {name: one for name, one in case.items() if name != "reference"}
         parts = ", ".join(f"{name} {one:.0f}m" for name, one in sorted(used.items()))
-        return f"{sum(used.values()):.0f}m" + (f" ({parts})" if len(used) > 1 else "")
+        return f"{sum(used.values()):.0f}m ({parts}; reference {case['reference']:.1f}m)"
 
     measured = document["contenders"]
     rows = [
