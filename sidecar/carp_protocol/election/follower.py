@@ -91,7 +91,7 @@ class Follower:
             self._consider_takeover(message, now, was_overtaken=was_overtaken)
 
     def _warn_former_master(self, advert: Message) -> None:
-        """Tell the master that this backup has followed so far of a new one, which it may not hear.
+        """Report a new master to the one that this backup has followed, which may not hear it.
 
         A gateway and a hook need to know. The groups of the operator do without, and so do large
         groups, in which each failover would cause a burst of these packets.

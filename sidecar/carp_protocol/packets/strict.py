@@ -362,7 +362,7 @@ class StrictCodec:
         return self._encode(Kind.NOTICE, rank)
 
     def rival_notice(self, rank: Rank, master_id: int) -> bytes:
-        """Return the packet that tells a master that this backup now hears another master."""
+        """Return the packet that reports to a master that this backup now hears another master."""
         return self._encode(
             Kind.NOTICE,
             rank,

@@ -62,7 +62,7 @@ The fence is the set of nftables rules that silences a master that hangs.
 _HEALTH_PREFIX = "health/"
 """The demotion for a health check is named with this prefix and the name of the check."""
 _CHECKS_AT_ONCE = 32
-"""So many groups share a phase. Their checks delay an advert by a few milliseconds at most."""
+"""How many groups share a phase. More checks at once would delay the adverts."""
 _CLOSE_TIMEOUT_S = 2.0
 _POLL_TICKS = 5
 """The number of ticks (3 s) between polls for changes about which the kernel does not notify us."""

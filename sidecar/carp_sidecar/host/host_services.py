@@ -66,4 +66,4 @@ class HostServices:
     """Asks the client list of the named group whom this host has reached since its takeover."""
     forwarded: ForwardedConnections = field(default_factory=ForwardedConnections)
     rival_reported: Callable[[GroupConfig], None] = lambda _group: None
-    """Tells the hooks that a backup hears a second master of the group."""
+    """Reports to the hooks that a backup hears a second master of the group."""
