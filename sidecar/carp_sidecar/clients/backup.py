@@ -6,7 +6,7 @@ from collections.abc import Collection
 from carp_sidecar.clients.leftovers import Leftovers
 from carp_sidecar.clients.member import Member, Role, pause
 from carp_sidecar.clients.stream import MAX_RECORDS, Kind, Message
-from carp_sidecar.clients.table import OUTGOING, UNKNOWN, home_at
+from carp_sidecar.clients.table import AWAY, OUTGOING, UNKNOWN, home_at
 from carp_sidecar.clients.tasks import in_batches, select, take_turn
 from carp_sidecar.clients.upstream import Upstream
 
@@ -157,12 +157,15 @@ class Backup:
         await self._upstream.send_records(Kind.RESET, member.table.take_reset())
         if not self._leftovers.are_reported:
             await self._report_held()
+        unlisted: list[bytes] = []
         if member.host.has_detour:
             # A tickle ends no connection there, and this host may be gone before the next report.
             await self._report_lost({})
+        else:
+            unlisted = await self._report_unlisted()
         await asyncio.sleep(self._leftovers.close_at - member.now())
         dead = await self._leftovers.find_dead()
-        await self._report_lost(dead)
+        await self._report_lost(dict.fromkeys([*dead, *unlisted]))
         await member.close_sockets(list(dead.items()))
         # The master may have been away just then, so the next one that we meet gets the report too.
         self._dead = dead
@@ -172,15 +175,26 @@ class Backup:
 
     async def _report_lost(self, dead: Collection[bytes]) -> None:
         """Ask the master to wake these clients, and those of this host that its list lacks."""
-        table = self._member.table
-        lost = list(dead)
-        if self._has_list:
-            lost += await select(
-                list(self._unshared), lambda key: key not in table and key not in dead
-            )
+        lost = [*dead, *await self._unlisted(dead)]
         async for batch in in_batches(lost, MAX_RECORDS):
             records = [(key, self._unshared.get(key, UNKNOWN)) for key in batch]
             await self._upstream.send_records(Kind.DEAD, records)
+
+    async def _report_unlisted(self) -> list[bytes]:
+        """Have the master list the clients that only this host knows, and return their keys.
+
+        It then wakes them even if this host dies before it reports them as lost.
+        """
+        unlisted = await self._unlisted(())
+        async for batch in in_batches(unlisted, MAX_RECORDS):
+            records = [(key, self._unshared.get(key, UNKNOWN)) for key in batch]
+            self._upstream.send(Message(Kind.HOME, records, home=AWAY))
+        return unlisted
+
+    async def _unlisted(self, besides: Collection[bytes]) -> list[bytes]:
+        table = self._member.table
+        candidates = list(self._unshared) if self._has_list else []
+        return await select(candidates, lambda key: key not in table and key not in besides)
 
     async def _report_held(self) -> None:
         """Tell the master which clients this host can still answer.

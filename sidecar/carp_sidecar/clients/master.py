@@ -125,6 +125,8 @@ class Master:
                 subscriber.channel.send(Message(Kind.SERVING))
             case Kind.DEAD:
                 self._give_up(message.records)
+            case Kind.HOME:
+                self._list_away(message.records)
             case Kind.RIVAL:
                 self._waker.note_rival()
                 if self._takeover and self._takeover.predecessor == message.home:
@@ -152,6 +154,14 @@ class Master:
             unlisted = [record for record in records if record[0] not in table]
             self._member.audience.publish(table.inherit(unlisted))
             self._waker.give_up([key for key, _ in records])
+
+    def _list_away(self, records: Sequence[Record]) -> None:
+        """List the connections of a second master that has stepped down, but may come back."""
+        member = self._member
+        unlisted = [record for record in records if record[0] not in member.table]
+        member.audience.publish(member.table.inherit(unlisted))
+        member.audience.set_home([key for key, _ in unlisted], AWAY)
+        self._watch_homes()
 
     # ---- the connections of other hosts ----------------------------------------------------------
 

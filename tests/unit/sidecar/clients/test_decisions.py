@@ -532,6 +532,19 @@ async def test_the_loser_of_a_split_brain_has_the_clients_of_its_containers_woke
 
 
 @on_virtual_clock
+async def test_the_clients_of_the_loser_of_a_split_brain_are_woken_although_it_dies_soon_afterwards():
+    a, b = await members()
+    b.take_over()
+    b.group.observe([(late := connection("192.0.2.202"), NUMBERS)])
+    b.follow(a)
+    await asyncio.sleep(1)
+    b.is_cut_off = True
+    assert a.tickles == []
+    await asyncio.sleep(4)
+    assert a.woken == {late}
+
+
+@on_virtual_clock
 async def test_each_request_to_wake_tickles_all_clients_of_the_address_and_forgets_none():
     a, _ = await members()
     a.living, a.deaf = {V4}, {POD}
