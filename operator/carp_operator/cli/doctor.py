@@ -30,7 +30,7 @@ from carp_operator.kube import paths
 
 from . import client_checks, cni_checks
 from .cluster import Cluster
-from .findings import Finding, Level, egress_findings, evaluate, worst
+from .findings import Finding, Level, egress_findings, evaluate, evaluate_pods, worst
 from .platform_checks import check_platform
 from .pod_exec import error_output, run_sidecar
 from .session import DONE, FAILED, Session, cluster_options
@@ -125,7 +125,9 @@ def _findings_of_status(cluster: Cluster, now: float) -> list[Finding]:
     try:
         snapshot = cluster.snapshot()
     except OperatorError as error:  # The other checks need fewer rights.
-        return [Finding(Level.NOTE, "status", f"not checked, because {error}")]
+        by_workload = evaluate_pods(cluster.obstacles())
+        of_pods = [replace(one, word=name) for name, found in by_workload.items() for one in found]
+        return [*of_pods, Finding(Level.NOTE, "status", f"not checked, because {error}")]
     return [
         replace(finding, word=subject)
         for subject, finding in evaluate(snapshot, now, recent_s=math.inf).by_urgency()

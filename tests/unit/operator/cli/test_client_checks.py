@@ -2,11 +2,14 @@
 
 import errno
 import socket
+from types import SimpleNamespace
 
 import pytest
 
+from carp_operator.api.errors import OperatorError
 from carp_operator.cli import client_checks
 from carp_operator.cli.client_checks import connect
+from carp_operator.cli.cluster import Cluster
 from unit.operator.fake_cluster import NODES, FakeApi, group, members, node, run, service
 
 NO_POD = {"service": "default/web", "reason": "NoReadyPod", "message": "Service default/web has no ready pod"}
@@ -67,6 +70,18 @@ def test_a_service_without_an_answer_is_a_note_with_its_likely_causes(monkeypatc
     _, out = doctor(monkeypatch, error, *bodies)
     assert out.startswith("default/web (note): 10.0.0.5:80 ")
     assert words in out
+
+
+def test_pods_that_do_not_start_are_named_to_a_user_who_cannot_read_the_status(monkeypatch):
+    def refuse(_cluster):
+        raise OperatorError("you may not list carpnodes")
+
+    workload = SimpleNamespace(name="kubecarp", ready=0)
+    problem = SimpleNamespace(workload=workload, word="ErrImagePull", sentence="its image is missing")
+    monkeypatch.setattr(Cluster, "carp_nodes", refuse)
+    monkeypatch.setattr(Cluster, "obstacles", lambda _cluster: [problem])
+    _, out = doctor(monkeypatch, 0, web(), exit_code=1)
+    assert out.startswith("kubecarp: its image is missing status (note): not checked")
 
 
 def test_a_group_without_a_master_comes_first_and_fails_the_command(monkeypatch):
