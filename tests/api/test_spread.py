@@ -25,7 +25,7 @@ def wait_spread(api, expected):
 
 @pytest.mark.acceptance
 def test_a_pool_switches_spread_on_and_a_service_switches_it_off(agents, api, operator):
-    with pytest.raises(ApiError, match='supported values: "None", "Nodes"'):
+    with pytest.raises(ApiError, match='supported values: "None", "TCP", "Nodes"'):
         api.create(carp_pool(spread="All"))
     api.create(carp_pool())
     api.create(service())

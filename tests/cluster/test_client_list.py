@@ -1,6 +1,7 @@
 """Silent clients of a Service and of the control plane learn of a failover, at the default settings."""
 
 import inspect
+import socket
 import time
 
 import pytest
@@ -41,6 +42,19 @@ def silent_server():
     return daemon_set
 
 
+def wait_every_pod_reached(cluster, address):
+    """kube-proxy writes its rules at most once a second, so it can lack a pod that is already ready."""
+
+    def pod_of_a_connection():
+        with cluster.client.namespace.call(socket.create_connection, (address, 80), READY_S) as connection:
+            return ask(connection)
+
+    def are_all_reached():
+        return {pod_of_a_connection() for _ in range(30)} == set(cluster.nodes)
+
+    wait_until(are_all_reached, READY_S, f"{address} leads to every pod", 0.3)
+
+
 @pytest.mark.parametrize("dying", ["master", "another node"])
 def test_listening_waiting_and_downloading_clients_are_reset_whichever_node_dies(web, dying, goal):
     web.api.delete("apps/v1/DaemonSet", "web", "default")
@@ -50,6 +64,7 @@ def test_listening_waiting_and_downloading_clients_are_reset_whichever_node_dies
     (address,) = assigned(web.api)
     wait_node_ports(web, "web")  # It only connects. This server would answer a GET with an endless download.
     wait_detours(web, address)
+    wait_every_pod_reached(web, address)
     with Clients(web.client.namespace) as clients:
         idle = {clients.connect(address, node): node for node in web.nodes}
         hand_over(web, address)
