@@ -164,17 +164,25 @@ def test_a_client_that_reconnects_at_once_from_its_port_depends_on_the_new_maste
         first.connect((VIP6, 80))
         assert ask(first) == "a"
         wait_copied(b, 1)
+        # The new master would wake the client, and the old connection would be in its list only for a moment.
+        lab.client.namespace.run(
+            "nft", "table inet deaf { chain in { type filter hook input priority 0; tcp sport 80 drop; }; }"
+        )
         a.request("demote")
         wait_master(b, a, c)
         wait_copied(a, 1)
+        lab.client.namespace.run("nft", "delete table inet deaf")
         assert ask(first) == "ConnectionResetError"
         second.connect((VIP6, 80))
         assert ask(second) == "b"
         wait_no_sockets(a.host, VIP6)
-        wait_copied(c, 1)
-        lab.kill(b.host)
-        with pytest.raises(ConnectionResetError):
-            second.recv(1)
+        # One connection in the copy may still be the old one. Reports keep their order, so a later one settles that.
+        with lab.client.namespace.call(socket.create_connection, (VIP6, 80), LIMIT_S) as later:
+            assert ask(later) == "b"
+            wait_copied(c, 2)
+            lab.kill(b.host)
+            with pytest.raises(ConnectionResetError):
+                second.recv(1)
 
 
 @pytest.mark.acceptance
