@@ -226,7 +226,6 @@ def test_own_pods_serve_only_allowed_clients_and_only_while_every_pod_has_a_shar
         with pytest.raises(ConnectionRefusedError):
             nodes.connect(VIP6)
 
-    time.sleep(7)  # The detour finds its pods in the rules of kube-proxy.
     for family in ("ip", "ip6"):
         lab["b"].namespace.run(
             "nft", f"flush chain {family} kube-proxy services; add rule {family} kube-proxy services counter"

@@ -65,10 +65,10 @@ class Spreader:
         self._served_here: list[Frontend] = []
         """The frontends that this node serves from its own pods, with only those pods."""
         self._proxy = ProxyReader(kernel, _READ_PROXY_S, is_thrifty=True)
-        self._confirmed = frozenset[bytes]()
-        """The own pods that have been found in the rules of kube-proxy."""
+        self._sought = frozenset[bytes]()
+        """The own pods for which the rules of kube-proxy were last searched."""
         self._gone = frozenset[bytes]()
-        """Those among them that kube-proxy has dropped since."""
+        """Those among them that kube-proxy lacks, although they are not new."""
         self._assignments: dict[str, SlotAssignment] = {}
         self._reports: list[dict[str, Any]] = []
 
@@ -132,14 +132,15 @@ class Spreader:
         The view can be outdated, even without the agent's knowledge if a watch hangs.
         If only the agent has lost the API server, kube-proxy knows the pods better. If the whole
         node has, kube-proxy leads to former pods elsewhere, while the local ones are still there.
-        So the view counts for as long as kube-proxy agrees with it.
+        So the view counts for as long as kube-proxy agrees with it. The first search for a pod does
+        not count against it, because kube-proxy may learn of a new pod later than the agent.
         """
         frontends = self._served_here
         pods = frozenset(pod.address for frontend in frontends for pod in frontend.endpoints)
         if result := self._proxy.poll(pods, time.monotonic()):
-            self._confirmed |= result.found
-            self._gone = (self._confirmed & result.sought) - result.found
-        self._confirmed &= pods
+            self._gone = (self._sought & result.sought) - result.found
+            self._sought = result.sought
+        self._sought &= pods
         self._gone &= pods
         if not self._gone:
             return self._served_here

@@ -9,6 +9,7 @@ import pytest
 from carp_common.detour_view import SLOTS, Endpoint, Frontend, Host, Rank, SkipReason, Spread, View, packed
 from carp_common.kernel import nft_decoding as decode
 from carp_common.kernel import nft_encoding as nft
+from carp_detour.avoid.proxy_pods import ProxyReader, Search
 from carp_detour.avoid.translation_rules import encode_key
 from carp_detour.forward import own_pods
 from carp_detour.forward.spreader import Spreader
@@ -187,6 +188,24 @@ def test_a_node_serves_its_tcp_slots_from_its_own_ready_pods_if_all_pods_still_g
     cluster_ip = frontend("cccca", address="10.96.0.1", external=False)
     master.show(web, udp, cluster_ip, **fields)
     assert master.own_pods == pods
+
+
+@pytest.mark.parametrize(
+    "is_found, is_served",
+    [
+        pytest.param([True, False], [True, False], id="kube-proxy drops the pod"),
+        pytest.param([False, True], [True, True], id="kube-proxy learns of it late"),
+        pytest.param([False, False, True], [True, False, True], id="it is gone before the first search"),
+    ],
+)
+def test_a_node_leaves_out_an_own_pod_that_kube_proxy_lacks(master, monkeypatch, is_found, is_served):
+    answers = iter(is_found)
+    monkeypatch.setattr(ProxyReader, "poll", lambda _, pods, _now: Search(pods, pods if next(answers) else frozenset()))
+    served = []
+    for _ in is_found:
+        master.show(frontend())
+        served.append(master.own_pods == {"10.244.0.1"})
+    assert served == is_served
 
 
 def test_the_rules_for_own_pods_apply_only_to_assigned_packets_and_only_while_they_are_renewed(master):
