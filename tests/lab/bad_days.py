@@ -12,6 +12,7 @@ from lab.namespace import wait_until
 from lab.real_cluster import READY_S
 from lab.services import SERVICE, addresses_of, carp_pool
 from lab.spread import wait_serving
+from lab.survival import wait_node_ports
 from lab.web_server import ask, wait_served, wait_web_servers, web_server, web_service
 
 SERVICES = {"plain": "None", "spread": "TCP"}
@@ -38,6 +39,9 @@ def wait_well(cluster):
         wait_served(cluster, address)
     wait_serving(cluster, found["spread"], len(cluster.nodes))
     # After an outage of the API server, kube-proxy can need a minute to learn of new pods.
+    # An address shows only the kube-proxy of its present master, so ask each node.
+    for name in SERVICES:
+        wait_node_ports(cluster, name)
     wait_until(lambda: all(ask(cluster, one) for one in 15 * [*found.values()]), READY_S, "all requests succeed", 1)
     wait_until(lambda: status(cluster)["healthy"], READY_S, "the status is green", 1)
     return found
