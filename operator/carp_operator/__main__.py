@@ -130,11 +130,13 @@ def run(
         node_labels=node_labels,
         mark_pods=mark_pods,
     )
-    try:
-        code = asyncio.run(program.run(settings, Api(kubeconfig, quick=True)))
-    except OperatorError as error:
-        raise click.ClickException(printable(error)) from error
-    _exit_now(code)
+    with asyncio.Runner() as runner:
+        try:
+            code = runner.run(program.run(settings, Api(kubeconfig, quick=True)))
+        except OperatorError as error:
+            raise click.ClickException(printable(error)) from error
+        # Closing the runner would wait for a request that hangs in one of its threads.
+        _exit_now(code)
 
 
 def _exit_now(code: int) -> NoReturn:

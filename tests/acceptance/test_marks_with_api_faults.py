@@ -1,6 +1,8 @@
 """detour.markPods while the API server refuses a pod, hangs or restarts."""
 
 import contextlib
+import os
+import signal
 import time
 
 import pytest
@@ -102,21 +104,24 @@ def test_a_new_pod_of_the_same_name_is_not_marked(plane, operator):
     )
 
 
-def freeze_before_the_decision(plane):
+def freeze_before_the_decision(plane, operator):
+    """The operator decides at once, so it is paused while the votes arrive in its socket."""
+    os.kill(operator.pid, signal.SIGSTOP)
     report(plane.api, "ab", "c")
     time.sleep(0.2)
     plane.freeze_api()
+    os.kill(operator.pid, signal.SIGCONT)
 
 
 def test_a_hanging_api_server_only_delays_the_marks(plane, operator):
-    freeze_before_the_decision(plane)
+    freeze_before_the_decision(plane, operator)
     wait_until(lambda: "did not answer in time" in operator.log(), WAIT_S, "the request has a deadline", 0.1)
     plane.thaw_api()
     wait_until(lambda: marked_pods(plane.api) == WEB, WAIT_S, "the pods are marked", 0.1)
 
 
 def test_a_silence_that_ended_while_the_api_server_hung_marks_nothing(plane, operator):
-    freeze_before_the_decision(plane)
+    freeze_before_the_decision(plane, operator)
     time.sleep(6)
     plane.thaw_api()
     report(plane.api, "ab")
@@ -125,7 +130,7 @@ def test_a_silence_that_ended_while_the_api_server_hung_marks_nothing(plane, ope
 
 
 def test_a_hanging_request_does_not_keep_the_operator_from_stopping(plane, operator):
-    freeze_before_the_decision(plane)
+    freeze_before_the_decision(plane, operator)
     time.sleep(2)
     assert operator.stop() == 0
 
