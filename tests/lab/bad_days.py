@@ -89,21 +89,22 @@ class Day:
     """Counts during a ``with`` block. The results are complete after it."""
 
     def __init__(self, cluster, targets):
-        self._stack = contextlib.ExitStack()
         self._client = cluster.client.namespace
         self._targets = targets
         self._reader = _Reader(cluster)
 
     def __enter__(self):
         self.began = time.monotonic()
-        self._open = self._stack.enter_context(_Open(self._client))
         self.nodes = []
-        for address in 6 * list(self._targets.values()):
-            connection, node = open_connection(self._client, address)
-            self._open.add(connection)
-            self.nodes.append(node)
-        self._new = [self._stack.enter_context(_New(self._client, one)) for one in self._targets.values()]
-        self._stack.enter_context(self._reader)
+        with contextlib.ExitStack() as stack:  # After an error here, a running client would keep pytest from ending.
+            self._open = stack.enter_context(_Open(self._client))
+            for address in 6 * list(self._targets.values()):
+                connection, node = open_connection(self._client, address)
+                self._open.add(connection)
+                self.nodes.append(node)
+            self._new = [stack.enter_context(_New(self._client, one)) for one in self._targets.values()]
+            stack.enter_context(self._reader)
+            self._stack = stack.pop_all()
         return self
 
     def __exit__(self, *_):
