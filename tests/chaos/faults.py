@@ -7,6 +7,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
@@ -20,6 +21,9 @@ Step = tuple[float, Callable[[], None]]
 """A later part of a fault: when, as a share of the time it lasts, and what."""
 Hand = Callable[[World, Sequence[Member], Strike], list[Step]]
 DAY_S = 86_400
+REPEATED_S = 60
+NOTICE_S = 0.5
+"""By then, a sidecar has noticed that its device is gone."""
 LINKS = "i=0; while :; do i=$((i+1)); ip link add pod$i type veth peer name end$i; ip link del pod$i; sleep 0.02; done"
 HUNGRY = 2
 """Busy processes beside a starved one.
@@ -131,8 +135,21 @@ def _address(_: World, members: Sequence[Member], strike: Strike) -> list[Step]:
 
 
 def _device(world: World, members: Sequence[Member], strike: Strike) -> list[Step]:
-    """The device of the virtual MAC is removed; without one an address is."""
-    return _at_devices(world, members, strike, "ip link del $one")
+    """The device of the virtual MAC is removed; without one an address is.
+
+    A member that loses its device twice in a minute stops preempting on purpose, until its administrator intervenes.
+    """
+    (member,) = members
+    steps = _at_devices(world, members, strike, "ip link del $one")
+    earlier, member.device_removed_at = member.device_removed_at, time.monotonic()
+
+    def repair() -> None:
+        time.sleep(NOTICE_S)
+        if member.alive:
+            member.sidecar.request("undemote")
+
+    is_repeated = earlier is not None and member.device_removed_at - earlier < REPEATED_S + NOTICE_S
+    return [(1.0, repair)] if is_repeated and world.scenery.virtual_mac else steps
 
 
 def _device_down(world: World, members: Sequence[Member], strike: Strike) -> list[Step]:

@@ -32,6 +32,7 @@ class Member:
     sidecar: Sidecar
     clock: Path
     alive: bool = False
+    device_removed_at: float | None = None
 
 
 class World:
