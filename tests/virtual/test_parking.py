@@ -90,6 +90,21 @@ def test_with_a_backup_that_can_serve_nothing_is_parked(world):
     assert (world.client().server, traces(a)) == ("b", [])
 
 
+IN_THE_TAKEOVER = pytest.param(0.02, marks=pytest.mark.xfail(strict=True, reason="the successor parks nothing yet"))
+
+
+@pytest.mark.parametrize("later_s", [0, IN_THE_TAKEOVER, 0.3])
+def test_an_address_stays_when_all_pods_are_replaced_together(world, later_s):
+    a, b = start_pods(world)
+    b.service().exit_code = 0
+    world.run(3)
+    a.begin_stop()
+    world.run(later_s)
+    b.begin_stop()
+    world.until(lambda: a.daemon is None and b.daemon is None)
+    assert a.has(VIP4) != b.has(VIP4)
+
+
 @pytest.mark.parametrize("case", ["sync group", "Compatible", "cannot serve", "no agent"])
 def test_a_master_that_may_not_park_hands_over(world, case):
     fields = {
