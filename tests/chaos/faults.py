@@ -137,7 +137,7 @@ def _address(_: World, members: Sequence[Member], strike: Strike) -> list[Step]:
 def _device(world: World, members: Sequence[Member], strike: Strike) -> list[Step]:
     """The device of the virtual MAC is removed; without one an address is.
 
-    A member that loses its device twice in a minute stops preempting on purpose, until its administrator intervenes.
+    A member that loses its device twice in a minute suspends preemption on purpose. `undemote` ends that.
     """
     (member,) = members
     steps = _at_devices(world, members, strike, "ip link del $one")
