@@ -206,9 +206,16 @@ class Nodes(contextlib.ExitStack):
         self.move_to(name)
 
     def move_to(self, name):
-        wait_single_master(self.sidecars).request("handover", group="web", to=self.lab[name].address())
-        self.sidecars["abc".index(name)].wait_state("MASTER")
-        wait_single_master(self.sidecars)
+        """Move the group to this node.
+
+        On a busy machine the node may miss its turn, and another one takes over. That one is then asked.
+        """
+
+        def has_moved():
+            wait_single_master(self.sidecars).request("handover", group="web", to=self.lab[name].address())
+            return wait_single_master(self.sidecars).host.name == name
+
+        wait_until(has_moved, 30, f"{name} takes over", 0.5)
 
     def connect(self, address, kind=socket.SOCK_STREAM, origin=None, port=0):
         """A socket that is closed with the nodes."""

@@ -148,6 +148,13 @@ def test_a_named_successor_keeps_its_turn_although_it_is_100_ms_late(world):
     assert b.takeovers() == []
 
 
+def test_another_backup_takes_over_if_the_named_successor_stalls(world):
+    a, _, c = world.start_group(3)
+    a.request("handover", to=c.address)
+    c.freeze(0.3)
+    assert world.watch(2) == ["a", "b"]
+
+
 @pytest.mark.parametrize("late_ms", range(0, 300, 40))
 def test_one_master_remains_however_late_the_best_backup_is(world, late_ms):
     a, b, _ = world.start_group(3)
