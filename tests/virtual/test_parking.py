@@ -1,5 +1,7 @@
 """A master whose pod is replaced serves on if no backup can."""
 
+import random
+
 import pytest
 
 from carp_common.departure import REMOVED, REPLACED, RUNNING
@@ -90,19 +92,42 @@ def test_with_a_backup_that_can_serve_nothing_is_parked(world):
     assert (world.client().server, traces(a)) == ("b", [])
 
 
-IN_THE_TAKEOVER = pytest.param(0.02, marks=pytest.mark.xfail(strict=True, reason="the successor parks nothing yet"))
+def stop_together(world, delays_s):
+    """Let all hosts serve, and stop each after its delay. Returns when the first signal was sent."""
+    for host in world.hosts:
+        host.service().exit_code = 0
+    world.run(3)
+    began = world.now
+    for host, delay_s in zip(world.hosts, delays_s, strict=True):
+        world.clock.after(delay_s, host.begin_stop)
+    world.until(lambda: all(host.daemon is None for host in world.hosts), 5)
+    return began
 
 
-@pytest.mark.parametrize("later_s", [0, IN_THE_TAKEOVER, 0.3])
+@pytest.mark.parametrize("later_s", [0, 0.002, 0.02, 0.05, 0.3])
 def test_an_address_stays_when_all_pods_are_replaced_together(world, later_s):
-    a, b = start_pods(world)
+    start_pods(world)
+    began = stop_together(world, [0, later_s])
+    assert [host.has(VIP4) for host in world.hosts].count(True) == 1
+    assert world.client().outage_s(began) < 0.001
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_an_address_stays_in_whatever_order_the_pods_are_stopped(world, seed):
+    chance = random.Random(seed)
+    hosts = start_pods(world, 3)
+    spread_s = chance.choice([0.02, 0.1, 0.6])
+    began = stop_together(world, [chance.uniform(0, spread_s) for _ in hosts])
+    assert [host.has(VIP4) for host in hosts].count(True) == 1
+    assert world.client().outage_s(began) < 0.001
+
+
+def test_a_backup_that_has_made_no_offer_stops_at_once(world):
+    _, b = start_pods(world)
     b.service().exit_code = 0
     world.run(3)
-    a.begin_stop()
-    world.run(later_s)
     b.begin_stop()
-    world.until(lambda: a.daemon is None and b.daemon is None)
-    assert a.has(VIP4) != b.has(VIP4)
+    assert world.until(lambda: b.daemon is None) < 0.1
 
 
 @pytest.mark.parametrize("case", ["sync group", "Compatible", "cannot serve", "no agent"])

@@ -407,6 +407,14 @@ class Engine:
         """
         self._readiness.call_backups(now)
 
+    def stop_offering(self) -> None:
+        """No longer answer ``call_backups``, because this member is about to close."""
+        self._readiness.makes_offers = False
+
+    def has_open_offer(self, now: float) -> bool:
+        """Return whether this backup has answered ``call_backups``, and a handover may follow."""
+        return self._readiness.has_open_offer(now)
+
     def prepare(self, now: float, successor_id: int = 0, demotion: int | None = None) -> None:
         """Let the successor of a Strict master prepare for a planned handover.
 

@@ -1,5 +1,7 @@
 """Exchanges the packets that prepare a handover. ``preparation.py`` explains the procedure."""
 
+from typing import NamedTuple
+
 from carp_protocol.effects import Prepare, State, SuccessorReady
 from carp_protocol.election.decision import decide
 from carp_protocol.election.member import Member
@@ -10,6 +12,16 @@ from carp_protocol.packets.messages import Kind, Message, Origin
 from carp_protocol.packets.strict import StrictCodec
 from carp_protocol.rank import Rank
 
+_OFFER_S = 1.0
+"""How long a backup expects a bow-out and an election after it has offered to take over."""
+
+
+class _Offer(NamedTuple):
+    """A backup's answer that it would take over. The master may leave because of it."""
+
+    master_id: int
+    ends_at: float
+
 
 class ReadinessExchange:
     """Asks a successor to prepare as a master, and answers such requests as a backup."""
@@ -18,9 +30,12 @@ class ReadinessExchange:
         self._member = member
         self._running: Preparation | None = None
         self._successor_progress: SuccessorProgress | None = None
+        self._offer: _Offer | None = None
+        self.makes_offers = True
 
     def reset(self) -> None:
-        """End the preparation of a master that has left its state."""
+        """End the preparation of a master, or the offer of a backup, that has left its state."""
+        self._offer = None
         if self._running:
             self._end(SuccessorReady(0, "this host is not the master any more"))
 
@@ -29,6 +44,13 @@ class ReadinessExchange:
         member = self._member
         if member.state is State.MASTER and member.strict:
             member.packets.append(member.strict.prepare(self._bow_out_rank, 0.0, 0, now))
+
+    def has_open_offer(self, now: float) -> bool:
+        """Return whether this backup has just offered to take over, and no successor is known."""
+        if self._offer is None or now >= self._offer.ends_at:
+            return False
+        master = self._member.master
+        return master is None or master.rank.sender_id == self._offer.master_id
 
     def start(self, now: float, successor_id: int, demotion: int | None) -> None:
         """Begin to poll the successor. Only a Strict master has to wait for one."""
@@ -104,7 +126,8 @@ class ReadinessExchange:
         if may_become_fit and is_fitter(master.fitness, member.rank.fitness):
             master = master._replace(fitness=member.rank.fitness)
         is_for_all = not request.peer_id
-        if is_for_all and decide(member, master, now).takeover:
+        if is_for_all and self.makes_offers and decide(member, master, now).takeover:
+            self._offer = _Offer(master.sender_id, now + _OFFER_S)
             member.packets.append(strict.prepare_answer(Kind.PREPARING, member.rank, request))
 
     def _start_preparing(self, request: Message) -> Kind:

@@ -24,11 +24,16 @@ class Departure:
 
     def __init__(self, config_path: str) -> None:
         self._file = Path(config_path).with_name(DEPARTURE_FILE)
+        self._first_report: asyncio.Task[bytes] | None = None
         self._result: asyncio.Task[bool] | None = None
 
     async def may_be_replaced(self) -> bool:
-        """Return whether a replacement is still possible, without waiting for the final report."""
-        return await self._read() in (RUNNING, REPLACED)
+        """Return whether a replacement is still possible, without waiting for the final report.
+
+        All callers share one reading of the file.
+        """
+        self._first_report = self._first_report or asyncio.create_task(self._read())
+        return await self._first_report in (RUNNING, REPLACED)
 
     async def is_replaced(self) -> bool:
         """Wait for the final report, and return whether a new pod will replace this one.

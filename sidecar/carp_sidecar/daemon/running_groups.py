@@ -89,18 +89,17 @@ class RunningGroups:
     async def close(self, departure: Departure, *, may_park: bool) -> None:
         """Close all groups, or park those whose addresses the next pod should take over."""
         runners = list(self._runners.values())
-        candidates = [
-            runner for runner in runners if may_park and runner.addresses.parking.is_possible
-        ]
-        if candidates and not await departure.may_be_replaced():
-            candidates = []
+        candidates = [runner for runner in runners if may_park and not runner.config.sync_group]
         others = self._sync_groups.close([runner for runner in runners if runner not in candidates])
         await asyncio.gather(
             others, *(self._park_or_close(runner, departure) for runner in candidates)
         )
 
     async def _park_or_close(self, runner: GroupRunner, departure: Departure) -> None:
-        if not await runner.succession.has_able_backup():
+        parking = runner.addresses.parking
+        await parking.finish_takeover()
+        may_park = parking.is_possible and await departure.may_be_replaced()
+        if may_park and not await runner.succession.has_able_backup():
             self._services.guardian.allow_stop(REPORT_LIMIT_S + STOP_LIMIT_S)
             if await departure.is_replaced() and await runner.park():
                 self._store.state.parked += (runner.config.name,)

@@ -18,6 +18,10 @@ A backup may miss both the adverts and the probe replies, because its switch por
 yet. If it becomes master but cannot serve, it keeps probing for the addresses, and steps down when
 another host answers.
 
+If the pods of all nodes are replaced together, a backup may be stopped just after it has offered to
+take over. The master then leaves without parking. So that backup completes the takeover first, and
+then hands over or parks in its turn.
+
 While the addresses are parked, no process is there to step down if a backup takes over. So the
 fence gets a rule that silences the addresses when the new master announces them.
 """
@@ -38,6 +42,9 @@ _DEMOTION = "parked"
 """The name of the demotion (a penalty in the election) with which a master announces parking."""
 _PICK_UP_TIMEOUT_S = 10.0
 """The next sidecar removes the parked addresses if it has not become master within this time."""
+_TAKEOVER_TIMEOUT_S = 2.0
+"""A sidecar that is stopped waits this long at most for a takeover. Then it closes the group."""
+_POLL_S = 0.01
 
 
 class Parking:
@@ -57,6 +64,17 @@ class Parking:
         return has_announced or self.is_waiting
 
     # ---- in the sidecar that exits ---------------------------------------------------------------
+
+    async def finish_takeover(self) -> None:
+        """Wait for the end of a takeover that this member has offered or begun. Offer no other."""
+        group = self._group
+        group.engine.stop_offering()
+        deadline = group.now() + _TAKEOVER_TIMEOUT_S
+        while group.now() < deadline:
+            is_taking = group.ownership.state is AddressState.TAKING
+            if not (is_taking or group.engine.has_open_offer(group.now())):
+                return
+            await asyncio.sleep(_POLL_S)
 
     @property
     def is_possible(self) -> bool:

@@ -290,9 +290,10 @@ class GroupRunner:
         successor = successor or await self.succession.prepare()
         if successor.problem:
             self._group.log(logging.WARNING, f"hands over although {successor.problem}")
-        await self.health.close()
+        # The engine closes first, or a backup could still take over while its checks end.
         self.breaker.call(self.engine.close, self._now(), successor.successor_id)
         self.breaker.call(self._process)
+        await self.health.close()
         try:
             async with asyncio.timeout(_CLOSE_TIMEOUT_S):
                 await self._closed.wait()
