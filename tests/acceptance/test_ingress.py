@@ -46,9 +46,10 @@ def test_requests_avoid_the_pods_of_a_dead_node(measure, row):
         assert_recovers_soon(counts[way])
 
 
-def test_a_false_alarm_costs_nothing(measure):
-    counts = measure("markPods, false alarm")
-    assert "not ready after s" in counts
+@pytest.mark.parametrize("row, is_marked", [("pings blocked", False), ("false alarm", True)])
+def test_a_false_alarm_costs_nothing(measure, row, is_marked):
+    counts = measure(f"markPods, {row}")
+    assert ("not ready after s" in counts) == is_marked
     assert counts["ready again"]
     assert [counts[way]["failed"] for way in WAYS] == [0, 0]
     assert counts["lost"] == 0

@@ -19,6 +19,7 @@ ALARM_S = 20.0
 OPEN = 30
 _DEFAULTS = {"detour": {"markPods": False}}
 """Helm keeps the values of the row before if it gets none at all."""
+_MARK_PODS_WITHOUT_RESETS = {"detour": {"markPods": True, "resetAfter": "Never"}}
 _MARK_PODS = {"detour": {"markPods": True}}
 _CLUSTER_IPS = {"detour": {"clusterIPs": True}}
 
@@ -138,13 +139,14 @@ def _death_without_rules(cluster, contender, master):
             node.use_proxy_mode("nftables")
 
 
-def _false_alarm(cluster, _contender, master):
-    """The node answers no ping, and does everything else."""
+def _false_alarm(cluster, _contender, master, *, answers_arp=False):
+    """The node answers no ping, and does everything else. It counts as dead only if it ignores ARP too."""
     suspect = another(cluster, master)
+    arp = contextlib.nullcontext() if answers_arp else survival.ignoring_arp(cluster, suspect)
 
     def ignore_pings(_end):
         began = time.monotonic()
-        with survival.seeming_dead(cluster, suspect, master):
+        with arp, survival.seeming_dead(cluster, suspect, master):
             counts = _time_to_drop(cluster, suspect, began, began + ALARM_S)
             time.sleep(max(began + ALARM_S - time.monotonic(), 0))
         return began, counts
@@ -185,7 +187,8 @@ _ROWS = {
     "clusterIPs, node dies": Row(_death_of_master, values=_CLUSTER_IPS),
     "markPods, node dies": Row(_death_of_master, values=_MARK_PODS),
     "markPods, leading operator dies": Row(partial(_death_of_master, leads=True), values=_MARK_PODS),
-    "markPods, false alarm": Row(_false_alarm, values=_MARK_PODS),
+    "markPods, pings blocked": Row(partial(_false_alarm, answers_arp=True), values=_MARK_PODS),
+    "markPods, false alarm": Row(_false_alarm, values=_MARK_PODS_WITHOUT_RESETS),
     "markPods, node dies, API down": Row(partial(_death_of_master, with_api=False), values=_MARK_PODS),
     "markPods, node dies, no rules": Row(_death_without_rules, values=_MARK_PODS),
 }
@@ -193,8 +196,9 @@ _LEGEND = f"""\
 Traefik runs at its defaults on every node, behind the address. The node that has the address dies. On each way, a
 client sends {ingress.PER_S} requests a second for {WATCH_S:.0f} s. A request has *failed* without an answer in
 {ingress.PATIENCE_S:.0f} s, and it is *late* if it began over {SOON_S:.0f} s after the fault. On the way *nativelb*,
-Traefik connects to a ClusterIP. In a *false alarm*, a node ignores pings for {ALARM_S:.0f} s, and *lost* counts open
-connections. With *no rules*, the detour only probes, as it does beside Cilium.
+Traefik connects to a ClusterIP. In a *false alarm*, a node ignores pings and ARP broadcasts for {ALARM_S:.0f} s, with
+resets switched off, and *lost* counts open connections.
+With *no rules*, the detour only probes, as it does beside Cilium.
 """
 INGRESS = Table(
     "ingress", "Behind an ingress controller", _LEGEND, _ROWS, {"MetalLB": ["node dies"]}, _prepare, _settle

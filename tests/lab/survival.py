@@ -15,6 +15,7 @@ from lab.services import SERVICE
 from lab.web_server import ask, connect, group_of
 
 _NO_ECHO = "table inet no-echo { chain input { type filter hook input priority 0; icmp type echo-request drop; }; }"
+_NO_ARP = "table arp no-arp { chain input { type filter hook input priority 0; meta pkttype broadcast drop; }; }"
 
 
 def kubectl_carp(cluster, *words, check=True):
@@ -121,6 +122,16 @@ def seeming_dead(cluster, node, observer):
         yield
     finally:
         cluster[node].run("nft", "delete table inet no-echo")
+
+
+@contextlib.contextmanager
+def ignoring_arp(cluster, node):
+    """The node ignores ARP broadcasts, such as the detour's. Its neighbors confirm their entries by unicast."""
+    cluster[node].run("nft", _NO_ARP)
+    try:
+        yield
+    finally:
+        cluster[node].run("nft", "delete table arp no-arp")
 
 
 def power_off(cluster, node):
