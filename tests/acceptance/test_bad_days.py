@@ -44,7 +44,12 @@ def site():
 @pytest.fixture
 def targets(site):
     site.repair()
-    return wait_well(site)
+    targets = wait_well(site)
+    # A request that failed in an earlier test has left an entry that leads to a deleted pod for two minutes.
+    # A new request from the same port would follow it.
+    for node in site.nodes.values():
+        node.run("conntrack", "--delete", "--proto", "tcp", "--state", "SYN_SENT", check=False)
+    return targets
 
 
 def master_of(site, address):
