@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from carp_protocol.election.timing import PARKED_S
 from lab import bad_days
 from lab.bad_days import Day, addresses, sentences, status, wait_well
 from lab.control_plane import ADDRESS, PORT
@@ -37,7 +38,10 @@ def site():
         for node in cluster.nodes.values():
             node.run("sh", "-c", f"mkdir -p {STATE} && mount -t tmpfs -o size=4m,mode=755 none {STATE}")
         cluster.install()
+        installed_at = time.monotonic()
         bad_days.serve(cluster)
+        # The status excuses a node whose pod is this young, because it may be in an upgrade.
+        time.sleep(max(installed_at + PARKED_S - time.monotonic(), 0))
         yield cluster
 
 
