@@ -17,7 +17,7 @@ from lab.image import KUBECARP
 from lab.namespace import wait_until
 from lab.real_cluster import NAMESPACE, READY_S, RELEASE, RealCluster
 from lab.services import POOL, SERVICE, assigned, service
-from lab.survival import hand_over
+from lab.survival import forget_failed_requests, hand_over
 from lab.web_server import ask, group_of, web_service
 
 pytestmark = [
@@ -49,10 +49,7 @@ def site():
 def targets(site):
     site.repair()
     targets = wait_well(site)
-    # A request that failed in an earlier test has left an entry that leads to a deleted pod for two minutes.
-    # A new request from the same port would follow it.
-    for node in site.nodes.values():
-        node.run("conntrack", "--delete", "--proto", "tcp", "--state", "SYN_SENT", check=False)
+    forget_failed_requests(site)
     return targets
 
 

@@ -176,9 +176,7 @@ def _settle(cluster, contender, row):
     ingress.wait_ways(cluster)
     if contender.name == "kubecarp":
         survival.wait_detours(cluster, VIP)
-    # The unanswered SYNs of the row before would lead requests to a pod that is gone.
-    for node in cluster.nodes.values():
-        node.run("conntrack", "--delete", "--proto", "tcp", "--state", "SYN_SENT", check=False)
+    survival.forget_failed_requests(cluster)
 
 
 _ROWS = {

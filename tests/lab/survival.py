@@ -134,6 +134,12 @@ def ignoring_arp(cluster, node):
         cluster[node].run("nft", "delete table arp no-arp")
 
 
+def forget_failed_requests(cluster):
+    """Delete the conntrack entries of unanswered SYNs, which lead a request from the same port to a deleted pod."""
+    for node in cluster.nodes.values():
+        node.run("conntrack", "--delete", "--proto", "tcp", "--state", "SYN_SENT", check=False)
+
+
 def power_off(cluster, node):
     """Returns the moment from which the node was silent."""
     cluster.lab.cut(cluster[node].host)

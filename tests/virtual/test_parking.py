@@ -93,7 +93,7 @@ def test_with_a_backup_that_can_serve_nothing_is_parked(world):
 
 
 def stop_together(world, delays_s):
-    """Let all hosts serve, and stop each after its delay. Returns when the first signal was sent."""
+    """Let all hosts serve, and stop each after its delay. Returns the time from which the delays count."""
     for host in world.hosts:
         host.service().exit_code = 0
     world.run(3)
