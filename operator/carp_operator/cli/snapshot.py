@@ -79,6 +79,8 @@ class GroupSnapshot:
     peer_mode: PeerMode = PeerMode.MULTICAST
     preempts: bool = False
     """Whether a member with a higher priority takes over from a working master."""
+    sync_group: str = ""
+    """The ``syncGroup`` of the spec. Groups with the same one move together."""
     keeps_on_cordon: bool = False
     secret: str = ""
     """The name of the user's Secret with the key. It is empty if the operator made the key."""
@@ -339,6 +341,7 @@ def _read_group(body: Mapping[str, Any]) -> GroupSnapshot:
         mac_address=_enum_field(spec, "macAddress", MacAddress.AUTO),
         peer_mode=_enum_field(spec.get("peers") or {}, "mode", PeerMode.MULTICAST),
         preempts=bool((spec.get("preemption") or {}).get("enabled")),
+        sync_group=_text_field(spec, "syncGroup"),
         keeps_on_cordon=spec.get("onCordon") == "Keep",
         secret=_text_field(authentication.get("secretRef") or {}, "name"),
         health_checks=tuple(str(check["name"]) for check in checks),
