@@ -1,10 +1,13 @@
 """``kubectl carp balance``: distributes the groups evenly among the nodes.
 
 It plans which groups should get another master, and then runs one handover after the other.
+A *unit* is what one handover moves: a single group, or all groups with the same ``syncGroup``.
 """
 
-from collections.abc import Iterable, Mapping
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 import click
 
@@ -21,7 +24,7 @@ them have most of the groups, because a group stays where it is when a node come
 
 Groups move by handovers until no node is master of two groups more than another one.
 Groups with `preemption` stay, because they return to their best member anyway, and so do groups in
-Compatible mode.
+Compatible mode. Groups with the same `syncGroup` move together, if that improves the balance.
 
 \b
 examples:
@@ -35,6 +38,17 @@ class Move:
     """A group, and the node that should become its master."""
 
     group: GroupSnapshot
+    to: str
+    followers: tuple[GroupSnapshot, ...] = ()
+    """The other groups of its sync group, which the same handover moves."""
+
+
+class _Step(NamedTuple):
+    """A possible move of a unit. Of two steps, the greater one is better."""
+
+    gain: int
+    """The load of the old master before the move, minus that of the new master after it."""
+    unit: str
     to: str
 
 
@@ -52,7 +66,9 @@ def command(session: Session, dry_run: bool, timeout: float, no_wait: bool) -> i
         return DONE
     if dry_run:
         cells = [
-            (move.group.name, addresses(move.group), move.group.master, move.to) for move in moves
+            (group.name, addresses(group), group.master, move.to)
+            for move in moves
+            for group in (move.group, *move.followers)
         ]
         screen.show(compact_table(("GROUP", "ADDRESSES", "FROM", "TO"), cells))
         return DONE
@@ -62,54 +78,64 @@ def command(session: Session, dry_run: bool, timeout: float, no_wait: bool) -> i
 def plan_moves(groups: Iterable[GroupSnapshot]) -> list[Move]:
     """Return the handovers that balance the groups.
 
-    The load of a node is the number of groups that it is master of. We repeatedly move one group
-    across the largest difference in load, until no possible move has a difference of two or more.
+    The load of a node is the number of groups that it is master of. We repeatedly take the step
+    with the largest gain, until no step has any.
     """
-    # We go through the groups three times, so an iterator would not do.
-    groups = list(groups)
-    # In Compatible mode (classic CARP) a handover cannot name its successor. A group with
-    # preemption would move back to its member with the highest priority.
-    movable = {
-        group.name: group
-        for group in groups
-        if group.master and group.mode is Mode.STRICT and not group.preempts
-    }
-    masters = {group.name: group.master for group in groups if group.master}
-    load = {member.node: 0 for group in groups for member in group.members if member.ready}
-    for master in masters.values():
-        load[master] = load.get(master, 0) + 1
-    while steps := _possible_steps(movable, masters, load):
-        difference, name, node = max(steps)
-        if difference < 2:
-            # With a difference of one, the two nodes would only swap their loads.
-            break
-        load[masters[name]] -= 1
-        load[node] += 1
-        masters[name] = node
-    # The loop may have moved a group several times, but it needs only one handover.
+    groups = sorted(groups, key=lambda group: group.name)
+    units = {unit[0].name: unit for unit in _units(groups) if _is_movable(unit)}
+    masters = {name: unit[0].master for name, unit in units.items()}
+    load = Counter(group.master for group in groups)
+    while steps := _useful_steps(units, masters, load):
+        step = max(steps)
+        size = len(units[step.unit])
+        load[masters[step.unit]] -= size
+        load[step.to] += size
+        masters[step.unit] = step.to
+    # The loop may have moved a unit several times, but it needs only one handover.
     return [
-        Move(group, masters[name])
-        for name, group in sorted(movable.items())
-        if masters[name] != group.master
+        Move(first, masters[name], tuple(followers))
+        for name, (first, *followers) in sorted(units.items())
+        if masters[name] != first.master
     ]
 
 
-def _possible_steps(
-    movable: Mapping[str, GroupSnapshot], masters: Mapping[str, str], load: Mapping[str, int]
-) -> list[tuple[int, str, str]]:
-    """Return each possible move as (difference in load, name of the group, new master)."""
+def _units(groups: Iterable[GroupSnapshot]) -> list[list[GroupSnapshot]]:
+    """Divide the groups into units."""
+    by_sync_group: defaultdict[str, list[GroupSnapshot]] = defaultdict(list)
+    for group in groups:
+        by_sync_group[group.sync_group].append(group)
+    alone = by_sync_group.pop("", [])
+    return [[group] for group in alone] + list(by_sync_group.values())
+
+
+def _is_movable(unit: Sequence[GroupSnapshot]) -> bool:
+    """Return whether one handover would bring all these groups to a chosen node for good."""
+    master = unit[0].master
+    # In Compatible mode (classic CARP) a handover cannot name its successor. A group with
+    # preemption would move back to its member with the highest priority.
+    return bool(master) and all(
+        group.master == master and group.mode is Mode.STRICT and not group.preempts
+        for group in unit
+    )
+
+
+def _useful_steps(
+    units: Mapping[str, Sequence[GroupSnapshot]], masters: Mapping[str, str], load: Counter[str]
+) -> list[_Step]:
+    """Return the steps that improve the balance."""
     steps = []
-    for name, group in movable.items():
-        master = masters[name]
-        steps += [
-            (load[master] - load[node], name, node) for node in _candidates(group) if node != master
-        ]
+    for name, unit in units.items():
+        for node in set.intersection(*map(_candidates, unit)):
+            gain = load[masters[name]] - (load[node] + len(unit))
+            # With a gain of 0, the two nodes would only swap their loads.
+            if gain > 0:
+                steps.append(_Step(gain, name, node))
     return steps
 
 
-def _candidates(group: GroupSnapshot) -> list[str]:
+def _candidates(group: GroupSnapshot) -> set[str]:
     """Return the members that could serve the group as well as its master does."""
     master = group.member(group.master)
     # Fitness level 0 means fully able to serve. A demotion is a penalty in the election.
     healthy = [member for member in group.members if member.ready and not member.fitness.level]
-    return [member.node for member in healthy if master and member.demotion <= master.demotion]
+    return {member.node for member in healthy if master and member.demotion <= master.demotion}

@@ -126,7 +126,7 @@ def _successor(excluded: set[str], group: GroupSnapshot, snapshot: Snapshot) -> 
 
 def _moves(node: str, group: GroupSnapshot, snapshot: Snapshot) -> Iterable[Move]:
     successor = _successor({node}, group, snapshot)
-    note = _delay_note(successor, group) if successor else _loss_note(node, group)
+    note = _delay_note(successor, group, snapshot) if successor else _loss_note(node, group)
     return [
         Move(address=address, group=group.name, next=successor or "", note=note)
         for address in group.addresses
@@ -145,12 +145,23 @@ def _loss_note(node: str, group: GroupSnapshot) -> str:
     return listed(reasons) or "it has no other member"
 
 
-def _delay_note(successor: str, group: GroupSnapshot) -> str:
+def _stays_on_cordon(group: GroupSnapshot, snapshot: Snapshot) -> bool:
+    """Return whether a cordoned master keeps the group. A sync group shares its demotions."""
+    if not group.sync_group:
+        return group.keeps_on_cordon
+    return all(
+        other.keeps_on_cordon
+        for other in snapshot.groups
+        if other.sync_group == group.sync_group and other.member(group.master)
+    )
+
+
+def _delay_note(successor: str, group: GroupSnapshot, snapshot: Snapshot) -> str:
     """Explain why the addresses would move only when the node goes down.
 
     The note is empty in the usual case, in which they move as soon as the node is cordoned.
     """
-    if group.keeps_on_cordon:
+    if _stays_on_cordon(group, snapshot):
         return _KEEPS_ON_CORDON
     # A cordon only demotes the master. The addresses stay if the successor is demoted as much.
     member = group.member(successor)

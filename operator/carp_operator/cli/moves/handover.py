@@ -102,6 +102,9 @@ def hand_over(
         screen.say(f"{group}: {to} has {addresses(before)} already")
         return DONE
     _check_possible(before, to, force=force)
+    if before.sync_group:
+        note = f"all groups with the syncGroup {before.sync_group} move with {group}"
+        click.echo(f"note: {clean(note)}", err=True)
     request_id = _request(cluster, group, to, session.clock, force=force)
     if no_wait:
         successor = to or "the best of the others"

@@ -264,6 +264,53 @@ def test_balance_sends_no_group_to_a_member_that_is_demoted() -> None:
     assert run(FakeApi(*groups), "balance", "--dry-run")[1] == "the groups are balanced, or cannot move\n"
 
 
+def synced(name, *its_members, **spec):
+    return group(name, *(its_members or members()), spec={"syncGroup": "gateway"} | spec)
+
+
+def fixed_groups(count):
+    return [group(f"fixed-{number}", *members(), spec={"preemption": {"enabled": True}}) for number in range(count)]
+
+
+@pytest.mark.parametrize(
+    "others",
+    [
+        pytest.param([synced("outer")], id="the nodes would swap their loads"),
+        pytest.param([synced("outer", preemption={"enabled": True}), *fixed_groups(3)], id="one preempts"),
+        pytest.param([synced("outer", authentication={"mode": "Compatible"}), *fixed_groups(3)], id="one is classic"),
+        pytest.param([synced("outer", *members("node-b")), *fixed_groups(3)], id="they are apart"),
+        pytest.param([synced("outer", member("node-a", "Master")), *fixed_groups(3)], id="no common backup"),
+    ],
+)
+def test_balance_leaves_a_sync_group_alone(others):
+    api = FakeApi(synced("inner"), *others)
+    assert run(api, "balance") == (0, "the groups are balanced, or cannot move\n", "")
+
+
+def test_balance_moves_a_sync_group_with_one_handover_to_a_common_member():
+    api = FakeApi(synced("inner"), synced("outer", *members()[:2]), *fixed_groups(1))
+    rows = [line.split() for line in run(api, "balance", "--dry-run")[1].splitlines()[1:]]
+    assert [(row[0], row[-1]) for row in rows] == [("inner", "node-b"), ("outer", "node-b")]
+    assert run(api, "balance", "--no-wait")[0] == 0
+    assert len(api.written) == 1
+
+
+def test_balance_moves_a_single_group_if_a_sync_group_would_do_no_better():
+    api = FakeApi(synced("inner"), synced("outer"), group("dns", *members()))
+    assert [line.split()[0] for line in run(api, "balance", "--dry-run")[1].splitlines()[1:]] == ["dns"]
+
+
+def test_a_handover_says_that_the_whole_sync_group_moves():
+    code, _, err = run(FakeApi(synced("inner"), synced("outer")), "handover", "inner", "--no-wait")
+    assert (code, err) == (0, "note: all groups with the syncGroup gateway move with inner\n")
+
+
+@pytest.mark.parametrize("on_cordon, stays", [("Keep", True), ("HandOver", False)])
+def test_a_drain_moves_a_sync_group_unless_all_its_groups_stay(on_cordon, stays):
+    api = FakeApi(synced("inner", onCordon="Keep"), synced("outer", onCordon=on_cordon), *map(node, NODES))
+    assert ("onCordon is Keep" in run(api, "drain", "--simulate", "node-a")[1]) == stays
+
+
 # ---- reassign -------------------------------------------------------------------------------------------------
 
 
