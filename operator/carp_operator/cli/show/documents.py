@@ -17,7 +17,7 @@ from carp_operator.cli.snapshot import EventSnapshot, GroupSnapshot, MemberSnaps
 from carp_operator.groups.shares import SpreadStatus
 
 from .egress import ServiceEgress
-from .protections import Protection, Protections, find_protections
+from .protections import Protection, Protections, State, find_protections
 
 Json = dict[str, Any]
 
@@ -65,6 +65,18 @@ def status_document(verdict: ClusterStatus, snapshot: Snapshot) -> Json:
         static_pods = {"staticPods": dict(control_plane.static_pods)}
         document["controlPlane"] = control_plane.endpoint._asdict() | static_pods
     return document
+
+
+def outdated_document(document: Json, error: str, headline: str) -> Json:
+    """Return a status document with an error, in which nothing is healthy or protected."""
+    unknown = _protection(Protection(State.UNKNOWN, "the status is outdated"))
+    return document | {
+        "healthy": False,
+        "headline": headline,
+        "error": error,
+        "groups": [group | {"healthy": False} for group in document["groups"]],
+        "protections": dict.fromkeys(document["protections"], unknown),
+    }
 
 
 def _protections(protections: Protections) -> Json:

@@ -4,10 +4,10 @@ This module polls the cluster. ``findings.py`` evaluates each snapshot, and ``vi
 the result.
 """
 
-import contextlib
 from collections import deque
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from itertools import pairwise
 
 import click
 from rich.console import RenderableType
@@ -23,8 +23,8 @@ from carp_operator.cli.snapshot import Snapshot
 from carp_operator.cli.terminal import Screen
 from carp_operator.cli.text import clean, local_time
 
-from .documents import as_text, status_document
-from .views import differences, group_line, render_status
+from .documents import as_text, outdated_document, status_document
+from .views import differences, group_line, render_outdated, render_status
 
 _POLL_INTERVAL_S = 1.0
 """The interval of ``--watch``. Ages are shown in seconds, so polling faster would not help."""
@@ -104,12 +104,23 @@ class _Poll:
     snapshot: Snapshot
     status: ClusterStatus
     now: float
+    error: str | None = None
+    """Why the latest poll has failed. The other fields are then those of the last good one."""
+
+    @property
+    def error_line(self) -> str:
+        return f"{self.error}; showing the state at {local_time(self.now)}"
 
     def render(self, *, wide: bool) -> list[RenderableType]:
+        if self.error is not None:
+            return render_outdated(self.status, self.error_line)
         return render_status(self.status, self.snapshot, self.now, wide=wide)
 
     def document(self) -> dict[str, object]:
-        return status_document(self.status, self.snapshot)
+        document = status_document(self.status, self.snapshot)
+        if self.error is not None:
+            return outdated_document(document, self.error, self.error_line)
+        return document
 
 
 class _Poller:
@@ -140,16 +151,19 @@ class _Poller:
         now = self.time()
         return _Poll(snapshot, evaluate(snapshot, now, names, services), now)
 
-    def poll_again(self) -> _Poll:
-        """Poll after a pause. Raises OperatorError."""
+    def follow(self, latest: _Poll) -> Iterator[_Poll]:
+        """Yield ``latest``, and then the result of a new poll after each pause, for ever."""
         clock = self._session.clock
-        clock.sleep(_POLL_INTERVAL_S)
-        started = clock.monotonic()
-        try:
-            return self.poll()
-        finally:
+        duration_s = 0.0
+        while True:
+            yield latest
+            clock.sleep(max(_POLL_INTERVAL_S, duration_s * _PAUSE_FACTOR))
+            started = clock.monotonic()
+            try:
+                latest = self.poll()
+            except OperatorError as error:
+                latest = replace(latest, error=str(error))
             duration_s = clock.monotonic() - started
-            clock.sleep(max(0.0, duration_s * _PAUSE_FACTOR - _POLL_INTERVAL_S))
 
 
 def _watch(poller: _Poller, screen: Screen, output: str) -> int:
@@ -173,16 +187,14 @@ def _watch_lines(poller: _Poller, screen: Screen, first: _Poll) -> None:
             screen.say(line)
 
 
-def _watch_documents(poller: _Poller, screen: Screen, poll: _Poll) -> None:
+def _watch_documents(poller: _Poller, screen: Screen, first: _Poll) -> None:
     """Print the JSON document on one line, and again whenever it changes."""
     printed = None
-    while True:
+    for poll in poller.follow(first):
         text = json_text(poll.document())
         if text != printed:
             screen.write(text + "\n")
             printed = text
-        with contextlib.suppress(OperatorError):
-            poll = poller.poll_again()
 
 
 def _watch_live(poller: _Poller, screen: Screen, first: _Poll, *, wide: bool) -> None:
@@ -198,22 +210,12 @@ def _watch_live(poller: _Poller, screen: Screen, first: _Poll, *, wide: bool) ->
             draw(output)
 
 
-def _changes(poller: _Poller, latest: _Poll) -> Iterator[tuple[list[str], _Poll]]:
-    """Poll for ever. Each time, yield the lines about what changed, and the last good poll."""
-    last_error: str | None = None
-    while True:
+def _changes(poller: _Poller, first: _Poll) -> Iterator[tuple[list[str], _Poll]]:
+    """Poll for ever. Each time, yield the lines about what changed, and the poll."""
+    for before, poll in pairwise(poller.follow(first)):
         lines = []
-        try:
-            poll = poller.poll_again()
-        except OperatorError as error:
-            if str(error) != last_error:
-                lines.append(f"{error}; showing the state at {local_time(latest.now)}")
-            last_error = str(error)
-        else:
-            if last_error is not None:
-                lines.append("the API server answers again")
-            lines += differences(latest.status, poll.status)
-            latest = poll
-            last_error = None
+        if poll.error != before.error:
+            lines.append("the API server answers again" if poll.error is None else poll.error_line)
+        lines += differences(before.status, poll.status)
         now = local_time(poller.time())
-        yield [f"{now} {line}" for line in lines], latest
+        yield [f"{now} {line}" for line in lines], poll

@@ -52,6 +52,16 @@ def render_status(
     return output + _footer(verdict, snapshot)
 
 
+def render_outdated(status: ClusterStatus, headline: str) -> list[RenderableType]:
+    """Return an error as the headline, and the last known state of each group, dimmed."""
+    lines = [group_line(group, status.group_findings[group.name]) for group in status.groups]
+    return [
+        Text(clean(headline), style=LEVEL_STYLES[Level.DOWN]),
+        Text(),
+        *(Text(clean(line), style="dim") for line in lines),
+    ]
+
+
 def addresses(group: GroupSnapshot, *, wide: bool = False) -> str:
     """Format the addresses of a group. Unless ``wide``, several appear as ``192.0.2.1 +2``."""
     return _shorten(group.addresses, wide=wide)

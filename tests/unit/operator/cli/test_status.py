@@ -17,6 +17,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from carp_operator.api.errors import OperatorError
 from carp_operator.api.reasons import Reason
 from carp_operator.cli.findings import Level
 from carp_operator.cli.show.views import LEVEL_STYLES
@@ -356,6 +357,54 @@ def test_watching_in_json_is_a_document_for_each_change() -> None:
     documents = [json.loads(line) for line in out.splitlines()]
     assert code == 130
     assert [document["groups"][0]["master"]["node"] for document in documents] == ["node-a", "node-b"]
+
+
+def test_a_json_watch_calls_nothing_healthy_while_it_cannot_read_the_cluster() -> None:
+    api, clock = healthy(), Interrupt(30)
+    renew_lease(api, clock)
+    clock.after(5, lambda: setattr(api, "down", "Connection refused"))
+    clock.after(20, lambda: setattr(api, "down", ""))
+    before, during, after = map(json.loads, run(api, "status", "--watch", "-o", "json", clock=clock)[1].splitlines())
+    assert before["healthy"]
+    assert after == before
+    assert during.keys() == before.keys() | {"error"}
+    assert not during["healthy"]
+    assert "Connection refused" in during["error"]
+    assert "Connection refused" in during["headline"]
+    assert during["groups"] == [before["groups"][0] | {"healthy": False}]
+    assert {protection["state"] for protection in during["protections"].values()} == {"Unknown"}
+
+
+@pytest.mark.parametrize("output", ["table", "json"])
+def test_a_watch_reports_a_timeout_before_it_backs_off(output) -> None:
+    api, clock = healthy(), Interrupt(120)
+    attempts = []
+
+    def time_out(*_arguments, **_options):
+        attempts.append(clock.monotonic())
+        clock.sleep(30)
+        raise OperatorError("timed out")
+
+    clock.after(5, lambda: setattr(api, "list", time_out))
+    assert "timed out" in run(api, "status", "--watch", "-o", output, clock=clock)[1].splitlines()[-1]
+    assert len(attempts) == 1
+
+
+@pytest.mark.parametrize("output", ["table", "wide"])
+def test_the_live_view_is_not_green_while_it_cannot_read_the_cluster(output, monkeypatch) -> None:
+    monkeypatch.setenv("FORCE_COLOR", "1")
+    monkeypatch.setenv("TERM", "xterm")
+    monkeypatch.setenv("COLUMNS", "200")
+    monkeypatch.delenv("NO_COLOR", raising=False)
+    erase_line, green, red = "\x1b[2K", "\x1b[32m", "\x1b[1;31m"
+    api, clock = healthy(), Interrupt(10)
+    clock.after(5, lambda: setattr(api, "down", "Connection refused"))
+    earlier, _, last = run(api, "status", "--watch", "-o", output, clock=clock)[1].rpartition(erase_line)
+    assert f"{green}1 group, all is well" in earlier
+    assert last.startswith(f"{red}the API server https://fake:6443 cannot be reached")
+    assert "intranet: node-a has 10.0.0.5" in last
+    assert "all is well" not in last
+    assert green not in last
 
 
 # ---- a terminal -----------------------------------------------------------------------------------------------
