@@ -289,6 +289,9 @@ class EventReason(StrEnum):
     """The condition ``Accepted`` has changed."""
     ACCEPTED = "Accepted"
     """The condition ``Accepted`` has changed."""
+    SPEC_WARNING = "SpecWarning"
+    """The group runs, but its spec has a probable mistake, such as an unknown node in
+    ``priorities``. Remedy: Correct the field that the message names."""
     KEY_CREATED = "KeyCreated"
     """The group has got its key."""
     KEY_ROTATED = "KeyRotated"

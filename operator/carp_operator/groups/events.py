@@ -5,7 +5,7 @@ the same object again and creates no duplicate.
 """
 
 import hashlib
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -97,6 +97,18 @@ def warning_events(
         _event(group, _WARNING_REASONS[reason], "Watch", note, node=node, when=time, warning=True)
         for (reason, node, subject), note in now.items()
         if (reason, node, subject) not in before
+    ]
+
+
+def spec_events(group: CarpGroup, now: Mapping[str, Any], warnings: Iterable[str]) -> list[Event]:
+    """Return an Event for each of the ``warnings`` that the new status, ``now``, adds."""
+    before = _conditions(group.status.raw).get(ConditionType.ACCEPTED, {})
+    after = _conditions(now)[ConditionType.ACCEPTED]
+    when = str(group.generation)
+    return [
+        _event(group, EventReason.SPEC_WARNING, "Accept", note, when=when, warning=True)
+        for note in warnings
+        if note in after["message"] and note not in before.get("message", "")
     ]
 
 

@@ -31,7 +31,7 @@ from .avoided_hosts import avoidance_events, find_avoided
 from .continuity import refuse_placement, working_nodes
 from .decision import Decision, decide, follow_leaders, keep_running_version
 from .entries import Entry, entries_for_agent, refuse_invalid
-from .events import Event, key_events, transition_events, warning_events
+from .events import Event, key_events, spec_events, transition_events, warning_events
 from .handover import plan_handover
 from .history import History
 from .keys import keys_for, source_key
@@ -39,6 +39,7 @@ from .masters import claims_from_status, find_masters
 from .membership import Membership, runs_here, select_members
 from .networks import find_interface, networks_of, placement_of, placement_of_entry
 from .planner_cache import CachedGroup, PlannerCache, lacks_status
+from .spec_warnings import spec_warnings
 from .status import StatusInput, build_status, outages_of
 from .world import Changes, KeyRing, Refusal, World
 
@@ -367,6 +368,7 @@ class Planner:
         if lacks_status(world, name, status) and not awaits_successor:
             draft.statuses.append((name, status))
             draft.events += transition_events(group, status, reports, masters.external)
+            draft.events += spec_events(group, status, spec_warnings(group, world.nodes))
 
         warnings = inputs.warnings
         # In the first plan no warning counts as new. Otherwise every restart of the operator would

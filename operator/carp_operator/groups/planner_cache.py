@@ -162,8 +162,9 @@ class PlannerCache:
     def need_status(self, world: World, changes: Changes) -> set[str]:
         """Return the groups whose status has to be computed again.
 
-        That is the case if a node has reported something, if a timer may have expired, or if the
-        API server lacks what the last plan wrote.
+        That is the case if a node has reported something, if a timer may have expired, if a node
+        in ``priorities`` may have come or gone, or if the API server lacks what the last plan
+        wrote.
         """
         stale = changes.reports & self.groups.keys()
         for name, cached in self.groups.items():
@@ -171,7 +172,8 @@ class PlannerCache:
                 ring = cached.decision.ring if cached.decision else None
                 lacks_ring = ring not in (None, world.rings.get(name))
                 cached.unconfirmed = lacks_status(world, name, cached.status) or lacks_ring
-            if cached.unconfirmed or cached.has_deadline:
+            names_changed_node = not changes.nodes.isdisjoint(cached.claim.group.priorities)
+            if cached.unconfirmed or cached.has_deadline or names_changed_node:
                 stale.add(name)
         return stale
 

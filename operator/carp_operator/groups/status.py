@@ -21,6 +21,7 @@ from carp_protocol.settings.config import Exec, Fence, HostPorts, Mode
 from .decision import Decision
 from .masters import MasterStatus
 from .rollout import has_rolled_out, reconciling, stalled, with_rollout_condition
+from .spec_warnings import spec_warnings
 from .spread_nodes import spread_status
 from .stored import AlteredWrite
 from .successor import successor
@@ -297,11 +298,12 @@ def _accepted_condition(inputs: StatusInput) -> Condition:
     if inputs.refusal is None:
         message = f"runs with VHID {inputs.running['vhid']} on {_join_nodes(list(inputs.members))}"
         security_warning = _COMPATIBLE_IS_WEAK if inputs.group.mode is Mode.COMPATIBLE else ""
+        warnings = spec_warnings(inputs.group, inputs.nodes)
         return Condition(
             ConditionType.ACCEPTED,
             True,
             Reason.ACCEPTED,
-            "; ".join([message + security_warning, *inputs.group.notices]),
+            "; ".join([message + security_warning, *warnings, *inputs.group.notices]),
         )
     suffix = "; the previous version keeps running" if inputs.running else ""
     return Condition(

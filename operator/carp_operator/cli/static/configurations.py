@@ -15,9 +15,9 @@ from typing import Any
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import CarpNode, Node, read_carp_node, read_node
 from carp_operator.api.reasons import ConditionType, Reason
-from carp_operator.cli.text import listed
 from carp_operator.groups.membership import select_members
 from carp_operator.groups.planner import Planner
+from carp_operator.groups.spec_warnings import spec_warnings
 from carp_operator.groups.world import Changes, World
 from carp_protocol.errors import ConfigError, Problem
 from carp_protocol.settings.config import Mode, SidecarConfig
@@ -264,8 +264,8 @@ def _notes(manifests: Iterable[Manifest], world: World) -> Iterable[str]:
                 f"{group.name}: {next(iter(membership.nodes))} is its only member: "
                 "nobody takes over when it dies"
             )
-        if unknown_nodes := sorted(set(group.priorities) - set(world.nodes)):
-            yield f"{group.name}: `priorities` lists unknown nodes: {listed(unknown_nodes)}"
+        for warning in spec_warnings(group, world.nodes):
+            yield f"{group.name}: {warning}"
         if group.secret:
             yield (
                 f"{group.name}: there are no Secrets without a cluster; "

@@ -334,6 +334,12 @@ def test_an_avoided_host_gets_one_event_however_many_nodes_avoid_it(cluster):
     assert events_after("b") == [("Node", "c", "HostUsedAgain")]
 
 
+def test_an_edit_that_names_an_unknown_node_gets_a_warning(cluster: Cluster) -> None:
+    cluster.apply_group("web", priorities=[{"node": "typo", "priority": 0}])
+    cluster.settle()
+    assert [event.reason for event in cluster.events if event.warning] == ["SpecWarning"]
+
+
 def test_every_event_reason_is_tested() -> None:
     here = Path(__file__).read_text()
     of_services = {
