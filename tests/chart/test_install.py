@@ -254,8 +254,10 @@ def test_the_notes_advise_marks_only_with_cilium_and_a_pool_only_at_first(cluste
     try:
         wait_until(lambda: api.knows("cilium.io/v2/CiliumNode"), 30, "the API server knows Cilium", 0.1)
         upgraded = notes()
-        assert "--set detour.markPods=true" in upgraded
+        assert upgraded.index("externalTrafficPolicy: Local") < upgraded.index("--set detour.markPods=true")
         assert "192.0.2." not in upgraded
-        assert "Cilium" not in notes("--set", "detour.markPods=true", "--dry-run=server").partition("NOTES:")[2]
+        with_marks = notes("--set", "detour.markPods=true", "--dry-run=server").partition("NOTES:")[2]
+        assert "markPods" not in with_marks
+        assert "detection: DeadTime" in with_marks
     finally:
         api.delete("apiextensions.k8s.io/v1/CustomResourceDefinition", "ciliumnodes.cilium.io")

@@ -25,7 +25,7 @@ from carp_operator.groups.keys import keys_for
 from carp_operator.groups.planner import CarpNodeWrite, Plan, Planner
 from carp_operator.kube.bodies import carp_node_body, ring_body, status_body
 from carp_protocol.errors import ConfigError
-from carp_protocol.settings.config import Mode, SidecarConfig
+from carp_protocol.settings.config import GroupConfig, Mode, SidecarConfig
 from carp_protocol.settings.reader import read_document
 from lab.admission import admit
 
@@ -62,6 +62,7 @@ class Agent:
         self.is_released = False
         """It reports as an agent of 0.3.0 does."""
         self.kube_proxy_port = 0
+        self.configs: tuple[GroupConfig, ...] = ()
         self.running: dict[str, Json] = {}
         """The entries that run, by group."""
         self.keys: dict[str, tuple[str, frozenset[str]]] = {}
@@ -105,6 +106,7 @@ class Agent:
 
     def _run(self, node: CarpNode, config: SidecarConfig, keys: Mapping[KeyName, str]) -> None:
         assert len(config.groups) == len(node.groups)
+        self.configs = config.groups
         self.running = {entry["name"]: entry for entry in node.groups}
         self.keys = {}
         for name, entry in self.running.items():

@@ -105,6 +105,6 @@ def test_the_detour_only_reports_without_kube_proxy_and_survives_a_bad_file(lab)
     lab.cut(lab["b"])
     detour.wait_avoided(b="Dead")
     node.ip("link set cilium_net name kube-ipvs0")
-    wait_off("IPVS")
+    wait_off("kube-proxy uses IPVS")
     assert detour.avoided() == {"b": "Dead"}
     assert "Traceback" not in detour.log.read_text()

@@ -150,7 +150,6 @@ def check_cilium(
 ) -> Iterator[Finding]:
     """Report conflicts with Cilium. ``settings`` is the data of the ConfigMap cilium-config."""
     has_firewall = settings.get("enable-host-firewall") == "true"
-    replaces_proxy = settings.get("kube-proxy-replacement") in ("true", "strict")
     may_use_virtual_mac = any(group.mac_address is not MacAddress.INTERFACE for group in groups)
     if may_use_virtual_mac:
         # A virtual MAC has a device of its own. Cilium's rules apply there only after Cilium has
@@ -172,8 +171,13 @@ def check_cilium(
             )
     if has_firewall:
         yield from _check_host_firewall(settings, groups)
-    if replaces_proxy:
+    if replaces_kube_proxy(settings):
         yield from _check_proxy_replacement(settings, nodes, groups)
+
+
+def replaces_kube_proxy(settings: Mapping[str, str]) -> bool:
+    """Return whether Cilium translates all Services with these settings."""
+    return settings.get("kube-proxy-replacement") in ("true", "strict")
 
 
 def _check_host_firewall(

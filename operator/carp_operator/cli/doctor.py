@@ -23,9 +23,11 @@ from typing import Any
 
 import click
 
-from carp_operator.api.errors import OperatorError
+from carp_operator.api.errors import BadObject, OperatorError
+from carp_operator.api.group import CarpGroup, read_group
 from carp_operator.api.reasons import Note
 from carp_operator.groups.node_ports import exposure_warning
+from carp_operator.groups.spec_warnings import spec_warnings
 from carp_operator.kube import paths
 
 from . import client_checks, cni_checks
@@ -33,6 +35,7 @@ from .cluster import Cluster
 from .findings import Finding, Level, egress_findings, evaluate, evaluate_pods, worst
 from .platform_checks import check_platform
 from .pod_exec import error_output, run_sidecar
+from .proxy_checks import check_service_proxy
 from .session import DONE, FAILED, Session, cluster_options
 from .show.protections import ingress_remedy
 from .snapshot import GroupSnapshot, Snapshot
@@ -170,6 +173,7 @@ def _check_settings(cluster: Cluster, snapshot: Snapshot, address: str | None) -
         cluster.foreign_objects(paths.nodes()) or [], has_pools=bool(cluster.pools(optional=True))
     )
     yield from _check_node_ports(cluster, groups)
+    yield from _check_specs(cluster, snapshot)
     yield from _check_dead_pods(cluster)
     yield from _check_pool_selectors(cluster)
     for service in cluster.services(any_type=True):
@@ -214,6 +218,19 @@ def _check_settings(cluster: Cluster, snapshot: Snapshot, address: str | None) -
             "its host policies were not checked, because you may not list hostendpoints",
         )
     yield from cni_checks.check_host_endpoints(endpoints or (), groups)
+
+
+def _check_specs(cluster: Cluster, snapshot: Snapshot) -> Iterator[Finding]:
+    """Note probable mistakes in the groups, and settings that do not suit the Service proxy."""
+    groups: list[CarpGroup] = []
+    for body in cluster.foreign_objects(paths.carp_groups()) or ():
+        with contextlib.suppress(BadObject):  # The group may be of a newer release.
+            groups.append(read_group(body))
+    for group in groups:
+        for warning in spec_warnings(group, snapshot.nodes):
+            yield Finding(Level.NOTE, group.name, warning)
+    config_maps = cluster.foreign_objects(paths.config_maps(), "cilium-config") or [{}]
+    yield from check_service_proxy(snapshot, groups, config_maps[0].get("data") or {})
 
 
 def _check_node_ports(cluster: Cluster, groups: Iterable[GroupSnapshot]) -> Iterator[Finding]:

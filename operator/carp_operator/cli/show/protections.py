@@ -4,7 +4,7 @@ This is the last line of ``kubectl carp status``. Two optional features protect 
 detour is a program on each node that pings the other hosts, steers new connections away from dead
 ones, and keeps open connections alive during a handover. With ``markPods``, the operator also
 "marks" the pods of a dead host: it sets them to not ready, which every proxy and ingress controller
-respects.
+respects. All other protections depend on the Service proxy (see ``service_proxy.py``).
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -14,6 +14,14 @@ from enum import StrEnum
 from carp_common.detour_view import SkipReason
 from carp_common.status.group_report import ClientListState
 from carp_operator.api.node import DetourReport
+from carp_operator.api.service import Service
+from carp_operator.cli.service_proxy import (
+    ServiceProxy,
+    find_proxy,
+    is_active,
+    served_services,
+    without_policy_local,
+)
 from carp_operator.cli.snapshot import OperatorLease, Snapshot
 from carp_operator.cli.text import listed
 
@@ -42,6 +50,16 @@ class Protection:
 
     state: State
     reason: str = ""
+
+
+_BY_PROXY = {
+    ServiceProxy.KUBE_PROXY: Protection(State.PROTECTED),
+    ServiceProxy.CILIUM: Protection(State.NOT_PROTECTED, "Cilium's Services bypass netfilter"),
+    ServiceProxy.EITHER: Protection(State.UNKNOWN, "Cilium may replace kube-proxy"),
+    ServiceProxy.UNKNOWN: Protection(State.UNKNOWN, "no detour has found kube-proxy"),
+}
+"""The most that rules in netfilter can do for the clients of Services."""
+_WEAKEST_FIRST = (State.NOT_PROTECTED, State.UNKNOWN, State.PROTECTED)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -101,14 +119,25 @@ def find_protections(snapshot: Snapshot, *, has_operator: bool = True) -> Protec
         by_marks = Protection(State.NOT_PROTECTED, "no operator runs that could mark pods")
     is_probing = any(detour.probing for detour in detours.values())
     has_service = any(service.addresses for service in snapshot.services)
+    services = served_services(snapshot)
+    # A user who may not list Services still sees the groups of their pools.
+    uses_proxy = bool(services) or any(group.pool for group in snapshot.groups)
+    by_proxy = (
+        _BY_PROXY[find_proxy(detours.values())] if uses_proxy else Protection(State.PROTECTED)
+    )
     return Protections(
-        new_connections=_evaluate_new_connections(detours, by_marks),
-        waiting_clients=_evaluate_waiting_clients(snapshot, detours.keys()),
+        new_connections=_evaluate_new_connections(detours, services, by_marks, by_proxy),
+        waiting_clients=_weakest(_evaluate_waiting_clients(snapshot, detours.keys()), by_proxy),
         has_ingress=snapshot.has_ingress,
-        open_connections=_evaluate_open_connections(detours),
+        open_connections=_weakest(_evaluate_open_connections(detours), by_proxy),
         behind_ingress=_evaluate_ingress(detours, by_marks),
         is_relevant=is_probing or has_service,
     )
+
+
+def _weakest(*protections: Protection) -> Protection:
+    """Return the first of the protections that promise the least."""
+    return min(protections, key=lambda protection: _WEAKEST_FIRST.index(protection.state))
 
 
 def _current_detours(snapshot: Snapshot) -> dict[str, DetourReport]:
@@ -197,15 +226,31 @@ def _evaluate_waiting_clients(snapshot: Snapshot, ready: Collection[str]) -> Pro
 
 
 def _evaluate_new_connections(
-    detours: Mapping[str, DetourReport], by_marks: Protection
+    detours: Mapping[str, DetourReport],
+    services: Collection[Service],
+    by_marks: Protection,
+    by_proxy: Protection,
 ) -> Protection:
     # Every proxy avoids a pod that is not ready, so marking works without the detour's firewall
     # rules.
     if by_marks.state is State.PROTECTED:
         return by_marks
+    # With the policy Local, clients from outside get only the pods of the node that they reach.
+    # They depend on the detour only if it spreads them over several nodes.
+    exposed = without_policy_local(services)
+    is_spread = any(detour.spread for detour in detours.values() if is_active(detour))
+    if services and not exposed:
+        return _evaluate_steering(detours) if is_spread else Protection(State.PROTECTED)
+    off = _describe_off(detours)
+    if off and len(exposed) < len(services):
+        return Protection(State.NOT_PROTECTED, f"those to {listed(exposed)}: {off}")
+    return _weakest(_evaluate_steering(detours), by_proxy)
+
+
+def _evaluate_steering(detours: Mapping[str, DetourReport]) -> Protection:
+    """Check that every detour would steer new connections away from a dead node."""
     if off := _describe_off(detours):
         return Protection(State.NOT_PROTECTED, off)
-    # With the policy Local, clients from outside get only the pods of the node that they reach.
     skipped = {
         f"{service}: {reason}"
         for detour in detours.values()
@@ -236,7 +281,7 @@ def _evaluate_open_connections(detours: Mapping[str, DetourReport]) -> Protectio
 
 def _describe_off(detours: Mapping[str, DetourReport]) -> str | None:
     """Say where the detour is off. Return None if it has its firewall rules on all nodes."""
-    off = [name for name, detour in detours.items() if detour.reason or not detour.reported]
+    off = [name for name, detour in detours.items() if not is_active(detour)]
     if len(off) == len(detours):
         return "the detour is off"
     return f"the detour is off on {listed(off)}" if off else None

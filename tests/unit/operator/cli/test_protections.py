@@ -34,6 +34,9 @@ NO_CLUSTER_IPS = f"{BEHIND} (detour.clusterIPs is off)"
 INGRESS = {"kind": "IngressClass", "metadata": {"name": "traefik"}}
 ALL = "protected: new connections, open connections, waiting clients"
 BOTH_OFF = "new connections (the detour is off), open connections (the detour is off)"
+BYPASS = "Cilium's Services bypass netfilter"
+ALL_OFF = f"{BOTH_OFF}, waiting clients ({BYPASS})"
+MAYBE = "(Cilium may replace kube-proxy)"
 
 
 def cluster(detours, *more, marks_pods=False, client_list="Working"):
@@ -63,19 +66,33 @@ def shown(api):
         ([ON | CLUSTER_IPS] * 3, False, f"{ALL}, {BEHIND} that connects to ClusterIPs"),
         ([ON | CLUSTER_IPS] * 3, True, f"{ALL}, {BEHIND}"),
         ([ON | CLUSTER_IPS, ON, ON], False, f"not protected: {NO_CLUSTER_IPS}"),
-        ([ON | CLUSTER_IPS | {"cilium": True}] * 3, False, f"{ALL}; not protected: {NO_MARKS}"),
-        ([CILIUM | CLUSTER_IPS] * 3, False, f"not protected: {BOTH_OFF}, {NO_MARKS}"),
-        ([{}] * 3, False, f"not protected: {BOTH_OFF}, {BEHIND} (the detour is off)"),
-        ([CILIUM] * 3, False, f"not protected: {BOTH_OFF}, {NO_MARKS}"),
+        (
+            [ON | CLUSTER_IPS | {"cilium": True}] * 3,
+            False,
+            (
+                f"not protected: {NO_MARKS}; "
+                f"unknown: new connections {MAYBE}, open connections {MAYBE}, waiting clients {MAYBE}"
+            ),
+        ),
+        ([CILIUM | CLUSTER_IPS] * 3, False, f"not protected: {ALL_OFF}, {NO_MARKS}"),
+        (
+            [{}] * 3,
+            False,
+            (
+                f"not protected: {BOTH_OFF}, {BEHIND} (the detour is off); "
+                "unknown: waiting clients (no detour has found kube-proxy)"
+            ),
+        ),
+        ([CILIUM] * 3, False, f"not protected: {ALL_OFF}, {NO_MARKS}"),
         (
             [CILIUM] * 3,
             True,
             (
-                f"protected: new connections, waiting clients, {BEHIND}; "
-                "not protected: open connections (the detour is off)"
+                f"protected: new connections, {BEHIND}; "
+                f"not protected: open connections (the detour is off), waiting clients ({BYPASS})"
             ),
         ),
-        ([CILIUM, HANGS, HANGS], True, f"not protected: {BOTH_OFF}, {BEHIND} (too few nodes look for dead hosts)"),
+        ([CILIUM, HANGS, HANGS], True, f"not protected: {ALL_OFF}, {BEHIND} (too few nodes look for dead hosts)"),
         (
             [ON, ON, HANGS],
             True,
@@ -131,7 +148,7 @@ def test_the_status_document_has_a_state_for_each_protection():
     assert document["protections"] == {
         "newConnections": {"state": "Protected"},
         "openConnections": {"state": "NotProtected", "reason": "the detour is off"},
-        "waitingClients": {"state": "Protected"},
+        "waitingClients": {"state": "NotProtected", "reason": BYPASS},
         "behindIngress": {"state": "Protected"},
     }
 
