@@ -52,7 +52,10 @@ from carp_agent.node_checks.conntrack_table import ConntrackTable
 from carp_agent.node_checks.forwarding import with_demotions
 from carp_agent.node_checks.forwarding_monitor import ForwardingMonitor
 from carp_agent.node_checks.kube_proxy import KubeProxyDetector
+from carp_agent.node_checks.local_pods import with_changes
+from carp_agent.node_checks.local_pods_monitor import LocalPodsMonitor
 from carp_agent.node_checks.step_back import StepBack
+from carp_agent.readiness import Readiness
 from carp_agent.reporter import Report, Reporter
 from carp_agent.rollout import Rollout
 from carp_agent.sidecar import StatusFollower
@@ -67,6 +70,8 @@ _LONGEST_RETRY_AFTER_S = 60.0
 """The upper limit for Retry-After. A longer wait would hide a new master for too long."""
 _KEY_PAIR_S = 5.0
 """How long the first report waits for the public key, which the operator needs to send any key."""
+_START_S = 15.0
+"""After this time, the log says why the pod is not ready."""
 _USER_AGENT = f"carp-agent/{__version__}"
 
 
@@ -162,8 +167,18 @@ class Agent:
             partial(self._inbox.put, "faults"),
             self._detour_status,
         )
+        self._local_pods = LocalPodsMonitor(
+            settings.node,
+            options.kube_proxy_port,
+            self._view_file if options.detour_folder else None,
+            partial(self._inbox.put, "local-pods"),
+        )
+        self._readiness = Readiness(has_detour=bool(options.detour_folder))
+        self.stats.waits_for = self._readiness.waits_for
+        self._ready_by = time.monotonic() + _START_S
+        self._logged_wait = ""
         self._stored_node: CarpNode | None = None
-        """The CarpNode as the API server has it, without the agent's own demotions."""
+        """The CarpNode as the API server has it, without the agent's own changes."""
         self._handovers = Handovers()
         self._report_began = 0.0
         self._apply_began = 0.0
@@ -196,7 +211,8 @@ class Agent:
     def stop(self) -> None:
         """Ask the loop to exit after a last report, which shows whether the sidecar stopped too."""
         self._status_follower.hurry()
-        self._departure.report()  # Tell the other containers whether a new pod follows.
+        # Tell the other containers whether a new pod follows.
+        self._departure.report(was_cut_off=bool(self.stats.lacks_api))
         self._inbox.put("stop")
 
     def serve(self, endpoints: Endpoints) -> None:
@@ -216,6 +232,7 @@ class Agent:
         start_thread("watcher", self._node_watcher.run, self._inbox, self._log)
         start_thread("follower", self._status_follower.run, self._inbox, self._log)
         start_thread("probe", self._api_probe.run, self._inbox, self._log)
+        start_thread("local pods", self._local_pods.run, self._inbox, self._log)
         if self._options.kube_proxy_port:
             start_thread("kube-proxy", self._kube_proxy.run, self._inbox, self._log)
         self._departure.withdraw()  # Remove the answer that a previous agent container wrote.
@@ -234,6 +251,7 @@ class Agent:
                 self._handle(kind, value, now)
             self._conntrack_table.review()
             self._review_outdated(now)
+            self._review_readiness(now)
             self._start_due_work(now)
         for component in (
             self._node_watcher,
@@ -245,6 +263,7 @@ class Agent:
             self._kube_proxy,
             self._api_probe,
             self._forwarding,
+            self._local_pods,
         ):
             component.end()
         self._log.info("stopped; the sidecar is not affected")
@@ -288,6 +307,8 @@ class Agent:
                 self.stats.view_is_outdated = bool(value.outdated)
             case "faults", _:
                 self._on_forwarding_faults(value)
+            case "local-pods", _:
+                self._update_rollout()
             case "applied", (outcome, node):
                 # Tell the sidecar in advance to wait for the departure file when the pod stops.
                 # Otherwise it would assume that no pod follows. On a new node this fails until the
@@ -316,6 +337,19 @@ class Agent:
         unwritten = self._rollout.unwritten
         self._step_back.review(now, unwritten, self._view_file.backends or ())
         self.stats.lacks_api = self._step_back.lacks_api
+
+    def _review_readiness(self, now: float) -> None:
+        """Update /readyz, and log why a rollout has halted at this node."""
+        self._readiness.review(self._rollout, self._reporter)
+        waits_for = self._readiness.waits_for
+        self.stats.waits_for = waits_for
+        if now < self._ready_by or waits_for == self._logged_wait:
+            return
+        self._logged_wait = waits_for
+        if waits_for:
+            self._log.warning(f"this pod is not ready, because {waits_for}", event="not-ready")
+        else:
+            self._log.info("this pod is ready")
 
     def _start_due_work(self, now: float) -> None:
         """Start the configuration change and the report that are due, and check for the exit."""
@@ -358,7 +392,17 @@ class Agent:
             self._handovers.learn_untrusted(node)
         self._stored_node = node
         self._reporter.found(node)
-        self._rollout.found(with_demotions(node, self._reporter.forwarding_faults or {}))
+        self._readiness.answered(node)
+        self._local_pods.follow(node)
+        self._update_rollout()
+
+    def _update_rollout(self) -> None:
+        """Pass on the CarpNode, with the changes that follow from the checks of this node."""
+        changes = self._local_pods.changes
+        # Until these are known, the sidecar keeps the changes of the previous agent.
+        if self._stored_node is not None and changes is not None:
+            node = with_changes(self._stored_node, changes)
+            self._rollout.found(with_demotions(node, self._reporter.forwarding_faults or {}))
 
     def _on_forwarding_faults(self, faults: dict[str, str]) -> None:
         before = self._reporter.forwarding_faults or {}
@@ -369,8 +413,7 @@ class Agent:
         for group in before.keys() - faults.keys():
             self._log.info("this node is no longer demoted for unreachable pods", group=group)
         self._reporter.forwarding_faults = faults
-        if self._stored_node is not None:
-            self._rollout.found(with_demotions(self._stored_node, faults))
+        self._update_rollout()
 
     def _on_node_missing(self, now: float) -> None:
         if self._rollout.node is not None:
@@ -380,6 +423,7 @@ class Agent:
                 node=self._options.settings.node,
             )
         self._stored_node = None
+        self._readiness.answered(None)
         self._rollout.missing(now)
 
     def _apply_next(self, now: float) -> None:

@@ -67,7 +67,7 @@ environment:
 
 endpoints (--metrics-address):
   /healthz   200 while the agent works, whatever the API server does
-  /readyz    200 while the sidecar answers
+  /readyz    200 while the sidecar answers, once the pod has shown that it works
   /metrics   Prometheus text: requests by code, reports, configurations
 
 examples:

@@ -11,6 +11,7 @@ import contextlib
 import json
 import threading
 from collections.abc import Callable
+from http import HTTPStatus
 
 from carp_agent import files
 from carp_agent.errors import ApiError
@@ -18,11 +19,11 @@ from carp_agent.kube.kubeapi import Connection
 from carp_common.departure import DEPARTURE_FILE, REMOVED, REPLACED, RUNNING
 from carp_common.logs import Log
 
-_REMOVED_STATUSES = (401, 403, 404)
-"""HTTP statuses that mean the DaemonSet is gone.
+_REFUSED = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
+"""These mean that the DaemonSet is gone, unless this agent was cut off before it was stopped.
 
 Uninstalling the Helm release also removes the permission to read the DaemonSet. So does a rollback
-to a version that lacks this permission. That is why 401 and 403 are included.
+to a version that lacks this permission.
 """
 _API_TIMEOUT_S = 5.0
 
@@ -68,16 +69,19 @@ class Departure:
                 files.replace(f"{self._sidecar_folder}/{DEPARTURE_FILE}", RUNNING)
                 self._has_announced = True
 
-    def report(self) -> None:
+    def report(self, *, was_cut_off: bool = False) -> None:
         """Find out whether the pod will be replaced, and write the answer.
 
         If the API server does not respond in time, we report a replacement. The firewall rules then
-        stay until they expire.
+        stay until they expire. ``was_cut_off`` says that the API server has refused this agent or
+        ignored it for a while, so that another refusal is no sign of an uninstallation.
         """
         if not self._daemon_set:
             return
         self._has_announced = True  # Nothing may overwrite the report.
-        thread = threading.Thread(target=self._check_daemon_set, name="departure", daemon=True)
+        thread = threading.Thread(
+            target=self._check_daemon_set, args=(was_cut_off,), name="departure", daemon=True
+        )
         thread.start()
         thread.join(_API_TIMEOUT_S)
         self._write(
@@ -97,7 +101,7 @@ class Departure:
                 condition="departure",
             )
 
-    def _check_daemon_set(self) -> None:
+    def _check_daemon_set(self, was_cut_off: bool) -> None:
         namespace, _, name = self._daemon_set.partition("/")
         try:
             with contextlib.closing(self._connect()) as connection:
@@ -105,7 +109,8 @@ class Departure:
                     "GET", f"/apis/apps/v1/namespaces/{namespace}/daemonsets/{name}"
                 )
         except ApiError as error:
-            self._is_removed = error.status in _REMOVED_STATUSES
+            is_newly_refused = error.status in _REFUSED and not was_cut_off
+            self._is_removed = error.status == HTTPStatus.NOT_FOUND or is_newly_refused
         else:
             self._is_removed = _is_deleted_untrusted(response)
             self._loses_detour = _lacks_detour_untrusted(response)

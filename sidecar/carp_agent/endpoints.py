@@ -1,8 +1,8 @@
 """The HTTP endpoints of ``carp-agent``: /healthz, /readyz and /metrics.
 
 /healthz does not fail while the API server is down, because restarting the agent would not help.
-/readyz does, so that the kubelet can show what the agent itself cannot report. The metrics include
-those of the detour, because the detour has no HTTP server of its own.
+/readyz needs the API server only once, as ``readiness.py`` explains. The metrics include those of
+the detour, because the detour has no HTTP server of its own.
 """
 
 import threading
@@ -49,6 +49,8 @@ class Stats:
         """Whether the agent's copy of the Services and their pods is stale."""
         self.lacks_api = ""
         """Why the API server has not answered for a while. Empty if it has."""
+        self.waits_for = ""
+        """What a new pod has to show before it is ready. Empty once it has shown everything."""
         self.is_stopping = False
 
 
@@ -70,8 +72,8 @@ def _readiness(stats: Stats) -> tuple[int, str]:
     # The sidecar stops first, and the kubelet would make a Warning Event of that.
     if not (stats.connected or stats.is_stopping):
         return 503, "the sidecar does not answer\n"
-    if stats.lacks_api:
-        return 503, f"the API server cannot be used: {stats.lacks_api}\n"
+    if stats.waits_for:
+        return 503, f"{stats.waits_for}\n"
     return 200, "ok\n"
 
 

@@ -107,6 +107,11 @@ def reported_faults(status: Mapping[str, Any]) -> dict[str, str]:
     }
 
 
+def reported_groups(status: Mapping[str, Any]) -> set[str]:
+    """Return the names of the groups in a stored status."""
+    return set(_by_name(status.get("groups")))
+
+
 def unreadable_status(error: Exception) -> BadResponse:
     """Return the exception for a sidecar status with a missing field or a wrong type."""
     return BadResponse(f"the status of the sidecar cannot be read ({type(error).__name__})")

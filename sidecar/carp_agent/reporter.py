@@ -1,7 +1,9 @@
 """Decides when to write the status of this node's CarpNode, and writes it.
 
 The status shows the operator what the sidecar is doing. ``report.py`` builds its content. We write
-the status whenever it differs from the stored one, and retry until that works.
+the status whenever it differs from the stored one, and retry until that works. An agent that is
+cut off cannot say so. Therefore each report announces when the next one is due, and an unchanged
+status is written again as a heartbeat.
 
 One JSON patch replaces the whole status. So stale fields disappear, and there is no conflict with
 the operator, which writes the spec. A ``test`` operation on the UID keeps a report from reaching a
@@ -9,6 +11,7 @@ recreated object of the same name. A merge patch would keep the fields that we o
 apply would keep those that another manager once wrote.
 """
 
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -26,6 +29,9 @@ _RETRY_S = (0.2, 30.0)
 """The first and the longest backoff after a failed write."""
 _UNREACHABLE_S = 5.0
 """The longest backoff while no connection is possible. Such attempts cost the server nothing."""
+_HEARTBEAT_S = 20
+_GROUPS_PER_S = 2
+"""A node with many groups has a slower heartbeat, because etcd rewrites the whole object."""
 _ACCEPT_ONLY_METADATA = (
     "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json"
 )
@@ -71,7 +77,10 @@ class Reporter:
         self._from_inputs: dict[str, Any] = {}
         """The part of ``_latest`` that was built from ``_inputs``."""
         self._written: dict[str, Any] | None = None
-        """The status that the API server has, as far as we know."""
+        """The status that the API server has, as far as we know, without its heartbeat."""
+        self._heartbeat_at = -math.inf
+        self.has_reported = False
+        """Whether the API server has accepted a report of this agent."""
         self._retry = RetryTimer(*_RETRY_S)
         self.document: Mapping[str, Any] | None = None
         """The sidecar's own status. None before the first one, and while ``absent`` is set."""
@@ -136,11 +145,11 @@ class Reporter:
             self.forwarding_faults = reported_faults(node.status)
         if node.uid != self._uid:
             self._retry.reset()
-            self._latest = self._latest if self._uid else node.status
+            self._latest = self._latest if self._uid else _without_heartbeat(node.status)
             self._uid = node.uid
         # The stored status may differ from what we sent. etcd may have been restored from a backup,
         # or an old CRD may have dropped a field.
-        self._written = node.status
+        self._written = _without_heartbeat(node.status)
 
     def next_untrusted(
         self,
@@ -203,9 +212,14 @@ class Reporter:
             self._latest["kubeProxyNeedsIpv6"] = True
         if self.detour:
             self._latest["detour"] = self.detour
-        if self._latest == self._written or now < self._retry.due:
+        if now < self.due:
             return None
-        return Report(node.name, node.uid, self._latest)
+        heartbeat = {"time": time, "periodSeconds": self._heartbeat_s}
+        return Report(node.name, node.uid, self._latest | {"heartbeat": heartbeat})
+
+    @property
+    def _heartbeat_s(self) -> int:
+        return max(_HEARTBEAT_S, len(self._latest.get("groups", ())) // _GROUPS_PER_S)
 
     def ended(self, report: Report, error: ApiError | None, now: float) -> None:
         """Record the result of writing ``report``."""
@@ -213,7 +227,9 @@ class Reporter:
             self._retry.failed(now, longest_s=_UNREACHABLE_S if error.unreachable else None)
         elif report.uid == self._uid:
             self._retry.reset()
-            self._written = report.status
+            self._written = _without_heartbeat(report.status)
+            self._heartbeat_at = now + self._heartbeat_s
+            self.has_reported = True
 
     def hurry(self) -> None:
         """Cancel the backoff, because the API server responds again."""
@@ -232,8 +248,12 @@ class Reporter:
 
     @property
     def due(self) -> float:
-        """The time of the next retry, or 0 if none is pending."""
-        return 0.0 if self.settled else self._retry.due
+        """The time of the next retry or heartbeat. It is in the past if a report is due."""
+        return max(self._heartbeat_at, self._retry.due) if self.settled else self._retry.due
+
+
+def _without_heartbeat(status: Mapping[str, Any]) -> dict[str, Any]:
+    return {key: value for key, value in status.items() if key != "heartbeat"}
 
 
 def _unresponsive_hosts(detour: Any) -> dict[str, str]:

@@ -57,6 +57,7 @@ class LoggedWarnings(logging.Handler):
             "time": write_time(record.created),
             "group": fields.get("group", ""),
             "lasting": bool(condition),
+            "condition": condition,
         }
         kept = {other: value for other, value in self._kept.items() if other != key}
         if len(kept) >= _MAX_WARNINGS:

@@ -170,6 +170,22 @@ def test_a_node_pod_can_hold_addresses(helm: Helm, values: Json) -> None:
     assert agent["readinessProbe"]["httpGet"]["path"] == "/readyz"
 
 
+def test_a_slow_container_is_restarted_before_it_becomes_unready(helm):
+    def patience_s(probe):
+        return probe["periodSeconds"] * probe["failureThreshold"]
+
+    sidecar, agent, detour = one_of(helm.render(), "DaemonSet")["spec"]["template"]["spec"]["containers"]
+    for container in (sidecar, agent):
+        assert patience_s(container["readinessProbe"]) > patience_s(container["livenessProbe"])
+    assert "readinessProbe" not in detour
+
+
+def test_the_token_of_the_agent_has_the_lifetime_that_the_api_server_extends(helm):
+    volumes = one_of(helm.render(), "DaemonSet")["spec"]["template"]["spec"]["volumes"]
+    (token,) = (volume["projected"]["sources"][0] for volume in volumes if volume["name"] == "token")
+    assert token["serviceAccountToken"]["expirationSeconds"] == 3607
+
+
 def test_by_default_a_node_pod_runs_everywhere_and_leaves_one_at_a_time(helm: Helm) -> None:
     daemonset = one_of(helm.render(), "DaemonSet")
     spec = daemonset["spec"]["template"]["spec"]

@@ -133,6 +133,16 @@ timeoutSeconds: 45
 failureThreshold: 10
 {{- end -}}
 
+{{/*
+Kubernetes replaces all unready pods of a DaemonSet together, and all nodes can be overloaded at once.
+So a container that has been ready stays ready for longer than its liveness probe needs to restart it.
+*/}}
+{{- define "kubecarp.readinessTimers" -}}
+periodSeconds: 5
+timeoutSeconds: 5
+failureThreshold: 30
+{{- end -}}
+
 {{- define "kubecarp.restricted" -}}
 allowPrivilegeEscalation: false
 capabilities: {drop: [ALL]}

@@ -85,8 +85,7 @@ spec:
           # Not /readyz: a node that misses one group's interface would hold up the upgrade of all others. The CarpNode tells of that.
           readinessProbe:
             httpGet: {host: {{ include "kubecarp.agentProbeHost" . | quote }}, port: metrics, path: /healthz}
-            periodSeconds: 5
-            timeoutSeconds: 5
+            {{- include "kubecarp.readinessTimers" . | nindent 12 }}
           resources:
             {{- toYaml .Values.sidecar.resources | nindent 12 }}
           securityContext:
@@ -154,8 +153,7 @@ spec:
             failureThreshold: 6
           readinessProbe:
             httpGet: {host: {{ include "kubecarp.agentProbeHost" . | quote }}, port: agent-metrics, path: /readyz}
-            periodSeconds: 5
-            timeoutSeconds: 5
+            {{- include "kubecarp.readinessTimers" . | nindent 12 }}
           resources:
             {{- toYaml .Values.agent.resources | nindent 12 }}
           securityContext:
@@ -216,7 +214,8 @@ spec:
         - name: token
           projected:
             sources:
-              - serviceAccountToken: {path: token, expirationSeconds: 3600}
+              # The API server extends tokens of exactly this lifetime, which every ordinary pod has, so they outlast a long outage.
+              - serviceAccountToken: {path: token, expirationSeconds: 3607}
               - configMap:
                   name: kube-root-ca.crt
                   items: [{key: ca.crt, path: ca.crt}]

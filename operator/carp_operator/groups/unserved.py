@@ -161,9 +161,8 @@ def _master_outage(
             "the Service proxy does not report whether it has a ready pod: "
             f"{report.failing_checks[ENDPOINT_CHECK]}"
         )
-        return Outage(
-            Reason.MASTER_CANNOT_SERVE, f"{cannot_serve}: {cause}; check that it runs there"
-        )
+        remedy = "check that it runs there, and that its nodePortAddresses include the node"
+        return Outage(Reason.MASTER_CANNOT_SERVE, f"{cannot_serve}: {cause}; {remedy}")
     if group.made and KUBE_PROXY_CHECK in report.failing_checks:
         answer = report.failing_checks[KUBE_PROXY_CHECK]
         cause = f"the Service proxy fails its health check: {answer}"

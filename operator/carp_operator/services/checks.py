@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping
 from typing import Any
 
+from carp_common.outdated import ENDPOINT_CHECK_PERIOD, SERVICE_CHECK_DEMOTION
 from carp_operator.api.names import ENDPOINT_CHECK, KUBE_PROXY_CHECK
 from carp_operator.api.node import CarpNode, Node
 
@@ -19,9 +20,6 @@ Json = dict[str, Any]
 _RESTART_S = 30
 """How long kube-proxy may be down before a check fails."""
 _PERIOD_S = 2
-_DEMOTION = 254
-"""The penalty in the election for a failing check. It outweighs the penalties for a cordon and for
-maintenance, even in the authentication mode ``Compatible``."""
 
 
 class ServiceChecks:
@@ -52,13 +50,16 @@ class ServiceChecks:
         return [self._kube_proxy_check()] if self._kube_proxy_port else []
 
     def _endpoint_check(self, port: int) -> Json:
-        """Ask kube-proxy whether a ready pod of the Service is on the node."""
+        """Ask kube-proxy whether a ready pod of the Service is on the node.
+
+        ``carp_agent.node_checks.local_pods`` adapts this check where kube-proxy listens elsewhere.
+        """
         check = {
             "name": ENDPOINT_CHECK,
             "httpGet": {"port": port, "host": "$(NODE_IP)"},
-            "period": "500ms",
+            "period": ENDPOINT_CHECK_PERIOD,
             "failureThreshold": 1,
-            "demotion": _DEMOTION,
+            "demotion": SERVICE_CHECK_DEMOTION,
         }
         if self._all_support_grace and self._kube_proxy_port:
             check["restartGrace"] = f"{_RESTART_S}s"
@@ -70,5 +71,5 @@ class ServiceChecks:
             "httpGet": {"port": self._kube_proxy_port, "path": "/healthz", **self._kube_proxy_host},
             "period": f"{_PERIOD_S}s",
             "failureThreshold": _RESTART_S // _PERIOD_S,
-            "demotion": _DEMOTION,
+            "demotion": SERVICE_CHECK_DEMOTION,
         }

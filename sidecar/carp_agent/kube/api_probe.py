@@ -1,8 +1,8 @@
 """Asks the API server every few seconds whether it still answers this node.
 
 A watch cannot show that. It is silent while nothing changes, and may stay open for minutes on a
-server that refuses new requests. With the probe, all nodes notice a common outage within
-``PERIOD_S`` of each other, which ``node_checks/outdated.py`` relies on.
+server that refuses new requests. With the probe, all nodes notice a common outage within a few
+seconds of each other, which ``node_checks/outdated.py`` relies on.
 """
 
 import math
@@ -17,7 +17,8 @@ from carp_agent.kube.kubeapi import REQUEST_TIMEOUT_S, Connection
 
 PERIOD_S = 5.0
 _RETRY_S = 1.0
-_MAX_RETRY_AFTER_S = 60.0
+_MAX_RETRY_AFTER_S = 7.0
+"""With a longer pause, a backup could notice a common outage after its master has stepped back."""
 _URL = f"{PATH}?fieldSelector=metadata.name%3Dkubecarp-probe"
 """An empty list. It needs the credentials, the permission and etcd, but reads no object."""
 _ANSWERS = (HTTPStatus.NOT_FOUND, HTTPStatus.TOO_MANY_REQUESTS)
@@ -54,7 +55,7 @@ class ApiProbe:
             postponed_s = min(error.retry_after_s, _MAX_RETRY_AFTER_S)
             if error.status in _ANSWERS:
                 self._record("", math.inf)
-                return PERIOD_S + postponed_s
+                return max(PERIOD_S, postponed_s)
             self._connection.close()  # The next connection may reach another API server.
             # A server that fails, or takes a request and is too slow, does that to any node by
             # chance. No address should move for that.

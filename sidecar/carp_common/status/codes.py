@@ -39,3 +39,8 @@ def code_of(message: str, reported: str | None) -> str:
     """Return the code that was reported with a message, or else translate an old message."""
     old = (code for start, code in _OLD_BEGINNINGS.items() if message.startswith(start))
     return reported or next(old, Code.OTHER)
+
+
+def lacks_processor_time(message: str, condition: str) -> bool:
+    """Return whether a logged warning is about a starved sidecar. 0.7.0 reports no condition."""
+    return condition == "processor" or message.startswith("the sidecar lacks processor time")

@@ -19,7 +19,13 @@ four interfaces with all 255 CARP group numbers (VHIDs) in use, which is more th
 carry."""
 
 NODE_STATUS = Record(
-    "The observed state of the node. Only its agent writes it, whenever something changes.",
+    "The observed state of the node. Only its agent writes it.",
+    heartbeat=Record(
+        "Shows that the agent reaches the API server. It reports each change, and also when "
+        "nothing has changed for one period.",
+        time=Time("When the agent sent this report, by the clock of the node."),
+        periodSeconds=Number("How long it takes at most until the next report."),
+    ),
     observedGeneration=Number("The generation of this object that the sidecar runs."),
     problems=ListOf(
         "The errors that keep parts of the newest generation from running.", MESSAGE, most=32
@@ -33,6 +39,7 @@ NODE_STATUS = Record(
             time=Time("When it was logged. A repetition within ten minutes does not count."),
             group=Text("The group that it concerns.", longest=63),
             lasting=Flag("Whether it describes a state that has not ended."),
+            condition=Text("A name for that state, such as processor.", longest=32),
             required=("message", "time"),
         ),
         most=16,

@@ -16,7 +16,10 @@ import pytest
 from carp_agent import files, key_pair
 from carp_agent.agent import Agent, Options
 from carp_agent.document import Settings
+from carp_agent.endpoints import handle_request
+from carp_agent.kube import api_probe
 from carp_agent.kube.kubeapi import Server
+from carp_agent.node_checks import step_back
 from carp_agent.sidecar import reload
 from carp_common.logs import Log
 from carp_common.times import write_time
@@ -211,7 +214,24 @@ def test_a_field_that_an_old_definition_dropped_is_reported_again(world: World) 
     assert world.api.wait_report(lambda one: one)["agent"]["publicKey"] == PUBLIC_KEY
 
 
-def test_nothing_is_written_when_nothing_changes(world: World) -> None:
+def test_the_agent_needs_the_api_server_to_become_ready_but_not_to_stay_so(world, monkeypatch):
+    monkeypatch.setattr(step_back, "MASTER_SILENCE_S", 0.1)
+    monkeypatch.setattr(api_probe, "PERIOD_S", 0.1)
+    monkeypatch.setattr("carp_agent.agent._START_S", 0)
+    world.api.set_node(group())
+    world.api.token = "another"
+    world.start_agent()
+    stats = world.agent.stats
+    wait_for(lambda: stats.connected and "not ready, because the API server has not answered" in world.log())
+    assert handle_request("/readyz", stats, 0) == (503, "the API server has not answered yet\n")
+    world.api.token = TOKEN
+    wait_for(lambda: handle_request("/readyz", stats, 0)[0] == 200 and not stats.lacks_api)
+    world.api.token = "another"
+    wait_for(lambda: stats.lacks_api)
+    assert handle_request("/readyz", stats, 0)[0] == 200
+
+
+def test_only_a_heartbeat_is_written_when_nothing_changes(world: World) -> None:
     world.api.set_node(group())
     world.start_agent()
     world.wait_running(1)
@@ -220,11 +240,12 @@ def test_nothing_is_written_when_nothing_changes(world: World) -> None:
     count = len(world.api.reports)
     world.start_agent()
     world.api.wait_watching()
-    wait_for(lambda: world.agent.stats.applies["ok"])
+    wait_for(lambda: world.agent.stats.applies["ok"] and world.agent.stats.reports["ok"])
     world.sidecar.become("intranet", "demotion", transitions=0, since_s=999.0)
     world.agent.stop()
     assert world.join() == 0
-    assert len(world.api.reports) == count
+    before, heartbeat = (report | {"heartbeat": None} for report in world.api.reports[count - 1 :])
+    assert heartbeat == before
     assert world.reloads == 1
 
 

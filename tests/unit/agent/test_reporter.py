@@ -19,10 +19,10 @@ def reporter():
     return made
 
 
-def next_report(reporter, handovers):
+def next_report(reporter, handovers, now=0.0):
     rollout = Rollout(30.0)
     rollout.found(NODE)
-    return reporter.next_untrusted(rollout, handovers, "", "2026-03-01T13:00:00Z", now=0.0)
+    return reporter.next_untrusted(rollout, handovers, "", "2026-03-01T13:00:00Z", now)
 
 
 def test_an_unresponsive_host_is_reported_despite_the_backoff_of_earlier_reports(reporter):
@@ -48,3 +48,15 @@ def test_parking_is_reported_even_if_the_sidecar_exits_before_the_next_report(re
     reporter.receive_untrusted(status_document(group_status(state="MASTER", parked=parked)))
     reporter.receive_untrusted(None)
     assert next_report(reporter, {}).status["groups"][0].get("parked", False) == parked
+
+
+@pytest.mark.parametrize("groups, period_s", [(1, 20), (40, 20), (100, 50)])
+def test_an_unchanged_status_is_written_again_after_the_period_that_it_announces(reporter, groups, period_s):
+    reporter.receive_untrusted(status_document(*(group_status(f"g{number}") for number in range(groups))))
+    report = next_report(reporter, {})
+    assert report.status["heartbeat"]["periodSeconds"] == period_s
+    reporter.ended(report, None, now=0.0)
+    reporter.found(CarpNode("a", "uid", 1, {}, report.status))
+    assert next_report(reporter, {}, period_s - 0.1) is None
+    reporter.ended(next_report(reporter, {}, period_s), ApiError("no", status=401), period_s)
+    assert period_s < reporter.due < period_s + 1

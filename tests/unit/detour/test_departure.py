@@ -67,3 +67,9 @@ def test_the_departure_is_announced_again_until_the_sidecar_has_shared_its_folde
     departure.report()
     departure.announce()
     assert (folder / "departure").read_text() == "removed\n"
+
+
+@pytest.mark.parametrize("status, stays", [(401, True), (403, True), (404, False)])
+def test_a_refusal_that_began_long_before_the_stop_is_no_uninstallation(tmp_path, status, stays):
+    Departure(str(tmp_path), "system/agent", lambda: Api(status), Log("error")).report(was_cut_off=True)
+    assert is_replaced(tmp_path) == stays

@@ -506,8 +506,23 @@ spec:
                     description: The encrypted keys, in base64.
           status:
             type: object
-            description: The observed state of the node. Only its agent writes it, whenever something changes.
+            description: The observed state of the node. Only its agent writes it.
             properties:
+              heartbeat:
+                type: object
+                description: Shows that the agent reaches the API server. It reports each change, and also when nothing has
+                  changed for one period.
+                properties:
+                  time:
+                    type: string
+                    format: date-time
+                    description: When the agent sent this report, by the clock of the node.
+                  periodSeconds:
+                    type: integer
+                    format: int64
+                    minimum: 0
+                    maximum: 9007199254740992
+                    description: How long it takes at most until the next report.
               observedGeneration:
                 type: integer
                 format: int64
@@ -552,6 +567,10 @@ spec:
                     lasting:
                       type: boolean
                       description: Whether it describes a state that has not ended.
+                    condition:
+                      type: string
+                      maxLength: 32
+                      description: A name for that state, such as processor.
               agent:
                 type: object
                 description: The agent, which connects this node to the Kubernetes API.

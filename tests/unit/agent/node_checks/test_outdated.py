@@ -145,3 +145,13 @@ def test_a_slow_or_failing_server_does_not_count_against_this_node(monkeypatch, 
 def test_a_backup_steps_back_after_seven_seconds_without_the_api_server(silent_s, demoted):
     backup = outdated.Group("lan-1", checks_kube_proxy=True)
     assert outdated.OutdatedGroups().decide([backup], 100, silent_s=silent_s, is_answered=False) == demoted
+
+
+@pytest.mark.parametrize("status", [429, 503])
+@pytest.mark.parametrize("retry_after_s", [1, 8, 32])
+def test_a_throttled_backup_notices_a_crash_before_the_master_steps_back(status, retry_after_s):
+    throttled = Mock(request=Mock(side_effect=ApiError("busy", status=status, retry_after_s=retry_after_s)))
+    pause_s = api_probe.ApiProbe(throttled, Mock()).once()
+    backup = outdated.Group("lan-1", checks_kube_proxy=True)
+    silent_s = outdated.MASTER_SILENCE_S - pause_s - 1
+    assert outdated.OutdatedGroups().decide([backup], 100, silent_s=silent_s, is_answered=False)
