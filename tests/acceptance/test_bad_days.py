@@ -8,9 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from carp_protocol.election.timing import PARKED_S
 from lab import bad_days
-from lab.bad_days import Day, addresses, sentences, status, wait_well
+from lab.bad_days import Day, addresses, firewall, sentences, status, wait_well
 from lab.control_plane import ADDRESS, PORT
 from lab.groups import GROUP
 from lab.image import KUBECARP
@@ -38,10 +37,7 @@ def site():
         for node in cluster.nodes.values():
             node.run("sh", "-c", f"mkdir -p {STATE} && mount -t tmpfs -o size=4m,mode=755 none {STATE}")
         cluster.install()
-        installed_at = time.monotonic()
         bad_days.serve(cluster)
-        # The status excuses a node whose pod is this young, because it may be in an upgrade.
-        time.sleep(max(installed_at + PARKED_S - time.monotonic(), 0))
         yield cluster
 
 
@@ -60,15 +56,6 @@ def master_of(site, address):
 
 def masters(site, targets):
     return {name: site.holders(address) for name, address in targets.items()}
-
-
-@contextlib.contextmanager
-def firewall(node, *chains):
-    node.run("nft", f"table inet owner {{ {'; '.join(chains)}; }}")
-    try:
-        yield
-    finally:
-        node.run("nft", "delete table inet owner")
 
 
 def replace_pods(site, nodes):
@@ -104,8 +91,10 @@ def test_a_master_that_alone_loses_the_api_server_steps_back(site, targets):
     received = f"chain got {{ type filter hook prerouting priority 0; ip saddr {ADDRESS} tcp sport {PORT} drop; }}"
     with Day(site, targets) as day, firewall(master, sent, received):
         replace_pods(site, site.nodes.keys() - {master.name})
-        time.sleep(LIMIT_S + 8)
-        assert not status(site)["healthy"]
+        time.sleep(LIMIT_S + 11)
+        document = status(site)
+    assert not document["healthy"]
+    assert any(text.startswith(f"{master.name}: ") and "the API server" in text for text in sentences(document))
     assert [master.name] not in masters(site, targets).values()
     assert day.failed_at[-1] < LIMIT_S
 
@@ -162,6 +151,15 @@ def test_an_upgrade_that_goes_well_raises_no_alarm(site, targets):
         time.sleep(5)
     assert (day.alarms, day.lost, day.failed_at) == ([], 0, [])
     assert warnings() - before == set()
+
+
+def test_a_drain_that_goes_well_raises_no_alarm(site, targets):
+    master = master_of(site, targets["plain"])
+    with Day(site, targets) as day:
+        site.plane.run("kubectl", "drain", master.name, "--ignore-daemonsets", "--delete-emptydir-data", timeout_s=90)
+        time.sleep(10)
+    assert [master.name] not in masters(site, targets).values()
+    assert (day.alarms, day.lost, day.failed_at) == ([], 0, [])
 
 
 def test_a_job_with_egress_raises_no_alarm(site, targets):

@@ -47,6 +47,15 @@ def wait_well(cluster):
     return found
 
 
+@contextlib.contextmanager
+def firewall(node, *chains):
+    node.run("nft", f"table inet owner {{ {'; '.join(chains)}; }}")
+    try:
+        yield
+    finally:
+        node.run("nft", "delete table inet owner")
+
+
 def _plugin(cluster, *words):
     program = Path(sys.executable).with_name("kubectl-carp")
     return cluster.client.namespace.command(["env", f"KUBECONFIG={cluster.plane.admin}", str(program), *words])

@@ -15,6 +15,7 @@ __all__ = [
 ]
 
 import contextlib
+import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Interface, IPv6Address, IPv6Interface, ip_interface
@@ -34,6 +35,8 @@ from .node_addresses import DetectedAddress, read_detected
 _FIRST_AGENT = {"version": "0.1.0"}
 """The ``status.agent`` that an agent of the first release reports. The second release has the same
 version number, but also reports a public key."""
+_HEARTBEAT_GRACE_S = 20.0
+"""How late a heartbeat may be. An agent spaces out its reports while the API server is busy."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -104,6 +107,7 @@ class LoggedWarning(NamedTuple):
     program: str = ""
     group: str = ""
     lasting: bool = False
+    condition: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -146,6 +150,8 @@ class CarpNode:
     kube_proxy_port: int = 0
     """The port at which kube-proxy has answered the agent, or 0 if it has not."""
     kube_proxy_needs_ipv6: bool = False
+    next_report_at: float = field(default=math.inf, compare=False)
+    """When the agent's next heartbeat is due, in seconds since 1970. Up to 0.7.0 there is none."""
 
     def has_answered(self, roll_call: int) -> bool:
         """Return whether the agent has reported since this roll call was written into the spec."""
@@ -162,6 +168,10 @@ class CarpNode:
         the value.
         """
         return not self.answered_roll_call or self.answered_roll_call >= node.ready_since_ms
+
+    def is_overdue(self, now: float) -> bool:
+        """Return whether the agent has missed its heartbeat. ``now`` is the API server's time."""
+        return now > self.next_report_at + _HEARTBEAT_GRACE_S
 
     def has_own(self, address: str) -> bool:
         """Return whether this is one of the node's own addresses, which exclude virtual IPs."""
@@ -266,9 +276,25 @@ def read_carp_node(body: Mapping[str, Any], before: CarpNode | None = None) -> C
             ),
             has_first_agent=status.get("agent") == _FIRST_AGENT,
             reported=bool(status),
+            next_report_at=_next_report_at(metadata, status),
         )
     except PARSE_ERRORS as error:
         raise BadObject(f"a CarpNode cannot be read: {type(error).__name__}: {error}") from error
+
+
+def _next_report_at(metadata: Mapping[str, Any], status: Mapping[str, Any]) -> float:
+    try:
+        heartbeat = status["heartbeat"]
+        # These times are the API server's, so they hold even if the node's clock is wrong.
+        writes = [
+            entry["time"]
+            for entry in metadata.get("managedFields") or ()
+            if entry.get("subresource") == "status"
+        ]
+        written_at = parse_time(max(writes, default=heartbeat["time"])) or math.inf
+        return written_at + int(heartbeat["periodSeconds"])
+    except PARSE_ERRORS:
+        return math.inf
 
 
 def _with_report(
@@ -338,6 +364,7 @@ def _read_logged_warnings(entries: Iterable[Mapping[str, Any]]) -> tuple[LoggedW
             str(entry.get("program", "")),
             str(entry.get("group", "")),
             bool(entry.get("lasting")),
+            str(entry.get("condition", "")),
         )
         for entry in entries
     )

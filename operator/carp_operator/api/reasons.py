@@ -342,9 +342,11 @@ class Note(StrEnum):
     """The agent cannot reach its sidecar. See
     docs/how-to/troubleshooting.md#the-sidecar-does-not-answer."""
     NOT_REPORTING = "NotReporting"
-    """The agent does not reach the API server, or has never reported. Remedy: Read its log."""
+    """The agent does not reach the API server, has never reported, or does not become ready.
+    Remedy: Read its log."""
     UPDATING = "Updating"
-    """kubecarp's pod on the node is being replaced. ``--check`` passes for a minute."""
+    """kubecarp's pod on the node is being replaced. For up to a minute, ``--check`` ignores what
+    the restart itself causes."""
     PROBLEM = "Problem"
     """The newest configuration does not run on the node. Remedy: Follow the message."""
     OUTDATED_VIEW = "OutdatedView"

@@ -9,6 +9,7 @@ that. Every failure is an OperatorError with a message for the user.
 
 import contextlib
 import re
+import time
 from collections.abc import Iterable, Mapping
 from functools import cached_property
 from typing import Any, Protocol
@@ -128,7 +129,9 @@ class Cluster:
         incomplete = self._incomplete_workloads()
         lacks_members = any(group.ready_count < group.member_count for group in groups)
         lacks_sidecar = any(one.reported and not one.sidecar_running for one in carp_nodes.values())
-        pods = self._pods() if incomplete or lacks_members or lacks_sidecar else []
+        now = time.time() + self.ahead_s
+        lacks_report = any(one.is_overdue(now) for one in carp_nodes.values())
+        pods = self._pods() if incomplete or lacks_members or lacks_sidecar or lacks_report else []
         return Snapshot(
             groups=tuple(groups),
             nodes=nodes,

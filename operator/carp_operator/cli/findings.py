@@ -65,6 +65,8 @@ _NOTE_HEADLINES: dict[str, str] = {
     Note.DETOUR_PROBLEM: "the detour has a problem",
 }
 """These findings are only notes, but the headline must not say that all is well."""
+_RESTART_REASONS = ("SidecarNotRunning", "NotReporting", "Silent", "NotProgrammed", "Starting")
+"""The reasons in ``status.members`` through which a member can pass while its pod is replaced."""
 _RECENT_S = 900.0
 """For how long the status shows a warning that was logged once."""
 _RESET_SUFFIX = ", and its clients are reset as resetAfter says"
@@ -233,16 +235,17 @@ def evaluate(
     groups, group_findings = _evaluate_groups(snapshot, selected, silent, replaced, now)
     all_nodes = snapshot.nodes or {}
     nodes = _member_nodes(groups, snapshot) if selected else all_nodes
+    starting = {name for name in replaced if not snapshot.node_pods[name].has_started(now)}
     node_findings = {
         name: tuple(
             _node_findings(
-                node, snapshot.carp_nodes.get(name), selected, is_replaced=name in replaced
+                node, snapshot.carp_nodes.get(name), selected, is_replaced=name in starting
             )
         )
         for name, node in sorted(nodes.items())
     }
     for name, finding in (
-        *_unready_agent_findings(snapshot, now),
+        *_silent_agent_findings(snapshot, silent, now),
         *_avoided_host_findings(snapshot, silent, now),
         *warning_findings(snapshot, now, selected, recent_s),
         *_detour_off_findings(snapshot),
@@ -301,6 +304,7 @@ def _evaluate_groups(
     drained = {
         name for name, node in (snapshot.nodes or {}).items() if node.cordoned or node.maintenance
     }
+    restarting = {name: snapshot.carp_nodes[name] for name in replaced & snapshot.carp_nodes.keys()}
     groups = []
     findings: dict[str, tuple[Finding, ...]] = {}
     for stored in snapshot.groups:
@@ -309,7 +313,7 @@ def _evaluate_groups(
         group = _exclude_dead_members(stored, snapshot.nodes or {}, silent, resets=resets)
         master = _newer_master(group, snapshot, now)
         findings[group.name] = tuple(
-            _excuse_update(finding, group, replaced)
+            _excuse_update(finding, group, restarting, drained)
             for finding in _group_findings(group, master, drained, now)
         )
         if master:
@@ -320,13 +324,35 @@ def _evaluate_groups(
     return groups, findings
 
 
-def _excuse_update(finding: Finding, group: GroupSnapshot, replaced: set[str]) -> Finding:
+def _excuse_update(
+    finding: Finding, group: GroupSnapshot, restarting: Mapping[str, CarpNode], drained: set[str]
+) -> Finding:
     """Turn the finding into a note if members are missing only because their pods are replaced."""
-    missing = {member.node for member in group.members if not member.ready}
-    if finding.word != Reason.MEMBER_NOT_READY or not missing or missing - replaced:
+    if finding.word != Reason.MEMBER_NOT_READY:
         return finding
-    message = f"the pod of kubecarp on {listed(sorted(missing))} is being replaced"
+    unready = [member for member in group.members if not member.ready]
+    excused = {
+        member.node
+        for member in unready
+        if member.node in restarting and _is_restarting(member, group.name, restarting[member.node])
+    }
+    # The finding is not about the members that the user has taken out of service.
+    resting = (drained - {group.master}) | {one.node for one in unready if not one.priority}
+    explained = sum(member.node in excused | resting for member in unready)
+    # The counts include the members for which the status has no room.
+    if not excused or explained < group.member_count - group.ready_count:
+        return finding
+    message = f"the pod of kubecarp on {listed(sorted(excused))} is being replaced"
     return Finding(Level.NOTE, Note.UPDATING, message)
+
+
+def _is_restarting(member: MemberSnapshot, group: str, carp_node: CarpNode) -> bool:
+    """Whether a restart of its pod explains why a member is not ready."""
+    if member.reason == "Excluded" and (report := carp_node.groups.get(group)):
+        # A new sidecar counts a health check as failed until its first result.
+        awaits_checks = None in report.checks.values() and not report.failing_checks
+        return awaits_checks or not report.excluded
+    return member.reason in _RESTART_REASONS
 
 
 def _exclude_dead_members(
@@ -548,16 +574,22 @@ def _node_findings(
         )
 
 
-def _unready_agent_findings(snapshot: Snapshot, now: float) -> Iterable[tuple[str, Finding]]:
-    """Yield the nodes whose last report looks good, although their agent is not ready."""
-    for name, pod in snapshot.node_pods.items():
+def _silent_agent_findings(
+    snapshot: Snapshot, silent: Collection[str], now: float
+) -> Iterable[tuple[str, Finding]]:
+    """Yield the living nodes whose agent has missed its heartbeat, or does not become ready."""
+    for name in () if snapshot.uninstalled else _live_nodes(snapshot).difference(silent):
         carp_node = snapshot.carp_nodes.get(name)
-        if pod.has_unready_agent(now) and carp_node and carp_node.sidecar_running:
-            message = (
-                "its agent does not reach the API server, so its report may be outdated; "
-                f"`kubectl -n {pod.namespace} logs {pod.name} -c agent` says why"
-            )
-            yield name, Finding(Level.LOOK, Note.NOT_REPORTING, message)
+        pod = snapshot.node_pods.get(name)
+        if pod and pod.has_unready_agent(now):
+            # An agent of 0.7.0 has no heartbeat, and becomes unready when it is cut off.
+            fault = "its agent is not ready: it does not reach the API server, or its pod fails"
+        elif carp_node and carp_node.sidecar_running and carp_node.is_overdue(now):
+            fault = "its agent does not reach the API server, so its report may be outdated"
+        else:
+            continue
+        log = f"`kubectl -n {pod.namespace} logs {pod.name} -c agent`" if pod else "its log"
+        yield name, Finding(Level.LOOK, Note.NOT_REPORTING, f"{fault}; {log} says why")
 
 
 def _avoided_host_findings(

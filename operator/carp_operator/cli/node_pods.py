@@ -7,8 +7,10 @@ from typing import Any, NamedTuple
 from carp_operator.api.group import parse_time
 from carp_protocol.election.timing import PARKED_S
 
-_READY_S = 15.0
-"""A new agent is ready sooner than this after its start, if all goes well."""
+_READY_S = 30.0
+"""A new agent is ready sooner than this if all goes well. Its startup probe waits as long."""
+_REPORT_S = 10.0
+"""A report that we have read can be this much older than the state of the pod."""
 _PROBE_S = 6.0
 """A kubelet that restarts calls each container not ready until it has probed it again."""
 
@@ -22,13 +24,19 @@ class NodePod(NamedTuple):
     """When it was created or deleted. None if a container has failed since."""
     agent_overdue_at: float = math.inf
     """When its agent should have been ready, if that runs beside a ready sidecar and is not."""
+    ready_at: float = math.inf
+    """Since when it has been ready."""
 
     def is_being_replaced(self, now: float) -> bool:
         """Whether the pod is so new or so nearly gone that its sidecar need not run."""
         return self.replaced_at is not None and now - self.replaced_at < PARKED_S
 
+    def has_started(self, now: float) -> bool:
+        """Whether the pod has been ready for so long that its report must show a sidecar."""
+        return now > self.ready_at + _REPORT_S
+
     def has_unready_agent(self, now: float) -> bool:
-        """Whether the kubelet says that the agent gets no answer."""
+        """Whether the kubelet says that the agent has not become ready in time."""
         return now > self.agent_overdue_at
 
 
@@ -45,7 +53,7 @@ def _read_pod(body: Mapping[str, Any]) -> NodePod:
     """Read when the pod was replaced, and when its agent should have been ready.
 
     A restart is a fault and no replacement. An unready agent counts only while it runs beside a
-    ready sidecar, because otherwise the API server is not the likely cause.
+    ready sidecar, because otherwise its log is not where the cause is.
     """
     metadata = body["metadata"]
     pod = NodePod(metadata["name"], metadata.get("namespace", ""))
@@ -54,18 +62,21 @@ def _read_pod(body: Mapping[str, Any]) -> NodePod:
     containers = {one["name"]: one for one in body["status"].get("containerStatuses") or ()}
     if not any(one.get("restartCount") for one in containers.values()):
         pod = pod._replace(replaced_at=parse_time(metadata.get("creationTimestamp") or ""))
+    is_ready, since = _readiness(body)
+    if is_ready:
+        return pod._replace(ready_at=since)
     agent = containers.get("agent", {})
     running = (agent.get("state") or {}).get("running")
     if running and not agent.get("ready") and containers.get("sidecar", {}).get("ready"):
         started_at = parse_time(running.get("startedAt") or "") or 0.0
-        pod = pod._replace(
-            agent_overdue_at=max(started_at + _READY_S, _unready_at(body) + _PROBE_S)
-        )
+        pod = pod._replace(agent_overdue_at=max(started_at + _READY_S, since + _PROBE_S))
     return pod
 
 
-def _unready_at(body: Mapping[str, Any]) -> float:
+def _readiness(body: Mapping[str, Any]) -> tuple[bool, float]:
+    """Return whether the pod is ready, and when that last changed."""
     for condition in body["status"].get("conditions") or ():
         if condition.get("type") == "Ready":
-            return parse_time(condition.get("lastTransitionTime") or "") or 0.0
-    return 0.0
+            since = parse_time(condition.get("lastTransitionTime") or "") or 0.0
+            return condition.get("status") == "True", since
+    return False, 0.0

@@ -216,7 +216,7 @@ class Snapshot:
     has_ingress: bool = False
     """Whether the user can see an IngressClass or a GatewayClass."""
     node_pods: Mapping[str, NodePod] = field(default_factory=dict)
-    """kubecarp's pod on each node. They are read only while a pod or a member is not ready."""
+    """kubecarp's pod on each node. They are read only while a pod or a node has a fault."""
 
     def nodes_being_updated(self, now: float) -> set[str]:
         """Return the ready nodes whose pod of kubecarp is being replaced, as in an upgrade."""

@@ -6,7 +6,7 @@
 from collections.abc import Container, Iterator
 from typing import NamedTuple
 
-from carp_common.status.codes import Code
+from carp_common.status.codes import Code, lacks_processor_time
 from carp_common.status.group_report import ClientListState, GroupReport
 from carp_operator.api.node import CarpNode, DetourReport
 from carp_operator.api.reasons import Note
@@ -35,8 +35,10 @@ def warnings_of(node: CarpNode, ready_nodes: Container[str]) -> Iterator[NodeWar
     # These come first, because a full table or a lack of processor time causes many of the others.
     for logged in node.logged_warnings:
         if logged.lasting:
-            # The agent's lasting warnings are about the way of the clients through the node.
-            is_urgent = logged.program == "agent"
+            # The agent's lasting warnings are about the way of the clients through the node. And
+            # the fence of a starved sidecar drops their packets.
+            is_starved = lacks_processor_time(logged.message, logged.condition)
+            is_urgent = logged.program == "agent" or is_starved
             yield NodeWarning(Note.WARNING, logged.message, logged.group, is_urgent=is_urgent)
     for report in node.groups.values():
         if report.warnings or report.unfenced or report.client_list_reason:

@@ -1,8 +1,10 @@
 """Finds the nodes whose agents no longer react to changes of their CarpNodes.
 
-An agent reports only when something changes, so its silence alone means nothing. But it confirms
-each new generation of its CarpNode, or says why it cannot. If it does neither, it has lost the API
-server, and its last report may be outdated.
+An agent confirms each new generation of its CarpNode, or says why it cannot. If it does neither, it
+has lost the API server, and its last report may be outdated.
+
+A missed heartbeat does not count here, because all nodes miss theirs in an outage of the API
+server, and none should lose its share of the clients for that. Only ``kubectl carp`` reports it.
 """
 
 from collections.abc import Mapping

@@ -1,12 +1,20 @@
 """What `kubectl carp status` learns from the pods of the DaemonSet."""
 
+import copy
+import logging
+
 import pytest
 
+from carp_common.logged_warnings import LoggedWarnings
+from carp_common.status.node import NODE_STATUS
 from carp_operator.api.group import format_time
+from carp_operator.api.node import read_carp_node
 from carp_operator.cli.findings import evaluate
 from carp_operator.cli.node_pods import read_node_pods
 from carp_operator.cli.snapshot import Snapshot, read_group_snapshot, read_operator
+from carp_operator.cli.stuck_pods import PodProblem, Workload
 from carp_operator.controller.cache import Kind
+from carp_sidecar.runtime.lateness import LatenessWatch
 from lab.service_world import ServiceWorld
 
 
@@ -20,14 +28,17 @@ def pod(cluster, age_s, *, agent_is_ready=True, restarts=0):
     return {"metadata": metadata, "spec": {"nodeName": "b"}, "status": {"containerStatuses": containers}}
 
 
-def status(cluster, body):
+def status(cluster, body, change=lambda _: None, **more):
+    """``body`` is the pod on b, and ``change`` edits the CarpNode of b."""
     cluster.rest()
     world = cluster.cache.world
     groups = tuple(map(read_group_snapshot, cluster.objects[Kind.GROUP].values()))
     pods = read_node_pods([body])
-    return evaluate(
-        Snapshot(groups=groups, nodes=world.nodes, carp_nodes=world.carp_nodes, node_pods=pods), cluster.now
-    )
+    carp_node = copy.deepcopy(cluster.objects[Kind.CARP_NODE]["b"])
+    change(carp_node)
+    carp_nodes = world.carp_nodes | {"b": read_carp_node(carp_node)}
+    snapshot = Snapshot(groups=groups, nodes=world.nodes, carp_nodes=carp_nodes, node_pods=pods, **more)
+    return evaluate(snapshot, cluster.now)
 
 
 @pytest.fixture
@@ -45,6 +56,81 @@ def cluster():
 def test_a_sidecar_may_be_away_only_while_its_pod_is_replaced(cluster, age_s, restarts, is_healthy):
     cluster.agents["b"].up = False
     assert status(cluster, pod(cluster, age_s, restarts=restarts)).healthy == is_healthy
+
+
+EXCLUDED = {"demotion": {"total": 0, "excluded": True, "reasons": [{"name": "health:db"}]}}
+
+
+@pytest.mark.parametrize(
+    "seen, is_healthy",
+    [
+        ({"state": "Init"}, True),
+        (EXCLUDED | {"healthChecks": [{"name": "db"}]}, True),
+        (EXCLUDED | {"healthChecks": [{"name": "db", "passing": False}]}, False),
+        (EXCLUDED, False),
+        ({"state": "Init", "interfaceState": "Down"}, False),
+        ({"state": "Init", "interfaceState": "Missing"}, False),
+    ],
+)
+def test_a_young_pod_excuses_only_what_a_restart_causes(cluster, seen, is_healthy):
+    cluster.apply_group("own", "10.77.0.100", priorities=[{"node": "a", "priority": 254}])
+    cluster.rest()
+    cluster.agents["b"].seen["own"] = seen
+    assert status(cluster, pod(cluster, 40)).healthy == is_healthy
+    assert not status(cluster, pod(cluster, 70)).healthy
+
+
+@pytest.mark.parametrize("priority, is_healthy", [(0, True), (1, False)])
+def test_a_young_pod_excuses_no_other_member_that_is_in_service(cluster, priority, is_healthy):
+    cluster.apply_group("own", "10.77.0.100", priorities=[{"node": "c", "priority": priority}])
+    cluster.rest()
+    cluster.agents["b"].up = False
+    cluster.agents["c"].seen["own"] = {"state": "Init"}
+    assert status(cluster, pod(cluster, 10)).healthy == is_healthy
+
+
+def test_a_pod_that_cannot_start_excuses_nothing(cluster):
+    cluster.agents["b"].up = False
+    workload = Workload(name="agent", namespace="carp", component="agent", wanted=3, made=3, ready=2)
+    assert not status(cluster, pod(cluster, 10), obstacles=(PodProblem(workload, "NoImage", ""),)).healthy
+
+
+@pytest.mark.parametrize("ready_s, is_healthy", [(2, True), (20, False)])
+def test_a_sidecar_that_fails_in_a_ready_pod_has_no_excuse(cluster, ready_s, is_healthy):
+    cluster.agents["b"].up = False
+    body = pod(cluster, 30)
+    since = format_time(cluster.now - ready_s)
+    body["status"]["conditions"] = [{"type": "Ready", "status": "True", "lastTransitionTime": since}]
+    assert status(cluster, body).healthy == is_healthy
+
+
+@pytest.mark.parametrize("clock_s", [-3600, 3600])
+@pytest.mark.parametrize("age_s, period_s, is_named", [(35, 20, False), (45, 20, True), (45, 50, False)])
+def test_a_missed_heartbeat_names_the_node_whatever_its_clock_says(cluster, clock_s, age_s, period_s, is_named):
+    def beat(carp_node):
+        sent_at = cluster.now - age_s
+        carp_node["status"]["heartbeat"] = {"time": format_time(sent_at + clock_s), "periodSeconds": period_s}
+        of_agent = {"subresource": "status", "time": format_time(sent_at)}
+        carp_node["metadata"]["managedFields"] = [of_agent, {"time": format_time(cluster.now)}]
+
+    found = status(cluster, pod(cluster, 50), beat)
+    assert found.healthy != is_named
+    assert ("its agent does not reach the API server" in str(found.node_findings.get("b"))) == is_named
+
+
+@pytest.mark.parametrize(
+    "fields, is_healthy",
+    [({"message": "late"}, False), ({"condition": ""}, False), ({"message": "x", "condition": "probe-port"}, True)],
+    ids=["by its condition", "by the message of 0.7.0", "another warning"],
+)
+def test_a_starved_sidecar_needs_attention(cluster, monkeypatch, fields, is_healthy):
+    logged = LoggedWarnings()
+    monkeypatch.setattr(logging.getLogger("carp_sidecar"), "handlers", [logged])
+    watch = LatenessWatch(is_in_chart=True)
+    for second in range(10):
+        watch.observe(0.2, second)
+    report = NODE_STATUS.write({"logged_warnings": [logged.entries()[0] | fields]})
+    assert status(cluster, pod(cluster, 30), lambda node: node["status"].update(report)).healthy == is_healthy
 
 
 def test_an_agent_that_is_not_ready_puts_its_good_report_in_doubt(cluster):
