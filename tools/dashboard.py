@@ -2,18 +2,27 @@
 
 The panels from "Agents without a sidecar" on need the metrics of the agents and the operator, which
 run in Kubernetes. The others also work for plain hosts.
+
+The panels that count faulty groups take their expressions from the two files of alerts. A fault is
+red, but no state is green, because one panel cannot know that clients get an answer.
 """
 
 import json
+import re
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
+import yaml
+
+_ROOT = Path(__file__).resolve().parents[1]
 _DATASOURCE = {"type": "prometheus", "uid": "${datasource}"}
 _WIDTH = 24
-_RED_FROM_1 = {
-    "mode": "absolute",
-    "steps": [{"color": "green", "value": None}, {"color": "red", "value": 1}],
-}
+_SELECTOR = re.compile(r"\b(?P<metric>carp_\w+|up)\b(?:\{(?P<matchers>[^}]*)\})?")
+_SELECTED_GROUPS = 'group=~"$group|"'
+"""Matches the groups that the user has selected, and the series that have no group."""
+_ON_HOSTS = 'pod=""'
+_IN_CLUSTER = 'pod!=""'
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,29 +37,92 @@ class Panel:
     legend: str = ""
     unit: str = "short"
     description: str = ""
+    shows_faults: bool = False
+    """Whether a value of 1 or more is red."""
 
 
+def _read_alerts() -> dict[str, str]:
+    """Return the expression of each alert, for clusters in any namespace and for hosts."""
+    of_chart = (_ROOT / "charts/kubecarp/files/alerts.yaml").read_text()
+    of_hosts = (_ROOT / "examples/prometheus/kubecarp.yml").read_text()
+    rules = yaml.safe_load(of_chart.replace('namespace="$NAMESPACE"', _IN_CLUSTER))
+    rules += yaml.safe_load(of_hosts)["groups"][0]["rules"]
+    return {rule["alert"]: " ".join(rule["expr"].split()) for rule in rules}
+
+
+def _restrict(expression: str, matcher: str) -> str:
+    """Add a label matcher to each metric in the expression."""
+
+    def add(selector: re.Match[str]) -> str:
+        matchers = ", ".join(filter(None, [selector["matchers"], matcher]))
+        return f"{selector['metric']}{{{matchers}}}"
+
+    return _SELECTOR.sub(add, expression)
+
+
+def _on_hosts(alert: str) -> str:
+    """Return the expression of an alert for hosts, without the series of clusters."""
+    return _restrict(_ALERTS[alert], _ON_HOSTS)
+
+
+def _silent_groups() -> str:
+    """Return an expression for the groups of hosts whose sidecars are all down.
+
+    No operator names these groups, so we look for what the hosts reported last. A pair that has
+    been silent for longer counts as one group.
+    """
+    down = _on_hosts("SidecarDown")
+    reporting = f"carp_masters_seen{{{_ON_HOSTS}}}"
+    known = f"last_over_time({reporting}[1d]) and on (instance) {down}"
+    groups = f"{known} unless on (pair, group) {reporting}"
+    pairs = f"{down} unless on (job, pair) up{{{_ON_HOSTS}}} == 1"
+    return f"({groups}) or on (pair) ({pairs})"
+
+
+def _fault_panel(title: str, description: str, *expressions: str) -> Panel:
+    """Return a panel that counts the groups for which any of the expressions has a value."""
+    faults = " or ".join(f"({_restrict(one, _SELECTED_GROUPS)})" for one in expressions)
+    # If nothing reports, the panel has to show "No data" instead of 0.
+    zero = "0 * count(carp_masters_seen or carp_build_info or carp_operator_leader)"
+    query = f"count(count by (pair, group) ({faults})) or {zero}"
+    return Panel(title, "stat", 5, 4, query, description=description, shows_faults=True)
+
+
+_ALERTS = _read_alerts()
 PANELS = (
-    Panel("Groups", "stat", 4, 4, 'count(count by (group) (carp_masters_seen{group=~"$group"}))'),
     Panel(
+        "Groups",
+        "stat",
+        3,
+        4,
+        'count(count by (pair, group) (carp_masters_seen{group=~"$group"} '
+        'or carp_operator_group_members{group=~"$group"})) or vector(0)',
+    ),
+    _fault_panel(
         "Groups without a master",
-        "stat",
-        5,
-        4,
-        'count(max by (group) (carp_masters_seen{group=~"$group"}) == 0) or vector(0)',
+        "No member knows a master, or no sidecar of the group reports.",
+        _ALERTS["KubecarpNoMaster"],
+        _on_hosts("NoMaster"),
+        _silent_groups(),
     ),
-    Panel(
+    _fault_panel(
         "Groups with several masters",
-        "stat",
-        5,
-        4,
-        'count(max by (group) (carp_masters_seen{group=~"$group"}) > 1) or vector(0)',
+        "A split brain. On hosts, groups of the same name need different values of the label pair.",
+        _ALERTS["KubecarpMultipleMasters"],
+        _on_hosts("SeveralMasters"),
     ),
-    Panel("Hosts that report", "stat", 4, 4, "count(carp_build_info)"),
+    _fault_panel(
+        "Groups that cannot serve",
+        "A Service has no ready pod, health checks fail everywhere, or a master lacks an address.",
+        _ALERTS["KubecarpUnserved"],
+        _on_hosts("HealthCheckFailingEverywhere"),
+        _ALERTS["MasterWithoutAddress"],  # It is also a part of KubecarpAddressConflict.
+    ),
+    Panel("Hosts that report", "stat", 3, 4, "count(carp_build_info) or vector(0)"),
     Panel(
         "Longest takeover",
         "stat",
-        6,
+        3,
         4,
         "histogram_quantile(1, sum by (le) "
         '(increase(carp_takeover_seconds_bucket{group=~"$group"}[$__range])))',
@@ -71,8 +143,8 @@ PANELS = (
         "timeseries",
         16,
         8,
-        'sum by (group, check) (carp_health_check_passing{group=~"$group"})',
-        "{{group}}: {{check}}",
+        'sum by (pair, group, check) (carp_health_check_passing{group=~"$group"})',
+        "{{pair}} {{group}}: {{check}}",
         description=(
             "At 1, no other member could serve. "
             "The check endpoint passes on the nodes that have a pod of the Service."
@@ -83,8 +155,8 @@ PANELS = (
         "timeseries",
         8,
         8,
-        'sum by (group) (carp_client_list_failing{group=~"$group"})',
-        "{{group}}",
+        'sum by (pair, group) (carp_client_list_failing{group=~"$group"})',
+        "{{pair}} {{group}}",
         description="If no backup has the list, waiting clients hang after a failover.",
     ),
     Panel(
@@ -92,9 +164,13 @@ PANELS = (
         "state-timeline",
         24,
         6,
-        '1 - carp_health_check_passing{group=~"$group", check!="endpoint"} == 1',
-        "{{group}}: {{check}} on {{instance}}",
+        _restrict(
+            f"1 - ({_ALERTS['KubecarpHealthCheckFailing']} or {_on_hosts('HealthCheckFailing')})",
+            _SELECTED_GROUPS,
+        ),
+        "{{group}} {{check}} on {{node}}{{instance}}",
         description="It is empty while all checks pass.",
+        shows_faults=True,
     ),
     Panel(
         "Changes of state since the start",
@@ -120,9 +196,9 @@ PANELS = (
         "timeseries",
         8,
         8,
-        "sum by (group, reason) "
+        "sum by (pair, group, reason) "
         '(rate(carp_packets_rejected_total{group=~"$group"}[$__rate_interval]))',
-        "{{group}}: {{reason}}",
+        "{{pair}} {{group}}: {{reason}}",
         "pps",
     ),
     Panel(
@@ -152,6 +228,7 @@ PANELS = (
         8,
         "sum(1 - carp_agent_sidecar_up)",
         description="Only in Kubernetes.",
+        shows_faults=True,
     ),
     Panel(
         "Requests of agents to the API server",
@@ -267,15 +344,28 @@ def dashboard() -> str:
     return json.dumps(document, indent=1) + "\n"
 
 
+def _thresholds(panel: Panel) -> dict[str, Any]:
+    """Return the colours of a panel. Grafana's default is green, even for "No data"."""
+    steps: list[dict[str, Any]] = [{"color": "blue", "value": None}]
+    if panel.shows_faults:
+        steps.append({"color": "red", "value": 1})
+    return {"mode": "absolute", "steps": steps}
+
+
 def _panel(panel_id: int, panel: Panel) -> dict[str, Any]:
     defaults: dict[str, Any] = {"unit": panel.unit}
-    if panel.title.startswith(("Groups with", "Agents with")):
-        defaults["thresholds"] = _RED_FROM_1
+    if panel.kind != "timeseries":
+        defaults["color"] = {"mode": "thresholds"}
+        defaults["thresholds"] = _thresholds(panel)
+    is_number = panel.kind == "stat"
     target = {
         "refId": "A",
         "datasource": _DATASOURCE,
         "expr": panel.query,
         "legendFormat": panel.legend or "__auto",
+        # From a range, Grafana would show the last value, even if the series has long ended.
+        "instant": is_number,
+        "range": not is_number,
     }
     return {
         "id": panel_id,

@@ -10,7 +10,10 @@ groups:
         expr: up{job="kubecarp"} == 0
         for: 2m
       - alert: SeveralMasters  # two hosts answer for the same address
-        expr: sum by (pair, group) (carp_state{state="MASTER"}) > 1
+        # The second line is for a BSD or a firewall that stays master beside one of these hosts.
+        expr: |
+          sum by (pair, group) (carp_state{state="MASTER"}) > 1
+            or max by (pair, group) (min_over_time(carp_masters_seen[1m])) > 1
         for: 10s
       - alert: MasterWithoutAddress
         expr: carp_address_held == 0 and on (instance, group) carp_state{state="MASTER"} == 1

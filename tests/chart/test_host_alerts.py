@@ -74,6 +74,7 @@ CASES = {
     "a firewall is master": (ALL_BACKUPS | LIST_FAILS, set()),
     "a sidecar is silent": ({of("up", "b", group=""): "1 0x60"}, {"SidecarDown"}),
     "two masters": (member("b", is_master=True), {"SeveralMasters"}),
+    "a firewall is master too": ({of("carp_masters_seen", "a"): "2x60"}, {"SeveralMasters"}),
     "the address is gone": ({of("carp_address_held", "a"): "0x60"}, {"MasterWithoutAddress"}),
     "another host answers": ({of("carp_address_conflicts_total", "a"): "0x9 1x60"}, {"AddressConflict"}),
     "a wrong key": ({of("carp_packets_rejected_total", "b", reason="bad-digest"): "0+60x60"}, {"WrongKey"}),
