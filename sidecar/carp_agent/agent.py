@@ -335,7 +335,10 @@ class Agent:
     def _review_outdated(self, now: float) -> None:
         """Decide where this node steps back."""
         unwritten = self._rollout.unwritten
-        self._step_back.review(now, unwritten, self._view_file.backends or ())
+        self._step_back.review(
+            now, unwritten, self._view_file.backends or (), is_deleted=self._rollout.is_missing
+        )
+        self._view_file.follow_api(is_answered=not self._api_probe.error)
         self.stats.lacks_api = self._step_back.lacks_api
 
     def _review_readiness(self, now: float) -> None:

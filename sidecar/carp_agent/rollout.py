@@ -93,6 +93,11 @@ class Rollout:
         if self._missing_since is None:
             self._missing_since = now
 
+    @property
+    def is_missing(self) -> bool:
+        """Whether the API server has last reported that the CarpNode does not exist."""
+        return self._missing_since is not None
+
     def wanted(self, now: float) -> Version | None:
         """Return the version that should run, or None if the sidecar should keep what it has."""
         if self.node:

@@ -152,6 +152,7 @@ class ViewFile:
             connect(), *_USER_GROUPS, group_addresses_untrusted, self._changed.set
         )
         self._local_groups = frozenset[str]()
+        self._has_api = True
         self._started_watches: set[str] = set()
 
         self._covers_api = False
@@ -184,6 +185,12 @@ class ViewFile:
         """
         if own_groups != self._local_groups:
             self._local_groups = own_groups
+            self._changed.set()
+
+    def follow_api(self, *, is_answered: bool) -> None:
+        """Note whether the API server answers this node, which a silent watch cannot show."""
+        if is_answered != self._has_api:
+            self._has_api = is_answered
             self._changed.set()
 
     def end(self) -> None:
@@ -358,6 +365,7 @@ class ViewFile:
             addresses=tuple(sorted(assigned.values())),
             spread=self._local_spread(),
             reset_after=self._reset_limits(),
+            is_current=self._has_api and not (self._services.delay or self._slices.delay),
         )
         if grants := [service.grant for service in services.values() if service.grant]:
             self._ensure_watch("the CarpGroups of users", self._user_groups.run)

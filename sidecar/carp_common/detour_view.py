@@ -182,6 +182,13 @@ class View(NamedTuple):
     """With ``egress``: the addresses of nodes and of users' groups, and the networks of pods."""
     is_followed: bool = True
     """False if the agent's heartbeat has stopped, so that kube-proxy may know the pods better."""
+    is_current: bool = True
+    """False while the agent knows that it does not get the changes from the API server."""
+    draining_sizes: tuple[int, ...] = ()
+    """The address lengths of the families in which this node takes no new clients.
+
+    The detour finds that out itself (``carp_detour.continuity``), so it is not in the file.
+    """
 
     def reset_limits(self) -> defaultdict[bytes, float | None]:
         """Map any packed address to its ``resetAfter``. None stands for the detour's own time."""
@@ -262,8 +269,8 @@ def encode(view: View) -> bytes:
         [group if group.tcp_only else group[:2] for group in view.spread],
         *view.reset_after,
     ]
-    if view.egress:  # An object at the end has the fields that most clusters do not need.
-        fields.append({"egress": view.egress, "inside": view.inside})
+    if view.egress or not view.is_current:  # An object at the end has the fields that are rare.
+        fields.append({"egress": view.egress, "inside": view.inside, "current": view.is_current})
     header = json.dumps(fields, separators=(",", ":")).encode()
     return b"".join([header, b"\n", *map(encode_frontend, view.frontends)])
 
@@ -315,6 +322,7 @@ def decode_untrusted(data: bytes, known: dict[int, Frontend] | None = None) -> V
             reset_after=reset_after,
             egress=tuple(map(Egress.decode_untrusted, named.get("egress", ()))),
             inside=tuple(map(str, named.get("inside", ()))),
+            is_current=bool(named.get("current", True)),
         )
     except (TypeError, KeyError, OverflowError, RecursionError) as error:
         raise ValueError(str(error)) from error

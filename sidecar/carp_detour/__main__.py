@@ -14,6 +14,7 @@ from pathlib import Path
 from carp_common.logs import LEVELS, Log
 from carp_common.output import printable
 from carp_detour import __version__
+from carp_detour.avoid.proxy_lag import ProxyLag
 from carp_detour.avoid.translator import Translator
 from carp_detour.egress.part import EgressPart
 from carp_detour.forward.drainer import Drainer
@@ -43,7 +44,8 @@ def _parts(folder: Path, control_socket: str, reset_after_s: float) -> list[Part
     translator = Translator()
     drainer = Drainer(folder)
     waker = Waker(drainer, control_socket, reset_after_s)
-    return [translator, Spreader(), drainer, Resetter(translator), waker, EgressPart(folder)]
+    resetter = Resetter(translator)
+    return [translator, Spreader(), drainer, resetter, waker, EgressPart(folder), ProxyLag()]
 
 
 def build_parser() -> argparse.ArgumentParser:

@@ -18,6 +18,7 @@ Whenever an input changes, the loop passes both to each part: ``Translator`` rou
 to living pods, ``Spreader`` lets several nodes serve one address, ``Drainer`` forwards open
 connections after an address has moved, ``Resetter`` resets this node's connections to dead pods,
 and ``Waker`` finds the clients whose connections were lost with another node.
+``EgressPart`` gives pods a fixed source address, and ``ProxyLag`` reports an outdated kube-proxy.
 
 Once a second, the loop also renews the leases of the rules and writes the status. So if this
 process hangs or is killed, the node falls back to plain kube-proxy. An error in one step is
@@ -53,6 +54,7 @@ from carp_common.logs import Log
 from carp_common.status.codes import Code
 from carp_common.times import write_time
 from carp_detour import STATUS_FILE
+from carp_detour.continuity import ProxyAbsence, deleted_hosts
 from carp_detour.kernel.proxy import check_proxy
 from carp_detour.kernel.uplink import own_subnets
 from carp_detour.liveness.hosts import RESET_AFTER_S
@@ -96,7 +98,7 @@ class DetourLoop:
         self._report = HostReport()
         self._view: View | None = None
         self._full_view: View | None = None
-        """The view, completed with the subnets of this node."""
+        """The view, completed with what this node knows itself."""
         self._full_view_source: View | None = None
         """The view from which ``_full_view`` was made."""
         self._service_addresses = frozenset[bytes]()
@@ -107,6 +109,9 @@ class DetourLoop:
         self._unsupported_reason = "it is not known whether kube-proxy runs on this node"
         """Why the detour's rules cannot work on this node. It is empty if they can."""
         self._without_rules: tuple[int, ...] = ()
+        self._proxy_absence = ProxyAbsence(self._netfilter)
+        self._is_on = False
+        """Whether the parts have their rules, which they keep for a while without kube-proxy's."""
         self._check_proxy_at = 0.0
         self._applied: tuple[View, HostSnapshot] | None = None
         self._problems: dict[object, str] = {}
@@ -152,7 +157,7 @@ class DetourLoop:
         if is_due or "view" not in self._problems:
             self._attempt("view", f"reading {VIEW_FILE}", self._read_view)
         if is_due or self._view is not self._full_view_source:
-            self._attempt("subnets", "reading the addresses of this node", self._read_subnets)
+            self._attempt("subnets", "reading the addresses of this node", self._complete_view)
         has_changed = self._apply()
         if is_due:
             self._renew()
@@ -187,10 +192,14 @@ class DetourLoop:
         view = self._view or View("")
         own = [size for size in view.sizes() if view.node in view.node_addresses(size)]
         reason, self._without_rules = check_proxy(self._netfilter, view.sizes(), own)
+        if not reason:
+            self._proxy_absence.reset(time.monotonic())
         if reason == self._unsupported_reason:
             return
         self._unsupported_reason = reason
-        if reason:
+        if reason and self._without_rules and self._is_on:
+            self._log.info(f"this node takes no new clients, because {reason}")
+        elif reason:
             self._log.info(f"the detour only reports dead hosts, because {reason}")
         else:
             self._log.info("the detour is on")
@@ -215,14 +224,19 @@ class DetourLoop:
         elif self._view is not None and self._view.frontends and time.monotonic() > self._stale_at:
             self._drop_frontends(_NO_VIEW)
 
-    def _read_subnets(self) -> None:
+    def _complete_view(self) -> None:
         is_new = self._view is not self._full_view_source
         self._full_view_source = self._view
         if self._view is None:
             return
         if is_new:
             self._service_addresses = frozenset(map(packed, self._view.addresses))
+        known_hosts = self._full_view.hosts if self._full_view else ()
+        deleted = deleted_hosts(self._view, known_hosts, self._prober.snapshot or HostSnapshot())
+        is_deleted = any(host.name == self._view.node for host in deleted)
         full_view = self._view._replace(
+            hosts=self._view.hosts + deleted,
+            draining_sizes=(4, 16) if is_deleted else self._without_rules,
             subnets=own_subnets(self._service_addresses),
             resets_by_default=self._resets_by_default,
             is_followed=not (self._view.spread and self._misses_heartbeat()),
@@ -254,7 +268,10 @@ class DetourLoop:
         # results to mark the pods of dead hosts as not ready, which works with any proxy.
         self._prober.view = self._full_view
         view = self._full_view
-        if self._unsupported_reason:
+        self._is_on = not self._unsupported_reason or (
+            bool(self._without_rules) and self._proxy_absence.keeps_rules(view, time.monotonic())
+        )
+        if not self._is_on:
             view = View(view.node, problem=self._unsupported_reason)
         snapshot = self._prober.snapshot
         if snapshot is None or (view, snapshot) == self._applied:
@@ -262,15 +279,13 @@ class DetourLoop:
         self._applied = view, snapshot
         for part in self._parts:
             self._attempt(part, "changing the rules", partial(self._update, part, view, snapshot))
-        messages = self._report.follow(
-            snapshot, write_time(time.time()), has_rules=not self._unsupported_reason
-        )
+        messages = self._report.follow(snapshot, write_time(time.time()), has_rules=self._is_on)
         for host, message in messages.items():
             self._log.info(message, event="host", host=host)
         return True
 
     def _update(self, part: Part, view: View, snapshot: HostSnapshot) -> None:
-        self._update_part(part, view, HostSnapshot() if self._unsupported_reason else snapshot)
+        self._update_part(part, view, snapshot if self._is_on else HostSnapshot())
 
     def _update_part(self, part: Part, view: View, snapshot: HostSnapshot) -> None:
         """Pass the inputs to one part. The adapter for earlier releases overrides this."""

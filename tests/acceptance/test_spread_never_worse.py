@@ -3,6 +3,7 @@
 import contextlib
 import math
 import time
+from collections import Counter, defaultdict
 
 import pytest
 
@@ -20,6 +21,9 @@ pytestmark = [
     pytest.mark.timeout(900),
     pytest.mark.timing,
 ]
+
+TOTALS = defaultdict(Counter)
+"""The losses in all events so far."""
 
 
 @pytest.fixture(scope="module")
@@ -47,16 +51,22 @@ def targets(site, ipv4):
 
 
 def assert_no_worse(counts):
+    for target, lost in counts.items():
+        TOTALS[target] += lost
+    compare(counts)
+
+
+def compare(counts):
     """Which requests meet a dying pod is chance, and so is which flows keep their pod when the address moves.
 
-    Those counts may differ by two standard deviations. But spread must move no flow if none moves without it.
+    Those counts may differ by less than two standard deviations. But spread must move no flow if none moves without it.
     """
     for policy in POLICIES:
         on, off = counts[policy, ON], counts[policy, OFF]
         assert on["connections"] <= off["connections"], policy
         assert off["flows"] or not on["flows"], policy
         for kind in ("flows", "requests"):
-            assert on[kind] - off[kind] <= 2 * math.sqrt(on[kind] + off[kind]), (policy, kind)
+            assert on[kind] - off[kind] < max(1, 2 * math.sqrt(on[kind] + off[kind])), (policy, kind)
 
 
 def a_rollout_without_pre_stop(site):
@@ -198,3 +208,12 @@ def test_downloads_over_a_path_with_a_small_mtu(site, targets, ipv6, policy):
         stalled, errors = narrow_downloads(site, address).values()
         assert stalled == 0
         assert errors > 0
+
+
+def test_all_events_together():
+    """A small disadvantage passes the margin of each event, but not that of their sum."""
+    assert TOTALS, "this test needs the others of its file"
+    print(*(f"\n  {policy:7} {spread:4}: {dict(lost)}" for (policy, spread), lost in TOTALS.items()))
+    compare(TOTALS)
+    on, off = (sum(TOTALS[policy, spread].total() for policy in POLICIES) for spread in (ON, OFF))
+    assert on <= off

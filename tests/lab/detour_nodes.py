@@ -222,6 +222,7 @@ class Nodes(contextlib.ExitStack):
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
         connection = self.enter_context((origin or self.lab.client.namespace).socket(family, kind))
         connection.settimeout(WAIT_S)
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, bool(port))
         connection.bind(("", port))
         connection.connect((address, 80))
         return connection

@@ -17,6 +17,7 @@ from lab.sidecar import VIP4, VIP6, wait_single_master
 pytestmark = pytest.mark.needs("netns", "nft")
 
 TCP, UDP = socket.SOCK_STREAM, socket.SOCK_DGRAM
+PODS = {4: packed("10.244.0.2"), 16: packed("fd44::2")}
 IP_MTU_DISCOVER = 10
 COUNT = 40
 """Of 40 clients, one of three nodes gets none in one of three million runs."""
@@ -39,7 +40,7 @@ def fields(members="abc", terminating="", **settings):
             packed(address),
             protocol,
             80,
-            tuple(pod._replace(address=packed(address)) for pod in pods),
+            tuple(pod._replace(address=PODS[len(packed(address))]) for pod in pods),
             **settings,
         )
         for address in ADDRESSES
@@ -184,7 +185,6 @@ def test_own_pods_serve_only_allowed_clients_and_only_while_every_pod_has_a_shar
         nodes.view["frontends"] = tuple(
             frontend._replace(
                 policy_local=False,
-                endpoints=tuple(pod._replace(address=pods[len(frontend.address)]) for pod in frontend.endpoints),
                 sources=tuple(one for one in frontend.sources if one.max_prefixlen == 8 * len(frontend.address)),
             )
             for frontend in nodes.view["frontends"]
@@ -198,7 +198,6 @@ def test_own_pods_serve_only_allowed_clients_and_only_while_every_pod_has_a_shar
 
         wait_until(lambda: seen() == expected, 20, f"the pods see {expected}", 0.3)
 
-    pods = {4: packed("10.244.0.2"), 16: packed("fd44::2")}
     client = {lab.client.address(4), lab.client.address(6)}
     nodes.elect()
     show("abc")

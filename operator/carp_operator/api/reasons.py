@@ -362,6 +362,9 @@ class Note(StrEnum):
     LOGGED = "Logged"
     """The sidecar or the agent has logged a warning in the last 15 minutes, which may be over.
     ``doctor`` shows older ones too."""
+    OUTDATED_PROXY = "OutdatedProxy"
+    """kube-proxy on the node has lacked a ready pod for 20 s, so it may send clients to former
+    pods. No address moves for that. Remedy: Read its log, or restart it."""
     NO_PING = "NoPing"
     """The node would not notice the death of others. Remedy: Allow pings between the nodes."""
     RESETS_IN_HANDOVER = "ResetsInHandover"

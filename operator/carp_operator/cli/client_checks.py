@@ -8,7 +8,7 @@ import contextlib
 import errno
 import socket
 from collections.abc import Callable, Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Executor, ThreadPoolExecutor
 from typing import Any, NamedTuple
 
 from carp_operator.api.outages import outage_of, read_outages
@@ -16,12 +16,12 @@ from carp_operator.api.service import Service
 from carp_operator.groups.doubts import unheard_members
 
 from .findings import Finding, Level
+from .share_checks import TIMEOUT_S, Trial, try_shares
 from .snapshot import GroupSnapshot, Snapshot
 from .text import listed
 
-_TIMEOUT_S = 2.5
-"""Long enough for one repetition of a lost SYN."""
 _PARALLEL_CONNECTIONS = 128
+_NO_ROUTE = (errno.ENETUNREACH, errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL)
 _DISCARD_PORT = 9
 """The port of a Service that exists only for egress."""
 
@@ -34,6 +34,8 @@ class _Target(NamedTuple):
     group: GroupSnapshot
     address: str
     port: int
+    slots: Mapping[str, int]
+    """The slots of each node that has a share of the clients. Empty unless it is spread."""
 
     def __str__(self) -> str:
         host = f"[{self.address}]" if ":" in self.address else self.address
@@ -43,7 +45,7 @@ class _Target(NamedTuple):
 def connect(address: str, port: int) -> int:
     """Open a TCP connection and close it. Return 0, or the number of the error."""
     try:
-        socket.create_connection((address, port), _TIMEOUT_S).close()
+        socket.create_connection((address, port), TIMEOUT_S).close()
     except OSError as error:
         return error.errno or errno.ETIMEDOUT
     return 0
@@ -52,20 +54,27 @@ def connect(address: str, port: int) -> int:
 def check_services(snapshot: Snapshot, policies_of: Policies) -> tuple[int, list[Finding]]:
     """Return how many addresses of Services answer, and a note for each one that does not."""
     targets = list(_targets(snapshot))
-    with ThreadPoolExecutor(_PARALLEL_CONNECTIONS) as threads:
-        errors = list(threads.map(lambda target: connect(target.address, target.port), targets))
-    answered = errors.count(0)
+    with (
+        ThreadPoolExecutor(_PARALLEL_CONNECTIONS) as connections,
+        ThreadPoolExecutor(_PARALLEL_CONNECTIONS) as threads,
+    ):
+        trials = list(threads.map(lambda target: _try(target, connections), targets))
+    answered = sum(not any(trial.errors) for trial in trials)
     # A refusal is an answer of the node, so it proves the way there too.
-    has_way = answered > 0 or errno.ECONNREFUSED in errors
+    has_way = any(error in (0, errno.ECONNREFUSED) for trial in trials for error in trial.errors)
     findings = []
-    for target, error in zip(targets, errors, strict=True):
-        if error:
+    for target, trial in zip(targets, trials, strict=True):
+        if all(trial.errors):
+            error = trial.errors[0]
             result = "refuses connections" if error == errno.ECONNREFUSED else "does not answer"
-            cause = _known_cause(target, snapshot) or _likely_causes(
-                target, error, policies_of, has_way=has_way
+            cause = _known_cause(target, snapshot) or (
+                _likely_causes(target, error, policies_of, has_way=has_way)
+                + _spread_hint(target, error, policies_of)
             )
             message = f"{target} {result} from this computer; {cause}"
             findings.append(Finding(Level.NOTE, target.service.key, message))
+        elif any(trial.errors):
+            findings.append(Finding(Level.NOTE, target.service.key, _partly_failing(target, trial)))
     if answered and (node := _own_node(snapshot)):
         message = (
             "this computer is that node, whose kube-proxy leads straight to the pods; to test the "
@@ -73,6 +82,50 @@ def check_services(snapshot: Snapshot, policies_of: Policies) -> tuple[int, list
         )
         findings.append(Finding(Level.NOTE, node, message))
     return answered, findings
+
+
+def _try(target: _Target, connections: Executor) -> Trial:
+    if len(target.slots) > 1:
+        return try_shares(target.address, target.port, target.slots, connections)
+    return Trial([connections.submit(connect, target.address, target.port).result()])
+
+
+def _partly_failing(target: _Target, trial: Trial) -> str:
+    """Return the message for a spread address at which only some connections are answered."""
+    checks = "the route back to this computer, the firewall, kube-proxy and the pods"
+    if trial.failing_nodes:
+        return (
+            f"{target} does not answer the clients that are spread to "
+            f"{listed(trial.failing_nodes)}; check {checks} there. Meanwhile, `kubectl carp "
+            f"maintenance {trial.failing_nodes[0]} on` takes its share away"
+        )
+    failed = sum(map(bool, trial.errors))
+    return (
+        f"{target} has failed {failed} of {len(trial.errors)} connections from this computer, but "
+        f"not those of one node, unless a NAT hides that; check {checks} on "
+        f"{listed(sorted(target.slots))}"
+    )
+
+
+def _spread_hint(target: _Target, error: int, policies_of: Policies) -> str:
+    """Return a further sentence for a spread address at which no node answers."""
+    if not target.slots or error in _NO_ROUTE:
+        return ""
+    # The policies of a CNI plugin's own kinds have the same effect, and some of them reject.
+    names = _isolating_policies(target.service, policies_of)
+    policy = f"the NetworkPolicy {listed(names)}" if names else "a NetworkPolicy"
+    return (
+        f". The address is spread to {listed(sorted(target.slots))}, so {policy} sees the "
+        "address of the client instead of that of a node, and has to allow it"
+    )
+
+
+def _isolating_policies(service: Service, policies_of: Policies) -> list[str]:
+    return [
+        policy["metadata"]["name"]
+        for policy in policies_of(service.namespace)
+        if _may_isolate(policy.get("spec") or {}, service.selector)
+    ]
 
 
 def _own_node(snapshot: Snapshot) -> str:
@@ -112,7 +165,14 @@ def _targets(snapshot: Snapshot) -> Iterator[_Target]:
             continue
         for address in map(str, service.addresses):
             if address in groups:
-                yield _Target(service, groups[address], address, min(ports))
+                group = groups[address]
+                yield _Target(service, group, address, min(ports), _slots(snapshot, group, address))
+
+
+def _slots(snapshot: Snapshot, group: GroupSnapshot, address: str) -> dict[str, int]:
+    master = snapshot.carp_nodes.get(group.master)
+    report = master.detour.spread.get(address) if master else None
+    return {node: slots for node, slots in report.slots.items() if slots} if report else {}
 
 
 def _known_cause(target: _Target, snapshot: Snapshot) -> str:
@@ -138,17 +198,12 @@ def _likely_causes(target: _Target, error: int, policies_of: Policies, *, has_wa
             "check that the pods listen at the targetPort of the Service, and that no firewall on "
             f"{master} rejects the port"
         )
-    if error in (errno.ENETUNREACH, errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL):
+    if error in _NO_ROUTE:
         return "it has no route to that address, so try from the network of your clients"
     causes = []
     if service.has_source_ranges:
         causes.append("its loadBalancerSourceRanges")
-    policies = [
-        policy["metadata"]["name"]
-        for policy in policies_of(service.namespace)
-        if _may_isolate(policy.get("spec") or {}, service.selector)
-    ]
-    if policies:
+    if policies := _isolating_policies(service, policies_of):
         causes.append(f"the NetworkPolicy {listed(policies)}")
     causes.append(f"the firewall of {master}")
     causes.append(f"the kube-proxy and the conntrack limit of {master}")

@@ -64,6 +64,8 @@ def _member_warnings(report: GroupReport) -> Iterator[NodeWarning]:
 def _detour_warnings(detour: DetourReport, ready_nodes: Container[str]) -> Iterator[NodeWarning]:
     if detour.hangs:
         yield NodeWarning(Note.DETOUR_PROBLEM, detour.reason)
+    if detour.outdated_proxy:
+        yield NodeWarning(Note.OUTDATED_PROXY, detour.outdated_proxy, is_urgent=True)
     for problem in detour.problems:
         if problem not in detour.handover_warnings:
             yield NodeWarning(Note.DETOUR_PROBLEM, problem)

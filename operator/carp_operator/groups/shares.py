@@ -20,7 +20,7 @@ from .doubts import doubt_about, unheard_members
 _REMEDIES: Mapping[str, str] = {
     SpreadReason.FILTERED: (
         "packets of clients do not arrive there; let switch, hypervisor, firewall and rp_filter "
-        "pass their addresses"
+        "pass their addresses, and TCP of which they see one direction"
     ),
     SpreadReason.NO_DETOUR: (
         "no detour of this version answers there; run it, allow pings, and keep the InternalIPs "
@@ -38,6 +38,7 @@ _DEMOTED = "Demoted"
 _NO_POD = "NoPod"
 _CAUSES: Mapping[str, str] = {
     _NOT_READY: "it is not a ready member",
+    "Draining": "it takes no new clients, because it lacks the rules of kube-proxy or its Node",
     _DEMOTED: "it is demoted, for example by a cordon or maintenance",
     SpreadReason.PENDING: "the master is still testing the path, or sees no ready pod there",
 }
@@ -169,9 +170,8 @@ def _reported_shares(report: SpreadReport) -> Iterator[Share]:
             yield Share(node, round(100 * slots / total, 1))
         else:
             reason = report.reasons[node]
-            yield Share(
-                node, 0.0, reason, _WITHOUT_POD if reason == _NO_POD else _REMEDIES.get(reason, "")
-            )
+            messages = {_NO_POD: _WITHOUT_POD, **_CAUSES, **_REMEDIES}
+            yield Share(node, 0.0, reason, messages.get(reason, ""))
 
 
 def _inferred_shares(

@@ -4,6 +4,7 @@ A node is out of date in two cases. If it cannot write its configuration, that c
 whose entries have changed. If it cannot reach the API server or is refused, that concerns the
 groups of Services, because kube-proxy keeps sending clients to pods that may be gone. Other groups
 need no API server, and may have members outside the cluster, to which every outage would move them.
+A deleted node steps back in the groups of Services too, as soon as one that cannot write.
 
 The node then demotes itself, so it serves only if no other node can. Its own fault looks like
 one that all nodes have. So a change that could move the addresses waits for longer than the
@@ -68,12 +69,14 @@ class OutdatedGroups:
         is_answered: bool,
         unwritten: Collection[str] = (),
         service_addresses: Collection[str] = (),
+        is_deleted: bool = False,
     ) -> frozenset[str]:
         """Return the groups to demote.
 
         ``silent_s`` is how long this node has been cut off from the API server, and ``is_answered``
         says whether the last probe got an answer. ``unwritten`` are the groups whose new entries
         the sidecar's file lacks. ``service_addresses`` is empty until the Services are listed.
+        ``is_deleted`` says that the CarpNode is gone, which follows the deletion of the Node.
 
         A master gets the demotion last and loses it first. In an outage of all nodes, it therefore
         never ranks below a backup, and no address moves.
@@ -81,6 +84,8 @@ class OutdatedGroups:
         self._of_services = {
             group.name for group in groups if self._serves_services(group, service_addresses)
         }
+        if is_deleted:
+            unwritten = self._of_services.union(unwritten)
         self._unwritten_since = {name: self._unwritten_since.get(name, now) for name in unwritten}
         outdated_before = self._outdated_at
         self._outdated_at = {}

@@ -41,7 +41,14 @@ class StepBack:
         except PARSE_ERRORS:
             self._groups = []
 
-    def review(self, now: float, unwritten: Collection[str], addresses: Collection[str]) -> None:
+    def review(
+        self,
+        now: float,
+        unwritten: Collection[str],
+        addresses: Collection[str],
+        *,
+        is_deleted: bool = False,
+    ) -> None:
         """Decide again. ``addresses`` are those of the Services."""
         error = self._probe.error
         silent_s = max(0.0, now - self._probe.cut_off_since)
@@ -52,9 +59,11 @@ class StepBack:
             is_answered=not error,
             unwritten=unwritten,
             service_addresses=addresses,
+            is_deleted=is_deleted,
         )
         self.lacks_api = error if silent_s >= MASTER_SILENCE_S else ""
-        self._is_waiting = bool(silent_s or unwritten or self.desired or self._demoted)
+        has_cause = silent_s or unwritten or (is_deleted and self._groups)
+        self._is_waiting = bool(has_cause or self.desired or self._demoted)
 
     def next_at(self, now: float) -> float:
         """Return when to call ``review`` again at the latest."""

@@ -49,7 +49,9 @@ _FIB_OIF = 1
 _FIB_ADDRESS_TYPE = 3
 _META_PROTOCOL = 1
 META_PRIORITY = 2
+_META_IIFTYPE = 8
 _META_IIFKIND = 26
+_PAYLOAD_LL_HEADER = 0
 _CT_STATE = 0
 _INVALID = 0x1
 _NEW = 0x8
@@ -66,6 +68,7 @@ _DYNSET_DELETE = 2
 _VERDICT_RETURN = -5
 _REJECT_TCP_RST = 1
 _LOCAL = struct.pack("=I", 2)  # RTN_LOCAL
+_ETHERNET = struct.pack("=H", 1)  # ARPHRD_ETHER
 _KIND_BYTES = 16
 _TEE_REVISION = 1
 _TEE_INFO_BYTES = 40
@@ -95,6 +98,7 @@ SEND_COPY = nft.expression("dup", nft.number(_DUP_SREG_ADDR, nft.REGISTER))
 The copy's TTL is lower by one, and conntrack ignores the copy. Tables of the family ``inet`` cannot
 copy packets, so each IP version needs its own table.
 """
+MAC = nft.Type(code=9, size=6)
 LOAD_ETHER_TYPE = nft.meta(_META_PROTOCOL)
 ETHER_TYPE = nft.Type(code=10, size=2)
 """The key type of a set that works as an on/off flag for rules.
@@ -293,6 +297,12 @@ def arrives_on(index: int, comparison: int = nft.EQUAL) -> bytes:
 def arrives_on_kind(kind: bytes) -> bytes:
     """Match packets that have arrived on a device of this kind, such as ``veth``."""
     return nft.match(nft.meta(_META_IIFKIND), kind.ljust(_KIND_BYTES, b"\0"))
+
+
+def source_mac() -> bytes:
+    """Load the source MAC. This matches only packets that have arrived over Ethernet."""
+    is_ethernet = nft.match(nft.meta(_META_IIFTYPE), _ETHERNET)
+    return is_ethernet + nft.payload(_PAYLOAD_LL_HEADER, MAC.size, MAC.size)
 
 
 def set_meta(key: int) -> bytes:

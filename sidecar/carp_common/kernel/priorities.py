@@ -81,6 +81,8 @@ EGRESS_PROBES_RETURNED = 1000
 # 0: the firewall of the host, and NetworkPolicies.
 # Up to 100: IPVS takes the packets of its Services.
 
+KEEP_NAT = 100
+"""Input: this NAT chain has no rules, and only keeps the NAT of the kernel switched on."""
 CLOSED_HOST_PORTS = 150
 """Input: a packet that is still here is for a program of this host, and not for a Service."""
 

@@ -29,7 +29,7 @@ _TTL = 64
 
 
 class Segment(NamedTuple):
-    """A TCP segment that has the flag ACK and no data. The addresses are packed."""
+    """A TCP segment without data. The addresses are packed."""
 
     source: bytes
     source_port: int
@@ -37,6 +37,7 @@ class Segment(NamedTuple):
     destination_port: int
     sequence: int = 0
     acknowledged: int = 0
+    flags: int = ip.ACK
 
 
 def tickle(
@@ -91,8 +92,9 @@ def encode(segment: Segment, *, with_syn: bool) -> bytes:
 
     With the flag SYN, Linux firewalls let it through even if its numbers are outdated or unknown.
     """
-    flags = ip.SYN | ip.ACK if with_syn else ip.ACK
-    source, source_port, destination, destination_port, sequence, acknowledged = segment
+    source, source_port, destination, destination_port, sequence, acknowledged, flags = segment
+    if with_syn:
+        flags |= ip.SYN
     fields = source_port, destination_port, sequence, acknowledged, _DATA_OFFSET, flags, _WINDOW
     pseudo_header = source + destination + struct.pack("!HH", socket.IPPROTO_TCP, _TCP.size)
     tcp_checksum = checksum(pseudo_header + _TCP.pack(*fields, 0))

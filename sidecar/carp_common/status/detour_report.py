@@ -30,7 +30,9 @@ _SHARE = Record(
     slots=Number(
         "How many of the 512 slots the node has. A slot is a fixed share of the clients.", 0, 512
     ),
-    reason=Text("Why the node has no slots: Avoided, NoDetour, Filtered or NoPod.", longest=64),
+    reason=Text(
+        "Why the node has no slots: Avoided, NoDetour, Filtered, Draining or NoPod.", longest=64
+    ),
     required=("name", "slots"),
 )
 _SPREAD = Record(
@@ -58,6 +60,7 @@ DETOUR_REPORT = Record(
     clusterIPs=Flag("Whether detour.clusterIPs is on."),
     cilium=Flag("Whether Cilium runs on the node, and so balances the connections of its pods."),
     problems=ListOf("The current errors of the detour.", MESSAGE, most=8),
+    outdatedProxy=Text("Names a ready pod that kube-proxy has lacked for long.", longest=1024),
     isolated=Flag("True if most hosts do not answer, so that this node suspects its own network."),
     avoidedHosts=ListOf(
         "The hosts that have stopped answering. If the detour is active, their pods get no "
@@ -159,6 +162,7 @@ class DetourReport:
     cluster_ips: bool = False
     cilium: bool = False
     isolated: bool = False
+    outdated_proxy: str = ""
     egress: Mapping[tuple[str, str], EgressReport] = field(default_factory=dict)
     """The reports about egress, by Service and address."""
     own_addresses: tuple[str, ...] = ()

@@ -119,10 +119,14 @@ def _translate(
         # The source ranges come first, so that no forbidden client reaches the rule that
         # translates.
         yield from _source_ranges(table, version, external)
-        yield from _select_frontends(table, version, "external", external, forward_mark)
+    if masqueraded := [frontend for frontend in external if not frontend.policy_local]:
+        yield from _select_frontends(table, version, "external", masqueraded, forward_mark)
         # The pod may be on another node, and its replies have to come back through this one. Every
         # client is therefore masqueraded.
-        yield from _masquerade(table, version, "external", external, conditions=[b""])
+        yield from _masquerade(table, version, "external", masqueraded, conditions=[b""])
+    if local := [frontend for frontend in external if frontend.policy_local]:
+        # The pod has to see the client, and the mark would make kube-proxy masquerade it.
+        yield from _select_frontends(table, version, "external", local, mark=0, name="local")
     if internal:
         yield from _select_frontends(table, version, "internal", internal, mark=0)
         yield from _masquerade_internal(version, internal, node)
@@ -340,9 +344,14 @@ def _source_ranges(
 
 
 def _select_frontends(
-    table: nft.Table, version: ip.Version, side: str, frontends: Sequence[Frontend], mark: int
+    table: nft.Table,
+    version: ip.Version,
+    side: str,
+    frontends: Sequence[Frontend],
+    mark: int,
+    name: str = "",
 ) -> Iterator[bytes]:
-    name = f"{side}{version.number}"
+    name = f"{name or side}{version.number}"
     yield table.set(name, version.frontend_type, size=len(frontends))
     yield from table.elements(name, [element(encode_key(frontend.key)) for frontend in frontends])
     # nft: KEY @external4 meta mark set meta mark | MARK goto draw4

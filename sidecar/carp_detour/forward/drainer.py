@@ -177,6 +177,7 @@ class Drainer:
     ) -> list[str]:
         """Update the table of each address family, and return the error messages."""
         problems = []
+        view, _ = self._planned
         for address_length, table in self._tables.items():
             in_use = (
                 address
@@ -186,6 +187,7 @@ class Drainer:
             claimed = claims.of_addresses(
                 in_use, (address for address in local_vips if len(address) == address_length)
             )
+            claimed = claimed._replace(is_draining=address_length in view.draining_sizes)
             try:
                 table.reconcile(self._rings.get(address_length), claimed, addresses, now)
             except OSError as error:

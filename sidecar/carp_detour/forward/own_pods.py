@@ -1,26 +1,32 @@
-"""Lets a node serve the TCP clients of its slots from its own pods, with the policy ``Cluster``.
+"""Lets a node serve the TCP clients of its slots from its own pods.
 
 The rules are those that avoid dead pods (``translation_rules.py``), in a table of their own. Like
 kube-proxy, they check the source ranges and masquerade the client. They apply only to a packet that
 the master has assigned to this node, which its TTL shows. So kube-proxy still chooses for clients
 inside the cluster, and while the master serves alone.
+
+With the policy ``Local``, kube-proxy chooses the same pods, so the rules are needed only until it
+has them all, and do not masquerade.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from carp_common.detour_view import Frontend
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel import priorities
 from carp_common.kernel.netfilter import Netfilter
+from carp_detour.avoid.proxy_pods import ProxyReader
 from carp_detour.avoid.translation_rules import translate_external
 from carp_detour.forward.slot_rules import ASSIGNED_TTLS, LEASE_S
+from carp_detour.kernel.access import Kernel
 from carp_detour.kernel.forward_mark import forward_mark
 from carp_detour.kernel.leases import Lease
 from carp_detour.kernel.table import KernelTable
 
 TABLE = nft.Table(nft.INET, "kubecarp-own-pods")
 LEASE = Lease(TABLE, "lease", LEASE_S, b"carp-own")
+_READ_PROXY_S = 5.0
 
 
 def build(frontends: Sequence[Frontend], mark: int) -> list[bytes]:
@@ -42,6 +48,52 @@ def build(frontends: Sequence[Frontend], mark: int) -> list[bytes]:
         for ttl in ASSIGNED_TTLS
     ]
     return [*messages, *translate_external(TABLE, frontends, mark), *LEASE.grant(ip.VERSIONS)]
+
+
+class OwnPodsFilter:
+    """Decides whether the view or kube-proxy is right about a pod of this node.
+
+    Either can be out of date. If kube-proxy has had a pod and dropped it, it is ahead of the view.
+    If it has never had the pod, it is behind, unless the agent knows that it has lost the API
+    server. Even then the first search does not count, because the pod may be new. And the view
+    counts for as long as kube-proxy agrees, which may lead to former pods on other nodes.
+    """
+
+    def __init__(self, kernel: Kernel) -> None:
+        self._proxy = ProxyReader(kernel, _READ_PROXY_S, is_thrifty=True)
+        self._sought = frozenset[bytes]()
+        """The pods for which the rules of kube-proxy were last searched."""
+        self._missing = frozenset[bytes]()
+        """Those among them that kube-proxy lacks, although they are not new."""
+        self._once_found = frozenset[bytes]()
+
+    def select(
+        self, frontends: Sequence[Frontend], now: float, *, is_current: bool
+    ) -> Iterator[Frontend]:
+        """Yield the frontends that need our rules, without the pods that are known to be gone."""
+        self._once_found &= _pods_of(frontends)
+        needed = [
+            frontend
+            for frontend in frontends
+            if not (frontend.policy_local and _pods_of([frontend]) <= self._once_found)
+        ]
+        self._search(_pods_of(needed), now)
+        gone = self._missing & self._once_found if is_current else self._missing
+        for frontend in needed:
+            if living := tuple(pod for pod in frontend.endpoints if pod.address not in gone):
+                yield frontend._replace(endpoints=living)
+
+    def _search(self, pods: frozenset[bytes], now: float) -> None:
+        if result := self._proxy.poll(pods, now):
+            self._missing = (self._sought & result.sought) - result.found
+            self._sought = result.sought
+            self._once_found |= result.found
+        self._sought &= pods
+        self._missing &= pods
+
+
+def _pods_of(frontends: Sequence[Frontend]) -> frozenset[bytes]:
+    return frozenset(pod.address for frontend in frontends for pod in frontend.endpoints)
 
 
 class OwnPodsTable:

@@ -10,8 +10,8 @@ The claims of a node are two masks of 512 bits, with one bit for each address.
 ``liveness/claims.py`` explains what happens if two addresses share a bit.
 
 The mask ``connections`` has the bits of the addresses at which the node has open connections or
-accepts new ones. We say that the node *claims* these addresses. Only versions up to 0.5.0 read the
-other mask, ``master``.
+accepts new ones. We say that the node *claims* these addresses. The ring does not use the other
+mask, ``master``.
 
 Claimants
 ---------
@@ -34,6 +34,7 @@ dropped then, and the client retransmits it. The connections of the claimants ar
   may not have noticed the return, and while the path probe of the node has no result.
 - All addresses of a family are awaited while a node has answered only in the other family, as after
   a reboot of this node, whose IPv6 may need longer. Its claims are unknown until then.
+- It is awaited for a moment after a node has lost its rules, as in a flush of its firewall.
 - A port whose clients have no other pod to go to is ``stranded``, and waits for longer.
 
 A node that has rebooted answers without claims, so nothing waits for it.

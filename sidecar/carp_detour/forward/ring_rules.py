@@ -119,6 +119,8 @@ def build(
         table.flush_rules(),
         *listen(ring),
         table.base_chain("received", nft.PRE_ROUTING, priorities.RING),
+        # Without any NAT chain, as after a flush, the kernel translates no open connection either.
+        table.base_chain("translating", nft.LOCAL_IN, priorities.KEEP_NAT, kind="nat"),
     ]
     messages += map(table.chain, ("service", "unknown", "virtual", "nowhere", "given-up", "hold"))
     messages += _address_set(table, address_length, "services", ring.services)

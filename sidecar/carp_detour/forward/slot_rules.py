@@ -47,6 +47,7 @@ from carp_common.detour_view import SLOTS, FrontendKey
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel import priorities
+from carp_common.slots import SEED
 from carp_detour.avoid.translation_rules import encode_key
 from carp_detour.forward.ring_rules import RETURN_TTL, ROUND_TTLS
 from carp_detour.kernel.leases import RENEWAL_PORT, Lease
@@ -67,8 +68,6 @@ _FORWARDED_TTL = ROUND_TTLS.stop
 """The TTL with which a forwarded packet arrives at the owner of its slot."""
 ASSIGNED_TTLS = _FORWARDED_TTL, _FORWARDED_TTL + 1
 """The TTLs of a packet at the owner of its slot: at another node, and at the master itself."""
-_SEED = 0xCA7B
-"""A fixed seed, so that all nodes hash a client to the same slot."""
 
 
 class Route(NamedTuple):
@@ -193,7 +192,7 @@ def _hash_to_slot(version: ip.Version, *, by_address: bool) -> bytes:
         _, port = nft.registers(version.address, nft.PORT)
         client += ip.load_port(ip.SOURCE_PORT_AT, port)
         key_length = version.address.then(nft.PORT).size
-    return client + ip.hashed(key_length, modulus=SLOTS, seed=_SEED)
+    return client + ip.hashed(key_length, modulus=SLOTS, seed=SEED)
 
 
 def set_frontends(size: int, chains: Mapping[FrontendKey, str]) -> list[bytes]:

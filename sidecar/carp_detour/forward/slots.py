@@ -1,9 +1,6 @@
 """Decides which node serves which clients of a spread address.
 
-The owners of the slots are chosen by rendezvous hashing: each node has a pseudo-random score for
-each slot, which depends only on the node's name, and the highest score wins. All nodes therefore
-compute the same table without communicating, and a node that joins or leaves moves only its own
-slots.
+``carp_common.slots`` computes the owners of the slots from the nodes and weights chosen here.
 
 For TCP, a node gets slots in proportion to its ready pods, and serves their clients from those
 pods. A connection then depends on no other node. With the traffic policy ``Local``, kube-proxy
@@ -14,12 +11,9 @@ UDP flows and clients with session affinity get another pod when their slot move
 the equal shares, which do not change with the number of pods.
 """
 
-from array import array
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
 from enum import StrEnum
-from functools import lru_cache
-from itertools import accumulate, pairwise
 from typing import NamedTuple
 
 from carp_common.detour_view import (
@@ -33,6 +27,8 @@ from carp_common.detour_view import (
     View,
     packed,
 )
+from carp_common.slots import owners, weighted_owners
+from carp_detour.liveness.claims import EVERYTHING
 from carp_detour.liveness.snapshot import HostSnapshot, HostState
 
 MAX_HOPS = 100
@@ -43,8 +39,6 @@ the other.
 """
 _MIN_SLOTS = 5
 """The fewest slots of a node with pods. With fewer, rounding would make the shares unequal."""
-_PRIME = (1 << 61) - 1
-_MASK_64 = (1 << 64) - 1
 
 
 class ExclusionReason(StrEnum):
@@ -56,6 +50,8 @@ class ExclusionReason(StrEnum):
     """The node does not have the detour's forwarding rules."""
     FILTERED = "Filtered"
     """The node has failed the path probe."""
+    DRAINING = "Draining"
+    """The node lacks the rules of kube-proxy or its Node object, and takes no new clients."""
     NO_POD = "NoPod"
     """The other nodes serve all TCP clients from their own pods."""
 
@@ -188,12 +184,17 @@ def _nodes_with_pods(nodes: tuple[str, ...], frontends: list[Frontend]) -> tuple
 
 
 def assign_slots(
-    offer: SpreadCandidates, node: str, addresses: Mapping[str, str], verdicts: HostSnapshot
+    offer: SpreadCandidates,
+    node: str,
+    addresses: Mapping[str, str],
+    verdicts: HostSnapshot,
+    *,
+    is_draining: bool = False,
 ) -> SlotAssignment:
     """Choose the candidates that get slots, from the point of view of ``node``.
 
     ``offer`` has the candidates. ``addresses`` maps the name of each node to its InternalIP in the
-    family of the spread address.
+    family of the spread address. ``is_draining`` says that ``node`` takes no new clients.
     """
     probes = verdicts.probes
     if offer.problem:
@@ -222,13 +223,18 @@ def assign_slots(
         # A host that stops answering is not always considered faulty (``is_avoided``), because it
         # may ignore pings, or this node may be cut off. It gets no slots either way.
         has_stopped_answering = address in probes.in_ring and not host.is_responsive
-        if name == node:
+        claimed = probes.claims.get(address or "", EVERYTHING)
+        if name == node and is_draining:
+            left_out.append((name, ExclusionReason.DRAINING))
+        elif name == node:
             serving.append(name)
         elif host.is_avoided or has_stopped_answering:
             left_out.append((name, ExclusionReason.AVOIDED))
         elif address not in probes.in_ring:
             left_out.append((name, ExclusionReason.NO_DETOUR))
-        elif address in probes.filtered:
+        elif claimed.is_draining:
+            left_out.append((name, ExclusionReason.DRAINING))
+        elif address in probes.filtered or claimed.misses_acks:
             left_out.append((name, ExclusionReason.FILTERED))
         elif address in probes.reached:
             # A node is in neither list until its first path probe has ended.
@@ -255,48 +261,3 @@ def _weigh(
     if min(filter(None, weights)) * SLOTS < _MIN_SLOTS * sum(weights):
         return (), "a node has less than 1 % of the ready pods"
     return weights, ""
-
-
-@lru_cache(1024)
-def weighted_owners(nodes: tuple[str, ...], weights: tuple[int, ...]) -> bytes:
-    """Return for each slot the index of its owner, so that the shares are as the weights.
-
-    The highest scores win here too, but a node stops winning when it has its share. A change of the
-    weights therefore leaves most slots where they are.
-    """
-    bounds = [SLOTS * subtotal // sum(weights) for subtotal in accumulate(weights, initial=0)]
-    lacking = [end - start for start, end in pairwise(bounds)]
-    bids = [
-        (score, slot, index)
-        for index, node in enumerate(nodes)
-        if weights[index]
-        for slot, score in enumerate(_scores(node))
-    ]
-    winners: dict[int, int] = {}
-    for _, slot, index in sorted(bids, reverse=True):
-        if lacking[index] and slot not in winners:
-            winners[slot] = index
-            lacking[index] -= 1
-    return bytes(winners[slot] for slot in range(SLOTS))
-
-
-@lru_cache(1024)
-def owners(nodes: tuple[str, ...]) -> bytes:
-    """Return for each slot the index of its owner in ``nodes``."""
-    return bytes(scores.index(max(scores)) for scores in zip(*map(_scores, nodes), strict=True))
-
-
-@lru_cache(256)
-def _scores(node: str) -> "array[int]":
-    """Return the node's score for each slot, from the generator SplitMix64.
-
-    Nodes with different versions of kubecarp or Python have to get the same numbers.
-    """
-    state = int.from_bytes(node.encode()) % _PRIME
-    scores = array("Q")
-    for _ in range(SLOTS):
-        state = score = state + 0x9E3779B97F4A7C15 & _MASK_64
-        score = (score ^ score >> 30) * 0xBF58476D1CE4E5B9 & _MASK_64
-        score = (score ^ score >> 27) * 0x94D049BB133111EB & _MASK_64
-        scores.append(score ^ score >> 31)
-    return scores

@@ -6,6 +6,7 @@ rules in the kernel.
 """
 
 import contextlib
+import math
 import time
 from collections import Counter, defaultdict
 from functools import cache, partial
@@ -16,15 +17,15 @@ from typing import Any
 from carp_common.detour_view import PROTOCOLS, Frontend, FrontendKey, View, address_length, packed
 from carp_common.kernel.ip_rules import Copier
 from carp_common.kernel.netfilter import Netfilter
-from carp_detour.avoid.proxy_pods import ProxyReader
+from carp_common.slots import owners
 from carp_detour.forward import slot_rules as rules
-from carp_detour.forward.own_pods import OwnPodsTable
+from carp_detour.forward.closed_connections import ClosedConnections, Share
+from carp_detour.forward.own_pods import OwnPodsFilter, OwnPodsTable
 from carp_detour.forward.slots import (
     ExclusionReason,
     SlotAssignment,
     SpreadCandidates,
     assign_slots,
-    owners,
     ready_pods,
     spread_candidates,
 )
@@ -33,8 +34,10 @@ from carp_detour.kernel.features import Feature, Features
 from carp_detour.kernel.table import KernelTable
 from carp_detour.kernel.uplink import Uplink
 from carp_detour.liveness.snapshot import HostSnapshot
+from carp_detour.part import RENEW_S
 
-_READ_PROXY_S = 5.0
+_PAUSED_S = 1.5 * RENEW_S
+"""After a longer time between two renewals, this node may have stood still."""
 _MAX_REPORTS = 256
 """A CarpNode shows no more, and each report needs the owners of all slots."""
 
@@ -64,11 +67,10 @@ class Spreader:
         self._own_pods = OwnPodsTable(self._netfilter)
         self._served_here: list[Frontend] = []
         """The frontends that this node serves from its own pods, with only those pods."""
-        self._proxy = ProxyReader(kernel, _READ_PROXY_S, is_thrifty=True)
-        self._sought = frozenset[bytes]()
-        """The own pods for which the rules of kube-proxy were last searched."""
-        self._gone = frozenset[bytes]()
-        """Those among them that kube-proxy lacks, although they are not new."""
+        self._own_pods_filter = OwnPodsFilter(kernel)
+        self._is_current = True
+        self._closed = ClosedConnections(kernel)
+        self._renewed_at = math.inf
         self._assignments: dict[str, SlotAssignment] = {}
         self._reports: list[dict[str, Any]] = []
 
@@ -77,6 +79,7 @@ class Spreader:
         all_candidates = list(spread_candidates(view))
         self._assignments = {}
         with_own_pods = set[FrontendKey]()
+        shares: dict[FrontendKey, Share] = {}
         for length, table in self._tables.items():
             of_family = [
                 candidates
@@ -88,20 +91,30 @@ class Spreader:
             table.desired = {}
             # Thousands of addresses may have the same nodes, so the cache key leaves the address
             # out.
-            plan_route = cache(partial(_plan_route, view.node, addresses, verdicts))
+            is_draining = length in view.draining_sizes
+            plan_route = cache(partial(_plan_route, view.node, addresses, verdicts, is_draining))
             for candidates in of_family:
-                assignment, routes = plan_route(candidates._replace(address="", frontends=()))
+                assignment, routes, share = plan_route(
+                    candidates._replace(address="", frontends=())
+                )
                 self._assignments[candidates.address] = assignment
                 table.desired |= {
                     key: routes[key[1]] for key in candidates.frontends if key[1] in routes
                 }
-                if assignment.weights and not candidates.policy_local:
+                shares |= {key: share for key in candidates.frontends if key[1] == PROTOCOLS["TCP"]}
+                if assignment.weights:
                     with_own_pods.update(candidates.frontends)
         self._served_here = _with_own_pods(view, with_own_pods) if view.is_followed else []
+        self._is_current = view.is_current
         self.renew()
+        self._closed.follow(shares)
 
     def renew(self) -> None:
         """Bring the rules of both address families up to date, and restart their timeout."""
+        now = time.monotonic()
+        if now - self._renewed_at > _PAUSED_S:
+            self._closed.doubt_all_slots()
+        self._renewed_at = now
         assignments = dict(self._assignments)
         addresses = self._kernel.local_addresses() if assignments else []
         for length, table in self._tables.items():
@@ -124,38 +137,18 @@ class Spreader:
             }
         )
         # This comes last, because kube-proxy serves the clients if it fails.
-        self._own_pods.reconcile(self._without_gone_pods())
-
-    def _without_gone_pods(self) -> list[Frontend]:
-        """Return the frontends that this node serves, without the pods that are known to be gone.
-
-        The view can be outdated, even without the agent's knowledge if a watch hangs.
-        If only the agent has lost the API server, kube-proxy knows the pods better. If the whole
-        node has, kube-proxy leads to former pods elsewhere, while the local ones are still there.
-        So the view counts for as long as kube-proxy agrees with it. The first search for a pod does
-        not count against it, because kube-proxy may learn of a new pod later than the agent.
-        """
-        frontends = self._served_here
-        pods = frozenset(pod.address for frontend in frontends for pod in frontend.endpoints)
-        if result := self._proxy.poll(pods, time.monotonic()):
-            self._gone = (self._sought & result.sought) - result.found
-            self._sought = result.sought
-        self._sought &= pods
-        self._gone &= pods
-        if not self._gone:
-            return self._served_here
-        return [
-            frontend._replace(endpoints=living)
-            for frontend in frontends
-            if (living := tuple(pod for pod in frontend.endpoints if pod.address not in self._gone))
-        ]
+        needed = self._own_pods_filter.select(self._served_here, now, is_current=self._is_current)
+        self._own_pods.reconcile(list(needed))
 
     def status(self) -> dict[str, Any]:
         """Return the slots of the addresses of which this node is master.
 
         Only the master reports an address, so that a new pod changes one CarpNode and not all.
         """
-        return {"spread": self._reports} if self._reports else {}
+        status: dict[str, Any] = {"spread": self._reports} if self._reports else {}
+        if self._closed.problem:
+            status["problems"] = [self._closed.problem]
+        return status
 
     def close(self, view: View | None) -> None:  # noqa: ARG002
         """Remove the rules."""
@@ -163,6 +156,7 @@ class Spreader:
             for table in self._tables.values():
                 table.reconcile({})
             self._own_pods.reconcile([])
+        self._closed.close()
 
 
 def _apply(kernel: Kernel, table: "_SlotTable", addresses: list[tuple[int, bytes]]) -> set[str]:
@@ -188,19 +182,29 @@ def _apply(kernel: Kernel, table: "_SlotTable", addresses: list[tuple[int, bytes
 
 
 def _plan_route(
-    own_name: str, addresses: dict[str, str], snapshot: HostSnapshot, candidates: SpreadCandidates
-) -> tuple[SlotAssignment, dict[int, rules.Route]]:
-    """Assign the slots of one address, and return the route of each protocol that is forwarded."""
-    assignment = assign_slots(candidates, own_name, addresses, snapshot)
+    own_name: str,
+    addresses: dict[str, str],
+    snapshot: HostSnapshot,
+    is_draining: bool,
+    candidates: SpreadCandidates,
+) -> tuple[SlotAssignment, dict[int, rules.Route], Share]:
+    """Assign the slots of one address. Also return the route of each protocol, and our share."""
+    assignment = assign_slots(candidates, own_name, addresses, snapshot, is_draining=is_draining)
     nodes = tuple(
         None if node == own_name else packed(addresses[node]) for node in assignment.nodes
     )
     tables = {PROTOCOLS["TCP"]: assignment.tcp_owners, PROTOCOLS["UDP"]: owners(assignment.nodes)}
-    return assignment, {
+    routes = {
         protocol: rules.Route(nodes, table, by_address=candidates.has_affinity)
         for protocol, table in tables.items()
         if any(nodes[owner] for owner in set(table))
     }
+    share = Share(
+        frozenset(slot for slot, owner in enumerate(assignment.tcp_owners) if not nodes[owner]),
+        by_address=candidates.has_affinity,
+        out_of_touch=frozenset(name for name, _ in assignment.left_out),
+    )
+    return assignment, routes, share
 
 
 def _with_own_pods(view: View, keys: set[FrontendKey]) -> list[Frontend]:

@@ -14,12 +14,18 @@ CLAIMS_BYTES = 2 * _FIELD_BYTES
 
 
 class Claims(NamedTuple):
-    """The claims of one node. Both fields are bit masks, made of ``bit_of(address)``."""
+    """The claims of one node. The first two fields are bit masks, made of ``bit_of(address)``."""
 
     connections: int = 0
     """The addresses at which the node has open connections, or accepts new ones."""
     master: int = 0
-    """The addresses of which the node is the CARP master. Versions up to 0.5.0 read them."""
+    """The addresses of which the node is the CARP master."""
+    is_draining: bool = False
+    """Whether the node takes no new clients."""
+    tests_tcp: bool = False
+    """Whether the node has the rules for ``tcp_probes.py``, which versions up to 0.7.0 lack."""
+    misses_acks: bool = False
+    """Whether it gets only the SYNs of our TCP probes."""
 
 
 EVERYTHING = Claims(connections=(1 << _BITS) - 1)

@@ -5,7 +5,8 @@ The probe rules are in the same table as those that forward packets between node
 
 The data of a probe is at these byte offsets from the start of the ICMP header:
 
-     8  room for the real source address
+     8  room for the real source address; in a reply with claims, one word of four bytes each
+        for DRAINING, TESTS_TCP and MISSES_ACKS
     24  the probe type, which the rules of the receiver replace with PROBE_ACK
     28  a random token
     36  a tag: BOTH_WAYS in a path probe, HAS_CLAIMS in a reply with claims
@@ -54,7 +55,22 @@ HAS_CLAIMS = b"mine"
 """The tag of a reply into which the receiver has written its claims."""
 FOREIGN = {4: ip_address("192.0.0.8").packed, 16: ip_address("100::1").packed}
 """The foreign source addresses. No host has them (RFC 7600, RFC 6666)."""
+DRAINING = b"drng"
+TESTS_TCP = b"tcp?"
+MISSES_ACKS = b"syn!"
+"""These three stand for the flags of ``Claims``."""
+TCP_PROBE_PORT = 49009
+"""The source port of a TCP probe."""
+TCP_PROBE_PERIOD_S = 2.0
+_ACK_LASTS_S = 2.5 * TCP_PROBE_PERIOD_S
+"""A single lost ACK does not fail the TCP probe."""
+_SYN_LASTS_S = 60.0
+"""A failure of the TCP probe outlasts a restart of its sender."""
+_MAX_SENDERS = 1024
 _SOURCE_AT = 8
+_DRAINING_AT = 8
+_TESTS_TCP_AT = 12
+_MISSES_ACKS_AT = 16
 _TYPE_AT = 24
 _TAG_AT = 36
 _CLAIMS_AT = 40
@@ -136,11 +152,7 @@ def _sending_rules(table: nft.Table, own: bytes, sources: Iterable[bytes]) -> It
     set_high_priority = ip.constant(_HIGH_PRIORITY) + ip.set_meta(ip.META_PRIORITY)
 
     # nft: meta l4proto != icmp accept
-    yield table.rule(
-        "calling",
-        nft.match(nft.meta(nft.META_L4PROTO), bytes([version.icmp]), nft.NOT_EQUAL),
-        ip.ACCEPT,
-    )
+    yield table.rule("calling", _is_no_icmp(version), ip.ACCEPT)
     # nft: icmp type echo-request @th,192,32 RING_PROBE ip saddr @own
     #      meta priority set 0:7 accept
     yield table.rule(
@@ -206,6 +218,18 @@ def answer_probes(
     is_path_probe = is_probe + _has(_TYPE_AT, PATH_PROBE) + _is_foreign(address_length)
     acknowledge = _write(_TYPE_AT, PROBE_ACK)
 
+    yield from _tcp_probe_rules(table, version)
+    # nft: meta l4proto != icmp accept
+    yield table.rule("called", _is_no_icmp(version), ip.ACCEPT)
+    # nft: icmp type echo-request ip ttl 255 ip daddr @own @th,192,32 RING_PROBE
+    #      ether saddr @half-open @th,128,32 set MISSES_ACKS
+    yield table.rule(
+        "called",
+        is_probe,
+        _has(_TYPE_AT, RING_PROBE),
+        ip.source_mac() + nft.lookup("half-open"),
+        _write(_MISSES_ACKS_AT, MISSES_ACKS),
+    )
     # The acknowledgement is written first, because the rule stops at the end of a shorter probe of
     # version 0.2.0.
     # nft: icmp type echo-request ip ttl 255 ip daddr @own @th,192,32 RING_PROBE
@@ -217,6 +241,8 @@ def answer_probes(
         acknowledge,
         _write(_TAG_AT, HAS_CLAIMS),
         _write(_CLAIMS_AT, encode(claims)),
+        _write(_TESTS_TCP_AT, TESTS_TCP),
+        _write(_DRAINING_AT, DRAINING) if claims.is_draining else b"",
     )
     if is_strict:
         # A strict rp_filter may drop the forwarded packets of remote clients. It would pass the
@@ -234,6 +260,45 @@ def answer_probes(
     # nft: icmp type echo-request ip ttl 255 ip daddr @own @th,192,32 PATH_PROBE
     #      ip saddr 192.0.0.8 @nh,96,64 set @th,64,64 ip daddr set OWN @th,192,32 set PROBE_ACK
     yield table.rule("called", is_path_probe, _restore_source(own), acknowledge)
+
+
+def _tcp_probe_rules(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
+    """Keep the nodes of whose TCP probes only the SYN arrives in the set ``half-open``.
+
+    All probes have the same source address, so the MAC identifies their sender.
+    """
+    for name in ("half-open", "completed"):
+        yield table.set(name, ip.MAC, flags=nft.TIMEOUT | nft.DYNAMIC, size=_MAX_SENDERS)
+    yield table.chain("tcp-probe")
+    is_tcp = ip.is_protocol(socket.IPPROTO_TCP)
+    sender = ip.source_mac()
+    # nft: ip saddr 192.0.0.8 tcp sport 49009 goto tcp-probe
+    yield table.rule(
+        "called",
+        _is_foreign(version.address.size),
+        is_tcp + _has(ip.SOURCE_PORT_AT, TCP_PROBE_PORT.to_bytes(2)),
+        nft.goto("tcp-probe"),
+    )
+    # nft: tcp flags ack update @completed { ether saddr timeout 5s }
+    #      delete @half-open { ether saddr }
+    yield table.rule(
+        "tcp-probe",
+        is_tcp + ip.has_tcp_flags(ip.ACK),
+        sender + ip.add_to_set("completed", _ACK_LASTS_S),
+        sender + ip.delete_from_set("half-open"),
+    )
+    # nft: ether saddr != @completed update @half-open { ether saddr timeout 1m }
+    yield table.rule(
+        "tcp-probe",
+        sender + nft.lookup("completed", inverted=True),
+        sender + ip.add_to_set("half-open", _SYN_LASTS_S),
+    )
+    # nft: drop
+    yield table.rule("tcp-probe", ip.DROP)
+
+
+def _is_no_icmp(version: ip.Version) -> bytes:
+    return nft.match(nft.meta(nft.META_L4PROTO), bytes([version.icmp]), nft.NOT_EQUAL)
 
 
 def _has(offset: int, data: bytes) -> bytes:

@@ -46,6 +46,8 @@ These rounds count as lost probes, so a new filter is found no later for it.
 _FAILED_RETRY_ROUNDS = 10
 """A failed probe is repeated only once in this many rounds, because switches log what they filter.
 """
+_RESTORE_S = 2.5
+"""How long a host keeps its claims without its rules. A detour restores them within a second."""
 
 
 class Probe(NamedTuple):
@@ -83,6 +85,10 @@ class ProbeTracker:
         """The address families of the spread addresses, as address lengths in bytes."""
         self._claims: dict[str, Claims] = {}
         """The claims of each host that is in the ring, by IP address."""
+        self._without_rules: dict[str, float] = {}
+        """The hosts that have just lost their rules, each with the time when its claims end."""
+        self._stepped_at = 0.0
+        self._missing = frozenset[str]()
         self._reached: set[Probe] = set()
         self._missed: dict[Probe, int] = {}
         """For each probe, the number of rounds since its last reply."""
@@ -142,12 +148,31 @@ class ProbeTracker:
                 self._reached.add(call)
                 self._has_changed = True
         elif not is_answered:
-            self._has_changed |= self._claims.pop(call.address, None) is not None
-        elif call.address in self._nodes and self._claims.get(call.address) != claims:
-            self._claims[call.address] = claims
+            self._note_lost_rules(call.address)
+        elif call.address in self._nodes:
+            self._note_claims(call.address, claims)
+
+    def _note_claims(self, address: str, claims: Claims) -> None:
+        is_restored = self._without_rules.pop(address, None) is not None
+        if is_restored or self._claims.get(address) != claims:
+            self._claims[address] = claims
             # Probe the path at once, because a new master may hand over again at any moment.
             self._probe_at = 0.0
             self._has_changed = True
+
+    def _note_lost_rules(self, address: str) -> None:
+        """Take a host out of the ring, but keep its claims for a moment, which holds its packets.
+
+        After a flush of its firewall, it still has its connections. After a silence, it has booted.
+        """
+        if address not in self._claims:
+            return
+        ends_at = self._without_rules.setdefault(address, self._stepped_at + _RESTORE_S)
+        if self._stepped_at >= ends_at or self._nodes[address] in self._missing:
+            del self._claims[address]
+            del self._without_rules[address]
+        self._reached = {probe for probe in self._reached if probe.address != address}
+        self._has_changed = True
 
     def step(self, now: float, missing: frozenset[str] = frozenset()) -> list[Probe]:
         """Update ``answers``, and return the probes to send now.
@@ -155,6 +180,8 @@ class ProbeTracker:
         ``missing`` are the names of hosts that reply to nothing at the moment. Their path probes do
         not count as failed.
         """
+        self._stepped_at = now
+        self._missing = missing
         due = []
         if now >= self._probe_at - _EARLY_S:
             needed = list(self._needed_probes())
@@ -181,6 +208,8 @@ class ProbeTracker:
         """
         yield from (Probe(address, RING_PROBE) for address in self._secondary_addresses)
         for address, claims in self._claims.items():
+            if address in self._without_rules:
+                continue
             for (length, source), bits in self._networks.items():
                 may_get_slots = not source and length in self._spread_lengths
                 if length == address_length(address) and (
@@ -218,7 +247,11 @@ class ProbeTracker:
 
         other_networks = {source: path_results(source) for _, source in self._networks if source}
         answers = ProbeResults(
-            frozenset(self._claims), *path_results(""), other_networks, dict(self._claims), unheard
+            frozenset(self._claims.keys() - self._without_rules.keys()),
+            *path_results(""),
+            other_networks,
+            dict(self._claims),
+            unheard,
         )
         if answers != self.answers:
             self.answers = answers

@@ -18,6 +18,7 @@ from carp_detour.liveness.hosts import RESET_AFTER_S, DueProbes, HostMonitor
 from carp_detour.liveness.probe_tracker import RING_PROBE, Probe, ProbeTracker
 from carp_detour.liveness.probes import NeighborProbes, Pings
 from carp_detour.liveness.snapshot import MAX_STRANDED_S, HostSnapshot, HostState, Silence
+from carp_detour.liveness.tcp_probes import TcpProbes
 
 _REPLY_WAIT_S = 0.005
 """How long the thread sleeps after sending pings, before it reads all replies together.
@@ -38,6 +39,7 @@ class HostProber:
         self._monitor = HostMonitor(reset_after_s)
         self._tracker = ProbeTracker(reset_after_s)
         self._pings = Pings()
+        self._tcp_probes = TcpProbes()
         self._neighbors = NeighborProbes()
         self._bystanders = Bystanders()
         self._longest_limit_s = MAX_STRANDED_S
@@ -73,6 +75,8 @@ class HostProber:
             tracker_probes = tracker.step(now, monitor.snapshot.silent_at_least(Silence.MISSING))
             if current_view is not None:
                 self._publish(monitor.snapshot._replace(probes=tracker.answers))
+            # A ping fetches the first result of a TCP probe, before the path probe can pass.
+            self._pings.send(self._tcp_probes.step(tracker.answers, now))
             self._send(host_probes, tracker_probes)
             expects_replies = host_probes.pings or tracker_probes or self._bystanders.has_asked
             pause_s = _REPLY_WAIT_S if expects_replies else monitor.next_step - time.monotonic()
@@ -83,6 +87,7 @@ class HostProber:
             self._send_first_pings(view)
         self._monitor.follow(view, time.monotonic())
         self._tracker.follow(view)
+        self._tcp_probes.follow(view)
         limits_s = [limit_s for _, limit_s in view.reset_after if math.isfinite(limit_s)]
         self._longest_limit_s = max([MAX_STRANDED_S, *limits_s])
 

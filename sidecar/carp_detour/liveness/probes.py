@@ -17,12 +17,19 @@ from typing import NamedTuple
 from carp_common import frames
 from carp_common.kernel.socket_buffers import enlarge_buffers
 from carp_detour.liveness import claims
-from carp_detour.liveness.probe_rules import BOTH_WAYS, HAS_CLAIMS, ON_LINK_TTL
+from carp_detour.liveness.probe_rules import (
+    BOTH_WAYS,
+    DRAINING,
+    HAS_CLAIMS,
+    MISSES_ACKS,
+    ON_LINK_TTL,
+    TESTS_TCP,
+)
 from carp_detour.liveness.probe_tracker import PATH_PROBE, PROBE_ACK, RING_PROBE, Probe
 from carp_protocol.errors import BadPacket
 from carp_protocol.packets.header import checksum
 
-_ECHO = struct.Struct(f"!BxH4s16x4s8s4s{claims.CLAIMS_BYTES}s")
+_ECHO = struct.Struct(f"!BxH4s16s4s8s4s{claims.CLAIMS_BYTES}s")
 """The layout of a ping: type, checksum, identifier and sequence number, and then the data that
 ``probe_rules.py`` describes.
 """
@@ -107,14 +114,12 @@ class Pings:
                 if len(packet) < _ECHO.size:
                     continue
                 # An IPv4 socket delivers the IP header too, so the ping is read from the end.
-                *_, probe_type, token, tag, encoded_claims = _ECHO.unpack(packet[-_ECHO.size :])
+                *_, flags, probe_type, token, tag, masks = _ECHO.unpack(packet[-_ECHO.size :])
                 probe = self._probes_by_token.get(token)
                 if probe is None:
                     continue
                 has_claims = tag == HAS_CLAIMS
-                claimed = (
-                    claims.decode_untrusted(encoded_claims) if has_claims else claims.EVERYTHING
-                )
+                claimed = _claims_untrusted(masks, flags) if has_claims else claims.EVERYTHING
                 replies.append(Reply(probe, probe_type == PROBE_ACK, claimed))
         return replies
 
@@ -141,7 +146,7 @@ class Pings:
             self._sockets[family, probe.source] = self._open(family, probe.source)
         icmp_type = _ECHO_REQUEST6 if family == socket.AF_INET6 else _ECHO_REQUEST4
         token = os.urandom(_TOKEN_BYTES)
-        data = token, probe.word, token, BOTH_WAYS if probe.word == PATH_PROBE else b"", b""
+        data = token, b"", probe.word, token, BOTH_WAYS if probe.word == PATH_PROBE else b"", b""
         # For IPv6, the kernel replaces this checksum with one that covers the pseudo header.
         echo_checksum = checksum(_ECHO.pack(icmp_type, 0, *data))
         self._probes_by_token[token] = probe
@@ -278,6 +283,15 @@ class NeighborProbes:
         self._targets[target] = address
         solicitation = frames.neighbor_solicitation_message(IPv6Address(target))
         self._discovery_socket.sendto(solicitation, (address, 0, 0, index))
+
+
+def _claims_untrusted(masks: bytes, flags: bytes) -> claims.Claims:
+    """Decode the claims in a reply. This cannot fail, because any bytes are valid."""
+    return claims.decode_untrusted(masks)._replace(
+        is_draining=DRAINING in flags,
+        tests_tcp=TESTS_TCP in flags,
+        misses_acks=MISSES_ACKS in flags,
+    )
 
 
 def _arp_senders_untrusted(sock: socket.socket) -> Iterator[bytes]:

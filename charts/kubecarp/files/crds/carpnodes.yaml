@@ -667,6 +667,10 @@ spec:
                       type: string
                       maxLength: 1024
                       description: A human-readable message.
+                  outdatedProxy:
+                    type: string
+                    maxLength: 1024
+                    description: Names a ready pod that kube-proxy has lacked for long.
                   isolated:
                     type: boolean
                     description: True if most hosts do not answer, so that this node suspects its own network.
@@ -791,7 +795,7 @@ spec:
                               reason:
                                 type: string
                                 maxLength: 64
-                                description: 'Why the node has no slots: Avoided, NoDetour, Filtered or NoPod.'
+                                description: 'Why the node has no slots: Avoided, NoDetour, Filtered, Draining or NoPod.'
                         problem:
                           type: string
                           maxLength: 1024

@@ -25,6 +25,7 @@ class Node:
         self.step_back = StepBack(self.probe)
         self.is_demoted = False
         self.unwritten = ()
+        self.is_deleted = False
 
     def step(self, now, has_api):
         if now >= self._probe_at and has_api:
@@ -42,7 +43,7 @@ class Node:
             "health_checks": [{"name": name} for name in self._group.checks],
         }
         self.step_back.receive_untrusted({"groups": [entry]})
-        self.step_back.review(now, self.unwritten, self._group.services)
+        self.step_back.review(now, self.unwritten, self._group.services, is_deleted=self.is_deleted)
         if (demoted := self.step_back.take_change(now)) is not None:
             self.is_demoted = "lan-1" in demoted
 
@@ -155,3 +156,16 @@ def test_a_throttled_backup_notices_a_crash_before_the_master_steps_back(status,
     backup = outdated.Group("lan-1", checks_kube_proxy=True)
     silent_s = outdated.MASTER_SILENCE_S - pause_s - 1
     assert outdated.OutdatedGroups().decide([backup], 100, silent_s=silent_s, is_answered=False)
+
+
+@pytest.mark.parametrize(
+    "nodes, seconds, services, master",
+    [("a", 4, [VIP], "b"), ("a", 2, [VIP], "a"), ("abc", 9, [VIP], "a"), ("a", 9, [], "a")],
+)
+def test_a_deleted_master_hands_its_services_over(nodes, seconds, services, master):
+    group = Group(services=services)
+    for deleted, duration_s in ((nodes, seconds), ("", 30)):
+        for node in group.nodes:
+            node.is_deleted = node.name in deleted
+        group.run(duration_s)
+    assert group.master.name == master

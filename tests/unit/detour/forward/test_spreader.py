@@ -13,6 +13,7 @@ from carp_detour.avoid.proxy_pods import ProxyReader, Search
 from carp_detour.avoid.translation_rules import encode_key
 from carp_detour.forward import own_pods
 from carp_detour.forward.spreader import Spreader
+from carp_detour.liveness.claims import Claims
 from carp_detour.liveness.snapshot import HostState, HostStatus
 from unit.detour.fake_node import Node, alive
 
@@ -175,7 +176,6 @@ TERMINATING = Endpoint(packed("10.244.0.9"), 8080, "a", Rank.TERMINATING)
         (frontend("aab"), {}, {"10.244.0.1", "10.244.0.2"}),
         (frontend(endpoints=(*frontend("ab").endpoints, TERMINATING)), {}, {"10.244.0.1"}),
         (frontend("bc"), {}, set()),
-        (frontend(policy_local=True), {}, set()),
         (frontend(has_affinity=True), {}, set()),
         (frontend(), {"is_followed": False}, set()),
         (frontend(), {"members": "ab"}, set()),
@@ -191,21 +191,42 @@ def test_a_node_serves_its_tcp_slots_from_its_own_ready_pods_if_all_pods_still_g
 
 
 @pytest.mark.parametrize(
-    "is_found, is_served",
+    "is_current, is_found, is_served",
     [
-        pytest.param([True, False], [True, False], id="kube-proxy drops the pod"),
-        pytest.param([False, True], [True, True], id="kube-proxy learns of it late"),
-        pytest.param([False, False, True], [True, False, True], id="it is gone before the first search"),
+        pytest.param(True, [True, False], [True, False], id="kube-proxy drops the pod"),
+        pytest.param(False, [False, True], [True, True], id="kube-proxy learns of it late"),
+        pytest.param(True, [False] * 3, [True] * 3, id="kube-proxy is out of date"),
+        pytest.param(False, [False, False, True], [True, False, True], id="it is gone before the first search"),
     ],
 )
-def test_a_node_leaves_out_an_own_pod_that_kube_proxy_lacks(master, monkeypatch, is_found, is_served):
+def test_a_node_leaves_out_an_own_pod_that_kube_proxy_lacks(master, monkeypatch, is_current, is_found, is_served):
     answers = iter(is_found)
     monkeypatch.setattr(ProxyReader, "poll", lambda _, pods, _now: Search(pods, pods if next(answers) else frozenset()))
     served = []
     for _ in is_found:
-        master.show(frontend())
+        master.show(frontend(), is_current=is_current)
         served.append(master.own_pods == {"10.244.0.1"})
     assert served == is_served
+
+
+def test_with_the_policy_local_a_node_translates_only_until_kube_proxy_has_its_pods(master, monkeypatch):
+    found = set()
+    monkeypatch.setattr(ProxyReader, "poll", lambda _, pods, _now: Search(pods, pods & found))
+    master.show(frontend(policy_local=True))
+    assert master.own_pods == {"10.244.0.1"}
+    assert not any(b"masq\0" in rule for rule in master.netfilter.table("own-pods", nft.INET).chains["leaving"])
+    found.add(packed("10.244.0.1"))
+    for _ in range(2):
+        master.part.renew()
+    assert master.own_pods == set()
+
+
+@pytest.mark.parametrize("flag, reason", [("is_draining", "Draining"), ("misses_acks", "Filtered")])
+def test_a_node_can_refuse_slots_in_its_replies_and_so_can_the_master(master, flag, reason):
+    probes = HEALTHY.probes._replace(claims={NODES["c"][0]: Claims(**{flag: True})})
+    master.show(frontend(), snapshot=HEALTHY._replace(probes=probes), draining_sizes=(4,))
+    assert set(master.owners(frontend())) == {"b"}
+    assert [node.get("reason") for node in master.report["nodes"]] == [None, "Draining", reason]
 
 
 def test_the_rules_for_own_pods_apply_only_to_assigned_packets_and_only_while_they_are_renewed(master):

@@ -1,16 +1,17 @@
 """``kubectl carp doctor`` connects to the Services. Here the results are made up, except on the loopback interface."""
 
 import errno
+import itertools
 import socket
 from types import SimpleNamespace
 
 import pytest
 
 from carp_operator.api.errors import OperatorError
-from carp_operator.cli import client_checks
+from carp_operator.cli import client_checks, share_checks
 from carp_operator.cli.client_checks import connect
 from carp_operator.cli.cluster import Cluster
-from unit.operator.fake_cluster import NODES, FakeApi, group, members, node, run, service
+from unit.operator.fake_cluster import NODES, FakeApi, carp_node, group, members, node, run, service
 
 NO_POD = {"service": "default/web", "reason": "NoReadyPod", "message": "Service default/web has no ready pod"}
 
@@ -98,3 +99,31 @@ def test_a_real_connection():
         assert connect(*server.getsockname()) == errno.ECONNREFUSED
         server.listen()
         assert connect(*server.getsockname()) == 0
+
+
+def spread(**slots):
+    master = carp_node("node-a")
+    nodes = [{"name": f"node-{name}", "slots": count} for name, count in slots.items()]
+    master["status"]["detour"] = {"active": True, "spread": [{"addresses": ["10.0.0.5"], "nodes": nodes}]}
+    return master
+
+
+def test_it_names_the_node_whose_share_does_not_answer(monkeypatch):
+    monkeypatch.setattr(share_checks, "connect_in_slots", lambda _address, _port, slots: int(len(slots) == 112))
+    _, out = doctor(monkeypatch, 0, web(), spread(a=200, b=112, c=200))
+    assert "10.0.0.5:80 does not answer the clients that are spread to node-b; check the route back" in out
+    assert "answers from this computer" not in out
+
+
+def test_it_blames_no_node_for_failures_that_do_not_repeat(monkeypatch):
+    errors = itertools.chain([errno.ETIMEDOUT] * 4, itertools.repeat(0))
+    monkeypatch.setattr(share_checks, "connect_in_slots", lambda _, _port, slots: len(slots) == 112 and next(errors))
+    assert "has failed 4 of 12 connections" in doctor(monkeypatch, 0, web(), spread(a=200, b=112, c=200))[1]
+
+
+@pytest.mark.parametrize("error", [errno.ETIMEDOUT, errno.ECONNREFUSED])
+@pytest.mark.parametrize("slots", [{"a": 0, "b": 512}, {"a": 256, "b": 256}])
+def test_if_no_node_answers_it_says_what_a_network_policy_sees(monkeypatch, error, slots):
+    monkeypatch.setattr(share_checks, "connect_in_slots", lambda *_: error)
+    _, out = doctor(monkeypatch, error, web(), spread(**slots), policy("guard"))
+    assert "node-b, so the NetworkPolicy guard sees the address of the client" in out

@@ -1,0 +1,91 @@
+"""Computes the slot of a client of a spread address, and the node that owns each slot.
+
+The owners of the slots are chosen by rendezvous hashing: each node has a pseudo-random score for
+each slot, which depends only on the node's name, and the highest score wins. All nodes therefore
+compute the same table without communicating, and a node that joins or leaves moves only its own
+slots.
+"""
+
+import struct
+from array import array
+from functools import lru_cache
+from itertools import accumulate, pairwise
+
+from carp_common.detour_view import SLOTS
+
+SEED = 0xCA7B
+"""A fixed seed, so that all nodes hash a client to the same slot."""
+_PRIME = (1 << 61) - 1
+_MASK_32 = (1 << 32) - 1
+_MASK_64 = (1 << 64) - 1
+_BLOCK = struct.Struct("<III")
+
+
+def slot_of(address: bytes, port: int | None) -> int:
+    """Return the slot that the kernel computes for a client. With affinity, ``port`` is None."""
+    key = address if port is None else address + struct.pack("!H2x", port)
+    return _jhash(key) * SLOTS >> 32
+
+
+def _jhash(key: bytes) -> int:
+    """Return what ``jhash`` of nftables does, which is Bob Jenkins' lookup3."""
+    state = [0xDEADBEEF + len(key) + SEED] * 3
+    for number, block in enumerate(_BLOCK.iter_unpack(key + bytes(-len(key) % _BLOCK.size))):
+        for bits in (4, 6, 8, 16, 19, 4) if number else ():
+            a, b, c = state
+            state = [b, c + b, (a - c) ^ _rotated(c, bits)]
+        state = [word + addend for word, addend in zip(state, block, strict=True)]
+    for bits in (14, 11, 25, 16, 4, 14, 24):
+        a, b, c = state
+        state = [b, (c ^ b) - _rotated(b, bits), a]
+    return state[1] & _MASK_32
+
+
+def _rotated(word: int, bits: int) -> int:
+    word &= _MASK_32
+    return word << bits | word >> (32 - bits)
+
+
+@lru_cache(1024)
+def weighted_owners(nodes: tuple[str, ...], weights: tuple[int, ...]) -> bytes:
+    """Return for each slot the index of its owner, so that the shares are as the weights.
+
+    The highest scores win here too, but a node stops winning when it has its share. A change of the
+    weights therefore leaves most slots where they are.
+    """
+    bounds = [SLOTS * subtotal // sum(weights) for subtotal in accumulate(weights, initial=0)]
+    lacking = [end - start for start, end in pairwise(bounds)]
+    bids = [
+        (score, slot, index)
+        for index, node in enumerate(nodes)
+        if weights[index]
+        for slot, score in enumerate(_scores(node))
+    ]
+    winners: dict[int, int] = {}
+    for _, slot, index in sorted(bids, reverse=True):
+        if lacking[index] and slot not in winners:
+            winners[slot] = index
+            lacking[index] -= 1
+    return bytes(winners[slot] for slot in range(SLOTS))
+
+
+@lru_cache(1024)
+def owners(nodes: tuple[str, ...]) -> bytes:
+    """Return for each slot the index of its owner in ``nodes``."""
+    return bytes(scores.index(max(scores)) for scores in zip(*map(_scores, nodes), strict=True))
+
+
+@lru_cache(256)
+def _scores(node: str) -> "array[int]":
+    """Return the node's score for each slot, from the generator SplitMix64.
+
+    Nodes with different versions of kubecarp or Python have to get the same numbers.
+    """
+    state = int.from_bytes(node.encode()) % _PRIME
+    scores = array("Q")
+    for _ in range(SLOTS):
+        state = score = state + 0x9E3779B97F4A7C15 & _MASK_64
+        score = (score ^ score >> 30) * 0xBF58476D1CE4E5B9 & _MASK_64
+        score = (score ^ score >> 27) * 0x94D049BB133111EB & _MASK_64
+        scores.append(score ^ score >> 31)
+    return scores

@@ -1,0 +1,70 @@
+"""The part of the path probe that tests TCP of which the network sees only one direction.
+
+The owner of a slot answers a client directly. A stateful firewall in front of the master therefore
+sees the client's SYN and ACK, but no SYN-ACK between them, and may drop the ACK although it admits
+pings. So each node sends such a pair to the others. Their rules drop both segments, and say in the
+replies to pings if only the SYN has arrived (``probe_rules.py``).
+
+If neither arrives, the result is unknown, because a firewall may admit only the real clients.
+"""
+
+import contextlib
+
+from carp_common.detour_view import PROTOCOLS, View, packed
+from carp_common.kernel import ip_rules as ip
+from carp_common.kernel import segments
+from carp_detour.liveness.claims import Claims, bit_of
+from carp_detour.liveness.probe_rules import FOREIGN, TCP_PROBE_PERIOD_S, TCP_PROBE_PORT
+from carp_detour.liveness.snapshot import ProbeResults
+
+_SEQUENCE = 0xCA7B
+"""Some switches take the sequence number 0 for an attack."""
+
+
+class TcpProbes:
+    """Sends the segments while a TCP port is spread. No call blocks."""
+
+    def __init__(self) -> None:
+        self._targets: dict[int, tuple[bytes, int]] = {}
+        """One spread address with its port, by the length of the address."""
+        self._sent_at: dict[str, float] = {}
+
+    def follow(self, view: View) -> None:
+        """Imitate the clients of this view from now on."""
+        spread = {packed(address) for group in view.spread for address in group.addresses}
+        self._targets = {
+            len(frontend.address): (frontend.address, frontend.port)
+            for frontend in (view.frontends if spread else ())
+            if frontend.address in spread and frontend.protocol == PROTOCOLS["TCP"]
+        }
+
+    def step(self, results: ProbeResults, now: float) -> list[str]:
+        """Probe the nodes that are due, and return those that were probed for the first time."""
+        if not self._targets:
+            self._sent_at = {}
+            return []
+        before = self._sent_at
+        # A node of 0.7.0 would pass the segments to a pod.
+        self._sent_at = {
+            node: before.get(node, now)
+            for node in results.in_ring
+            if results.claims[node].tests_tcp
+        }
+        for node, sent_at in self._sent_at.items():
+            if node not in before or now - sent_at >= TCP_PROBE_PERIOD_S:
+                self._sent_at[node] = now
+                self._send(packed(node), results.claims[node])
+        return [node for node in self._sent_at if node not in before]
+
+    def _send(self, node: bytes, claimed: Claims) -> None:
+        if len(node) not in self._targets:
+            return
+        address, port = self._targets[len(node)]
+        # The sidecar of the master would take a segment to its virtual IP for that of a client.
+        destination = node if claimed.master & bit_of(address) else address
+        syn = segments.Segment(
+            FOREIGN[len(node)], TCP_PROBE_PORT, destination, port, _SEQUENCE, flags=ip.SYN
+        )
+        ack = syn._replace(sequence=_SEQUENCE + 1, acknowledged=_SEQUENCE, flags=ip.ACK)
+        with contextlib.suppress(OSError):
+            segments.send(len(node), [syn, ack], via=node)

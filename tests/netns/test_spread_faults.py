@@ -1,0 +1,181 @@
+"""The fault of one node does not reach the clients of a spread address, with real detours and kernels."""
+
+import socket
+import time
+from types import SimpleNamespace
+
+import pytest
+
+from carp_common.detour_view import Endpoint, Frontend, Host, Spread, View, packed
+from carp_common.slots import slot_of, weighted_owners
+from carp_operator.cli import share_checks
+from lab.detour_nodes import ADDRESSES, Nodes, ask
+from lab.namespace import wait_until
+
+pytestmark = [pytest.mark.needs("netns", "nft"), pytest.mark.slow]
+
+POD_NETWORKS = "10.244.0.", "fd44::"
+FAMILIES = "ip", "ip6"
+PORTS = range(20000, 20030)
+"""With these source ports, each node gets clients in both families."""
+STATEFUL = """table inet hypervisor { chain wire { type filter hook forward priority 0;
+    meta l4proto { icmp, icmpv6 } accept; ct state invalid drop; }; }"""
+
+
+@pytest.fixture
+def nodes(lab):
+    """The node a has the addresses. No sidecar runs, so they stay there on a busy machine too."""
+    with Nodes(lab) as nodes:
+        lab["a"].namespace.ip(*(f"addr add {address} dev eth0 nodad preferred_lft 0" for address in ADDRESSES))
+        yield nodes
+
+
+def show(nodes, ready="abc", hosts="abc", members="abc", **settings):
+    """Give each detour a view in which the pods of these nodes are ready."""
+    known = tuple(Host(name, (nodes.lab[name].address(4), nodes.lab[name].address(6))) for name in hosts)
+    frontends = tuple(
+        Frontend(
+            "default/web",
+            packed(address),
+            socket.IPPROTO_TCP,
+            80,
+            tuple(Endpoint(packed(f"{network}2"), 80, name) for name in ready),
+            **settings,
+        )
+        for address, network in zip(ADDRESSES, POD_NETWORKS, strict=True)
+    )
+    for name, detour in nodes.detours.items():
+        detour.show(View(name, known, frontends, ADDRESSES, spread=(Spread(ADDRESSES, tuple(members)),)))
+
+
+def wait_slots(nodes, serving, **reasons):
+    """Return the slots of each node, once the master gives them to these nodes in both families."""
+
+    def slots():
+        reports = nodes.detours["a"].status().get("spread", ())
+        entries = reports[0]["nodes"] if len(reports) == 1 else ()
+        found = {entry["name"]: entry["slots"] for entry in entries if entry["slots"]}
+        has_reasons = reasons.items() <= {(entry["name"], entry.get("reason")) for entry in entries}
+        return found.keys() == set(serving) and has_reasons and found
+
+    return wait_until(slots, 40, f"{serving} have the slots, and {reasons}", 0.1)
+
+
+def spread(nodes, **settings):
+    show(nodes, **settings)
+    for name in "bc":
+        nodes.wait_claimant(name)
+    return wait_slots(nodes, "abc")
+
+
+def connect(nodes, ports=PORTS):
+    """Return a connection from each port to each address, with the node that answers it."""
+    connections = (nodes.connect(address, port=port) for address in ADDRESSES for port in ports)
+    return {connection: ask(connection) for connection in connections}
+
+
+def again(connections):
+    return {connection: ask(connection) for connection in connections}
+
+
+@pytest.mark.needs("conntrack")
+def test_a_closed_connection_captures_no_new_one_when_its_slot_returns(nodes):
+    def entries(name):
+        listings = (nodes.lab[name].namespace.run("conntrack", "-L", "-f", family) for family in ("ipv4", "ipv6"))
+        return "".join(listings).count("TIME_WAIT")
+
+    spread(nodes)
+    first = connect(nodes)
+    for connection in list(first)[::2]:
+        connection.close()
+    show(nodes, ready="ac")
+    wait_slots(nodes, "ac")
+    for connection in first:  # Half of them end only after their slot has left.
+        assert connection.fileno() < 0 or ask(connection) == first[connection]
+        connection.close()
+    time.sleep(1)  # The client reuses a port only after its connection has closed.
+    reused = connect(nodes)
+    wait_until(lambda: not entries("b"), 40, "b has forgotten its closed connections", 0.3)
+    show(nodes)
+    wait_slots(nodes, "abc")
+    assert again(reused) == reused
+
+
+@pytest.mark.parametrize(
+    "node, command",
+    [
+        ("c", "delete table ip kube-proxy; delete table ip6 kube-proxy"),
+        pytest.param("a", "flush table ip kube-proxy; flush table ip6 kube-proxy", marks=pytest.mark.acceptance),
+        pytest.param("c", "flush ruleset", marks=[pytest.mark.acceptance, pytest.mark.timing]),
+    ],
+)
+def test_a_node_without_the_rules_of_kube_proxy_keeps_its_connections_and_takes_no_new_ones(nodes, node, command):
+    spread(nodes, policy_local=True)
+    connections = connect(nodes)
+    host = nodes.lab[node].namespace
+    rules = "".join(host.run("nft", f"list table {family} kube-proxy") for family in FAMILIES)
+    others = "abc".replace(node, "")
+    host.run("nft", command)
+    assert again(connections) == connections
+    wait_slots(nodes, others, **{node: "Draining"})
+    assert set(connect(nodes, range(21000, 21030)).values()) == set(others)
+    assert again(connections) == connections
+    host.run("nft", "-f", "-", stdin=rules)
+    wait_slots(nodes, "abc")
+    assert again(connections) == connections
+
+
+@pytest.mark.parametrize("node", ["a", pytest.param("c", marks=pytest.mark.acceptance)])
+def test_a_deleted_node_keeps_its_connections_and_those_of_the_others(nodes, node):
+    spread(nodes)
+    connections = connect(nodes)
+    others = "abc".replace(node, "")
+    show(nodes, ready=others, hosts=others)
+    wait_slots(nodes, others, **{node: "Draining"})
+    assert again(connections) == connections
+
+
+@pytest.mark.acceptance
+@pytest.mark.parametrize("policy_local", [False, True])
+def test_an_outdated_kube_proxy_is_named_and_fails_no_client(lab, nodes, policy_local):
+    for family, address, network in zip(FAMILIES, ADDRESSES, POD_NETWORKS, strict=True):
+        chain = f"{family} kube-proxy services"
+        rule = f"{family} daddr {address} tcp dport 80 dnat to {network}9"
+        lab["b"].namespace.run("nft", f"flush chain {chain}; add rule {chain} {rule}")
+    spread(nodes, policy_local=policy_local)
+    nodes.detours["b"].wait(lambda status: "10.244.0.2 of default/web" in status.get("outdatedProxy", ""), "b says so")
+    connections = connect(nodes)
+    assert set(connections.values()) == set("abc")
+    sources = {lab.client.address(4), lab.client.address(6)} if policy_local else {"10.244.0.1", "fd44::1"}
+    assert {ask(connection, b"client") for connection in connections} == sources
+    assert "outdatedProxy" not in nodes.detours["c"].status()
+
+
+def test_a_firewall_that_admits_pings_but_no_one_way_tcp_counts_as_a_filter(lab, nodes):
+    spread(nodes)
+    for tables in ("iptables", "ip6tables"):
+        lab.switch.sysctl(f"net.bridge.bridge-nf-call-{tables}", 1)
+    lab.switch.run("nft", STATEFUL)
+    wait_slots(nodes, "a", b="Filtered", c="Filtered")
+    assert set(connect(nodes).values()) == {"a"}
+    lab["b"].namespace.run("nft", "--check", "-f", "-", stdin=f"flush ruleset\n{nodes.rules('b')}")
+    # A firewall that admits only the real clients drops both segments of the probe, and is no filter.
+    lab.switch.run("nft", "flush table inet hypervisor")
+    wait_slots(nodes, "abc")
+    lab.switch.run("nft", "add rule inet hypervisor wire tcp sport 49009 drop")
+    time.sleep(8)
+    wait_slots(nodes, "abc")
+
+
+def test_doctor_knows_the_slot_of_a_client_and_names_the_node_that_does_not_answer(lab, nodes):
+    slots = spread(nodes, ready="aabc")
+    owners = [list(slots)[index] for index in weighted_owners(tuple(slots), tuple(slots.values()))]
+    connections = connect(nodes)
+    sources = [connection.getsockname() for connection in connections]
+    assert [owners[slot_of(packed(source[0]), source[1])] for source in sources] == list(connections.values())
+
+    rule = "type filter hook input priority 0; tcp dport 80 reject with tcp reset"
+    lab["pod-c"].namespace.run("nft", f"table inet closed {{ chain got {{ {rule}; }}; }}")
+    for address in ADDRESSES:
+        trial = lab.client.namespace.call(share_checks.try_shares, address, 80, slots, SimpleNamespace(map=map))
+        assert trial.failing_nodes == ("c",)

@@ -1,0 +1,60 @@
+"""When the detour names a kube-proxy that lacks a pod."""
+
+import pytest
+
+from carp_common.detour_view import Endpoint, Frontend, Rank, SkipReason, View, decode_untrusted, encode, packed
+from carp_detour.avoid.proxy_lag import ProxyLag
+from carp_detour.avoid.proxy_pods import ProxyReader, Search
+from unit.detour.fake_node import Node, alive
+
+KNOWN, NEW = Endpoint(packed("10.244.1.2"), 80, "a"), Endpoint(packed("10.244.2.2"), 80, "b")
+WEB = Frontend("default/web", packed("10.0.0.100"), 6, 80, (KNOWN, NEW))
+
+
+class Proxy(Node):
+    def __init__(self, monkeypatch):
+        super().__init__(monkeypatch)
+        self.pods = {KNOWN.address}
+        self.part = ProxyLag(self.kernel)
+        monkeypatch.setattr(ProxyReader, "poll", self._poll)
+
+    def _poll(self, pods, _now):
+        self.sought = pods
+        return Search(pods, pods & self.pods) if pods else None
+
+    def message_after(self, seconds, web=WEB, draining_sizes=(), **fields):
+        view = decode_untrusted(encode(View("a", frontends=(web,), **fields)))
+        self.part.update(view._replace(draining_sizes=draining_sizes), alive())
+        self.run(seconds)
+        self.part.renew()
+        return self.part.status().get("outdatedProxy", "")
+
+
+@pytest.fixture
+def proxy(monkeypatch):
+    return Proxy(monkeypatch)
+
+
+def test_a_pod_is_named_after_twenty_seconds_and_no_longer_sought_once_it_is_there(proxy):
+    assert proxy.message_after(19) == ""
+    assert "10.244.2.2 of default/web" in proxy.message_after(1)
+    proxy.pods.add(NEW.address)
+    assert proxy.message_after(1) == proxy.message_after(1) == ""
+    assert not proxy.sought
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"is_current": False},
+        {"draining_sizes": (4,)},
+        {"web": WEB._replace(policy_local=True)},
+        {"web": WEB._replace(obstacle=SkipReason.UNKNOWN_ZONE)},
+        {"web": WEB._replace(endpoints=(KNOWN._replace(rank=Rank.SAME_ZONE), NEW))},
+        {"web": WEB._replace(endpoints=(NEW._replace(rank=Rank.TERMINATING),))},
+    ],
+)
+def test_kube_proxy_is_not_blamed_if_it_may_be_right(proxy, fields):
+    assert proxy.message_after(30)
+    assert proxy.message_after(30, **fields) == ""
+    assert proxy.message_after(19) == ""

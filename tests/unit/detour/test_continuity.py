@@ -1,0 +1,80 @@
+"""What the detour keeps after kube-proxy's rules, its own rules or a Node have gone, and for how long."""
+
+import pytest
+
+from carp_common.detour_view import Frontend, Host, Spread, View, packed
+from carp_common.kernel import conntrack
+from carp_detour.continuity import ProxyAbsence, deleted_hosts
+from carp_detour.forward.ring import ring_of
+from carp_detour.liveness.claims import EVERYTHING, Claims
+from carp_detour.liveness.probe_tracker import PATH_PROBE, RING_PROBE, Probe, ProbeTracker
+from carp_detour.liveness.snapshot import HostSnapshot, HostState, HostStatus, ProbeResults
+from carp_detour.liveness.tcp_probes import TcpProbes
+from unit.detour.fake_node import Node, alive
+
+VIP, PEER = "10.0.0.100", "10.0.0.2"
+A, B = Host("a", ("10.0.0.1",)), Host("b", (PEER,))
+VIEW = View("a", (A, B), (Frontend("web", packed(VIP), 6, 80, ()),), (VIP,), spread=(Spread((VIP,), ("a", "b")),))
+
+
+@pytest.mark.parametrize(
+    "hosts, state, claims, kept",
+    [
+        ((), HostState.ALIVE, EVERYTHING, (A, B)),
+        ((A,), HostState.SILENT, EVERYTHING, (B,)),
+        ((A,), HostState.DEAD, EVERYTHING, ()),
+        ((A,), HostState.ALIVE, Claims(), ()),
+        ((A, B._replace(name="new")), HostState.ALIVE, EVERYTHING, ()),
+    ],
+)
+def test_a_deleted_node_stays_while_it_lives_and_has_connections(hosts, state, claims, kept):
+    snapshot = HostSnapshot({"b": HostStatus(state)}, probes=ProbeResults(claims={PEER: claims}))
+    assert deleted_hosts(VIEW._replace(hosts=hosts), (A, B), snapshot) == kept
+
+
+def test_without_kube_proxy_the_rules_stay_for_two_minutes_and_until_the_last_connection_has_ended(monkeypatch):
+    node = Node(monkeypatch)
+    absence = ProxyAbsence(node.netfilter)
+    node.connect(("10.0.0.200", 1), (VIP, 80), state=conntrack.TIME_WAIT)
+    node.connect(("10.0.0.200", 2), ("10.96.0.1", 443))
+    assert not absence.keeps_rules(VIEW, 0), "kube-proxy has never run"
+    absence.reset(0)
+    assert absence.keeps_rules(VIEW, 119)
+    node.connect(("10.0.0.200", 3), (VIP, 80))
+    assert absence.keeps_rules(VIEW, 1000)
+    assert ProxyAbsence(node.netfilter).keeps_rules(VIEW, 1000), "the detour has restarted"
+    node.connections.pop()
+    assert not absence.keeps_rules(VIEW, 1010)
+
+
+@pytest.mark.parametrize("missing, held", [("", [True, True, False]), ("b", [False] * 3)], ids=["flush", "reboot"])
+def test_packets_wait_a_moment_for_a_node_that_has_lost_its_rules(missing, held):
+    tracker = ProbeTracker()
+    tracker.follow(VIEW)
+    for kind in (RING_PROBE, PATH_PROBE):
+        tracker.receive(Probe(PEER, kind), is_answered=True)
+    for now, is_held in zip((0, 2, 3), held, strict=True):
+        tracker.step(now, frozenset(missing))
+        tracker.receive(Probe(PEER, RING_PROBE), is_answered=False)
+        assert tracker.step(now + 0.2) == []
+        ring = ring_of(VIEW, alive(b=[PEER])._replace(probes=tracker.answers), 4)
+        assert (tracker.answers.in_ring, ring.claimants, bool(ring.awaited)) == (set(), {}, is_held)
+
+
+@pytest.mark.parametrize(
+    "view, claims, destinations",
+    [
+        (VIEW, Claims(tests_tcp=True), [VIP] * 4),
+        (VIEW, Claims(master=EVERYTHING.connections, tests_tcp=True), [PEER] * 4),
+        (VIEW, EVERYTHING, []),
+        (VIEW._replace(spread=()), Claims(tests_tcp=True), []),
+    ],
+    ids=["a backup", "the master", "a node of 0.7.0", "no spread"],
+)
+def test_tcp_probes_go_only_to_nodes_whose_rules_drop_them(monkeypatch, view, claims, destinations):
+    node = Node(monkeypatch)
+    probes = TcpProbes()
+    probes.follow(view)
+    for now in range(4):
+        probes.step(ProbeResults(frozenset([PEER]), claims={PEER: claims}), now)
+    assert [(packet[16:20], via) for packet, via in node.packets] == [(packed(one), PEER) for one in destinations]
