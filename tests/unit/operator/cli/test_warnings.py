@@ -30,6 +30,7 @@ WARNINGS = {
     "node": {
         "problems": ([TEXT], TEXT),
         "outdatedView": (TEXT, TEXT),
+        "heartbeat": ({"time": "2001-01-01T00:00:00Z", "periodSeconds": 20}, "does not reach the API server"),
         "sidecar": ({"running": False}, "the sidecar does not run"),
         "loggedWarnings": ([{"program": "agent", "message": TEXT, "time": ago(5)}], f"its agent logged: {TEXT}"),
     },
@@ -49,6 +50,7 @@ WARNINGS = {
     },
     "detour": {
         "reason": (TEXT, TEXT),
+        "outdatedProxy": (TEXT, TEXT),
         "problems": ([TEXT], TEXT),
         "handoverWarnings": ([TEXT], TEXT),
         "isolated": (True, "most nodes do not answer its pings"),
