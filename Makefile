@@ -64,7 +64,7 @@ test-upstream: $(VENV)/.all programs cluster-programs ## run Kubernetes' own tes
 
 # The Kubernetes layers run whole here, because they get the newest Kubernetes, which is built from source.
 acceptance: export KUBECARP_FROM_SOURCE := 1
-acceptance: $(VENV)/.all programs cluster-programs ## run the tests that take over an hour: kubeadm, upgrades, Kubernetes 1.31 and Traefik (both need micromamba), moves from MetalLB and kube-vip, random faults, Kubernetes' own tests
+acceptance: $(VENV)/.all programs cluster-programs ## run the tests that take over an hour: kubeadm, upgrades, Kubernetes 1.31 and Traefik (both need micromamba), moves from MetalLB and kube-vip, random faults, the sweep, Kubernetes' own tests
 	@tests/setup.sh programs chromium qemu-system-x86_64 qemu-system-aarch64 cpio lintian ansible-playbook zsh curl cc
 	@tests/setup.sh mutate $(VENV)
 	-@$(PROVIDE) --all
@@ -73,6 +73,7 @@ acceptance: $(VENV)/.all programs cluster-programs ## run the tests that take ov
 		$(RUN) $(KUBE_LAYERS) acceptance; \
 		PYTHON=$(PY) .ci/with-python 3.14 check || failed="make check with Python 3.14"; \
 		PYTHONPATH=sidecar:tests $(PY) -m chaos.run || failed="$${failed:+$$failed, }make chaos"; \
+		PYTHONPATH=sidecar:tests $(PY) -m chaos.run --sweep || failed="$${failed:+$$failed, }make chaos ARGS=--sweep"; \
 		$(UPSTREAM) || failed="$${failed:+$$failed, }make test-upstream"; \
 		$(RUN) --summary --failed "$$failed"; status=$$?; rm "$$KUBECARP_TEST_RESULTS"; exit $$status
 
@@ -94,7 +95,7 @@ mutate: $(VENV)/.all ## break the code in random places, and list the breaks tha
 	@tests/setup.sh mutate $(VENV)
 	@$(PY) -m tools.mutate $(ARGS)
 
-chaos: $(VENV)/.all programs ## cause random faults for ten minutes and check addresses and connections (ARGS="--seed N --minutes M --parts PART --replay SEED:ROUND")
+chaos: $(VENV)/.all programs ## cause random faults for ten minutes and check addresses and connections (ARGS="--seed N --minutes M --parts PART --replay SEED:ROUND"; ARGS=--sweep: compare every setup of hosts in every fault with the last release)
 	@PYTHONPATH=sidecar:tests $(PY) -m chaos.run $(ARGS)
 
 kubernetes: $(VENV)/.all programs cluster-programs ## install or build Kubernetes, etcd and Helm for the tests, once for each version, outside this folder

@@ -29,9 +29,14 @@ time for which the programs had to wait for a processor.
 
 The report is in build/chaos, with a diagram of each round. A round with a violation
 also leaves its timeline, its packets and the logs there.
+
+--sweep draws nothing. It plays every setup of plain hosts against every single fault, with
+the checkout and with the previous release, and fails if clients fare worse in a cell. It
+stores each result in build/chaos/sweep, and plays only what is missing there.
 """
 
 import argparse
+import fnmatch
 import itertools
 import multiprocessing
 import random
@@ -49,8 +54,10 @@ from chaos.connections import plan as connections
 from chaos.connections.compare import play_all
 from chaos.plan import FAULTS, ROUNDS_OF_A_SCENE, Options, make_round, make_scenery
 from chaos.scene import Scene
+from chaos.sweep.cells import TRAITS, all_cells
+from chaos.sweep.run import sweep
 from lab.namespace import LabError, become_root
-from lab.released import unpack
+from lab.released import RELEASES, unpack
 from lab.sidecar import SOURCES
 
 OUTPUT = Path("build/chaos")
@@ -62,6 +69,9 @@ def main() -> int:
     asked = _arguments()
     become_root()
     asked.output.mkdir(parents=True, exist_ok=True)
+    if asked.sweep:
+        compared = (asked.compare or RELEASES[-1]).split(",")
+        return sweep(asked.cells, asked.release, compared, asked.output, asked.jobs)
     parts = ",".join(asked.parts)
     again = f"--seed {asked.seed} --minutes {asked.minutes:g} --parts {parts}{_settings(asked)}"
     print(f"seed {asked.seed}; again: make chaos ARGS='{again}'", flush=True)
@@ -102,6 +112,11 @@ def _arguments() -> argparse.Namespace:
     """Parse the command line. ``parts`` becomes the list of those parts that the other options apply to."""
     parser = _parser()
     asked = parser.parse_args()
+    if asked.sweep:
+        return _sweep_arguments(parser, asked)
+    if asked.cells:
+        parser.error("--cells needs --sweep")
+    asked.jobs = asked.jobs or 1
     for option in ("parts", "setups", "faults"):
         known = parser.get_default(option).split(",")
         if unknown := [word for word in getattr(asked, option).split(",") if word not in known]:
@@ -113,6 +128,19 @@ def _arguments() -> argparse.Namespace:
     asked.parts = [part for part in asked.parts.split(",") if part in possible and _options(asked, part).words]
     if not asked.parts:
         parser.error("no part fits --parts, --faults and the commits together; leave one of them out")
+    return asked
+
+
+def _sweep_arguments(parser: argparse.ArgumentParser, asked: argparse.Namespace) -> argparse.Namespace:
+    """Replace the patterns in ``cells`` by the cells that they select."""
+    for option in ("seed", "minutes", "parts", "setups", "faults", "mixed", "hosts", "mac", "mode", "replay"):
+        if getattr(asked, option) != parser.get_default(option):
+            parser.error(f"--{option} does not apply to --sweep; select with --cells")
+    patterns = asked.cells or ["*"]
+    cells = all_cells()
+    asked.cells = [cell for cell in cells if any(fnmatch.fnmatch(cell.name, f"*{one}*") for one in patterns)]
+    if not asked.cells:
+        parser.error(f"--cells selects nothing; the name of a cell looks like {cells[-1].name}")
     return asked
 
 
@@ -205,6 +233,8 @@ def _parser() -> argparse.ArgumentParser:
     faults += "\nfaults of connections:\n" + "".join(
         f"  {word:15}{text}\n" for word, text in connections.FAULTS.items()
     )
+    for title, words in (("further faults", connections.FAULTS_OF_SWEEP), ("traits", TRAITS)):
+        faults += f"\n{title} of the sweep:\n" + "".join(f"  {word:15}{text}\n" for word, text in words.items())
     parser = argparse.ArgumentParser(
         prog="make chaos", description=__doc__, epilog=faults, formatter_class=argparse.RawDescriptionHelpFormatter
     )
@@ -223,10 +253,14 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--compare",
         metavar="COMMIT",
-        help="play each round with this commit too, and fail if it loses fewer connections",
+        help="play each round with this commit too, and fail if it loses fewer connections; --sweep takes a list",
     )
     parser.add_argument("--mixed", metavar="COMMIT", help="play each round again, while one member runs this commit")
-    parser.add_argument("--jobs", type=int, default=1, help="of connections: how many rounds run side by side")
+    parser.add_argument("--jobs", type=int, help="how many rounds of connections, or cells, run side by side")
+    parser.add_argument("--sweep", action="store_true", help="compare every cell with the previous release")
+    parser.add_argument(
+        "--cells", nargs="+", metavar="PATTERN", help="of the sweep: only cells whose names contain one of these"
+    )
     parser.add_argument("--hosts", default="3..5", help="of addresses: a number or a range")
     parser.add_argument("--mac", choices=("virtual", "physical", "both"), default="both")
     parser.add_argument("--mode", default="Strict", help="of addresses: Strict, Compatible, or both with a comma")

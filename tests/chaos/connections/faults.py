@@ -12,18 +12,15 @@ import signal
 import time
 from pathlib import Path
 
-from chaos.connections.network import ADVERT_INTERFACE, GROUPS, MEMBERS, OUTSIDE, TWIN
+from chaos.connections.network import ADVERT_INTERFACE, MEMBERS, OUTSIDE, TWIN
+from chaos.connections.plan import BOOT_S, FLAP_UP_S, FLAPS
 from chaos.connections.rules import DUE_S, MAX_RETURNS, NOWHERE_S, RETURN_WINDOW_S, Absence, Fault, StepDown
 from chaos.evidence import reaches, require
 from lab.namespace import Namespace, wait_until
 
 MOVE_S = 30.0
-BOOT_S = 2.0
-"""A namespace boots at once, but no real host is back sooner. This is still less than ``reset_after``."""
 GAP_SHARE = 0.7
 """After this share of a host's absence, new clients arrive."""
-FLAPS = 4
-FLAP_UP_S = 1.5
 _LOST_CARRIERS = ("link-down", "flap", "switch-restart")
 _PLANNED = ("handover", "demotion", "drain", "restart", "crash")
 _POWER_CUTS = ("reboot", "death")
@@ -60,14 +57,18 @@ class Faults:
 
     def cause(self, step):
         """Cause a fault, and return when it has ended and the members have settled."""
+        self.inject(step)
+        self._members.settle()
+        self.done[-1] = self.done[-1]._replace(settled_s=time.monotonic())
+
+    def inject(self, step):
+        """Cause a fault, and return when it has ended."""
         master = self._master = self._members.master()
         roles = {"master": master, "backup": self._other_than(master, step), "drained": self._members.drained}
         name = roles[step.victim]
         began_s = time.monotonic()
         victim = getattr(self, "_" + step.fault.replace("-", "_"))(name, step) or name
         self.done.append(Fault(step.fault, victim, began_s, time.monotonic()))
-        self._members.settle()
-        self.done[-1] = self.done[-1]._replace(settled_s=time.monotonic())
 
     def step_downs(self, group, preemption):
         """Return the times in which a former master lacked the addresses. Without the detour, it cannot serve then.
@@ -107,7 +108,7 @@ class Faults:
         return step_down._replace(is_intended=was_stand_in, was_stand_in=was_stand_in, forgoes_return=stops_server)
 
     def _other_than(self, name, step):
-        others = [other for other in MEMBERS if other not in (name, self._members.drained)]
+        others = [other for other in self._network.members if other not in (name, self._members.drained)]
         return others[step.choice % len(others)]
 
     def _handover(self, name, step):
@@ -118,7 +119,9 @@ class Faults:
     def _drain(self, name, _step):
         members = self._members
         members.sidecars[name].request("demote")
-        wait_until(lambda: name not in map(members.master, GROUPS), MOVE_S, f"the addresses leave {name}", 0.1)
+        wait_until(
+            lambda: name not in map(members.master, self._network.groups), MOVE_S, f"the addresses leave {name}", 0.1
+        )
         members.drained = name
         members.show_views()
 
@@ -169,7 +172,7 @@ class Faults:
         self._note_absence(name, began_s, ended_s)
         if name == self._setup.only_pod_on:
             return  # Its own clients need no other host, and it cannot offer another pod to those of the others.
-        for other in MEMBERS.replace(name, ""):
+        for other in self._network.members.replace(name, ""):
             self._note_absence(other, began_s, ended_s, frozenset(name))
 
     def _sit_out(self, name, step):
@@ -265,7 +268,7 @@ class Faults:
             lab.plug_in(self._neighbor, lab.client.port().segment, "eth0", "10.77.0.210/24")
         neighbor = self._neighbor
         with self._away(name), lab.own_switch(lab[name], neighbor):
-            commands = (["ping", "-n", "-i", "0.2", group.addresses[4]] for group in GROUPS)
+            commands = (["ping", "-n", "-i", "0.2", group.addresses[4]] for group in self._network.groups)
             pings = [neighbor.namespace.start(command, lab.directory / "ping.log") for command in commands]
             self._keep_apart(OUTSIDE, name, step.lasts_s - 0.1)
             is_together = reaches(neighbor, lab[name], 0.1)

@@ -6,7 +6,7 @@ from chaos.connections.network import GROUPS, PORT
 from chaos.connections.rules import Call
 from lab.connections import Repeating
 
-_SCRIPT = 'echo "$(date +%s.%N) $(hostname) $1 $4 $5 $6" >> "$0"'
+_SCRIPT = 'echo "$(date +%s.%N) $(hostname) $1 $4 $5 $6" >> "$0-calls"\n'
 
 
 class Hooks(Repeating):
@@ -21,9 +21,10 @@ class Hooks(Repeating):
         self._lab = lab
         self._traffic = traffic
         self._calls = calls
-        path = lab.directory / "hook-calls"
-        self._file = path.open("a+")
-        self.command = ["/bin/sh", "-c", _SCRIPT, str(path)]
+        self._file = (lab.directory / "hook-calls").open("a+")
+        script = lab.directory / "hook"
+        script.write_text(_SCRIPT)
+        self.command = ["/bin/sh", str(script)]
 
     def are_serving(self, members):
         """Return whether the master of each group runs its server."""
@@ -39,10 +40,10 @@ class Hooks(Repeating):
             call = Call(host, float(written) - time.time() + time.monotonic(), group, *change)
             self._calls.append(call)
             for address in next(one for one in GROUPS if one.name == group).addresses.values():
+                if call.stops:
+                    self._traffic.stop_service(host, address, PORT)
                 if call.state == "MASTER":
                     self._traffic.start_service(host, self._lab[host].namespace, address, PORT)
-                elif call.stops:
-                    self._traffic.stop_service(host, address, PORT)
 
     def _close(self):
         self._file.close()

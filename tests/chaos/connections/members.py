@@ -37,8 +37,9 @@ class Members:
         self._views = {
             name: SimpleNamespace(**runpy.run_path(str(folder / "carp_common/detour_view.py")))
             for name, folder in sources.items()
+            if self._setup.policy
         }
-        self.sidecars = {name: self._sidecar(name) for name in MEMBERS}
+        self.sidecars = {name: self._sidecar(name) for name in network.members}
         self.detours = {}
         self.drained = ""
         self.pids = frozenset()
@@ -167,7 +168,7 @@ class Members:
         address = self._lab[successor].address(4, ADVERT_INTERFACE if self._plan.has_advert_network else None)
 
         def has_moved():
-            remaining = [one for one in GROUPS if self.master(one) == name]
+            remaining = [one for one in self._network.groups if self.master(one) == name]
             for one in remaining:
                 with contextlib.suppress(LabError):  # A busy successor may be late, and is then asked again.
                     self.sidecars[name].request("handover", group=one.name, to=address)
@@ -177,7 +178,7 @@ class Members:
 
     def elect(self):
         """Start all members, and make the best one master. Only a handover makes a new master an established one."""
-        best, second, *others = MEMBERS
+        best, second, *others = self._network.members
         self.start(best)
         self.master()
         self.start(second, *others)
@@ -195,7 +196,7 @@ class Members:
             wait_until(lambda name=name: self._detour_is_ready(name), SETTLE_S, f"the detour of {name} is ready", 0.1)
 
     def _have_settled(self):
-        for one in GROUPS:
+        for one in self._network.groups:
             master = self.master(one)
             for name in self.running:
                 status = self.sidecars[name].group(one.name)

@@ -17,7 +17,7 @@ VERSIONS = (4, 6)
 PORT = 80
 ADVERT_INTERFACE = "eth1"
 _PUBLIC_PORT = 2222
-_INNER_PORT = 22
+INNER_PORT = 22
 """A gateway forwards the public port to this one."""
 
 
@@ -49,7 +49,7 @@ _FIXED = {
 """The members' own addresses, which never move, and which kubecarp does not serve."""
 _WITH_FIXED = (*GROUPS, *_FIXED.values())
 _FAMILIES = {4: "ip", 6: "ip6"}
-_PREFIXES = {4: 24, 6: 64}
+PREFIXES = {4: 24, 6: 64}
 _SOURCES = {4: "10.77.0.20{}", 6: "fd77::20{}"}
 _NAT = """add table {table}
 flush table {table}
@@ -62,20 +62,21 @@ table {table} {{
 """
 _MASQUERADE = "meta mark set meta mark | 0x4000"
 _CLIENT_FIREWALL = f"""table inet firewall {{
-    chain input {{ type filter hook input priority 0; tcp sport != {_INNER_PORT} ct state != established drop; }}
+    chain input {{ type filter hook input priority 0; tcp sport != {INNER_PORT} ct state != established drop; }}
 }}"""
 """With the exception, the client resets a packet that a gateway has translated wrongly, as most clients do."""
+_TCP_OR_UDP = "meta l4proto {{ tcp, udp }} th"
 _GATEWAYS = {
-    "snat": {"leaving": "{family} daddr {far} snat to {address};"},
+    "snat": {"leaving": "{family} daddr {far} snat to {far_side};"},
     "masquerade": {"leaving": "{family} daddr {far} masquerade;"},
     "forward": {
-        "arriving": f"{{family}} daddr {{address}} tcp dport {_PUBLIC_PORT} dnat to {{inner}};",
+        "arriving": f"{{family}} daddr {{address}} {_TCP_OR_UDP} dport {_PUBLIC_PORT} dnat to {{inner}};",
         "leaving": "{family} saddr {far} snat to {address};",
     },
     "reject": {"forwarded": "{family} saddr {far} meta l4proto tcp ct state new reject with tcp reset;"},
 }
 """The rules of each kind of gateway for one group, by chain."""
-_STREAM_KINDS = (SHORT, SHORT, SHORT, "idle", SHORT, SHORT, SHORT, "active", SHORT, SHORT, SHORT, "downloading", SHORT)
+STREAM_KINDS = (SHORT, SHORT, SHORT, "idle", SHORT, SHORT, SHORT, "active", SHORT, SHORT, SHORT, "downloading", SHORT)
 """Their number is odd, so that each kind gets both IP versions."""
 _PARTNER_FIREWALL = """table {family} partner {{
     chain input {{
@@ -102,34 +103,46 @@ def _in_pod_network(name, version, number):
 class Network:
     """The hosts of a lab in one of the setups. Call ``boot`` for each member, and then ``write_nat``."""
 
+    groups = GROUPS
+    """The groups that have clients."""
+
     def __init__(self, lab, setup, traffic):
         self._lab = lab
         self._setup = setup
         self._traffic = traffic
+        self.members = "".join(host.name for host in lab.members())
         self._boots = Counter()
         self._ports = itertools.count(20_000, 4)
         self._nat_hosts = {
             address: name
-            for name, version in itertools.product(MEMBERS, VERSIONS)
+            for name, version in itertools.product(self.members, VERSIONS)
             for address in (lab[name].address(version), _in_pod_network(name, version, 1))
         }
         client = lab.client.namespace
         client.run("nft", "-f", "-", stdin=_CLIENT_FIREWALL)
         for version, source in _SOURCES.items():
-            client.ip(*(f"addr add {source.format(place)}/{_PREFIXES[version]} dev eth0" for place in (1, 2)))
+            client.ip(*(f"addr add {source.format(place)}/{PREFIXES[version]} dev eth0" for place in (1, 2)))
         if setup.gateway or setup.has_egress:
             self._add_far_server()
 
     def add_advert_network(self):
         """Connect the members by a second switch."""
         segment = self._lab.segment("adverts")
-        for number, name in enumerate(MEMBERS, 1):
+        for number, name in enumerate(self.members, 1):
             self._lab.plug_in(self._lab[name], segment, ADVERT_INTERFACE, f"10.78.0.{number}/24", f"fd78::{number}/64")
 
-    def _add_far_server(self):
+    def _add_far_host(self):
         far = self._lab.host("far")
-        client = self._lab.client.namespace
         self._lab.plug_in(far, self._lab.client.port().segment, "eth0", "10.77.0.254/24", "fd77::254/64")
+        return far
+
+    def _far_side(self, group, version):
+        """Return the address at which the far server reaches a group."""
+        return group.addresses[version]
+
+    def _add_far_server(self):
+        far = self._add_far_host()
+        client = self._lab.client.namespace
         places = ("ipv4/conf/all", "ipv4/conf/eth0", "ipv6/conf/eth0")
         for namespace in (client, far.namespace):
             _set(namespace, 0, *(f"{place}/accept_redirects" for place in places))
@@ -138,12 +151,12 @@ class Network:
             client.ip(f"route add {group.far[version]} via {group.addresses[version]}")
             if self._setup.gateway in ("forward", "reject"):  # The server sees the client's address.
                 table = str(100 + _WITH_FIXED.index(group))
-                far.namespace.ip(f"route add default via {group.addresses[version]} table {table}")
+                far.namespace.ip(f"route add default via {self._far_side(group, version)} table {table}")
                 far.namespace.run("ip", f"-{version}", "rule", "add", "from", group.far[version], "lookup", table)
             if self._setup.has_egress:
                 ends = {"server": group.far[version], "admitted": group.addresses[version]}
                 far.namespace.run("nft", _PARTNER_FIREWALL.format(family=_FAMILIES[version], **ends))
-        for port in (PORT, _INNER_PORT):
+        for port in (PORT, INNER_PORT):
             self._traffic.serve("far", far.namespace, port, lambda _: frozenset())
 
     def _through_gateway(self, group, version):
@@ -182,7 +195,7 @@ class Network:
         for namespace in (host, pod):
             _set(namespace, 0, "ipv6/conf/default/accept_dad")
         host.ip(f"link add pod type veth peer name eth0 netns {pod.pid}", "link set pod up", *self._routes(name))
-        for version, prefix in _PREFIXES.items():
+        for version, prefix in PREFIXES.items():
             gateway = _in_pod_network(name, version, 1)
             host.ip(f"addr add {gateway}/{prefix} dev pod")
             address = f"addr add {self.pod_address(name, version)}/{prefix} dev eth0"
@@ -199,15 +212,15 @@ class Network:
     def _routes(self, name):
         return [
             f"route add {_in_pod_network(other, version, 0)}/{prefix} via {self._lab[other].address(version)}"
-            for version, prefix in _PREFIXES.items()
-            for other in MEMBERS
+            for version, prefix in PREFIXES.items()
+            for other in self.members
             if other != name
         ]
 
     def write_nat(self):
         """Write the NAT rules of all members, for the pods that exist now."""
         if self._setup.has_pods or self._setup.gateway:
-            for name in MEMBERS:
+            for name in self.members:
                 tables = "".join(self._nat_table(name, version) for version in VERSIONS)
                 self._lab[name].namespace.run("nft", "-f", "-", stdin=tables)
 
@@ -220,7 +233,8 @@ class Network:
             to_own_pod = f"{self._dnat(name, version, group)};"
             if self._setup.gateway:
                 far = group.far[version]
-                words = {"address": group.addresses[version], "far": far, "inner": _with_port(far, _INNER_PORT)}
+                words = {"address": group.addresses[version], "far": far, "inner": _with_port(far, INNER_PORT)}
+                words["far_side"] = self._far_side(group, version)
                 for chain, rule in _GATEWAYS[self._setup.gateway].items():
                     chains[chain] += rule.format(family=family, **words)
             elif self._setup.policy:
@@ -273,7 +287,7 @@ class Network:
 
     def open_next_of_stream(self, number):
         """Begin to open one connection of the stream. It passes through the hosts if they are gateways."""
-        kind = _STREAM_KINDS[number % len(_STREAM_KINDS)]
+        kind = STREAM_KINDS[number % len(STREAM_KINDS)]
         version = VERSIONS[number % len(VERSIONS)]
         seen = Connection(kind, OUTSIDE, version, time.monotonic(), port=40_000 + number // 2, is_of_stream=True)
         seen.is_incoming = not self._setup.gateway

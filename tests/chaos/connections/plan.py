@@ -61,6 +61,21 @@ FAULTS = {
     "death": "a host loses power, which ends the round",
     "drain": "the master is demoted, and later it reboots or dies",
 }
+FAULTS_OF_SWEEP = {
+    "interface-down": "an interface is set down and up, and gets its routes back some seconds later",
+    "blocked-port": "a host loses its carrier, and then its switch port blocks, as with spanning tree",
+    "uplink-down": "a host loses its carrier only in the second network of its sync group",
+    "service-down": "the health check of a host fails for a while",
+}
+"""Random rounds do not draw these faults."""
+BOOT_S = 2.0
+"""A namespace boots at once, but no real host is back sooner. This is still less than ``reset_after``."""
+FLAPS = 4
+FLAP_UP_S = 1.5
+UNPLUGGED_S = 1.0
+"""How long the carrier is away before a port blocks."""
+NO_ROUTES_S = 4.0
+"""How long an interface lacks its routes after it was set up again."""
 SHORT_S = (0.2, 1.9)
 LONG_S = (6.0, 7.0)
 """A fault is clearly shorter or clearly longer than ``reset_after``, so that only one outcome is right."""
@@ -79,6 +94,8 @@ class Step(NamedTuple):
     lasts_s: float = 0.0
     choice: int = 0
     """Selects one of two hosts, where either would do."""
+    service: str = ""
+    """Whether the victim's service ``fails`` or ``hangs``. After an absence, it does so when its host returns."""
 
 
 class Plan(NamedTuple):

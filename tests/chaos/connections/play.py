@@ -42,7 +42,7 @@ def play_round(plan, keep, sources=SOURCES, older=None, *, always_keep=False):
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
     setup = SETUPS[plan.setup]
     record = rules.Record(has_hook=setup.has_hook)
-    wait = partial(_wait, record)
+    wait = partial(wait_running, record)
     began_s = time.monotonic()
     violations = []
     errors = []
@@ -64,7 +64,7 @@ def play_round(plan, keep, sources=SOURCES, older=None, *, always_keep=False):
             return _open_more(network, members, traffic, draw, origins)
 
         try:
-            _start(network, members)
+            start(network, members)
             record.elected_s = time.monotonic()
             violations += open_more([OUTSIDE, *MEMBERS])
             with Stream(network):
@@ -107,7 +107,7 @@ def play_round(plan, keep, sources=SOURCES, older=None, *, always_keep=False):
     return result
 
 
-def _wait(record, holds, length_s):
+def wait_running(record, holds, length_s):
     """Wait until ``holds()`` is true, but at most until the programs have been able to run for ``length_s``."""
     began_s = time.monotonic()
 
@@ -117,8 +117,9 @@ def _wait(record, holds, length_s):
     wait_until(is_over, length_s + MAX_STALL_S, "the machine lets the programs run", 0.05)
 
 
-def _start(network, members):
-    for name in MEMBERS:
+def start(network, members):
+    """Boot the members, and elect their first master."""
+    for name in network.members:
         network.boot(name)
     network.write_nat()
     members.elect()

@@ -51,6 +51,8 @@ RACE_S = 0.15
 """The time around a change of state in which a packet may reach either host."""
 RETRY_S = 0.2
 """When TCP first repeats a request."""
+RESTART = "restart-server"
+"""Stands in place of the reason in the call of a script that restarts the server."""
 
 
 @dataclass(slots=True)
@@ -78,6 +80,10 @@ class Connection:
     """The host that has its socket or its pod."""
     answered_s: float = math.inf
     reset_s: float = math.inf
+    asked_s: float = math.inf
+    """When the client sent the oldest request that has got neither an answer nor a reset."""
+    longest_wait_s: float = 0.0
+    """The longest time from a request to its answer or reset."""
     hangs: bool = False
     """Whether the client got neither a reset nor the message that each living server sends at the end."""
     survived: bool = False
@@ -148,8 +154,8 @@ class Call(NamedTuple):
 
     @property
     def stops(self):
-        """Whether the hook stops the server."""
-        return self.state in ("BACKUP", "INIT")
+        """Whether the hook stops the server. A restart does that too."""
+        return self.state in ("BACKUP", "INIT") or self.reason == RESTART
 
 
 class Fault(NamedTuple):

@@ -5,6 +5,7 @@ to it through any NAT. Every later message is one byte.
 """
 
 import contextlib
+import math
 import selectors
 import socket
 import struct
@@ -44,6 +45,10 @@ class _Ends:
 
     def awaits(self, message):
         return _is_open(self.client) and message[0] not in self.received
+
+    def stop_waiting(self):
+        self.seen.longest_wait_s = max(self.seen.longest_wait_s, time.monotonic() - self.seen.asked_s)
+        self.seen.asked_s = math.inf
 
 
 def _is_open(end):
@@ -122,6 +127,12 @@ class Traffic:
             self._count += 1
             self._ends[self._count] = _Ends(seen, client)
             self._watch(client, seen.origin, partial(self._introduce, self._count), selectors.EVENT_WRITE)
+
+    def used_port(self, version):
+        """Return the port of the newest connection that has ended, or None if all used ports are in use."""
+        with self._lock:
+            newest = {ends.seen.port: ends for ends in self._ends.values() if ends.seen.version == version}
+            return next((port for port in reversed(newest) if not _is_open(newest[port].client)), None)
 
     def wait_connected(self, limit_s):
         """Wait until the new connections are answered, except the stream's. Give up the others, and return them."""
@@ -247,6 +258,7 @@ class Traffic:
         if data and not ends.received:
             ends.seen.answered_s = time.monotonic()
         ends.received.update(data)
+        ends.stop_waiting()
         if data and ends.seen.kind == SHORT:
             ends.seen.survived = True
             self._close(client)
@@ -264,6 +276,8 @@ class Traffic:
 
     def _send(self, ends, end, data):
         if _is_open(end):
+            if end is ends.client and data != _SLOW_REQUEST:
+                ends.seen.asked_s = min(ends.seen.asked_s, time.monotonic())
             try:
                 end.send(data)
             except OSError:
@@ -272,6 +286,7 @@ class Traffic:
     def _fail(self, ends, end):
         if end is ends.client:
             ends.seen.reset_s = time.monotonic()
+            ends.stop_waiting()
         self._close(end)
 
     def _close(self, end):

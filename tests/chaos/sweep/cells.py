@@ -1,0 +1,138 @@
+"""Lists the cells of the sweep. A *cell* is one setup with some traits, and one fault. This module does no I/O."""
+
+import random
+from collections import defaultdict
+from typing import NamedTuple
+
+from chaos.connections.plan import FAULTS, FAULTS_OF_SWEEP, SETUPS, Step
+
+LAYERS = ("virtual", "real")
+TRAITS = {
+    "interface-mac": "the group uses the MAC of the interface, and not a virtual one",
+    "preemption": "the best member takes the address back",
+    "check": "the group has a health check",
+    "hook": "a hook starts and stops the server",
+    "sync": "the group is in a sync group with a group in a second network",
+    "imported": "the groups come from `carp-sidecar import` of a keepalived.conf",
+    "three": "there are three members instead of two",
+    "quiet": "no client sends anything, except for a few requests after the fault has begun",
+}
+_REAL_SETUPS = {
+    "hosts": {"interface-mac", "hook", "sync", "imported", "quiet"},
+    "gateway": {"interface-mac", "check", "hook", "imported", "three", "quiet"},
+    "masquerade": {"interface-mac", "check"},
+    "port-forward": {"interface-mac", "preemption", "hook", "three"},
+    "firewall": {"interface-mac", "preemption", "check", "sync", "quiet"},
+}
+"""Each setup runs once with these traits, and once with all others. That covers every pair."""
+
+AGE_S = 31.0
+"""How long the members run before the fault. For its first 30 s, a backup doubts its own network."""
+BLINK_S = 0.2
+SHORT_S = 1.0
+LONG_S = 8.0
+ASK_AFTER_S = 0.5
+"""This long after a fault has begun, some clients that were silent send a request."""
+_WITHOUT_LENGTH = ("handover", "drain", "restart", "crash", "death")
+_ONLY_LONG = ("no-multicast", "cut-adverts", "cut-rack", "cut-client", "blocked-port", "service-down")
+_LENGTHS_S = {
+    **dict.fromkeys(_WITHOUT_LENGTH, (0.0,)),
+    **dict.fromkeys(_ONLY_LONG, (LONG_S,)),
+    "flap": (SHORT_S,),
+    "link-down": (BLINK_S, SHORT_S, LONG_S),
+}
+_ONLY_MASTER = ("handover", "drain", "demotion", "switch-restart", "cut-all", "cut-client", "cut-pair")
+_VICTIMS = {**dict.fromkeys(_ONLY_MASTER, ("master",)), "cut-rack": ("backup",)}
+_COMMON_STEPS = (
+    Step("death"),
+    Step("pause", "master", SHORT_S),
+    Step("link-down", "master", SHORT_S),
+    Step("interface-down", "master", SHORT_S),
+    Step("blocked-port", "backup", LONG_S),
+    Step("pause", "master", LONG_S, service="fails"),
+)
+"""The virtual clock has no gateways, so they meet every fault on real kernels. Servers meet only these there."""
+
+
+class Cell(NamedTuple):
+    """What one play of the sweep sets up and does."""
+
+    layer: str
+    setup: str
+    traits: frozenset[str]
+    step: Step
+
+    @property
+    def name(self):
+        """A name such as ``real/masquerade+check/pause,master,8s``."""
+        step = self.step
+        setup = [self.setup, *(trait for trait in TRAITS if trait in self.traits)]
+        fault = [step.fault, step.victim, step.lasts_s and f"{step.lasts_s:g}s", step.service]
+        return f"{self.layer}/{'+'.join(setup)}/{','.join(filter(None, fault))}"
+
+    @property
+    def members(self):
+        """The names of the members, the best first."""
+        return "abc" if "three" in self.traits else "ab"
+
+
+def all_cells():
+    """Return the cells of both layers."""
+    cells = [_cell("virtual", "hosts", traits, step) for traits in _virtual_traits() for step in _virtual_steps()]
+    for step in _real_steps():
+        for setup, traits in _REAL_SETUPS.items():
+            if SETUPS[setup].gateway or step in _COMMON_STEPS:
+                cells += [_cell("real", setup, one, step) for one in (traits, TRAITS.keys() - traits)]
+    return cells
+
+
+def sample(seed):
+    """Return one virtual cell for each fault and each state of the service. The seed draws the rest."""
+    alike = defaultdict(list)
+    for cell in all_cells():
+        if cell.layer == "virtual":
+            alike[cell.step.fault, cell.step.service].append(cell)
+    return [random.Random(f"{seed}/{key}").choice(cells) for key, cells in alike.items()]
+
+
+def _cell(layer, setup, traits, step):
+    """Return a cell that also has the traits without which its fault would have no effect."""
+    if step.service:
+        traits = traits | {"check"}
+    if step.fault == "uplink-down":
+        traits = traits | {"sync"}
+    return Cell(layer, setup, frozenset(traits), step)
+
+
+def _virtual_traits():
+    """Return sets in which any three traits occur in all eight combinations: the rows of a Hadamard design."""
+    return [
+        {trait for place, trait in enumerate(TRAITS) if (place & row).bit_count() % 2 == parity}
+        for row in range(2 ** (len(TRAITS) - 1).bit_length())
+        for parity in (0, 1)
+    ]
+
+
+def _variants(fault):
+    """Return a fault with each victim, and for the master with each length. The most severe variant is the last."""
+    lengths_s = _LENGTHS_S.get(fault, (SHORT_S, LONG_S))
+    return [
+        Step(fault, victim, lasts_s, service="fails" if fault == "service-down" else "")
+        for victim in _VICTIMS.get(fault, ("backup", "master"))
+        for lasts_s in (lengths_s if victim == "master" else lengths_s[-1:])
+    ]
+
+
+def _virtual_steps():
+    steps = [step for fault in FAULTS | FAULTS_OF_SWEEP for step in _variants(fault)]
+    steps.append(Step("service-down", "master", LONG_S, service="hangs"))
+    for fault in ("pause", "link-down"):
+        for service in ("fails", "hangs"):
+            steps += [Step(fault, "master", lasts_s, service=service) for lasts_s in (SHORT_S, LONG_S)]
+    steps.append(Step("reboot", "master", LONG_S, service="fails"))
+    return steps
+
+
+def _real_steps():
+    common = {step.fault for step in _COMMON_STEPS}
+    return [*_COMMON_STEPS, *(_variants(fault)[-1] for fault in FAULTS | FAULTS_OF_SWEEP if fault not in common)]

@@ -1,0 +1,46 @@
+"""Compares the plays of one cell with those of a release. It does no I/O."""
+
+from typing import NamedTuple
+
+from chaos.sweep.cells import Cell
+from chaos.sweep.costs import PLAYS, Costs, higher_costs
+from chaos.sweep.intended import differences
+
+
+class Comparison(NamedTuple):
+    """The plays of a cell so far."""
+
+    cell: Cell
+    release: str
+    ours: list[Costs]
+    theirs: list[Costs]
+
+    @property
+    def plays(self):
+        """How often both sides have played."""
+        return min(len(self.ours), len(self.theirs))
+
+    @property
+    def result(self):
+        """``worse``, ``intended``, ``not worse``, or ``undecided`` while the cell needs another play."""
+        if self._unintended():
+            return "worse" if self.plays >= PLAYS else "undecided"
+        return "intended" if self._higher() else "not worse"
+
+    def describe(self):
+        """Return a line with the name of the cell, and its higher costs in each play."""
+        if not self.plays:
+            return f"{self.cell.name}: not played"
+
+        def values(plays, name):
+            return " ".join(f"{getattr(one, name):g}" for one in plays[: self.plays])
+
+        names = self._unintended() or self._higher()
+        costs = [f"{name} {values(self.ours, name)} instead of {values(self.theirs, name)}" for name in names]
+        return f"{self.cell.name}: {'; '.join(costs)}"
+
+    def _higher(self, allowances=()):
+        return higher_costs(self.cell.layer, self.ours, self.theirs, allowances)
+
+    def _unintended(self):
+        return self._higher([one.allowance for one in differences(self.cell, self.release)])

@@ -1,0 +1,40 @@
+"""Runs the real sidecars of a cell."""
+
+import time
+
+from chaos.connections.members import SETTLE_S, Members
+from chaos.connections.plan import Plan
+from chaos.sweep.groups import groups_of
+from lab.namespace import wait_until
+
+_CHECK = 'read host < /proc/sys/kernel/hostname; test ! -e "$0-fails-on-$host"\n'
+
+
+class CellMembers(Members):
+    """Members that have the groups of a cell, and a health check that a fault can fail."""
+
+    def __init__(self, lab, cell, site, sources, hook):
+        self._cell = cell
+        self._check = lab.directory / "check"
+        self._check.write_text(_CHECK)
+        super().__init__(lab, Plan(0, cell.setup, (cell.step,)), site, dict.fromkeys(cell.members, sources), hook)
+
+    def _groups(self, name):
+        return groups_of(self._cell, name, self._sources[name], self._hook, ["/bin/sh", str(self._check)])
+
+    def break_service(self, name):
+        self._marker(name).touch()
+
+    def repair_service(self, name):
+        self._marker(name).unlink()
+
+    def _marker(self, name):
+        return self._check.with_name(f"check-fails-on-{name}")
+
+    def wait_phase(self, phase):
+        """Wait for the master's next advert, and then for this share of its interval."""
+        master = self.sidecars[self.master()]
+        status = master.group()
+        sent = status["adverts"]["sent"]
+        wait_until(lambda: master.group()["adverts"]["sent"] > sent, SETTLE_S, "the master advertises", 0.04)
+        time.sleep(phase * status["interval_s"])

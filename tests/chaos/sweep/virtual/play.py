@@ -1,0 +1,31 @@
+"""Plays one cell on the virtual clock, with the daemon and the simulated kernel that this process imports."""
+
+import tempfile
+from pathlib import Path
+
+from chaos.sweep.costs import PHASES
+from chaos.sweep.virtual.clients import Clients
+from chaos.sweep.virtual.faults import Faults
+from chaos.sweep.virtual.site import Site
+from virtual.world import World
+
+_SHARE_S = 1.5
+"""The time in which the backups learn of the connections."""
+_WATCH_S = 22.0
+
+
+def play(cell, number):
+    """Return the costs of the play with this number, and the log of each member."""
+    with tempfile.TemporaryDirectory() as folder, World(Path(folder), number, has_client_list=True) as world:
+        site = Site(world, cell)
+        site.elect()
+        clients = Clients(site, is_quiet="quiet" in cell.traits)
+        world.run(_SHARE_S)
+        master = world.hosts[0]
+        master.wait_for_advert()
+        world.run(PHASES[number] * master.group()["interval_s"])
+        ends_s = world.now + _WATCH_S
+        clients.begin()
+        Faults(site, cell.step).inject()
+        world.run(ends_s - world.now)
+        return clients.costs().rounded(), {f"sidecar-{host.name}": host.log() for host in world.hosts}

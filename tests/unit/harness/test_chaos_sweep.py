@@ -1,0 +1,154 @@
+"""The cells of ``make chaos ARGS=--sweep``, what it measures, and when it calls a cell worse."""
+
+import itertools
+import math
+from dataclasses import replace
+
+import pytest
+
+from chaos.connections.plan import FAULTS, FAULTS_OF_SWEEP, SETUPS, Step
+from chaos.connections.rules import Absence, Call, Connection, Fault, Move, Record
+from chaos.sweep import report
+from chaos.sweep.cells import TRAITS, Cell, all_cells
+from chaos.sweep.comparison import Comparison
+from chaos.sweep.costs import PLAYS, Costs
+from chaos.sweep.real.measure import MAX_HANG_S, measure
+from chaos.sweep.run import decide
+from chaos.sweep.store import Store
+from chaos.sweep.version import digest
+
+CELLS = all_cells()
+DEATH = Cell("virtual", "hosts", frozenset(), Step("death"))
+GOOD = Costs(outage_s=0.2)
+SLOW = Costs(outage_s=2.8)
+NEEDED_TRAITS = {"service-down": "check", "uplink-down": "sync"}
+
+
+def combinations_in(cells, traits):
+    return {tuple(trait in cell.traits for trait in traits) for cell in cells}
+
+
+@pytest.mark.parametrize("fault", FAULTS | FAULTS_OF_SWEEP)
+def test_a_fault_meets_any_three_traits_and_each_gateway_with_and_without_each_trait(fault):
+    cells = [cell for cell in CELLS if cell.step.fault == fault]
+    traits = TRAITS.keys() - {NEEDED_TRAITS.get(fault)}
+    for three in itertools.combinations(traits, 3):
+        assert len(combinations_in([cell for cell in cells if cell.layer == "virtual"], three)) == 8
+    for name, trait in itertools.product([name for name in SETUPS if SETUPS[name].gateway], traits):
+        assert len(combinations_in([cell for cell in cells if cell.setup == name], [trait])) == 2
+
+
+def test_no_two_cells_share_a_name():
+    assert len({cell.name for cell in CELLS}) == len(CELLS)
+
+
+@pytest.mark.parametrize(
+    "ours, result",
+    [
+        ([], "undecided"),
+        ([GOOD], "not worse"),
+        ([Costs(outage_s=0.3)], "not worse"),
+        ([SLOW], "undecided"),
+        ([SLOW, GOOD], "not worse"),
+        ([SLOW, Costs(lost_older=1)], "not worse"),
+        ([SLOW] * PLAYS, "worse"),
+        ([Costs(hook_calls=1)] * PLAYS, "worse"),
+    ],
+)
+def test_a_cell_is_worse_if_the_same_cost_is_higher_in_every_play(ours, result):
+    assert Comparison(DEATH, "0.6.0", ours, [GOOD] * PLAYS).result == result
+
+
+@pytest.mark.parametrize(
+    "release, costs, result",
+    [
+        ("0.6.0", SLOW, "intended"),
+        ("0.7.0", SLOW, "worse"),
+        ("0.6.0", Costs(outage_s=6), "worse"),
+        ("0.6.0", SLOW._replace(unfit_s=2), "worse"),
+    ],
+)
+def test_an_intended_difference_covers_only_its_release_and_its_price(release, costs, result):
+    cell = DEATH._replace(traits=frozenset({"hook"}))
+    assert Comparison(cell, release, [costs] * PLAYS, [GOOD] * PLAYS).result == result
+
+
+class FakeVersion:
+    """Always has the same costs. Without costs, its plays fail."""
+
+    name = "fake"
+    release = "0.7.0"
+
+    def __init__(self, folder, costs):
+        self.store = Store(folder)
+        self.played = 0
+        self._costs = costs
+
+    def play(self, cells):
+        self.played += len(cells)
+        for cell in cells if self._costs else ():
+            self.store.add(cell, len(self.store.plays(cell)), self._costs, {})
+        return ""
+
+
+@pytest.mark.parametrize("costs, plays", [(GOOD, 1), (SLOW, PLAYS)])
+def test_only_a_cell_that_looks_worse_is_repeated_and_a_second_run_plays_nothing(tmp_path, costs, plays):
+    for expected in (plays, 0):
+        ours = FakeVersion(tmp_path / "ours", costs)
+        release = FakeVersion(tmp_path / "release", GOOD)
+        decide([DEATH], ours, [release], jobs=1)
+        assert (ours.played, release.played) == (expected, expected)
+
+
+@pytest.mark.parametrize("costs, passes", [(GOOD, True), (SLOW, False), (None, False)])
+def test_the_report_fails_and_names_a_cell_that_is_worse_or_never_finishes(tmp_path, costs, passes):
+    ours = FakeVersion(tmp_path / "ours", costs)
+    release = FakeVersion(tmp_path / "release", GOOD)
+    decide([DEATH], ours, [release], jobs=1)
+    comparison = Comparison(DEATH, release.release, ours.store.plays(DEATH), release.store.plays(DEATH))
+    assert report.write(tmp_path / "sweep.md", ours, {release: [comparison]}, 0) == passes
+    assert (DEATH.name in (tmp_path / "sweep.md").read_text()) != passes
+
+
+@pytest.mark.parametrize("package, voids", [("carp_protocol", True), ("carp_agent", False)])
+def test_only_a_change_of_the_daemon_voids_the_results(tmp_path, package, voids):
+    before = digest(tmp_path)
+    (tmp_path / package).mkdir()
+    (tmp_path / package / "new.py").write_text("pass")
+    assert (digest(tmp_path) != before) == voids
+
+
+OLDER = Connection("active", "client", 4, opened_s=5, answered_s=5)
+
+
+def costs_of(*connections, unfit=(), **fields):
+    return measure(Record(list(connections), faults=[Fault("cut", "a", 10, 18)], ended_s=30, **fields), unfit, 0)
+
+
+@pytest.mark.parametrize(
+    "changes, costs",
+    [
+        ({"survived": True, "longest_wait_s": 2, "asked_s": 30}, Costs(hang_s=2)),
+        ({"reset_s": 13, "longest_wait_s": 3}, Costs(lost_older=1, hang_s=3)),
+        ({"asked_s": 10}, Costs(lost_older=1, hang_s=MAX_HANG_S)),
+        ({"kind": "idle", "reset_s": 14}, Costs(lost_older=1, silent_hang_s=4)),
+        ({"opened_s": 12, "answered_s": 12, "reset_s": 18, "is_of_stream": True}, Costs(lost_newer=1)),
+    ],
+)
+def test_what_a_connection_adds_to_the_costs(changes, costs):
+    assert costs_of(replace(OLDER, **changes)) == costs
+
+
+def test_the_outage_is_the_time_in_which_new_connections_get_a_late_answer_or_none():
+    answers_s = {9: 9, 10: math.inf, 11: 12, 12: 12, 13: 13}
+    stream = [
+        replace(OLDER, opened_s=opened_s, answered_s=answered_s, is_of_stream=True, survived=answered_s < math.inf)
+        for opened_s, answered_s in answers_s.items()
+    ]
+    assert costs_of(*stream) == Costs(outage_s=2)
+
+
+def test_an_unfit_host_counts_while_it_is_master_and_a_hook_after_the_fault_has_begun():
+    moves = [Move("a", 1, True), Move("b", 11, True), Move("a", 19, False), Move("a", 27, True)]
+    calls = [Call("a", at_s, "default", "BACKUP", "MASTER") for at_s in (1, 27)]
+    assert costs_of(unfit=[Absence("a", 18)], moves=moves, calls=calls) == Costs(unfit_s=4, hook_calls=1)
