@@ -79,8 +79,8 @@ class Reporter:
         self._written: dict[str, Any] | None = None
         """The status that the API server has, as far as we know, without its heartbeat."""
         self._heartbeat_at = -math.inf
-        self.has_reported = False
-        """Whether the API server has accepted a report of this agent."""
+        self._accepted: Report | None = None
+        """The last report that the API server has accepted."""
         self._retry = RetryTimer(*_RETRY_S)
         self.document: Mapping[str, Any] | None = None
         """The sidecar's own status. None before the first one, and while ``absent`` is set."""
@@ -101,6 +101,11 @@ class Reporter:
         """Why this node cannot reach the pods, by group. None until the CarpNode is known."""
         self.logged_warnings: Sequence[Mapping[str, Any]] = ()
         """The warnings that the agent itself has logged."""
+
+    @property
+    def has_reported(self) -> bool:
+        """Whether the API server has accepted a report of this agent."""
+        return self._accepted is not None
 
     @property
     def config(self) -> Mapping[str, Any]:
@@ -214,6 +219,14 @@ class Reporter:
             self._latest["detour"] = self.detour
         if now < self.due:
             return None
+        return self._with_heartbeat(node, time, now)
+
+    def _with_heartbeat(self, node: CarpNode, time: str, now: float) -> Report:
+        accepted = self._accepted
+        is_recent = accepted and accepted.uid == node.uid and now < self._heartbeat_at
+        # If the API server drops a field, a new time would make each write cause another one.
+        if accepted and is_recent and _without_heartbeat(accepted.status) == self._latest:
+            return accepted
         heartbeat = {"time": time, "periodSeconds": self._heartbeat_s}
         return Report(node.name, node.uid, self._latest | {"heartbeat": heartbeat})
 
@@ -228,8 +241,9 @@ class Reporter:
         elif report.uid == self._uid:
             self._retry.reset()
             self._written = _without_heartbeat(report.status)
-            self._heartbeat_at = now + self._heartbeat_s
-            self.has_reported = True
+            if report is not self._accepted:
+                self._heartbeat_at = now + self._heartbeat_s
+            self._accepted = report
 
     def hurry(self) -> None:
         """Cancel the backoff, because the API server responds again."""

@@ -112,6 +112,8 @@ def _node_port_ranges_untrusted(page: bytes) -> tuple[IPv4Network | IPv6Network,
     try:
         settings = json.loads(page.lower())["kubeproxy.config.k8s.io"]
         texts = settings["nodeportaddresses"] or ()
+        if "all" in texts:
+            return ()
         return tuple(ip_network(text, strict=False) for text in texts if "/" in text)
     except (*PARSE_ERRORS, RecursionError) as error:
         raise BadResponse("the settings of kube-proxy cannot be read") from error

@@ -60,3 +60,12 @@ def test_an_unchanged_status_is_written_again_after_the_period_that_it_announces
     assert next_report(reporter, {}, period_s - 0.1) is None
     reporter.ended(next_report(reporter, {}, period_s), ApiError("no", status=401), period_s)
     assert period_s < reporter.due < period_s + 1
+
+
+def test_a_report_that_was_not_stored_whole_is_repeated_unchanged_so_that_it_causes_no_further_event(reporter):
+    report = next_report(reporter, {})
+    reporter.ended(report, None, now=0.0)
+    reporter.found(CarpNode("a", "uid", 1, {}, report.status | {"sidecar": {}}))
+    assert next_report(reporter, {}, 5) is report
+    reporter.ended(report, None, now=5.0)
+    assert reporter.due == 20

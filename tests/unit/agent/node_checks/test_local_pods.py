@@ -91,7 +91,9 @@ def test_the_last_known_pods_decide_if_the_port_is_open_nowhere(node, pod, chang
     assert node.change() == change
 
 
-@pytest.mark.parametrize("ranges", [[], ["primary"], ["10.77.0.1/32"], ["0.0.0.0/0"], ["fd00::/64"], ["x/y"], [1]])
+@pytest.mark.parametrize(
+    "ranges", [[], ["primary"], ["all", "10.9.0.0/24"], ["10.77.0.1/32"], ["0.0.0.0/0"], ["fd00::/64"], ["x/y"], [1]]
+)
 def test_without_a_limit_a_closed_port_fails_the_check_despite_a_pod(node, ranges):
     node.limit(*ranges)
     assert node.change() == {}
