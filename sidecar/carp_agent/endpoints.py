@@ -126,6 +126,8 @@ def _detour_metrics(status: dict[str, Any]) -> Iterator[Metric]:
         return
     works = bool(status.get("active")) and not status.get("problems")
     yield _gauge("detour_active", "1 if the detour works on this node", works)
+    description = "1 if kube-proxy on this node has lacked a ready pod for long"
+    yield _gauge("proxy_outdated", description, "outdatedProxy" in status)
     yield _gauge(
         "detour_unknown_hosts",
         "hosts whose death this node would not notice",

@@ -16,7 +16,7 @@ from carp_detour.liveness.snapshot import HostSnapshot
 _RESTORE_S = 120.0
 """How long even a node without connections waits for the rules, because it forwards for others.
 
-kube-proxy restores them within 30 s after a reload of the firewall.
+If kube-proxy notices a reload of the firewall, it restores them within 30 s.
 """
 _COUNT_S = 10.0
 

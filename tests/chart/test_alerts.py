@@ -63,6 +63,7 @@ AGENT_FAILURES = {
     "a list is refused while probes pass": PROBES | {requests("get", 403): "0 1x4 2x4 3x4 4x4 5x4"},
     "an agent is silent": {agent("up"): "0x60"},
     "an agent does not reach its sidecar": {agent("carp_agent_sidecar_up"): "0x60"},
+    "a kube-proxy is old": {agent("carp_agent_proxy_outdated"): "1x60"},
     "a view is old": {agent("carp_agent_view_outdated"): "1x60"},
     "reports are refused": {agent("carp_agent_api_requests_total", verb="patch", code="403"): "0+2x60"},
     "a configuration is refused": {agent("carp_agent_configurations_total", result="refused"): "0 1x4 2x4 3x4 4x4 5x4"},

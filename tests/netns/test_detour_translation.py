@@ -295,7 +295,9 @@ def test_a_pod_is_found_in_each_form_of_the_rules_of_kube_proxy(lab, form, versi
         program = form.replace("ip", family)
         if not node.run(program, "-t", "nat", "-S", check=False):
             pytest.skip(f"this kernel has no tables for {program}")
-        node.run(program, "-t", "nat", "-A", "OUTPUT", "-p", "tcp", "-j", "DNAT", "--to-destination", target)
+        for chain, destination in (("KUBE-SEP-1", target), ("CNI-DN-1", PODS["c"][version])):
+            node.run(program, "-t", "nat", "-N", chain)
+            node.run(program, "-t", "nat", "-A", chain, "-p", "tcp", "-j", "DNAT", "--to-destination", destination)
     pods = frozenset(ip_address(address).packed for host in "bc" for address in PODS[host].values())
     with contextlib.closing(Netfilter()) as netfilter:
         assert node.call(pods_in_rules, netfilter, pods) == {ip_address(pod).packed}

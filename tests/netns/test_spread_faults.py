@@ -18,8 +18,13 @@ POD_NETWORKS = "10.244.0.", "fd44::"
 FAMILIES = "ip", "ip6"
 PORTS = range(20000, 20030)
 """With these source ports, each node gets clients in both families."""
-STATEFUL = """table inet hypervisor { chain wire { type filter hook forward priority 0;
-    meta l4proto { icmp, icmpv6 } accept; ct state invalid drop; }; }"""
+STATEFUL = """table inet hypervisor {
+    chain wire {
+        type filter hook forward priority 0; meta l4proto { icmp, icmpv6 } accept; ct state invalid drop;
+    }
+    chain elsewhere { type filter hook prerouting priority raw; ether saddr != MASTER tcp sport 80 notrack; }
+}"""
+"""The firewall of the master's hypervisor, which does not see the replies of other nodes."""
 
 
 @pytest.fixture
@@ -155,7 +160,7 @@ def test_a_firewall_that_admits_pings_but_no_one_way_tcp_counts_as_a_filter(lab,
     spread(nodes)
     for tables in ("iptables", "ip6tables"):
         lab.switch.sysctl(f"net.bridge.bridge-nf-call-{tables}", 1)
-    lab.switch.run("nft", STATEFUL)
+    lab.switch.run("nft", "-f", "-", stdin=STATEFUL.replace("MASTER", lab["a"].port().mac) + "\n")
     wait_slots(nodes, "a", b="Filtered", c="Filtered")
     assert set(connect(nodes).values()) == {"a"}
     lab["b"].namespace.run("nft", "--check", "-f", "-", stdin=f"flush ruleset\n{nodes.rules('b')}")

@@ -162,6 +162,7 @@
       up{namespace="$NAMESPACE", container="agent"} == 0
         or carp_agent_sidecar_up{namespace="$NAMESPACE"} == 0
         or carp_agent_view_outdated{namespace="$NAMESPACE"} == 1
+        or carp_agent_proxy_outdated{namespace="$NAMESPACE"} == 1
         or rate(carp_agent_api_requests_total{namespace="$NAMESPACE", code=~"4..", code!~"401|408|409|410|429"}[7m]) > 0
         or (rate(carp_agent_api_requests_total{namespace="$NAMESPACE", code!~"2..|429"}[7m]) > 0
           unless on (node, verb) rate(carp_agent_api_requests_total{namespace="$NAMESPACE", code=~"2.."}[7m]) > 0)
@@ -170,7 +171,7 @@
   for: 15m
   annotations:
     summary: Changes do not reach node {{ $labels.node }}, or its reports do not arrive
-    description: Its agent does not run, or the API server or the sidecar refuses it or does not answer, or its view of the Services is old. Failover does not need the agent. The log of the container `agent` names the cause.
+    description: Its agent does not run, or the API server or the sidecar refuses it or does not answer, or its view of the Services is old, or that of kube-proxy. Failover does not need the agent. `kubectl carp status` or the log of the container `agent` names the cause.
     runbook_url: $RUNBOOK#not-programmed
 
 - alert: KubecarpOperatorDown

@@ -44,6 +44,7 @@ class LegacyRule(NamedTuple):
     protocol: int
     negations: int
     encoded_matches: bytes
+    encoded_target: bytes = b""
 
     def matches(self, name: bytes) -> Iterator[bytes]:
         """Yield the data of each match with this name."""
@@ -73,7 +74,8 @@ def legacy_rules(family: int, table: bytes) -> Iterator[LegacyRule]:
         if target.startswith(b"ERROR\0"):
             chain, _, _ = rule[target_at + _EXTENSION.size :].partition(b"\0")
         interfaces = incoming[: in_mask.count(0xFF)], outgoing[: out_mask.count(0xFF)]
-        yield LegacyRule(chain, *interfaces, protocol, negations, rule[header.size : target_at])
+        matches = rule[header.size : target_at]
+        yield LegacyRule(chain, *interfaces, protocol, negations, matches, rule[target_at:])
 
 
 def legacy_table_names(family: int) -> list[str]:

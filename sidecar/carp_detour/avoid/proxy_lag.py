@@ -1,4 +1,4 @@
-"""The part of the detour that reports a kube-proxy which lacks a ready pod for long.
+"""The part of the detour that reports a kube-proxy which lacks a new pod for long.
 
 A kube-proxy that has lost the API server keeps its rules and calls itself healthy. This part only
 reports that, because it can happen on all nodes together.
@@ -34,7 +34,7 @@ class ProxyLag:
         if view is self._view:
             return
         self._view = view
-        services = _expected_pods(view) if view.is_current and view.is_followed else {}
+        services = _expected_pods(view)
         new = dict.fromkeys(services.keys() - self._services.keys(), time.monotonic())
         kept = {pod: since for pod, since in self._sought_since.items() if pod in services}
         self._sought_since = kept | new
@@ -44,6 +44,9 @@ class ProxyLag:
     def renew(self) -> None:
         """Evaluate the last search, and start the next one if that is due."""
         now = time.monotonic()
+        if not (self._view.is_current and self._view.is_followed):
+            # kube-proxy may be the one that is right, so no further pod becomes overdue.
+            self._sought_since |= dict.fromkeys(self._sought_since.keys() - self._overdue, now)
         if result := self._proxy.poll(frozenset(self._sought_since), now):
             for pod in result.found:
                 self._sought_since.pop(pod, None)

@@ -5,31 +5,26 @@ it serves a spread address only from pods that kube-proxy has not dropped.
 
 The layout of the rules depends on the mode and the version of kube-proxy. But in every layout, the
 address of a pod appears as raw bytes at an offset that is a multiple of four. This module therefore
-searches for those bytes and parses nothing. An accidental match only makes the detour do the DNAT
-for longer than necessary.
+searches for those bytes and parses nothing, so it does not tell the Services of a pod apart.
 """
 
 import contextlib
 import sys
 import threading
 import time
+from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
 from carp_common.kernel import nft_decoding as decode
 from carp_common.kernel import nft_encoding as nft
-from carp_common.kernel.legacy_iptables import legacy_table
+from carp_common.kernel.legacy_iptables import legacy_rules, legacy_table
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.netlink import attributes
 from carp_detour.kernel.access import Kernel
 
-_TABLES = ("kube-proxy", "nat")
-"""The tables of kube-proxy's modes nftables and iptables."""
-_CHUNK_BYTES = 1 << 16
-"""How much of an iptables-legacy table is searched at once.
-
-The thread that pings the other nodes cannot run during a search, so chunks are kept small.
-"""
+_ENDPOINT_CHAINS = b"KUBE-SEP-"
+"""Only these chains of iptables count, because CNI plugins name pods in the same table."""
 _PAUSE_FACTOR = 200
 """The shortest pause of a thrifty reader after a search, as a multiple of its processor time."""
 
@@ -85,26 +80,30 @@ def pods_in_rules(netfilter: Netfilter, pods: frozenset[bytes]) -> frozenset[byt
     """
     found = set[bytes]()
     for address_length, family in ((4, nft.IPV4), (16, nft.IPV6)):
-        last_words = {
-            int.from_bytes(pod[-4:], sys.byteorder) for pod in pods if len(pod) == address_length
-        }
+        by_last_word = defaultdict(list)
+        for pod in pods:
+            if len(pod) == address_length:
+                by_last_word[int.from_bytes(pod[-4:], sys.byteorder)].append(pod)
+        last_words = set(by_last_word)
         for chunk in _rule_chunks(netfilter, family) if last_words else ():
-            if not last_words.isdisjoint(memoryview(chunk).cast("I")):
-                found.update(pod for pod in pods if len(pod) == address_length and pod in chunk)
+            for word in last_words.intersection(memoryview(chunk).cast("I")):
+                found.update(pod for pod in by_last_word[word] if pod in chunk)
     return frozenset(found)
 
 
 def _rule_chunks(netfilter: Netfilter, family: int) -> Iterator[bytes]:
-    for name in _TABLES:
-        table = nft.Table(family, name)
-        if not netfilter.finds(table.find()):
-            continue
-        yield from netfilter.dump(table.list_rules())
-        for map_name in _maps_with_values(netfilter, table):
-            yield from netfilter.dump(table.list_elements(map_name))
-    legacy = legacy_table(family, "nat")
-    for start in range(0, len(legacy), _CHUNK_BYTES):
-        yield legacy[start : start + _CHUNK_BYTES + 16]  # An address may lie across the border.
+    """Yield the rules of the modes nftables, iptables-nft and iptables-legacy."""
+    own = nft.Table(family, "kube-proxy")
+    if netfilter.finds(own.find()):
+        yield from netfilter.dump(own.list_rules())
+        for map_name in _maps_with_values(netfilter, own):
+            yield from netfilter.dump(own.list_elements(map_name))
+    nat = nft.Table(family, "nat")
+    if netfilter.finds(nat.find()):
+        yield from (rule for rule in netfilter.dump(nat.list_rules()) if _ENDPOINT_CHAINS in rule)
+    for legacy in legacy_rules(family, legacy_table(family, "nat")):
+        if legacy.chain.startswith(_ENDPOINT_CHAINS):
+            yield legacy.encoded_target
 
 
 def _maps_with_values(netfilter: Netfilter, table: nft.Table) -> Iterator[str]:

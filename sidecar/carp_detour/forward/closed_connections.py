@@ -10,6 +10,7 @@ The entries in the other slots stay. They keep NAT from reusing a port that a po
 
 import time
 from collections.abc import Mapping
+from functools import cache
 from queue import SimpleQueue
 from typing import NamedTuple
 
@@ -23,6 +24,7 @@ ALL_SLOTS = frozenset(range(SLOTS))
 _LINGER_S = 2.0
 """For so long the master may go on sending clients of a slot that this node counts as lost."""
 _MIN_PAUSE_S = 2.0
+_MAX_PAUSE_S = 30.0
 _PAUSE_FACTOR = 200
 """The pause after a scan, as a multiple of its processor time. A move of slots ends the pause."""
 _CLOSED_STATES = conntrack.TIME_WAIT, conntrack.CLOSE
@@ -68,10 +70,11 @@ class ClosedConnections:
         """Note the slots that this node has now. At a new port, it may have had all of them."""
         if shares == self._shares:
             return
+        lost_since = cache(Share.lost_since)  # Thousands of ports may have the same share.
         lost = {
             key: share._replace(slots=slots)
             for key, share in shares.items()
-            if (slots := share.lost_since(self._shares.get(key, Share())))
+            if (slots := lost_since(share, self._shares.get(key, Share())))
         }
         self._shares = shares
         self._scan_soon(lost)
@@ -106,7 +109,8 @@ class ClosedConnections:
         self._losses = [loss for loss in self._losses if loss.settled_at > now]
         if self._losses:
             return _LINGER_S
-        return max(_MIN_PAUSE_S, _PAUSE_FACTOR * (time.thread_time() - began))
+        pause_s = _PAUSE_FACTOR * (time.thread_time() - began)
+        return min(max(pause_s, _MIN_PAUSE_S), _MAX_PAUSE_S)
 
     def _scan(self) -> None:
         addresses = {key[0] for loss in self._losses for key in loss.shares}

@@ -6,12 +6,12 @@ the master has assigned to this node, which its TTL shows. So kube-proxy still c
 inside the cluster, and while the master serves alone.
 
 With the policy ``Local``, kube-proxy chooses the same pods, so the rules are needed only until it
-has them all, and do not masquerade.
+has caught up with a change, and do not masquerade.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Sequence
 
-from carp_common.detour_view import Frontend
+from carp_common.detour_view import Frontend, FrontendKey
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel import priorities
@@ -54,9 +54,8 @@ class OwnPodsFilter:
     """Decides whether the view or kube-proxy is right about a pod of this node.
 
     Either can be out of date. If kube-proxy has had a pod and dropped it, it is ahead of the view.
-    If it has never had the pod, it is behind, unless the agent knows that it has lost the API
-    server. Even then the first search does not count, because the pod may be new. And the view
-    counts for as long as kube-proxy agrees, which may lead to former pods on other nodes.
+    If it has never had a pod that the agent knows from the API server, it is behind. The first
+    search for a pod proves neither, because the pod may be new.
     """
 
     def __init__(self, kernel: Kernel) -> None:
@@ -65,23 +64,46 @@ class OwnPodsFilter:
         """The pods for which the rules of kube-proxy were last searched."""
         self._missing = frozenset[bytes]()
         """Those among them that kube-proxy lacks, although they are not new."""
+        self._overdue = frozenset[bytes]()
+        """The missing pods about which the view is right."""
         self._once_found = frozenset[bytes]()
+        """The pods that kube-proxy has had, until both it and the view have dropped them."""
 
     def select(
-        self, frontends: Sequence[Frontend], now: float, *, is_current: bool
-    ) -> Iterator[Frontend]:
-        """Yield the frontends that need our rules, without the pods that are known to be gone."""
-        self._once_found &= _pods_of(frontends)
-        needed = [
-            frontend
-            for frontend in frontends
-            if not (frontend.policy_local and _pods_of([frontend]) <= self._once_found)
+        self,
+        frontends: Sequence[Frontend],
+        weighted: Container[FrontendKey],
+        now: float,
+        *,
+        is_current: bool,
+    ) -> list[Frontend]:
+        """Return the frontends that need our rules, without the pods that are known to be gone.
+
+        ``frontends`` have only the pods of this node. In those that are ``weighted``, the slots are
+        in proportion to the pods.
+        """
+        pods = _pods_of(frontends)
+        former = self._once_found - pods
+        needed = [one for one in frontends if self._needs_rules(one, weighted, former)]
+        self._search(_pods_of(needed) | (pods ^ self._once_found), now)
+        self._once_found -= former & self._missing
+        self._overdue &= self._missing
+        if is_current:
+            self._overdue = self._missing - self._once_found
+        gone = self._missing - self._overdue
+        return [
+            frontend._replace(endpoints=living)
+            for frontend in needed
+            if (living := tuple(pod for pod in frontend.endpoints if pod.address not in gone))
         ]
-        self._search(_pods_of(needed), now)
-        gone = self._missing & self._once_found if is_current else self._missing
-        for frontend in needed:
-            if living := tuple(pod for pod in frontend.endpoints if pod.address not in gone):
-                yield frontend._replace(endpoints=living)
+
+    def _needs_rules(
+        self, frontend: Frontend, weighted: Container[FrontendKey], former: frozenset[bytes]
+    ) -> bool:
+        if frontend.policy_local:
+            return bool(former or _pods_of([frontend]) - self._once_found)
+        # With equal shares, our rules load the pods unequally, which is better than failed clients.
+        return frontend.key in weighted or bool(self._overdue)
 
     def _search(self, pods: frozenset[bytes], now: float) -> None:
         if result := self._proxy.poll(pods, now):

@@ -66,9 +66,10 @@ class Spreader:
         self._tables = {length: _SlotTable(self._netfilter, length) for length in rules.TABLES}
         self._own_pods = OwnPodsTable(self._netfilter)
         self._served_here: list[Frontend] = []
-        """The frontends that this node serves from its own pods, with only those pods."""
+        """The frontends that this node could serve from its own pods, with only those pods."""
         self._own_pods_filter = OwnPodsFilter(kernel)
-        self._is_current = True
+        self._weighted = set[FrontendKey]()
+        self._view = View("")
         self._closed = ClosedConnections(kernel)
         self._renewed_at = math.inf
         self._assignments: dict[str, SlotAssignment] = {}
@@ -78,7 +79,7 @@ class Spreader:
         """Assign the slots of all spread addresses again, and write the rules that differ."""
         all_candidates = list(spread_candidates(view))
         self._assignments = {}
-        with_own_pods = set[FrontendKey]()
+        self._weighted = set[FrontendKey]()
         shares: dict[FrontendKey, Share] = {}
         for length, table in self._tables.items():
             of_family = [
@@ -103,9 +104,9 @@ class Spreader:
                 }
                 shares |= {key: share for key in candidates.frontends if key[1] == PROTOCOLS["TCP"]}
                 if assignment.weights:
-                    with_own_pods.update(candidates.frontends)
-        self._served_here = _with_own_pods(view, with_own_pods) if view.is_followed else []
-        self._is_current = view.is_current
+                    self._weighted.update(candidates.frontends)
+        self._served_here = _with_own_pods(view, set(shares))
+        self._view = view
         self.renew()
         self._closed.follow(shares)
 
@@ -137,8 +138,13 @@ class Spreader:
             }
         )
         # This comes last, because kube-proxy serves the clients if it fails.
-        needed = self._own_pods_filter.select(self._served_here, now, is_current=self._is_current)
-        self._own_pods.reconcile(list(needed))
+        needed = self._own_pods_filter.select(
+            self._served_here,
+            self._weighted,
+            now,
+            is_current=self._view.is_current and self._view.is_followed,
+        )
+        self._own_pods.reconcile(needed if self._view.is_followed else [])
 
     def status(self) -> dict[str, Any]:
         """Return the slots of the addresses of which this node is master.
@@ -211,11 +217,13 @@ def _with_own_pods(view: View, keys: set[FrontendKey]) -> list[Frontend]:
     """Return those of these frontends that have TCP and pods on this node, with only those pods."""
     frontends = []
     for frontend in view.frontends if keys else ():
-        if frontend.key in keys and frontend.external and frontend.protocol == PROTOCOLS["TCP"]:
+        if frontend.key in keys and frontend.external and frontend.is_plain_tcp:
             own = tuple(pod for pod in ready_pods(frontend) if pod.host == view.node)
             if own:
                 frontends.append(frontend._replace(endpoints=own))
-    return frontends
+    uses = Counter(frontend.key for frontend in view.frontends) if frontends else {}
+    # Only kube-proxy knows which of several Services gets a port that they all claim.
+    return [frontend for frontend in frontends if uses[frontend.key] == 1]
 
 
 def _reports(assignments: dict[str, SlotAssignment]) -> list[dict[str, Any]]:

@@ -6,6 +6,8 @@ pings. So each node sends such a pair to the others. Their rules drop both segme
 replies to pings if only the SYN has arrived (``probe_rules.py``).
 
 If neither arrives, the result is unknown, because a firewall may admit only the real clients.
+A single firewall in front of all nodes would see the real SYN-ACK, but fails the probe too. Telling
+it apart would take a reply to an address outside the cluster.
 """
 
 import contextlib
@@ -27,11 +29,15 @@ class TcpProbes:
     def __init__(self) -> None:
         self._targets: dict[int, tuple[bytes, int]] = {}
         """One spread address with its port, by the length of the address."""
+        self._members = frozenset[str]()
         self._sent_at: dict[str, float] = {}
 
     def follow(self, view: View) -> None:
         """Imitate the clients of this view from now on."""
         spread = {packed(address) for group in view.spread for address in group.addresses}
+        names = {name for group in view.spread for name in group.nodes}
+        hosts = (host for host in view.hosts if host.name in names)
+        self._members = frozenset(address for host in hosts for address in host.addresses)
         self._targets = {
             len(frontend.address): (frontend.address, frontend.port)
             for frontend in (view.frontends if spread else ())
@@ -44,11 +50,10 @@ class TcpProbes:
             self._sent_at = {}
             return []
         before = self._sent_at
+        nodes = (results.in_ring & self._members) - results.filtered
         # A node of 0.7.0 would pass the segments to a pod.
         self._sent_at = {
-            node: before.get(node, now)
-            for node in results.in_ring
-            if results.claims[node].tests_tcp
+            node: before.get(node, now) for node in nodes if results.claims[node].tests_tcp
         }
         for node, sent_at in self._sent_at.items():
             if node not in before or now - sent_at >= TCP_PROBE_PERIOD_S:

@@ -46,7 +46,6 @@ def test_a_pod_is_named_after_twenty_seconds_and_no_longer_sought_once_it_is_the
 @pytest.mark.parametrize(
     "fields",
     [
-        {"is_current": False},
         {"draining_sizes": (4,)},
         {"web": WEB._replace(policy_local=True)},
         {"web": WEB._replace(obstacle=SkipReason.UNKNOWN_ZONE)},
@@ -58,3 +57,10 @@ def test_kube_proxy_is_not_blamed_if_it_may_be_right(proxy, fields):
     assert proxy.message_after(30)
     assert proxy.message_after(30, **fields) == ""
     assert proxy.message_after(19) == ""
+
+
+def test_an_outage_of_the_api_server_neither_begins_nor_ends_the_warning(proxy):
+    assert proxy.message_after(30, is_current=False) == proxy.message_after(19) == ""
+    assert proxy.message_after(1)
+    assert proxy.message_after(30, is_current=False)
+    assert proxy.sought == {NEW.address}

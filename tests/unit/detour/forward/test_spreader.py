@@ -215,10 +215,30 @@ def test_with_the_policy_local_a_node_translates_only_until_kube_proxy_has_its_p
     master.show(frontend(policy_local=True))
     assert master.own_pods == {"10.244.0.1"}
     assert not any(b"masq\0" in rule for rule in master.netfilter.table("own-pods", nft.INET).chains["leaving"])
-    found.add(packed("10.244.0.1"))
-    for _ in range(2):
-        master.part.renew()
-    assert master.own_pods == set()
+    found.update(map(packed, ["10.244.0.1", "10.244.0.2"]))
+    assert settled(master, frontend("aab", policy_local=True)) == set()
+    assert settled(master, frontend(policy_local=True)) == {"10.244.0.1"}, "kube-proxy still has a former pod"
+    found.remove(packed("10.244.0.2"))
+    assert settled(master, frontend(policy_local=True)) == set()
+
+
+def settled(master, web, **fields):
+    """The own pods in use after several searches."""
+    for _ in range(4):
+        master.show(web, **fields)
+    return master.own_pods
+
+
+@pytest.mark.parametrize("fields", [{"is_current": False}, {"members": "ab"}, {"is_followed": False}])
+@pytest.mark.parametrize("is_behind", [True, False], ids=["kube-proxy is behind", "the view is behind"])
+def test_a_node_does_not_forget_which_of_the_two_is_out_of_date(master, monkeypatch, fields, is_behind):
+    found = set() if is_behind else {packed("10.244.0.1")}
+    monkeypatch.setattr(ProxyReader, "poll", lambda _, pods, _now: Search(pods, pods & found))
+    settled(master, frontend())
+    found.clear()
+    pods = {"10.244.0.1"} if is_behind else set()
+    assert settled(master, frontend(), **fields) == (set() if "is_followed" in fields else pods)
+    assert settled(master, frontend()) == pods
 
 
 @pytest.mark.parametrize("flag, reason", [("is_draining", "Draining"), ("misses_acks", "Filtered")])
