@@ -307,6 +307,26 @@ def decode_frame_untrusted(frame: bytes) -> Frame:
     raise BadPacket("unexpected-frame", f"ethertype {ethertype:#06x}")
 
 
+def decode_request_untrusted(frame: bytes) -> tuple[str, str] | None:
+    """Return the sender and the target of an ARP request or a neighbor solicitation.
+
+    The result is None for any other frame, and for a probe that has no sender.
+    """
+    ethertype = int.from_bytes(frame[_ETHERNET.size - 2 : _ETHERNET.size])
+    packet = frame[_ETHERNET.size :]
+    if ethertype == _ETHERTYPE_ARP and len(packet) >= _ARP.size:
+        *_, operation, _, sender, _, target = _ARP.unpack_from(packet)
+        if _ARP_KINDS.get(operation) is ArpRequest and any(sender):
+            return inet_ntop(AF_INET, sender), inet_ntop(AF_INET, target)
+    elif ethertype == _ETHERTYPE_IPV6 and len(packet) >= _IPV6.size + _NA_OPTIONS_AT:
+        _, _, next_header, _, sender, _ = _IPV6.unpack_from(packet)
+        body = packet[_IPV6.size :]
+        if next_header == _ICMPV6 and body[0] == _SOLICITATION and any(sender):
+            target = body[_NA_TARGET_AT:_NA_OPTIONS_AT]
+            return inet_ntop(AF_INET6, sender), inet_ntop(AF_INET6, target)
+    return None
+
+
 class _Ipv4Header(NamedTuple):
     """The fields of a valid IPv4 header."""
 

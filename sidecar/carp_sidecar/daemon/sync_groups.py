@@ -18,6 +18,7 @@ from carp_protocol.election.sync_group import (
     SyncGroup,
     shared_fitness,
 )
+from carp_protocol.election.timing import timing_of
 from carp_protocol.fitness import Fitness
 from carp_sidecar.group.runner import GroupRunner
 from carp_sidecar.runtime.timers import IdleQueue
@@ -174,6 +175,7 @@ class SyncGroups:
             runner.engine.hold_off.follow_first_group(is_elsewhere=is_elsewhere)
         amounts = sync_group.shared_demotions(states, interval_s, now)
         _apply_demotions(runners, amounts, shared_fitness(states))
+        _share_contact(runners)
         _share_clients(runners, now)
 
 
@@ -184,6 +186,27 @@ def _same_member(runner: GroupRunner, member_id: int, other: GroupRunner) -> int
     """
     advskew = runner.succession.advskew_of(member_id)
     return other.succession.peer_on_host_of(member_id) or other.succession.peer_with(advskew)
+
+
+def _share_contact(runners: Sequence[GroupRunner]) -> None:
+    """Count the contact of one group for all, if they have replaced a silent master together.
+
+    That master is missing on a network which this host reaches, so it cannot serve the sync group.
+    """
+    engines = [runner.engine for runner in runners]
+    in_doubt = [
+        runner
+        for runner in runners
+        if runner.engine.hold.lacks_contact and runner.engine.hold.began_at is not None
+    ]
+    if not in_doubt or any(engine.state is not State.MASTER for engine in engines):
+        return
+    times = [engine.since for engine in engines]
+    dead_time_s = max(timing_of(engine.config).shortest_dead_time_s for engine in engines)
+    have_moved_together = max(times) - min(times) < dead_time_s
+    if have_moved_together and any(engine.hold.was_in_contact for engine in engines):
+        for runner in in_doubt:
+            runner.share_contact()
 
 
 def _share_clients(runners: Sequence[GroupRunner], now: float) -> None:

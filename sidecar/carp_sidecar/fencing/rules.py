@@ -37,6 +37,10 @@ On a gateway, such a reset has another source: a server that sees a different tr
 or the firewall does in the name of a client. So the hold also drops those resets that leave through
 the group's interface from an address that this host does not have.
 
+For a UDP flow, the ICMP error "port unreachable" has the effect of a reset, so a gateway holds it
+in the same two places. From the group's own addresses, it holds only the errors about the ports
+that NAT assigns. The clients of a server that is down, such as DNS, should learn that at once.
+
 A backup has a lease that never ends, so that it can route packets to the addresses as if there were
 no fence. During a handover, the old master still answers IP packets, but neither ARP nor neighbor
 discovery. Those answers would mislead clients and switches that already know the successor.
@@ -111,6 +115,12 @@ _NEIGHBOR_ADVERTISEMENT = 136
 _NEIGHBOR_TARGET_AT = 8
 _LISTENER_REPORT = 143  # RFC 3810, 5.2
 _ALL_NODES = IPv6Address("ff02::1").packed
+_PORT_UNREACHABLE = {ip.IPV4: bytes([3, 3]), ip.IPV6: bytes([1, 4])}
+"""The ICMP type and code."""
+# Offsets in an ICMP error, which quotes a packet after 8 bytes. We assume that it has no options.
+_QUOTED_PROTOCOL_AT = {ip.IPV4: 8 + 9, ip.IPV6: 8 + 6}
+_QUOTED_DESTINATION_PORT_AT = {ip.IPV4: 8 + 20 + 2, ip.IPV6: 8 + 40 + 2}
+_FIRST_NAT_PORT = 1024
 
 
 def errnos(data: bytes) -> Iterator[int]:
@@ -356,6 +366,7 @@ def _rules_of_inet(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterator[
     yield from _resets(table)
     if gateways := [group for group in groups if group.may_be_gateway]:
         yield from _forwarded_resets(table, gateways)
+        yield from _udp_errors(table, gateways)
     marks = {
         address: group.reply_mark
         for group in groups
@@ -416,6 +427,27 @@ def _forwarded_resets(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterat
     yield table.rule("resets", _is_bare_reset(), nft.goto(chain))
 
 
+def _udp_errors(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterator[bytes]:
+    """Apply the hold to the ICMP errors that would end the UDP flows of a former master."""
+    chains = {group: f"hold-{group.number}" for group in groups}
+    for group, chain in chains.items():
+        yield table.chain(chain)
+        # meta priority != ca7d:0 meta mark & NUMBER | NUMBER == @hold counter drop
+        yield table.rule(chain, _drop_in_hold(group.number))
+    for version in ip.VERSIONS.values():
+        name = f"holds{version.number}"
+        yield from _map_to_chains(table, name, version, chains)
+        port = nft.payload(nft.TRANSPORT_HEADER, _QUOTED_DESTINATION_PORT_AT[version], 2)
+        is_nat_port = nft.match(port, _FIRST_NAT_PORT.to_bytes(2), ip.AT_LEAST)
+        from_group = version.source() + nft.lookup(name, into=nft.VERDICT_REGISTER)
+        # icmp type destination-unreachable icmp code port-unreachable @th,136,8 0x11
+        #     @th,240,16 >= 0x400 ip saddr vmap @holds4
+        yield table.rule("resets", _refuses_udp(version), is_nat_port, from_group)
+        # icmp type destination-unreachable icmp code port-unreachable @th,136,8 0x11
+        #     goto forwarded-resets
+        yield table.rule("resets", _refuses_udp(version), nft.goto("forwarded-resets"))
+
+
 def _input(table: nft.Table, closed: Sequence[bytes]) -> Iterator[bytes]:
     """Reject packets for programs of this host at these addresses.
 
@@ -459,13 +491,7 @@ def _node_ports(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterator[byt
         yield from _node_ports_of_group(table, group, chain)
     for version in ip.VERSIONS.values():
         name = f"nodeports{version.number}"
-        elements = [
-            nft.element(address, chain=chain)
-            for group, chain in chains.items()
-            for address in version.select(group.addresses)
-        ]
-        yield table.set(name, version.address, nft.VERDICT)
-        yield from table.elements(name, elements)
+        yield from _map_to_chains(table, name, version, chains)
         to_group = nft.lookup(name, into=nft.VERDICT_REGISTER)
         # ip daddr vmap @nodeports4
         yield table.rule("node-ports", version.matches(), version.destination(), to_group)
@@ -518,6 +544,19 @@ def _find_elements(table: nft.Table, name: str, keys: Iterable[bytes]) -> bytes:
     return table.request(nft.GETELEMENT, nft.ACK, nft.text(nft.SET_ELEM_LIST_SET, name), elements)
 
 
+def _map_to_chains(
+    table: nft.Table, name: str, version: ip.Version, chains: dict[FencedGroup, str]
+) -> Iterator[bytes]:
+    """Yield a verdict map from each address of these groups to the group's chain."""
+    elements = [
+        nft.element(address, chain=chain)
+        for group, chain in chains.items()
+        for address in version.select(group.addresses)
+    ]
+    yield table.set(name, version.address, nft.VERDICT)
+    yield from table.elements(name, elements)
+
+
 def _map_to_marks(table: nft.Table, name: str, key: nft.Type) -> bytes:
     numbers = {
         nft.SET_ID: 1,
@@ -564,6 +603,18 @@ def _carries(value: int) -> bytes:
 def _is_bare_reset() -> bytes:
     is_tcp = ip.is_protocol(PROTOCOL_NUMBERS["TCP"])
     return is_tcp + ip.has_tcp_flags(ip.RST) + ip.has_tcp_flags(ip.ACK, any_of_them=False)
+
+
+def _refuses_udp(version: ip.Version) -> bytes:
+    """Match the ICMP error "port unreachable" if it is about a UDP datagram."""
+    type_and_code = nft.payload(nft.TRANSPORT_HEADER, 0, 2)
+    quoted_protocol = nft.payload(nft.TRANSPORT_HEADER, _QUOTED_PROTOCOL_AT[version], 1)
+    return (
+        version.matches()
+        + ip.is_protocol(version.icmp)
+        + nft.match(type_and_code, _PORT_UNREACHABLE[version])
+        + nft.match(quoted_protocol, bytes([PROTOCOL_NUMBERS["UDP"]]))
+    )
 
 
 def _drop_in_hold(number: int) -> bytes:

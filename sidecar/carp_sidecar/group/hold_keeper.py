@@ -14,6 +14,7 @@ from carp_sidecar.group.sender import Sender
 from carp_sidecar.group.state import GroupState
 
 _RESUME_S = 1.0
+_PROBE_INTERVAL_S = 0.5
 _PAUSED_INTERVALS = 1.25
 """A master that has had no input for this long may have been replaced."""
 
@@ -32,7 +33,7 @@ class HoldKeeper:
         self._awaited = ""
         """The address of the master for which the log has announced a hold."""
         self._last_poll: tuple[float, int] | None = None
-        """When the packets of clients were last counted, and their number."""
+        """When the signs of contact were last counted, and their number."""
 
     def review(self, now: float) -> None:
         """Call this after each input to the election, and before the addresses are added."""
@@ -109,7 +110,7 @@ class HoldKeeper:
                 self._group.log(logging.INFO, f"{message}; reset_after sets that time")
 
     def _look_for_contact(self, now: float) -> None:
-        """Count packets of clients from the earliest time at which they may have arrived.
+        """Count client packets and answered probes from the earliest time of their arrival.
 
         Pings do not count. They need no reset, and may come from a neighbor that is cut off too.
         """
@@ -117,9 +118,14 @@ class HoldKeeper:
         hold = group.engine.hold
         if (since := group.services.turnout(group.config.name).contact_since) is not None:
             hold.note_contact(since)
-        if not self._sender.interface:
+        interface = self._sender.interface
+        if not (interface and group.wanted):
             return
-        count = self._sender.interface.connection_sensor.count()
+        probe = interface.contact_probe
+        if hold.began_at is not None and not group.config.is_from_operator:
+            pause_s = _PROBE_INTERVAL_S if self._last_poll else 0.0
+            probe.start_round(group.wanted.link.name, unless_since=now - pause_s)
+        count = interface.connection_sensor.count() + probe.successes
         if self._last_poll is None:
             self._last_poll = hold.began_at or now, count
             return

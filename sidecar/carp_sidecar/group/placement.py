@@ -40,6 +40,7 @@ from carp_sidecar.group.route_watch import RouteWatch
 from carp_sidecar.group.sender import Sender
 from carp_sidecar.group.state import GroupState
 from carp_sidecar.host.calico import virtual_mac_error
+from carp_sidecar.host.interface import Gateway
 from carp_sidecar.kernel.address_plan import NoInterface, choose_interface, find_device
 from carp_sidecar.kernel.links import Link
 from carp_sidecar.kernel.macvlan import owner
@@ -326,7 +327,23 @@ class Placement:
         self._device.use(desired.device, desired.link, self.reconcile)
         if self._sender.encode():  # The guardian's copy of our last advert has the old headers.
             self._addresses.renew_bow_outs()
+        if self._sender.interface:
+            self._sender.interface.set_gateway(self._sender.member, self._as_gateway(desired.link))
         group.engine.set_demotion(HOST, desired.demotion, group.now(), desired.fitness)
+
+    def _as_gateway(self, link: Link) -> Gateway | None:
+        """Describe the group as a gateway, or return None if no client can route through it.
+
+        A node forwards the packets of its pods, but those say nothing about a Service's clients.
+        """
+        group = self._group
+        if group.config.is_from_operator or not group.plan:
+            return None
+        if not (self._sysctls["ipv4/ip_forward"] or self._sysctls["ipv6/conf/all/forwarding"]):
+            return None
+        on_link = group.services.netlink.snapshot.host_addresses(link.index)
+        own = tuple(one.address for one in on_link if one.address not in group.plan.addresses)
+        return Gateway(group.plan.addresses, group.config.has_virtual_mac, own)
 
     def _update_plan(self, desired: DesiredState, device: int) -> None:
         """Encode the netlink requests for a takeover, unless their inputs are unchanged."""

@@ -519,6 +519,12 @@ class GroupRunner:
         self._count_clients()
         self._services.sync(self.config.sync_group)
 
+    @contained
+    def share_contact(self) -> None:
+        """Handle the news from the sync group that this host was not cut off at its takeover."""
+        self.engine.hold.note_contact(self.engine.since)
+        self._process()
+
     def _count_clients(self) -> None:
         # A sync group polls all its groups together.
         if not self.config.sync_group and self.poll_clients():

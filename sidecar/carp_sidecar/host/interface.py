@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection
 from functools import partial
 from ipaddress import ip_address
 from itertools import chain, zip_longest
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from carp_common.frames import (
     ArpDefense,
@@ -30,6 +30,7 @@ from carp_protocol.election.failure_detector import ProbeAnswer
 from carp_protocol.errors import BadPacket
 from carp_protocol.packets.messages import Origin
 from carp_protocol.rate_limit import KeyedTokenBucket
+from carp_sidecar.host.contact_probe import ContactProbe
 from carp_sidecar.host.vhid_users import VhidUsers
 from carp_sidecar.kernel.links import Link
 from carp_sidecar.packets.client_sensor import ClientSensor
@@ -65,6 +66,15 @@ class Member(Protocol):
         """Forget which probes other hosts answer, because our address or port has changed."""
 
 
+class Gateway(NamedTuple):
+    """A group whose addresses may be the next hop of clients, because its host forwards packets."""
+
+    addresses: tuple[str, ...]
+    has_virtual_mac: bool
+    own_addresses: tuple[str, ...]
+    """The host's own addresses on the interface."""
+
+
 class Interface:
     """The open sockets of one interface, and the groups that use them.
 
@@ -85,6 +95,7 @@ class Interface:
         self.prober = Prober(loop, self.sockets, responder.port, self._on_probe_answer)
         self.client_sensor = ClientSensor(self.sockets, self._client_targets)
         self.connection_sensor = ClientSensor(self.sockets, self._client_targets, with_pings=False)
+        self.contact_probe = ContactProbe(loop, self._ask_neighbor)
         self.vhid_users = VhidUsers()
         self.is_kept = False
         """Whether the sockets stay open when no group uses them."""
@@ -97,12 +108,16 @@ class Interface:
         self._probing: dict[ProbeAnswer, dict[Member, str]] = {answer: {} for answer in ProbeAnswer}
         """For each kind of reply, the groups that wait for one, with the host that each probed."""
         self._watched: dict[Member, Collection[str]] = {}
+        self._gateways: dict[Member, Gateway] = {}
+        self._gateway_sources: tuple[str, ...] = ()
+        """The latest ``Gateway.own_addresses``."""
         self._multicast_sockets: dict[Member, socket.socket] = {}
         self._own_addresses = own_addresses
         self._confirmation_limit = KeyedTokenBucket(rate_per_s=1, burst=2)
         self._loop = loop
         self._responder = responder
         self._mac_test: asyncio.Task[str] | None = None
+        self.sockets.on_request = self._on_request
         self.sockets.start(loop, self._on_frame, self._on_rejected, partial(on_gone, link.index))
 
     def join(self, vhid: int, member: Member, *, adverts: bool, addresses: bool) -> bool:
@@ -130,6 +145,7 @@ class Interface:
     def leave(self, vhid: int, member: Member) -> bool:
         """Unregister a group. Return True if it was the last one, and the sockets were closed."""
         self.watch(member, ())
+        self.set_gateway(member, None)
         if self._advert_members.get(vhid) is member:
             self.vhid_users.set_sending(vhid, False, self._loop.time())
         for probing in self._probing.values():
@@ -147,6 +163,7 @@ class Interface:
             self._mac_test.cancel()
         self._mac_test = None
         self.prober.close()
+        self.contact_probe.close()
         self.client_sensor.close()
         self.connection_sensor.close()
         if self.is_kept:
@@ -193,6 +210,30 @@ class Interface:
         self.sockets.watch(self._watchers)
         self.client_sensor.targets_changed()
         self.connection_sensor.targets_changed()
+
+    def set_gateway(self, member: Member, gateway: Gateway | None) -> None:
+        """Observe the clients that route through a group, or with None, stop doing so."""
+        if gateway == self._gateways.get(member):
+            return
+        if gateway:
+            self._gateways[member] = gateway
+            self._gateway_sources = gateway.own_addresses
+        else:
+            del self._gateways[member]
+        gateways = self._gateways.values()
+        self.sockets.requested = [address for one in gateways for address in one.addresses]
+        self.sockets.watch(self._watchers)
+        # With virtual MACs, a packet for the interface's own MAC has not followed a virtual IP.
+        uses_own_mac = not all(one.has_virtual_mac for one in gateways)
+        for sensor in (self.client_sensor, self.connection_sensor):
+            sensor.count_forwarded(self._gateway_sources if uses_own_mac else None)
+
+    def _on_request(self, sender: str, target: str) -> None:
+        if self._watchers.get(target) in self._gateways and sender not in self._watchers:
+            self.contact_probe.remember(sender)
+
+    def _ask_neighbor(self, address: str) -> None:
+        self.prober.ask_neighbor(address, self._gateway_sources if self._gateways else ())
 
     def _client_targets(self) -> tuple[list[int], list[str]]:
         """Return the VHIDs and the addresses, beginning with the first address of each group."""
@@ -257,6 +298,7 @@ class Interface:
             return
         if not isinstance(frame, ArpRequest):
             self.prober.answered(frame.address, frame.mac)
+            self.contact_probe.answered(frame.address)
         if watcher := self._watchers.get(frame.address):
             watcher.address_claimed(frame.mac)
 

@@ -16,6 +16,7 @@ _SO_ATTACH_FILTER = 26
 
 # linux/socket.h and linux/if_packet.h
 _SOL_PACKET = 263
+_PACKET_HOST = 0
 _PACKET_ADD_MEMBERSHIP = 1
 _PACKET_MR_MULTICAST = 0
 _PACKET_MR_UNICAST = 3
@@ -34,12 +35,14 @@ _A_TO_X = 0x07
 _JUMP = 0x05
 _IF_EQUAL = 0x15
 _IF_EQUAL_X = 0x1D
+_IF_AT_LEAST = 0x35
 _IF_ANY_BIT = 0x45
 _RETURN = 0x06
 # SKF_AD_OFF + SKF_AD_NLATTR. Loading it sets A to the offset of the first netlink attribute of type
 # X at or after A.
 _NETLINK_ATTRIBUTE = 0xFFFFF000 + 12
 _NETWORK_PROTOCOL = 0xFFFFF000  # SKF_AD_OFF + SKF_AD_PROTOCOL
+_PACKET_TYPE = 0xFFFFF000 + 4  # SKF_AD_OFF + SKF_AD_PKTTYPE
 _NETWORK_HEADER = 0xFFF00000  # SKF_NET_OFF
 _VLAN_TAG = 0xFFFFF000 + 44  # SKF_AD_OFF + SKF_AD_VLAN_TAG
 _VLAN_TAG_PRESENT = 0xFFFFF000 + 48  # SKF_AD_OFF + SKF_AD_VLAN_TAG_PRESENT
@@ -74,6 +77,8 @@ _ETH_P_IPV6 = 0x86DD
 _LLC_SPANNING_TREE = 0x4242
 _PROTOCOL_CARP = 112
 _VIRTUAL_MAC_PREFIX = bytes.fromhex("00005e0001")
+_GROUP_BIT = 1
+_FIRST_IPV4_MULTICAST = 224
 _ARP_REPLY = 2
 _NEIGHBOR_SOLICITATION = 135
 _NEIGHBOR_ADVERTISEMENT = 136
@@ -204,13 +209,49 @@ def _keep_if_among(load: bytes, values: Collection[int]) -> _Program:
     return [load, *tests, _instruction(_JUMP, 1), _KEEP]
 
 
+def _keep_unless_one_of(offset: int, version: int, addresses: Sequence[str]) -> _Program:
+    """Keep the packet if a word of the address at ``offset`` differs from all of ``addresses``.
+
+    That takes one load for each four bytes, however many addresses there are.
+    """
+    packed = [ip.packed for ip in map(ip_address, addresses) if ip.version == version]
+    program = []
+    for start in range(0, 4 if version == 4 else 16, 4):
+        words = {int.from_bytes(address[start : start + 4]) for address in packed}
+        tests = [_instruction(_IF_EQUAL, word, len(words) - at) for at, word in enumerate(words)]
+        program += [_instruction(_LOAD_WORD, offset + start), *tests, _KEEP]
+    return program
+
+
+def _keep_forwarded(own: Sequence[str]) -> _Program:
+    """Keep a unicast packet for the interface's MAC, unless it is for one of its ``own`` addresses.
+
+    A CARP packet is not from a client, even if it is for an address of another interface.
+    """
+    ipv4 = [
+        *_drop_protocol(9, _PROTOCOL_CARP),
+        *_when(_load_byte(_NETWORK_HEADER + 16), _FIRST_IPV4_MULTICAST, [_DROP], _IF_AT_LEAST),
+        *_keep_unless_one_of(_NETWORK_HEADER + 16, 4, own),
+    ]
+    ipv6 = [*_drop_protocol(6, _PROTOCOL_CARP), *_keep_unless_one_of(_NETWORK_HEADER + 24, 6, own)]
+    protocol = _load_half(_NETWORK_PROTOCOL)
+    by_version = [*_when(protocol, _ETH_P_IP, ipv4), *_when(protocol, _ETH_P_IPV6, ipv6)]
+    return _when(_instruction(_LOAD_WORD, _PACKET_TYPE), _PACKET_HOST, by_version)
+
+
 def client_filter(
-    vhids: Collection[int], addresses: Sequence[str], *, with_pings: bool = True
+    vhids: Collection[int],
+    addresses: Sequence[str],
+    *,
+    with_pings: bool = True,
+    own: Sequence[str] | None = None,
 ) -> _Program:
     """Return a filter for packets to the virtual MACs of ``vhids``, or to the first 255 addresses.
 
-    The MACs show the clients of a gateway, whose packets have other destinations. Without
-    ``vhids``, the filter also works on a device without Ethernet headers.
+    The MACs show the clients of a gateway, whose packets have other destinations. For a gateway
+    without a virtual MAC, pass the interface's ``own`` addresses. The filter then accepts the
+    packets for all other destinations too. Without ``vhids``, it also works on a device without
+    Ethernet headers.
     """
     listed = [ip_address(address) for address in addresses[:_MAX_JUMP]]
     ipv4 = [int(address) for address in listed if address.version == 4]
@@ -233,6 +274,7 @@ def client_filter(
         *_when_bytes(_DESTINATION_MAC_AT, _VIRTUAL_MAC_PREFIX[:4], to_mac),
         *_when(protocol, _ETH_P_IP, to_ipv4),
         *_when(protocol, _ETH_P_IPV6, [*unless_multicast, *to_ipv6]),
+        *([] if own is None else _keep_forwarded(own[:_MAX_ADDRESSES])),
         _DROP,
     ]
 
@@ -268,12 +310,25 @@ def reply_filter(mac: bytes) -> _Program:
     return [*_when_ethertype(_ETH_P_ARP, _keep_arp_reply_to(mac)), _DROP]
 
 
-def frame_filter(mac: bytes, addresses: Collection[str]) -> _Program:
+def _keep_requests_for(addresses: Collection[str]) -> _Program:
+    """Keep a multicast ARP request or neighbor solicitation for one of these addresses."""
+    if not addresses:
+        return []
+    has_target = _keep_any_of(_NEIGHBOR_TARGET_AT, 6, addresses)
+    requests = [
+        *_when_ethertype(_ETH_P_ARP, _keep_any_of(_ARP_TARGET_AT, 4, addresses)),
+        *_when_ethertype(_ETH_P_IPV6, _when_icmpv6(_NEIGHBOR_SOLICITATION, has_target)),
+    ]
+    return _when(_load_byte(_DESTINATION_MAC_AT), _GROUP_BIT, requests, _IF_ANY_BIT)
+
+
+def frame_filter(mac: bytes, addresses: Collection[str], requested: Sequence[str] = ()) -> _Program:
     """Return the filter for the main packet socket of an interface whose MAC is ``mac``.
 
     It accepts CARP adverts, the replies to our ARP and neighbor probes, and each frame in which a
     host claims one of ``addresses``. Such a claim is an ARP packet with the address as its sender,
-    or a neighbor advertisement for it. Frames of VLANs are left to the sockets of those VLANs.
+    or a neighbor advertisement for it. It also accepts the requests for the MAC of the first
+    ``requested`` addresses. Frames of VLANs are left to the sockets of those VLANs.
 
     The kernel limits the length of a filter. So with more than ``_MAX_ADDRESSES`` addresses, it
     accepts every gratuitous ARP and every neighbor advertisement.
@@ -314,6 +369,7 @@ def frame_filter(mac: bytes, addresses: Collection[str]) -> _Program:
         *_drop_other_vlans(),
         # Receiving our own probes shows that the switch sends our frames back to us.
         *_when_bytes(_SOURCE_MAC_AT, mac, probes),
+        *_keep_requests_for(requested[:_MAX_ADDRESSES]),
         *_when_ethertype(_ETH_P_IP, ipv4),
         *_when_ethertype(_ETH_P_ARP, arp),
         *_when_ethertype(_ETH_P_IPV6, ipv6),

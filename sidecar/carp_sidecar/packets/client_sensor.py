@@ -1,8 +1,9 @@
 """Notices whether packets of clients arrive on an interface, which shows that it is not cut off.
 
 A packet socket with the smallest possible buffer receives the packets for the virtual IPs and
-virtual MACs. It is never read. The kernel drops all but the first packets, and counts them. So
-heavy traffic costs the daemon no more than a single client.
+virtual MACs, and on a gateway those that it has to forward. The socket is never read. The kernel
+drops all but the first packets, and counts them. So heavy traffic costs the daemon no more than a
+single client.
 
 The NIC's own counters would not do, because a blocked switch port still sends spanning tree frames,
 and hosts that are cut off together still talk to each other.
@@ -40,6 +41,7 @@ class ClientSensor:
         self._sockets = sockets
         self._targets = targets
         self._with_pings = with_pings
+        self._own: Sequence[str] | None = None
         self._socket: socket.socket | None = None
         self._is_outdated = True
         self._has_failed = False
@@ -48,6 +50,14 @@ class ClientSensor:
     def targets_changed(self) -> None:
         """Let the next ``count`` replace the filter, once for all groups of a reload."""
         self._is_outdated = True
+
+    def count_forwarded(self, own: Sequence[str] | None) -> None:
+        """Also count the packets that are not for the interface's ``own`` addresses.
+
+        None switches that off.
+        """
+        self._own = own
+        self.targets_changed()
 
     def count(self) -> int:
         """Return a number that has grown if a client packet has arrived since an earlier call."""
@@ -63,7 +73,7 @@ class ClientSensor:
     def _listen(self) -> None:
         vhids, addresses = self._targets()
         vhids = vhids if self._sockets.mac else ()
-        program = client_filter(vhids, addresses, with_pings=self._with_pings)
+        program = client_filter(vhids, addresses, with_pings=self._with_pings, own=self._own)
         name = self._sockets.name
         condition = {"fields": {"condition": f"client-sensor-{name}"}}
         try:

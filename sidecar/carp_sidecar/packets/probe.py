@@ -156,6 +156,14 @@ class Prober:
         """Probe whether any host has ``address``, without claiming it ourselves (RFC 5227)."""
         self._send_neighbor_probe(address, "::" if ":" in address else "0.0.0.0", None)
 
+    def ask_neighbor(self, address: str, own: Sequence[str]) -> None:
+        """Ask a host for its MAC, from the first of our ``own`` addresses in its family."""
+        sources = [one for one in own if (":" in one) == (":" in address)]
+        if sources:
+            self._send_neighbor_probe(address, sources[0], None)
+        else:
+            self.ask_address(address)
+
     def _send_neighbor_probe(self, address: str, own: str, mac: str | None) -> None:
         if ":" in address:
             self._sockets.send(neighbor_solicitation(self._sockets.mac, own, address, mac))

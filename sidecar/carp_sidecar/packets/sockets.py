@@ -32,6 +32,7 @@ from carp_common.frames import (
     Frame,
     ReceivedAdvert,
     decode_frame_untrusted,
+    decode_request_untrusted,
     mac_to_bytes,
     wrap_tunnel_packet,
 )
@@ -124,6 +125,10 @@ class PacketSockets:
         """The number of send and receive errors by their name, such as "ENOBUFS"."""
         self.last_error = ""
         """The description of the most recent error."""
+        self.requested: Sequence[str] = ()
+        """The addresses for which requests pass the filter, from the next ``watch`` on."""
+        self.on_request: Callable[[str, str], None] = lambda _sender, _target: None
+        """Called when a host asks for the MAC of an address."""
         self._loop: asyncio.AbstractEventLoop | None = None
         self._on_frame: OnFrame = _ignore
         self._on_rejected: OnRejected = _ignore
@@ -175,7 +180,9 @@ class PacketSockets:
         attach(self._packets, self._filter(addresses))
 
     def _filter(self, addresses: Collection[str]) -> Sequence[bytes]:
-        return frame_filter(mac_to_bytes(self.mac), addresses) if self.mac else tunnel_filter()
+        if not self.mac:
+            return tunnel_filter()
+        return frame_filter(mac_to_bytes(self.mac), addresses, self.requested)
 
     def _read(self) -> None:
         work = 0.0
@@ -189,6 +196,8 @@ class PacketSockets:
                 return
             if frame[6:12] == self._own_mac:
                 self.is_reflected = True
+            elif self.requested and (request := decode_request_untrusted(frame)):
+                self.on_request(*request)
             try:
                 received = decode_frame_untrusted(frame if self.mac else wrap_tunnel_packet(frame))
             except BadPacket as reason:

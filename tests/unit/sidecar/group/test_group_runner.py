@@ -146,6 +146,8 @@ class Host:
             questions_changed=lambda: None,
             test_virtual_mac=lambda _, done: done(""),
             client_sensor=SimpleNamespace(count=lambda: 0),
+            set_gateway=lambda *_: None,
+            contact_probe=SimpleNamespace(successes=0, start_round=lambda *_, **__: None),
             connection_sensor=SimpleNamespace(count=lambda: 0),
             vhid_users=SimpleNamespace(
                 carrier_changed=lambda *_: None,
