@@ -1031,6 +1031,9 @@ OLD_MEMBERS = {
         "RollCall.is_minority": "_is_minority",
     },
     "carp_sidecar.health_checks.monitor": {
+        "HealthChecker.has_recovered": (
+            "carp_sidecar.health_checks.compat:OldHealthChecker.has_recovered"
+        ),
         "HealthChecker.retry_failing": (
             "carp_sidecar.health_checks.compat:OldHealthChecker.retry_failing"
         ),

@@ -64,7 +64,7 @@ def decide(
         return Decision(reason)
 
     if hold_off.waits_for_checks:
-        # Until its checks pass, a former master does not know whether it should return.
+        # Until its checks pass, a member does not know whether it should take over.
         blocks[Motive.RETURN] = Suspension.CHECKS
     if blocks.get(Motive.PRIORITY) in _ABOUT_THE_MASTER and member.rank.advskew >= master.advskew:
         del blocks[Motive.PRIORITY]

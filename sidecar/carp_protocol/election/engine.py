@@ -456,6 +456,17 @@ class Engine:
         """Set whether any group of the sync group has a hook, so that none returns alone."""
         self._member.is_synced_with_hook = has_hook
 
+    def set_doubt(self, is_in_doubt: bool, now: float) -> None:
+        """Set whether this member has yet to learn, after an interruption, if it can serve.
+
+        A backup in doubt replaces no master that serves clients.
+        """
+        if is_in_doubt == self._member.hold_off.waits_for_checks:
+            return
+        self._member.hold_off.waits_for_checks = is_in_doubt
+        if self._member.state is State.BACKUP:
+            self._follower.reconsider(now)
+
     def use_sender_id(self, sender_id: int) -> None:
         """Continue under another sender ID, which the other members verify like a new member."""
         member = self._member

@@ -21,6 +21,8 @@ from carp_protocol.rate_limit import TokenBucket
 
 _REASONS_WITHOUT_PREEMPTION = (Reason.MASTER_BOWED_OUT, Reason.MASTER_DEMOTED)
 """For these reasons a backup takes over even if preemption is switched off."""
+_REASONS_OF_CHOICE = (Reason.PREEMPTED_WORSE, Reason.MASTER_DEMOTED, Reason.RETURNED)
+"""For these reasons a backup replaces a master that would stay otherwise."""
 _REQUEST_INTERVALS = (2.25, 2.75)
 """When a Strict backup asks for an advert, in intervals after the last one.
 
@@ -110,6 +112,17 @@ class Follower:
             return decide(member, member.rank, now, motives)
         master_for_s = (advert.master_for_s or 0.0) + (now - member.master.seen_at)
         return decide(member, advert.rank, now, self._motives(advert.rank, now), master_for_s)
+
+    def reconsider(self, now: float) -> None:
+        """Cancel a takeover that is suspended now, or ask for the advert that starts a free one."""
+        member = self._member
+        if member.master is None:
+            return
+        if not self.decision(now).takeover:
+            if self._schedule.is_planned_for(*_REASONS_OF_CHOICE):
+                self._schedule.cancel()
+        elif member.strict:
+            member.packets.append(member.strict.question(member.rank, now, member.master))
 
     def _motives(self, master: Rank, now: float) -> Motive:
         """Return the motives to take over that depend on the settings and on the past."""

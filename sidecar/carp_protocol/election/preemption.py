@@ -86,7 +86,7 @@ class Suspension(Enum):
     FLAPPING = "flapping"
     """Masters have returned twice within a minute."""
     CHECKS = "checks"
-    """It was master until an interruption, and its health checks have not passed since."""
+    """It was interrupted, and does not know yet whether its health checks and routes are good."""
 
 
 _BLOCKS = {
@@ -99,7 +99,7 @@ _BLOCKS = {
     Suspension.SYNC_GROUP: Motive.PRIORITY | Motive.CORRECTION | Motive.RETURN,
     Suspension.FORCED_HANDOVER: Motive.FITNESS,
     Suspension.RECOVERY: ~Motive.RETURN,
-    Suspension.CHECKS: Motive.RETURN,
+    Suspension.CHECKS: ~Motive(0),
 }
 """The takeovers that each suspension blocks. The status shows the first one that applies."""
 _BLOCKED_BY = {motive: [one for one in _BLOCKS if motive in _BLOCKS[one]] for motive in Motive}
@@ -141,7 +141,7 @@ class PreemptionHoldOff:
     flapping_until: float = -math.inf
     """A minute after the last but one return of a master."""
     waits_for_checks: bool = False
-    """Whether the health checks have yet to pass after an interruption. The caller sets it."""
+    """Whether this member has yet to learn if it can serve. ``Engine.set_doubt`` sets it."""
 
     def ends_at(self, suspension: Suspension, delay_s: float = 0.0) -> float:
         """Return when a suspension ends, which is in the past if it does not apply."""
@@ -289,6 +289,9 @@ class PreemptionHoldOff:
         blocks: dict[Motive, Suspension | None] = {}
         if is_fitter(mine.fitness, master.fitness):
             blocks[Motive.FITNESS] = self.blocking(Motive.FITNESS, now)
+            serves_no_client = is_fitter(Fitness.LIMITED, master.fitness)
+            if serves_no_client and blocks[Motive.FITNESS] is Suspension.CHECKS:
+                blocks[Motive.FITNESS] = None  # Whatever the checks find, no client loses.
         if is_fitter(master.fitness, mine.fitness) or master.demotion <= mine.demotion:
             return blocks
         if master.demotion > self.tolerated_demotion(own_demotion, now):

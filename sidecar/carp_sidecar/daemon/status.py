@@ -203,7 +203,9 @@ _SUSPENDED_BECAUSE = {
     Suspension.FORCED_HANDOVER: "the successor of a handover has time to become able to serve",
     Suspension.RECOVERY: "the master has `reset_after` to recover from an outage of both hosts",
     Suspension.FLAPPING: "the master has returned twice within a minute",
-    Suspension.CHECKS: "the health checks have not passed since this host was interrupted",
+    Suspension.CHECKS: (
+        "the health checks have not passed since this host was interrupted, or a route is missing"
+    ),
 }
 
 

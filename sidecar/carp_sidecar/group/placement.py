@@ -92,7 +92,7 @@ class Placement:
         self._addresses = addresses
         self._own_address_guard = objections
         self._sysctls = Sysctls()
-        self._route_watch = RouteWatch(group, self.reconcile)
+        self.route_watch = RouteWatch(group, self.reconcile)
         self._former_port: int | None = None
         """The index of the configured interface, if it has ever been a port of a bridge or bond."""
         self._device = Device(group.config.name, group.services, group.breaker)
@@ -164,7 +164,7 @@ class Placement:
     def check_sysctls(self) -> None:
         """Poll the sysctls and routes, about whose changes the kernel does not notify us."""
         self._device.restore_sysctls()
-        self._route_watch.look()
+        self.route_watch.look()
         self._addresses.own_source.poll()
         if self._sysctls.is_outdated():
             self._sysctls.clear()
@@ -188,10 +188,10 @@ class Placement:
             self._sysctls,
             owner(group.services.state_dir),
             taken,
-            lacks_route=self._route_watch.lacks_route,
+            lacks_route=self.route_watch.lacks_route,
             last_subnets=group.services.store.last_subnets(self.given.name),
             former_port=self._former_port,
-            has_lost_default_route=self._route_watch.has_lost_default_route,
+            has_lost_default_route=self.route_watch.has_lost_default_route,
         )
         return desired_state(group.config, host, group.wanted)
 
@@ -226,7 +226,7 @@ class Placement:
         self._carriers = None
         group.config = self.given
         self._planned_for = ()
-        self._route_watch.lacks_route = None
+        self.route_watch.lacks_route = None
         self._sysctls.clear()
         self.mac_choice = MacChoice(group.services.loop, group.breaker.around(self.review_mac))
         self._sender.close()
@@ -280,6 +280,8 @@ class Placement:
         group = self._group
         previous = group.wanted
         group.wanted = desired
+        if previous and desired.link.running and not previous.link.running:
+            self.route_watch.link_returned()
         auto_has_chosen_virtual = (
             self.given.mac_address is MacAddress.AUTO
             and self.mac_choice.current.decision is MacDecision.VIRTUAL
@@ -292,7 +294,7 @@ class Placement:
         # The address may return, or another route may lead to the clients. Check that soon.
         if desired.lost_subnet and not had_lost_subnet:
             group.services.loop.call_later(
-                _NETWORK_RESTART_S, group.breaker.around(self._route_watch.look)
+                _NETWORK_RESTART_S, group.breaker.around(self.route_watch.look)
             )
         if desired.subnets:
             group.services.store.keep_subnets(self.given.name, desired.link.name, desired.subnets)

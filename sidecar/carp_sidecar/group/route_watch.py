@@ -29,9 +29,28 @@ class RouteWatch:
         self._group = group
         self._changed = changed
         self._is_querying = False
+        self._is_outdated = False
+        """Whether the link has come back since the last poll."""
         self.has_lost_default_route = False
         self._had_default_route = default_interfaces()
         """The names of the interfaces that are known to have had a default route."""
+
+    def link_returned(self) -> None:
+        """Distrust the last poll, because a link that goes down can take its routes with it."""
+        self._is_outdated = True
+
+    def check_doubt(self) -> bool:
+        """Return whether a route has been missing since the link came back.
+
+        The network service may be about to add the route again, so only the next poll demotes the
+        host. That poll ends the doubt.
+        """
+        desired = self._group.wanted
+        if self._is_outdated and desired:
+            has_ipv4 = any(address.version == 4 for address in self._group.config.addresses)
+            lacks_default_route = has_ipv4 and self._lacks_default_route()
+            self._is_outdated = lacks_default_route or bool(desired.lost_subnet)
+        return self._is_outdated
 
     def look(self) -> None:
         """Poll the routes. Call this every few seconds.
@@ -39,7 +58,7 @@ class RouteWatch:
         We do not subscribe to notifications, because the kernel sends them for all routes or for
         none, and a router may have a million routes.
         """
-        self._check_default_route()
+        self.check_default_route()
         group = self._group
         desired = group.wanted
         if desired is None or self._is_querying:
@@ -74,7 +93,7 @@ class RouteWatch:
         self._is_querying = True
         group.services.netlink.run(query, group.breaker.around(on_result))
 
-    def _check_default_route(self) -> None:
+    def check_default_route(self) -> None:
         """Detect the loss of the default route.
 
         The kernel drops that route when its interface goes down for a moment. We learn which
@@ -86,18 +105,25 @@ class RouteWatch:
         is_settled_backup = (
             engine.state is State.BACKUP and group.now() - engine.since >= _SETTLED_S
         )
-        is_expected = group.wanted is not None and group.wanted.link.name in self._had_default_route
-        has_lost = False
-        if not _brings_default_route(group) and (is_expected or is_settled_backup):
-            interfaces = default_interfaces()
-            has_lost = is_expected and not interfaces
-            if is_settled_backup:
-                self._had_default_route |= interfaces
+        if is_settled_backup and not (self._expects_default_route or _brings_default_route(group)):
+            self._had_default_route |= default_interfaces()
+        has_lost = self._lacks_default_route()
         if has_lost != self.has_lost_default_route:
             self.has_lost_default_route = has_lost
             self._changed()
 
+    @property
+    def _expects_default_route(self) -> bool:
+        desired = self._group.wanted
+        if desired is None or _brings_default_route(self._group):
+            return False
+        return desired.link.name in self._had_default_route
+
+    def _lacks_default_route(self) -> bool:
+        return self._expects_default_route and not default_interfaces()
+
     def _set_result(self, *, lacks_route: bool) -> None:
+        self._is_outdated = False
         previous = self.lacks_route
         self.lacks_route = lacks_route
         if lacks_route != previous and self._group.wanted and self._group.wanted.needs_route:

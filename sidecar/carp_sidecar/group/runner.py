@@ -124,6 +124,9 @@ class GroupRunner:
         self.lowest_address = _lowest_address(config)
         """Orders the groups of a sync group in the same way on all hosts."""
         self._last_sync_state: tuple[object, ...] = ()
+        self.is_in_doubt = False
+        """Whether the health checks or the routes are not confirmed yet after an interruption."""
+        self._is_sync_group_in_doubt = False
         self.armed_for: float | None = None
         """The deadline of the group's timer. ``Timers`` maintains it."""
         # Both values are random, so that the periodic work of many groups is spread over time.
@@ -223,6 +226,7 @@ class GroupRunner:
         if not config.sync_group:
             self.engine.set_demotion(SHARED_DEMOTION_NAME, 0, self._now())
             self.engine.hold_off.follow_first_group(is_elsewhere=False)
+            self._is_sync_group_in_doubt = False
         self.health.update(config.health_checks)
         self._apply_health()
         self.engine.reconfigure(self.config, self._now())
@@ -449,6 +453,13 @@ class GroupRunner:
         self.demote(FENCE, None if lacks_fence else 0)
 
     @contained
+    def share_doubt(self, is_in_doubt: bool) -> None:
+        """Set whether any group of the sync group is in doubt, so that none takes over alone."""
+        if is_in_doubt != self._is_sync_group_in_doubt:
+            self._is_sync_group_in_doubt = is_in_doubt
+            self._process()
+
+    @contained
     def _health_changed(self) -> None:
         self._apply_health()
         self._process()
@@ -496,6 +507,9 @@ class GroupRunner:
         self._ticks += 1
         if self._ticks % _POLL_TICKS == 0:
             self._poll_host()
+        elif self.placement.route_watch.has_lost_default_route:
+            # The next poll would be too late for a former master to return.
+            self.placement.route_watch.check_default_route()
         desired = self._group.wanted
         plan = self._group.plan
         if self.engine.closed or not (desired and plan):
@@ -591,13 +605,13 @@ class GroupRunner:
         while True:
             while (effect := self.ownership.next_effect(now)) is not None:
                 self.breaker.call(self._carry_out, effect)
+            self.breaker.call(self._review_doubt)
             if not (packets := self.ownership.packets_to_send()):
                 break
             # Sending can cause new effects, because a master that cannot send steps down.
             self.breaker.call(self._send, packets)
         if self.addresses.parking.is_waiting:
             self.breaker.call(self.addresses.parking.review)
-        self._review_checks()
         urgency = Urgency.ADVERT if self.engine.state.holds_addresses else Urgency.ELECTION
         due = self.ownership.next_timer()
         if due is not None and self.hold_keeper.ends_at is not None:
@@ -608,11 +622,12 @@ class GroupRunner:
         if self.config.sync_group:
             self._notify_sync_group()
 
-    def _review_checks(self) -> None:
-        """Keep an interrupted master from returning before its health checks have passed again."""
-        required = self.config.required_checks
-        is_waiting = self.engine.may_return and not self.health.has_recovered(required)
-        self.engine.hold_off.waits_for_checks = is_waiting
+    def _review_doubt(self) -> None:
+        """Tell the election whether this host knows that it can serve."""
+        awaits_checks = self.health.is_in_doubt(self.config.required_checks)
+        awaits_routes = self.placement.route_watch.check_doubt()
+        self.is_in_doubt = awaits_checks or awaits_routes
+        self.engine.set_doubt(self.is_in_doubt or self._is_sync_group_in_doubt, self._now())
 
     def _notify_sync_group(self) -> None:
         """Notify the sync group if something that it depends on has changed.
@@ -626,6 +641,7 @@ class GroupRunner:
             engine.master is None,
             engine.hold_off.refused_until,
             self.placement.lacks_link,
+            self.is_in_doubt,
             engine.demotions.own_fitness,
             *engine.demotions.items(),
         )

@@ -11,7 +11,7 @@ import ssl
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-from carp_protocol.election.health import HealthStatus, Thresholds, health_demotions, health_fitness
+from carp_protocol.election.health import HealthStatus, Thresholds, health_demotions
 from carp_protocol.errors import BadPacket
 from carp_protocol.settings.config import Exec, HealthCheck, HttpGet, LinkUp, Ping, TcpSocket
 from carp_sidecar.health_checks.http import StatusParser, request, server_name
@@ -33,6 +33,7 @@ _RECHECK_PAUSES_S = (0.1, 0.2, 0.4, 0.8, 1.6)
 
 The network often needs a moment after its carrier is back.
 """
+_FAILED = (HealthStatus.FAILING, HealthStatus.TIMING_OUT)
 _MESSAGE_LENGTH = 200
 _ROUNDING_MARGIN = 1e-6
 
@@ -151,7 +152,7 @@ class HealthChecker:
         spread: Callable[[], float] = random.random,
         phase: float | None = None,
     ) -> None:
-        """``on_standing`` is called after a status in ``standings()`` has changed.
+        """``on_standing`` is called when ``standings`` or ``is_in_doubt`` may have changed.
 
         ``spread`` returns a random number between 0 and 1, which delays a check's first attempt.
         With a ``phase`` from 0 to 1, ``ENDPOINT_CHECK`` runs at that point of its period. Groups
@@ -224,14 +225,24 @@ class HealthChecker:
             state.recheck_pauses_s = list(_RECHECK_PAUSES_S) if state.thresholds.passing else []
             state.wake.set()
 
-    def has_recovered(self, required: int) -> bool:
-        """Return whether enough checks have passed since ``recheck`` for this host to serve."""
-        statuses = [
-            (state.check, HealthStatus.FAILING if state.is_outdated else state.standing)
-            for state in self._states.values()
+    def is_in_doubt(self, required: int) -> bool:
+        """Return whether a check that has no result since ``recheck`` could demote this host.
+
+        The doubt ends when the check passes once, or reaches its failure threshold.
+        """
+        undecided = [
+            name
+            for name, state in self._states.items()
+            if state.is_outdated and state.standing not in _FAILED
         ]
-        demotions = health_demotions(statuses, required, demoted=False)
-        return not health_fitness(statuses, demotions).is_unable
+        if not undecided:
+            return False
+        at_worst = [
+            (state.check, HealthStatus.FAILING if name in undecided else state.standing)
+            for name, state in self._states.items()
+        ]
+        demotions = health_demotions(at_worst, required, demoted=False)
+        return any(demotions[name] != 0 for name in undecided)
 
     async def close(self) -> None:
         """Stop all checks, and kill their running programs."""
@@ -258,6 +269,7 @@ class HealthChecker:
                 check, self._links
             )
             _log.debug("health check %s: passed=%s, %s", check.name, passed, message)
+            was_outdated = state.is_outdated
             if passed and not state.wake.is_set():  # Otherwise the attempt began too early.
                 state.is_outdated = False
             elif not passed and state.is_outdated and state.recheck_pauses_s:
@@ -269,7 +281,7 @@ class HealthChecker:
                 passed, message, loop.time(), http_status, timed_out=timed_out
             ):
                 self._on_change(check.name, passed, message)
-            if state.standing is not before:
+            if state.standing is not before or state.is_outdated != was_outdated:
                 self._on_status_change()
             due = max(self._next_due(check, min(due, loop.time())), loop.time())
             if state.thresholds.is_recovering:

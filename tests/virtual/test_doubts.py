@@ -1,0 +1,112 @@
+"""A host that does not know yet whether it can serve replaces no living master."""
+
+import pytest
+
+from lab.sidecar import VIP4, group
+from virtual.host import CHECK
+from virtual.test_interruptions import FAULTS
+from virtual.test_returns import interrupt
+
+PREEMPTS = {"preemption": {"enabled": True}}
+TUTORIAL_CHECK = CHECK | {"period": "1s", "failure_threshold": 2}
+
+
+def come_back(world, host, fault, **service):
+    """Interrupt the host for 10 s, and change its service at the end. Return the time of that end."""
+    begin, end = FAULTS[fault]
+    begin(host)
+    world.run(10)
+    vars(host.service()).update(service)
+    end(host)
+    return world.now
+
+
+@pytest.mark.parametrize("fault", ["pause", "hung sidecar", "carrier"])
+@pytest.mark.parametrize("service", [{"exit_code": 1}, {"takes_s": 99}], ids=["refuses", "hangs"])
+@pytest.mark.parametrize("demotion", [128, 20])
+def test_a_host_whose_service_is_down_when_it_is_back_does_not_preempt(world, fault, service, demotion):
+    a, _ = world.start_group(2, health_checks=[TUTORIAL_CHECK | {"demotion": demotion}], **PREEMPTS)
+    since = come_back(world, a, fault, **service)
+    assert (world.watch(15), a.takeovers(since)) == (["b"], [])
+
+
+@pytest.mark.parametrize("fault", ["pause", "carrier"])
+def test_a_host_preempts_as_soon_as_its_check_has_passed(world, fault):
+    a, _ = world.start_group(2, health_checks=[CHECK | {"period": "60s", "timeout": "5s"}], **PREEMPTS)
+    come_back(world, a, fault, takes_s=1.5)
+    assert 1.5 < world.until(lambda: a.state == "BACKUP") + world.until(lambda: a.state == "MASTER") < 1.55
+
+
+@pytest.mark.parametrize("fault", ["pause", "hung sidecar", "carrier"])
+@pytest.mark.parametrize("checked", [0, 1])
+def test_the_check_of_one_group_holds_back_its_whole_sync_group(world, fault, checked):
+    for host in world.add_hosts(2):
+        fields = {"sync_group": "both", "advskew": 50 * (host.number - 1), **PREEMPTS}
+        groups = [group(**fields), group("two", 2, addresses=["10.77.0.101"], **fields)]
+        groups[checked]["health_checks"] = [TUTORIAL_CHECK]
+        host.configure(*groups)
+    a, _ = world.start_in_order(*world.hosts)
+    since = come_back(world, a, fault, exit_code=1)
+    world.run(10)
+    assert a.takeovers(since) == []
+    a.programs.clear()
+    world.until(lambda: world.masters("web") == world.masters("two") == "a")
+
+
+@pytest.mark.parametrize("event, master", [("maintenance", "b"), ("failure", "a"), ("death", "a")])
+def test_a_host_in_doubt_replaces_only_a_master_that_serves_no_client(world, event, master):
+    a, b = world.start_group(2, health_checks=[CHECK | {"timeout": "9s"}])
+    come_back(world, a, "pause", takes_s=8)
+    world.run(1)
+    if event == "maintenance":
+        b.request("demote")
+    elif event == "failure":
+        b.service().exit_code = 1
+    else:
+        b.cut_power()
+    world.run(1)
+    assert world.masters() == master
+
+
+def start_with_default_routes(world, **fields):
+    for host in world.add_hosts(2):
+        host.kernel.default_routes.add("eth0")
+        host.configure(group(advskew=50 * host.number, **fields))
+    return world.start_in_order(*world.hosts)
+
+
+def set_down_and_up(world, host):
+    host.kernel.set_link("eth0", up=False)
+    world.run(1)
+    host.kernel.set_link("eth0", up=True)
+
+
+PHASES_OF_THE_POLL = pytest.mark.parametrize("phase_s", [0, 1, 2])
+
+
+@PHASES_OF_THE_POLL
+@pytest.mark.parametrize("fields", [{}, PREEMPTS], ids=["return", "preemption"])
+def test_the_address_does_not_come_back_to_a_host_without_its_default_route(world, fields, phase_s):
+    a, _ = start_with_default_routes(world, **fields)
+    world.run(phase_s)
+    set_down_and_up(world, a)
+    assert world.watch(10) == ["b"]
+
+
+@PHASES_OF_THE_POLL
+def test_a_master_returns_if_its_default_route_follows_its_link(world, phase_s):
+    a, _ = start_with_default_routes(world)
+    world.run(phase_s)
+    set_down_and_up(world, a)
+    world.run(0.3)
+    a.kernel.default_routes.add("eth0")
+    assert world.until(lambda: a.has(VIP4)) < 0.7
+
+
+def test_the_address_does_not_come_back_to_a_host_that_has_just_lost_its_subnet(world):
+    a, _ = world.start_group(2)
+    since = world.now
+    world.clock.after(0.9, a.kernel.remove_address, a.address)
+    interrupt(world, a, "carrier", 1)
+    world.run(5)
+    assert a.takeovers(since) == []
