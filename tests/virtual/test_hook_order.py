@@ -4,6 +4,7 @@ import pytest
 
 from lab.sidecar import VIP4, group
 from virtual.host import CHECK
+from virtual.kernel import Mood
 from virtual.test_interruptions import FAULTS, PRIORITIES, resets
 from virtual.test_random_faults import SEEDS, cause_faults, is_final, wait_for
 from virtual.test_returns import interrupt
@@ -23,11 +24,13 @@ def start(world, priorities=(200, 100), *, has_second_group=False, **fields):
         if has_second_group:
             host.plug_in(outside, "eth1", f"10.78.0.{host.number}/24")
             groups.append(at_defaults("other", 2, priority=priority, addresses=[OTHER], interface="eth1"))
-            groups = [one | {"sync_group": "both"} for one in groups]
+            common = {"sync_group": "both", "preemption": fields.get("preemption", {})}
+            groups = [one | common for one in groups]
         host.configure(*groups)
     a, b, *others = world.hosts
     world.start_in_order(b, a, *others)
-    b.request("handover", group="web", to=a.address)
+    if "preemption" not in fields:
+        b.request("handover", group="web", to=a.address)
     world.run(35)
     assert world.masters("web") == "a"
     return world.hosts
@@ -203,3 +206,92 @@ def test_the_backups_of_a_master_with_the_former_default_interval_keep_their_ord
     a.cut_power()
     world.run(3)
     assert (world.masters(), b.takeovers()) == ("c", [])
+
+
+@pytest.mark.parametrize("has_second_group", [False, True])
+def test_a_backup_takes_over_as_soon_as_the_carrier_of_the_former_master_is_back(world, has_second_group):
+    a, b, c = start(world, (200, 150, 100), has_second_group=has_second_group)
+    since = world.now
+    interrupt(world, a, "carrier", 0.2)
+    world.run(8)
+    assert world.client().outage_s(since) < 0.4
+    assert [host.hook_states(since) for host in (a, b, c)] == [["INIT", "BACKUP"], ["MASTER"], []]
+
+
+@pytest.mark.parametrize("has_second_group, interface", [(False, "eth0"), (True, "eth0"), (True, "eth1")])
+def test_a_short_loss_of_the_carrier_promotes_no_backup_that_would_be_preempted(world, has_second_group, interface):
+    a, b = start(world, has_second_group=has_second_group, preemption={"enabled": True})
+    since = world.now
+    a.unplug(interface)
+    world.run(0.2)
+    a.heal(interface)
+    world.run(8)
+    assert world.client().outage_s(since) < 0.6
+    assert (a.has(VIP4), a.has(OTHER)) == (True, has_second_group)
+    assert (a.hook_states(since)[-1], b.hook_states(since)) == ("MASTER", [])
+
+
+def test_the_former_master_goes_first_after_all_have_lost_their_carriers_for_a_moment(world):
+    a, b = start(world, (100, 200))
+    since = world.now
+    b.unplug()
+    world.clock.after(0.4, b.heal)
+    interrupt(world, a, "carrier", 0.5)
+    world.run(8)
+    assert (world.masters(), b.takeovers(since)) == ("a", [])
+
+
+@pytest.mark.parametrize("way", ["cable", "other cable", "handover"])
+def test_the_hook_gets_master_when_the_host_has_all_addresses_of_the_sync_group(world, way):
+    a, b = start(world, has_second_group=True)
+    since = world.now
+    (LEAVING | LEAVING_TOGETHER)[way](a)
+    world.until(lambda: b.has(VIP4) and b.has(OTHER))
+    assert b.hook_states(since) == []
+    world.run(0.05)
+    assert b.hook_states(since) == ["MASTER"]
+
+
+def test_the_hook_waits_for_a_slow_kernel(world):
+    a, b = start(world)
+    since = world.now
+    b.kernel.mood = Mood.SLOW
+    a.cut_power()
+    world.until(lambda: b.hook_states(since))
+    assert b.has(VIP4)
+
+
+def test_the_hook_waits_only_for_a_dead_time_for_a_group_that_stays_elsewhere(world):
+    _, b = start(world, has_second_group=True)
+    since = world.now
+    b.cut()
+    world.until(lambda: b.has(VIP4))
+    assert 3 < world.until(lambda: b.hook_states(since)) < 4
+    assert "without the addresses of other" in b.log()
+
+
+def test_the_hook_does_not_wait_for_a_group_that_has_no_carrier(world):
+    a, b = start(world, has_second_group=True)
+    since = world.now
+    b.unplug("eth1")
+    a.cut_power()
+    world.until(lambda: b.has(VIP4))
+    assert world.until(lambda: b.hook_states(since)) < 0.05
+
+
+@pytest.mark.parametrize(
+    "end, changes",
+    [
+        ("heal", []),
+        ("unplug", [["BACKUP", "INIT"]]),
+        ("stop", [["BACKUP", "MASTER"], ["MASTER", "HANDOVER"], ["HANDOVER", "INIT"]]),
+    ],
+)
+def test_each_call_continues_the_last_one_if_the_host_steps_down_while_its_hook_waits(world, end, changes):
+    _, b = start(world, has_second_group=True)
+    b.calls.clear()
+    b.cut()
+    world.until(lambda: b.has(VIP4))
+    getattr(b, end)()
+    world.run(10)
+    assert [call.argv[4:6] for call in b.calls] == changes

@@ -14,6 +14,10 @@ A return costs the connections that the successor has accepted, so it has to be 
   the backups wait for it as carp(4) does, instead of standing in a third time.
 
 A former master without the right to return still gets a head start if all members were away.
+
+A master with a hook can have its carrier back before any backup has missed it. It then sends the
+bow-out that it could not send before, so that clients do not wait for the dead time. If it would
+preempt its successor anyway, it takes over itself, which spares that successor two hook calls.
 """
 
 from typing import NamedTuple
@@ -113,6 +117,24 @@ class Absence:
         if self._interruption is None or not self.has_right:
             return False
         return now - self._interruption.at <= self._member.config.hold_s
+
+    def is_unnoticed(self, now: float) -> bool:
+        """Return whether this member has left with a hook, and its backups may still wait."""
+        member = self._member
+        if self._interruption is None or not member.has_hook:
+            return False
+        return now - self._interruption.at < member.timing.shortest_dead_time_s
+
+    def would_preempt(self, now: float) -> bool:
+        """Return whether this member would at once replace any successor that it knows."""
+        member = self._member
+        preemption = member.config.preemption
+        if not (member.strict and preemption.enabled) or preemption.delay_s:
+            return False
+        if member.is_flapping(now) or member.demotions.own_fitness is not Fitness.ABLE:
+            return False
+        own = member.rank.advskew, member.rank.sender_id
+        return all(own < (peer.advskew, peer.sender_id) for peer in member.strict.peers.values())
 
     def keeps_standing(self, now: float) -> bool:
         """Return whether a member whose link is back need not become provisional.

@@ -6,6 +6,7 @@ from carp_protocol.effects import Announce, ReportProblem, State
 from carp_protocol.election.hold import CONTACT_S
 from carp_protocol.election.member import Member
 from carp_protocol.election.timing import FOLLOW_UP_S, HANDOVER_LIMIT_S, PARKED_S
+from carp_protocol.fitness import Fitness
 from carp_protocol.packets.compatible import CompatibleCodec
 from carp_protocol.rate_limit import TokenBucket
 
@@ -100,6 +101,11 @@ class Advertiser:
         """Send one bow-out, and no advert after it."""
         self._send(self._member.codec.bow_out(self._member.rank, successor_id), now)
         self.due_at = None
+
+    def send_late_bow_out(self, now: float) -> None:
+        """Send the bow-out that a lost carrier has prevented. Its fitness shows that cause."""
+        rank = self._member.rank._replace(fitness=Fitness.UNREACHABLE)
+        self._send(self._member.codec.bow_out(rank, 0), now)
 
     def is_stalled(self, now: float) -> bool:
         """Return whether this master has been silent for so long that it has to step down.

@@ -177,12 +177,7 @@ class Engine:
             if not self._absence.keeps_standing(now):
                 self._join_network(now)
             self._enter_backup(Reason.LINK_UP, now)
-            if self._absence.is_brief(now) or member.config.advert_interface:
-                self._start_search(now)
-            elif self._absence.is_interrupted:
-                # Its port may not forward yet, so it listens, but for less long than a backup.
-                interval_s = member.patient_interval_s(member.timing.interval_s, now)
-                self._schedule.plan(Reason.NOBODY_THERE, now, _LISTEN_INTERVALS * interval_s)
+            self._rejoin(now)
 
     def receive_packet(self, data: bytes, origin: Origin, now: float) -> None:
         """Handle a received CARP packet. ``data`` is the payload of the IP packet."""
@@ -632,6 +627,21 @@ class Engine:
             self._change_state(Reason.STALLED, now)
             pause = f"this host sent no advert for {silent_s:.1f} s, which is too long to continue"
             self._member.effects.append(ReportProblem(f"{pause}; {PAUSE_CAUSES}"))
+
+    def _rejoin(self, now: float) -> None:
+        """Search for the master after a lost carrier, or listen for it."""
+        member = self._member
+        absence = self._absence
+        is_unnoticed = absence.is_unnoticed(now)
+        may_continue = absence.is_brief(now) or (is_unnoticed and absence.would_preempt(now))
+        if may_continue or member.config.advert_interface:
+            self._start_search(now)
+        elif absence.is_interrupted:
+            # Its port may not forward yet, so it listens, but for less long than a backup.
+            interval_s = member.patient_interval_s(member.timing.interval_s, now)
+            self._schedule.plan(Reason.NOBODY_THERE, now, _LISTEN_INTERVALS * interval_s)
+            if is_unnoticed:
+                self._advertiser.send_late_bow_out(now)
 
     def _start_search(self, now: float) -> None:
         self._search.start(now, goes_first=self._absence.is_interrupted)

@@ -14,7 +14,7 @@ from carp_protocol.election.preemption import Motive
 from carp_protocol.election.rules import step_down_reason
 from carp_protocol.election.schedule import TakeoverSchedule
 from carp_protocol.election.timing import widest_rank_delay_s
-from carp_protocol.fitness import is_fitter
+from carp_protocol.fitness import Fitness, is_fitter
 from carp_protocol.packets.messages import MasterSeen, Message, Origin
 from carp_protocol.rank import Rank
 from carp_protocol.rate_limit import TokenBucket
@@ -199,6 +199,9 @@ class Follower:
         member = self._member
         if member.master and not member.master.sends_from(origin.source):
             return
+        was_away = member.master is None and member.reason is Reason.LINK_UP
+        if was_away and member.has_hook and message.rank.fitness is Fitness.UNREACHABLE:
+            return  # Both have lost their carriers, so the former master goes first.
         self._schedule.note_vacancy(now, message.peer_id)
         self._absence.receive_bow_out(message.rank, now)
         self.forget_master()

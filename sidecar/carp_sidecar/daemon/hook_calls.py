@@ -6,17 +6,21 @@ handover. ``group/hooks.py`` runs the programs.
 
 A master that steps down calls its hook at once, before its successor does. It does not return
 afterwards (``carp_protocol.election.absence``).
+
+The call for a takeover waits until the kernel has the addresses of the whole sync group, because
+the hook may start a server that binds to them. The groups elect separately, so one can be a dead
+time behind another. After that time, the hook is called anyway.
 """
 
 import asyncio
 import logging
 from collections.abc import Mapping
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 from carp_common.logs import log_event
 from carp_protocol.effects import Reason, State
-from carp_protocol.election.ownership import REASONS_WITH_LIVE_PREDECESSOR, YIELDING_S
+from carp_protocol.election.ownership import REASONS_WITH_LIVE_PREDECESSOR, YIELDING_S, AddressState
 from carp_protocol.election.preparation import PREPARE_LIMIT_S
 from carp_protocol.election.timing import timing_of
 from carp_protocol.settings.config import GroupConfig
@@ -39,6 +43,16 @@ hook call for a group that finds no usable interface at its start.
 """
 _CALLED_OFF_S = 2.0
 """If a successor is still a backup this long after ``prepare``, the handover was cancelled."""
+_KERNEL_S = 0.5
+"""The time that the last group of a sync group gets to add its addresses."""
+
+
+class _Takeover(NamedTuple):
+    """A transition to MASTER whose hook call waits for addresses."""
+
+    group: GroupConfig
+    event: Mapping[str, Any]
+    deadline: asyncio.TimerHandle
 
 
 class HookCalls:
@@ -55,6 +69,7 @@ class HookCalls:
         self._guardian = guardian
         """The link to our parent process, which kills hooks after a crash and limits a shutdown."""
         self._rival_timers: dict[str, asyncio.TimerHandle] = {}
+        self._takeovers: dict[str, _Takeover] = {}
         self._programs = HookRunner(on_process=guardian.set_hook)
 
     def on_start(self, runner: GroupRunner) -> None:
@@ -64,9 +79,7 @@ class HookCalls:
     def on_event(self, group: GroupConfig, event: Mapping[str, Any]) -> None:
         """Call the program, if any, that this event of the group requires."""
         if event["event"] == "transition":
-            # A predecessor that is alive steps down only when it hears this host, and goes first.
-            is_second = Reason(event["reason"]) in REASONS_WITH_LIVE_PREDECESSOR
-            self._programs.fire(group.hook, event, after_s=YIELDING_S if is_second else 0.0)
+            self._on_transition(group, event)
         elif event["event"] == "prepare":
             call = {
                 **event,
@@ -78,6 +91,7 @@ class HookCalls:
             self._programs.fire(group.prepare, call, partial(self._prepared, group.name))
         elif event.get("won"):  # There were two masters, and this host stays master.
             self._repeat_after_rival(group.name, event["event"], self._loop.time() + _REPEAT_S)
+        self._review_takeovers(group)
 
     def on_rival(self, group: GroupConfig) -> None:
         """Repeat the hook when a backup has stopped reporting a second master with each advert."""
@@ -91,7 +105,7 @@ class HookCalls:
         addresses.
         """
         runner = self._runners.get(name)
-        if runner and runner.engine.state is state:
+        if runner and runner.engine.state is state and name not in self._takeovers:
             master = runner.engine.master and runner.engine.master.source
             event = {
                 "group": name,
@@ -120,6 +134,56 @@ class HookCalls:
         log_event(_log, logging.INFO, "stopping: waiting for hooks")
         self._guardian.allow_stop(QUEUE_LIMIT_S + STOP_LIMIT_S)
         await self._programs.close(grace_s=QUEUE_LIMIT_S)
+
+    def _on_transition(self, group: GroupConfig, event: Mapping[str, Any]) -> None:
+        """Call the hook or let it wait. The FROM of each call is the TO of the one before."""
+        old = State(event["from"])
+        new = State(event["to"])
+        if group.hook and old is State.BACKUP and new is State.MASTER:
+            configs = [group, *(runner.config for runner in self._moving_with(group))]
+            limit_s = max(map(_dead_time_s, configs)) + _KERNEL_S
+            deadline = self._loop.call_later(limit_s, self._stop_waiting, group)
+            self._takeovers[group.name] = _Takeover(group, event, deadline)
+        elif group.name not in self._takeovers:
+            self._programs.fire(group.hook, event)
+        elif new is State.HANDOVER:  # The host may stay master.
+            self._report_takeover(group.name)
+            self._programs.fire(group.hook, event)
+        else:  # The hook still takes this host for a backup.
+            self._takeovers.pop(group.name).deadline.cancel()
+            if new is not State.BACKUP:
+                self._programs.fire(group.hook, {**event, "from": State.BACKUP.value})
+
+    def _moving_with(self, group: GroupConfig) -> list[GroupRunner]:
+        """Return the running groups of this group's sync group, or else only the group itself."""
+        if not group.sync_group:
+            return [self._runners[group.name]] if group.name in self._runners else []
+        return [one for one in self._runners.values() if one.config.sync_group == group.sync_group]
+
+    def _review_takeovers(self, group: GroupConfig) -> None:
+        """Call the hooks that wait for this group or its sync group, if the addresses are here."""
+        runners = self._moving_with(group) if self._takeovers else []
+        if any(map(_awaits_addresses, runners)):
+            return
+        for runner in runners:
+            if runner.config.name in self._takeovers and runner.engine.state.holds_addresses:
+                self._report_takeover(runner.config.name)
+
+    def _stop_waiting(self, group: GroupConfig) -> None:
+        missing = [one.config.name for one in self._moving_with(group) if _awaits_addresses(one)]
+        if missing:
+            message = f"the hook runs without the addresses of {', '.join(missing)}"
+            log_event(_log, logging.WARNING, message, group=group.name)
+        self._report_takeover(group.name)
+
+    def _report_takeover(self, name: str) -> None:
+        group, event, deadline = self._takeovers.pop(name)
+        deadline.cancel()
+        if runner := self._runners.get(name):
+            group = runner.config  # A reload may have changed the hook.
+        # A predecessor that is alive steps down only when it hears this host, and goes first.
+        is_second = Reason(event["reason"]) in REASONS_WITH_LIVE_PREDECESSOR
+        self._programs.fire(group.hook, event, after_s=YIELDING_S if is_second else 0.0)
 
     def _repeat_after_rival(self, name: str, reason: str, at: float) -> None:
         """Schedule the hook call that follows a split brain. It replaces a pending call."""
@@ -171,3 +235,17 @@ class HookCalls:
             self._loop.call_later(
                 _CALLED_OFF_S + others_s, self.repeat, name, "called-off", State.BACKUP
             )
+
+
+def _dead_time_s(group: GroupConfig) -> float:
+    timing = timing_of(group)
+    return timing.dead_time_s(timing.interval_s)
+
+
+def _awaits_addresses(runner: GroupRunner) -> bool:
+    """Return whether a group lacks its addresses, and could get them.
+
+    A group that cannot may be waiting for the hook, which sets its link up or starts its service.
+    """
+    is_out = runner.placement.lacks_link or runner.engine.demotions.excluded
+    return not is_out and runner.ownership.state is not AddressState.HELD
