@@ -27,6 +27,10 @@ from carp_sidecar.importer.review import review
 from carp_sidecar.importer.toml import write_groups
 
 NO_INSTANCE = "has no vrrp_instance, so there is nothing to translate"
+_SECOND_MASTER = (
+    "As with keepalived, no script runs on the host that stays after two masters. "
+    "If one has to, add it to its instance as notify_master_rx_lower_pri, and import again"
+)
 
 _HEADER = f"""\
 # Made from {{file}} by carp-sidecar import.
@@ -99,6 +103,8 @@ def import_text(text: str, arguments: Namespace) -> int:
         tie_warning(name, "priority", priority)
         for name, priority in report.default_priorities.items()
     ]
+    if report.ignores_second_master:
+        notes.append(_SECOND_MASTER)
     notes += review(toml, Mode.STRICT)
     return write_report(report.left, notes)
 

@@ -193,6 +193,8 @@ def _hook(instance: Instance) -> list[str]:
             instance.line, "notify", "The commands are too long for a hook. Let a script run them"
         )
         return []
+    if "MASTER" in instance.commands and "MASTER_RX_LOWER_PRI" not in instance.commands:
+        instance.report.ignores_second_master = True
     return hook
 
 

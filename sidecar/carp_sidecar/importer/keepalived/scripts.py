@@ -159,9 +159,6 @@ def hook(commands: Mapping[str, Sequence[list[str]]]) -> list[str]:
 
     kubecarp passes the old state, the new state and the reason as ``$4``, ``$5`` and ``$6``.
     """
-    # After two masters, the other host's scripts may have pointed something to that host.
-    after_rival = [*commands.get("MASTER_RX_LOWER_PRI", ()), *commands.get("MASTER", ())]
-    commands = {**commands, "MASTER_RX_LOWER_PRI": after_rival}
     scripts = {
         pattern: "\n    ".join(map(_shell_line, commands.get(event, ()))) or ":"
         for event, pattern in _EVENTS.items()

@@ -183,7 +183,23 @@ def test_a_hook_calls_the_scripts_as_keepalived_does(tmp_path: Path) -> None:
     assert said("INIT", "closed") == ["stopped", "any INSTANCE web STOP 100"]
     assert said("HANDOVER", "requested") == []
     assert said("MASTER", "no-successor", "HANDOVER") == said("BACKUP", "called-off", "BACKUP") == []
-    assert said("MASTER", "split-brain", "MASTER") == ["rival", "to master", "any INSTANCE web MASTER 100"]
+    assert said("MASTER", "split-brain", "MASTER") == said("MASTER", "race", "MASTER") == ["rival"]
+
+
+@pytest.mark.parametrize(
+    "keywords, is_noted",
+    [
+        (["notify_master"], True),
+        (["notify"], True),
+        (["notify_backup"], False),
+        (["notify_master", "notify_master_rx_lower_pri"], False),
+    ],
+)
+def test_the_import_says_how_to_run_a_script_after_two_masters(tmp_path, capsys, keywords, is_noted) -> None:
+    file = tmp_path / "keepalived.conf"
+    file.write_text(INSTANCE + "".join(f"{keyword} /bin/true\n" for keyword in keywords) + "}\n")
+    assert main(["import", str(file)]) == 0
+    assert ("as notify_master_rx_lower_pri" in capsys.readouterr().err) == is_noted
 
 
 def test_a_script_of_another_user_is_translated_and_reported() -> None:
