@@ -59,6 +59,22 @@ def test_nftables_rules_that_name_an_interface_are_found(lab):
     assert naming_eth0(host, reader.read)[0] == expected - {"the nftables table inet yes8"}
 
 
+def test_rules_that_check_the_reverse_path_of_all_packets_are_found(lab):
+    host = lab["a"].namespace
+    cases = [
+        ("inet", "meta nfproto ipv6 fib saddr . mark . iif oif missing drop", {6}),  # firewalld
+        ("inet", "fib saddr . iif oif exists accept", {4, 6}),
+        ("ip", "fib saddr . iif oif 0 drop", {4}),
+        ("inet", "meta nfproto ipv6 fib saddr . mark oif missing drop", set()),
+        ("inet", 'iifname "cali*" fib saddr . mark . iif oif 0 drop', set()),
+        ("inet", "meta mark 2 fib saddr . iif oif 0 drop", set()),
+        ("inet", "fib daddr . iif type != local drop", set()),
+    ]
+    for family, rule, versions in cases:
+        host.run("nft", f"flush ruleset; table {family} wall {{ chain c {{ {rule}; }}; }}")
+        assert [one.strict_versions for one in host.call(Nftables().read)] == [versions], rule
+
+
 def test_iptables_legacy_rules_that_name_an_interface_are_found(lab):
     host = lab["a"].namespace
     assert host.call(legacy_iptables) == []

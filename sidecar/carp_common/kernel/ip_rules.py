@@ -412,6 +412,13 @@ def is_from_local() -> bytes:
     return nft.match(_fib(_FIB_ADDRESS_TYPE, FIB_SOURCE), _LOCAL)
 
 
+def is_reverse_path_lookup(fib: dict[int, bytes]) -> bool:
+    """Return whether the attributes of a ``fib`` expression are those of ``saddr . iif oif``."""
+    flags = int.from_bytes(fib[_FIB_FLAGS])
+    asks_for_route = int.from_bytes(fib[_FIB_RESULT]) != _FIB_ADDRESS_TYPE
+    return asks_for_route and bool(flags & FIB_SOURCE and flags & FIB_IIF)
+
+
 def _fib(result: int, flags: int) -> bytes:
     return nft.expression(
         "fib",

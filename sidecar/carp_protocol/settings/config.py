@@ -129,6 +129,8 @@ time by which a master may be late.
 """
 
 
+NEVER_BY_DEFAULT = "reset_after is Never, the default with routes or a sync group"
+"""Why a group wakes no waiting clients, although its user has not asked for that."""
 _DEFAULT_RESET_AFTER_S = 3.0
 SHORTEST_RESET_AFTER_S = 0.6
 """The shortest time after which silent clients are reset, even if ``reset_after`` is shorter.
@@ -367,6 +369,11 @@ class GroupConfig:
             return self.reset_after_s
         is_gateway = self.routes or self.sync_group
         return math.inf if is_gateway else _DEFAULT_RESET_AFTER_S
+
+    @property
+    def is_never_by_default(self) -> bool:
+        """Whether ``reset_after`` is ``Never`` only because the group looks like a gateway."""
+        return self.reset_after_s is None and math.isinf(self.silence_limit_s)
 
     @property
     def hold_s(self) -> float:

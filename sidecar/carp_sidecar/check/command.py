@@ -22,7 +22,7 @@ from carp_sidecar.check.addresses import address_notes, read_links
 from carp_sidecar.check.programs import program_problems
 from carp_sidecar.check.service import start_problems, unit_notes
 from carp_sidecar.check.unit import installed_unit
-from carp_sidecar.console.views import check_table, expected_side_effects
+from carp_sidecar.console.views import check_table, expected_side_effects, never_by_default
 from carp_sidecar.daemon.config_file import DEFAULT_PATH, load
 from carp_sidecar.runtime.sandbox import SHIPPED, Sandbox, folder_around
 
@@ -130,6 +130,7 @@ def _show_table(config: SidecarConfig) -> None:
     missing = [program for program in programs if not shutil.which(program)]
     _print(check_table(config.groups, interfaces, missing))
     _print(f"Side effect: {effect}" for effect in expected_side_effects(config.groups))
+    _print(never_by_default([group.name for group in config.groups if group.is_never_by_default]))
     sys.stdout.flush()  # The notes must come last, even if both streams go to one pipe.
     sys.stderr.write(
         "".join(f"carp-sidecar: note: {printable(notice)}\n" for notice in config.notices)

@@ -17,7 +17,7 @@ from typing import Any
 from carp_common.logs import log_event
 from carp_common.status.codes import Code
 from carp_protocol.election.hold import Turnout
-from carp_protocol.settings.config import GroupConfig
+from carp_protocol.settings.config import NEVER_BY_DEFAULT, GroupConfig
 from carp_sidecar.clients import sockets
 from carp_sidecar.clients.connection import load_cryptography
 from carp_sidecar.clients.follower import Endpoint, Follower, Subscription
@@ -168,10 +168,10 @@ class SilentClients:
                 status["reason"] = self._server.problem
         elif config.authentication.key == NO_PASSWORD:
             status["reason"] = "the group has no password, so anyone could read the list"
+        elif config.is_never_by_default:
+            status["reason"] = NEVER_BY_DEFAULT
         elif math.isinf(limit_s):
-            status["reason"] = "reset_after is Never" + (
-                ", the default with routes or a sync group" if config.reset_after_s is None else ""
-            )
+            status["reason"] = "reset_after is Never"
         elif self.port and self._cipher_problem:
             status["reason"] = self._cipher_problem
             status["unprotected"] = [self._cipher_problem]

@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from carp_common.output import printable
-from carp_protocol.settings.config import GroupConfig, MacAddress
+from carp_protocol.settings.config import NEVER_BY_DEFAULT, GroupConfig, MacAddress
 from carp_sidecar.console.side_effects import side_effects
 from carp_sidecar.console.tables import format_duration, format_interval, format_table
 from carp_sidecar.runtime.event_text import describe_change, describe_reason
@@ -126,6 +126,7 @@ def _clients_detail(clients: Mapping[str, Any]) -> str:
 def missing_client_lists(status: Mapping[str, Any]) -> list[str]:
     """Return a line for each reason why silent clients may not be woken."""
     names: dict[tuple[str, str], list[str]] = {}
+    never_woken = []
     for group in status["groups"]:
         clients = group.get("client_list")
         if clients and clients["state"] == "Missing" and group["master"]:
@@ -133,10 +134,22 @@ def missing_client_lists(status: Mapping[str, Any]) -> list[str]:
             names.setdefault(missing, []).append(group["name"])
         for reason in (clients or {}).get("unprotected", ()):
             names.setdefault(("Not protected in", reason), []).append(group["name"])
-    return [
+        if clients and clients["reason"] == NEVER_BY_DEFAULT:
+            never_woken.append(group["name"])
+    lines = [
         f"{heading} {', '.join(groups)}: {printable(reason)}"
         for (heading, reason), groups in names.items()
     ]
+    return lines + never_by_default(never_woken)
+
+
+def never_by_default(names: Sequence[str]) -> list[str]:
+    """Return a line about the groups whose ``reset_after`` defaults to ``Never``, if any do."""
+    line = (
+        f"Waiting clients of {', '.join(names)} are not woken after a failover: "
+        f'{NEVER_BY_DEFAULT}; write reset_after = "3s" for a server, or "Never" for a gateway'
+    )
+    return [line] if names else []
 
 
 def _addresses(group: _Group, *, wide: bool) -> str:

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_decoding as decode
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.legacy_iptables import legacy_rules, legacy_table, legacy_table_names
@@ -35,6 +36,8 @@ class RuleSet:
     versions: tuple[int, ...]
     incoming: set[Pattern] = field(default_factory=set)
     outgoing: set[Pattern] = field(default_factory=set)
+    strict_versions: set[int] = field(default_factory=set)
+    """The IP versions in which a packet has to arrive on the interface that its reply would use."""
 
 
 def patterns_of(name: str) -> set[Pattern]:
@@ -92,6 +95,7 @@ _MAY_LOAD_INTERFACE = re.compile(
 
 Only matching rules are decoded, which excludes most of kube-proxy's thousands of rules.
 """
+_FIB_EXPRESSION = nft.text(nft.EXPR_NAME, "fib")
 _GENERATION_ID = 1
 _INTERVAL_END = 1
 _NAME_SIZE = 16
@@ -108,6 +112,14 @@ class _SetLookup(NamedTuple):
     offset: int
 
 
+@dataclass(slots=True)
+class _References:
+    """How the rules of one table depend on interfaces, before its sets are read."""
+
+    comparisons: set[tuple[int, bytes | _SetLookup]] = field(default_factory=set)
+    strict_versions: set[int] = field(default_factory=set)
+
+
 class Nftables:
     """Reads the nftables rules, and caches the result until a transaction changes the ruleset."""
 
@@ -122,25 +134,43 @@ class Nftables:
             generation = dict(attributes(reply))[_GENERATION_ID]
             if generation != self._generation:
                 self._rule_sets = [
-                    _rule_set(kernel, table, comparisons)
-                    for table, comparisons in _comparisons_by_table(kernel).items()
+                    _rule_set(kernel, table, references)
+                    for table, references in _references_by_table(kernel).items()
                 ]
                 self._generation = generation
         return self._rule_sets
 
 
-def _comparisons_by_table(
-    kernel: Netfilter,
-) -> dict[nft.Table, set[tuple[int, bytes | _SetLookup]]]:
-    comparisons = defaultdict[nft.Table, set[tuple[int, bytes | _SetLookup]]](set)
+def _references_by_table(kernel: Netfilter) -> dict[nft.Table, _References]:
+    references = defaultdict[nft.Table, _References](_References)
     # ``skip=0`` keeps the 4-byte netfilter header, whose first byte is the family.
     for reply in kernel.dump(nft.message(nft.GETRULE, nft.DUMP, socket.AF_UNSPEC), skip=0):
-        if reply[0] in _FAMILIES and _MAY_LOAD_INTERFACE.search(reply):
+        may_matter = _FIB_EXPRESSION in reply or _MAY_LOAD_INTERFACE.search(reply)
+        if reply[0] in _FAMILIES and may_matter:
             rule = reply[4:]
             table = nft.Table(reply[0], decode.text(dict(attributes(rule))[nft.TABLE_NAME]))
             if not table.name.startswith(_OUR_TABLES):
-                comparisons[table].update(_comparisons(rule))
-    return comparisons
+                references[table].comparisons.update(_comparisons(rule))
+                references[table].strict_versions.update(_strict_versions(rule, table.family))
+    return references
+
+
+def _strict_versions(rule: bytes, family: int) -> tuple[int, ...]:
+    """Return the IP versions in which a rule checks the reverse path of every packet.
+
+    A rule that first matches anything but the version does not count. Pod networks have such rules
+    for their own interfaces.
+    """
+    for name, data in decode.expressions(rule):
+        if name == "fib" and ip.is_reverse_path_lookup(data) and family in _FAMILIES:
+            _, versions = _FAMILIES[family]
+            return versions
+        loads_version = name == "meta" and int.from_bytes(data[nft.META_KEY]) == nft.META_NFPROTO
+        if name == "cmp" and int.from_bytes(data[nft.CMP_OP]) == nft.EQUAL:
+            family = decode.value(data, nft.CMP_DATA)[0]
+        elif not loads_version:
+            break
+    return ()
 
 
 def _comparisons(rule: bytes) -> Iterator[tuple[int, bytes | _SetLookup]]:
@@ -177,12 +207,11 @@ def _register_offset(register: bytes) -> int:
     return 4 * (number - nft.FIRST_SMALL_REGISTER)
 
 
-def _rule_set(
-    kernel: Netfilter, table: nft.Table, comparisons: set[tuple[int, bytes | _SetLookup]]
-) -> RuleSet:
+def _rule_set(kernel: Netfilter, table: nft.Table, references: _References) -> RuleSet:
     family, versions = _FAMILIES[table.family]
     rules = RuleSet(f"the nftables table {family} {table.name}", versions)
-    for key, operand in comparisons:
+    rules.strict_versions = references.strict_versions
+    for key, operand in references.comparisons:
         patterns = rules.incoming if key in (nft.META_IIF, nft.META_IIFNAME) else rules.outgoing
         is_index = key in (nft.META_IIF, nft.META_OIF)
         size = _INDEX.size if is_index else _NAME_SIZE

@@ -19,6 +19,8 @@ Most TCP servers are not affected, but the following are:
   rule accepts, drops or redirects, the host would treat clients differently, so any such rule rules
   out the virtual MAC. The exception is a table that names the macvlan too, which was written with
   the virtual MAC in mind.
+- A firewall that checks the reverse path, as firewalld does for IPv6, drops the requests on the
+  macvlan, because their replies leave through the interface. The same exception applies.
 - A virtual MAC needs ``arp_ignore`` on the interface. The interface then stops answering ARP for
   addresses on the loopback or on a dummy device.
 """
@@ -139,13 +141,34 @@ class ServerInspector:
                 f"one of the group's rules names {link.name}, "
                 "so it would not match the device of a virtual MAC"
             )
+        return self._firewall_error(config, link, routed, now)
+
+    def _firewall_error(
+        self, config: GroupConfig, link: Link, routed: Collection[int], now: float
+    ) -> str:
+        """Describe the rules that would treat the macvlan differently, if there are any."""
         current_title = self._rules_that_miss(config, link, routed)
         if rule_set_title := self._remember(("rules", config.name, link.index), current_title, now):
             return (
                 f"{rule_set_title} names {link.name} but not the device of a virtual MAC (carp*), "
                 "as seen in the last ten minutes"
             )
+        current_title = self._reverse_path_filter(config, link)
+        if rule_set_title := self._remember(("path", config.name, link.index), current_title, now):
+            return (
+                f"{rule_set_title} checks the reverse path, as seen in the last ten minutes, "
+                "and would drop requests to a virtual MAC"
+            )
         return ""
+
+    def _reverse_path_filter(self, config: GroupConfig, link: Link) -> str | None:
+        """Return the title of the first rule set that checks the reverse path on the macvlan."""
+        for rules in self._scanner.rule_sets:
+            if any(address.version in rules.strict_versions for address in config.addresses):
+                device = patterns_of(device_name(config.vhid, link.index))
+                if not rules.incoming & (device - patterns_of(link.name)):
+                    return rules.title
+        return None
 
     def _server_error(
         self, config: GroupConfig, links: Links, link: Link, now: float

@@ -39,6 +39,21 @@ def config(tmp_path):
     return tmp_path / "sidecar.toml"
 
 
+@pytest.mark.parametrize(
+    "settings, is_said",
+    [
+        ("", False),
+        ('routes = ["192.0.2.48/29"]', True),
+        ('sync_group = "both"', True),
+        ('sync_group = "both"\nreset_after = "Never"', False),
+    ],
+)
+def test_check_says_if_a_default_leaves_waiting_clients_alone(config, capsys, settings, is_said):
+    config.write_text(CONFIG + settings)
+    assert main(["check", str(config)]) == 0
+    assert ("Waiting clients of web are not woken" in capsys.readouterr().out) == is_said
+
+
 def test_the_shipped_sandbox_is_that_of_the_unit():
     settings = dict(
         line.split("=", 1) for line in UNIT.read_text().splitlines() if "=" in line and not line.startswith("#")

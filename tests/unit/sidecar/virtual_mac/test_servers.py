@@ -168,6 +168,15 @@ def test_a_firewall_that_matches_the_interface_and_not_the_macvlan_rules_out_the
     assert bool(mac_error(inspector, addresses=(ip_address("10.0.0.100"),))) is counts
 
 
+@pytest.mark.parametrize(
+    "virtual, incoming, counts",
+    [("2001:db8::100", set(), True), ("10.0.0.100", set(), False), ("2001:db8::100", {b"carp"}, False)],
+)
+def test_a_reverse_path_filter_rules_out_the_virtual_mac_in_its_address_family(virtual, incoming, counts):
+    inspector = inspector_with(rule_sets=[RuleSet("the wall", (4, 6), incoming, strict_versions={6})])
+    assert ("the wall checks the reverse path" in mac_error(inspector, addresses=(ip_address(virtual),))) is counts
+
+
 def test_a_match_on_the_output_interface_rules_out_the_virtual_mac_only_if_the_group_has_routes():
     inspector = inspector_with(rule_sets=[RuleSet("the wall", (4,), outgoing={b"eth0\0"})])
     assert mac_error(inspector) == mac_error(inspector, subnets=(ip_interface("10.0.0.100/24"),)) == ""

@@ -1,0 +1,37 @@
+"""A route switches the waking of clients off by default, so the manual and the status say so."""
+
+import tomllib
+
+import pytest
+
+from carp_sidecar.console.views import missing_client_lists
+from lab.documentation import code_blocks
+from virtual.test_interruptions import start
+from virtual.test_returns import connect
+
+
+@pytest.fixture
+def has_client_list():
+    return True
+
+
+@pytest.mark.parametrize(
+    "page, heading",
+    [
+        ("docs/how-to/hosts.md", "Let your server use the address"),
+        ("docs/reference/mac.md", "What a group changes on its host"),
+    ],
+)
+def test_the_recipes_with_a_route_keep_waking_clients(world, page, heading):
+    (recipe,) = (block for block in code_blocks(page, heading) if block.startswith("routes"))
+    a, _ = start(world, **tomllib.loads(recipe))
+    _, silent = connect(world)
+    a.cut_power()
+    world.run(4)
+    assert silent.reset_at < world.now
+
+
+@pytest.mark.parametrize("fields, count", [({}, 1), ({"reset_after": "Never"}, 0), ({"reset_after": "3s"}, 0)])
+def test_the_status_says_if_a_default_leaves_waiting_clients_alone(world, fields, count):
+    a, _ = start(world, routes=["192.0.2.48/29"], **fields)
+    assert ["of web are not woken" in line for line in missing_client_lists(a.status())] == [True] * count
