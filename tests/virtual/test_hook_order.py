@@ -104,8 +104,10 @@ def test_the_former_master_is_told_before_its_successor_which_then_resets(world,
     (LEAVING | LEAVING_TOGETHER)[way](a)
     world.until(lambda: b.has(VIP4))
     world.run(0.25)
-    assert first_call(a, ("BACKUP", "INIT"), since) < first_call(b, ("MASTER",), since)
     assert resets(b)
+    world.until(lambda: b.has(OTHER) == has_second_group)
+    world.run(0.05)
+    assert first_call(a, ("BACKUP", "INIT"), since) < first_call(b, ("MASTER",), since)
 
 
 @pytest.mark.parametrize("way", ["resign", "check"])

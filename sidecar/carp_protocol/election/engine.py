@@ -763,3 +763,6 @@ class Engine:
             self._start_search(now)
         elif member.state is State.BACKUP and member.master:
             self._follower.compare_with_pausing(member.master, now)
+            if member.has_hook and member.config.sync_group:
+                # Until the next advert, the other groups could follow this one and call the hook.
+                self._follower.reconsider(now)
