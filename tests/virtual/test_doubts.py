@@ -5,7 +5,7 @@ import pytest
 from lab.sidecar import VIP4, group
 from virtual.host import CHECK
 from virtual.test_interruptions import FAULTS
-from virtual.test_returns import interrupt
+from virtual.test_returns import WAITING, interrupt
 
 PREEMPTS = {"preemption": {"enabled": True}}
 TUTORIAL_CHECK = CHECK | {"period": "1s", "failure_threshold": 2}
@@ -66,6 +66,14 @@ def test_a_host_in_doubt_replaces_only_a_master_that_serves_no_client(world, eve
         b.cut_power()
     world.run(1)
     assert world.masters() == master
+
+
+@pytest.mark.parametrize("service", [{"exit_code": 1}, {"takes_s": 99}], ids=["refuses", "hangs"])
+def test_a_master_that_resumes_before_any_takeover_soon_counts_the_failures_of_its_check(world, service):
+    a, b = world.start_group(2, health_checks=[CHECK | {"period": "60s", "timeout": "1s"}], **WAITING)
+    vars(a.service()).update(service)
+    interrupt(world, a, "carrier", 1)
+    assert world.until(lambda: b.has(VIP4)) < 1.2
 
 
 def start_with_default_routes(world, **fields):

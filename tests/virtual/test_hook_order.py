@@ -233,14 +233,34 @@ def test_a_short_loss_of_the_carrier_promotes_no_backup_that_would_be_preempted(
     assert (a.hook_states(since)[-1], b.hook_states(since)) == ("MASTER", [])
 
 
-def test_the_former_master_goes_first_after_all_have_lost_their_carriers_for_a_moment(world):
+@pytest.mark.parametrize("backup_s", [0.4, 0.5, 0.6])
+def test_the_former_master_goes_first_after_all_have_lost_their_carriers_for_a_moment(world, backup_s):
     a, b = start(world, (100, 200))
     since = world.now
     b.unplug()
-    world.clock.after(0.4, b.heal)
+    world.clock.after(backup_s, b.heal)
     interrupt(world, a, "carrier", 0.5)
     world.run(8)
     assert (world.masters(), b.takeovers(since)) == ("a", [])
+    assert world.client().outage_s(since) < 0.8
+
+
+def test_a_preferred_master_whose_service_hangs_after_a_short_loss_of_the_carrier_bows_out(world):
+    a, _ = start(world, preemption={"enabled": True}, health_checks=[CHECK])
+    since = world.now
+    a.service().takes_s = 99
+    interrupt(world, a, "carrier", 0.2)
+    world.run(12)
+    assert (world.masters(), a.takeovers(since)) == ("b", [])
+    assert world.client().outage_s(since) < 0.5
+
+
+def test_a_former_master_that_is_alone_takes_over_although_its_service_hangs(world):
+    a, b = start(world, preemption={"enabled": True}, health_checks=[CHECK])
+    b.cut_power()
+    a.service().takes_s = 99
+    interrupt(world, a, "carrier", 0.2)
+    assert world.until(lambda: a.has(VIP4)) < 3.2
 
 
 @pytest.mark.parametrize("way", ["cable", "other cable", "handover"])

@@ -16,8 +16,9 @@ A return costs the connections that the successor has accepted, so it has to be 
 A former master without the right to return still gets a head start if all members were away.
 
 A master with a hook can have its carrier back before any backup has missed it. It then sends the
-bow-out that it could not send before, so that clients do not wait for the dead time. If it would
-preempt its successor anyway, it takes over itself, which spares that successor two hook calls.
+bow-out that it could not send before, so that clients do not wait for the dead time. It takes over
+itself, if it knows that it can serve, in two cases. One is that it would preempt its successor
+anyway. The other is that a backup asks for a master, because it has lost its carrier too.
 """
 
 from typing import NamedTuple
@@ -119,9 +120,11 @@ class Absence:
         return now - self._interruption.at <= self._member.config.hold_s
 
     def is_unnoticed(self, now: float) -> bool:
-        """Return whether this member has left with a hook, and its backups may still wait."""
+        """Return whether this member has a hook, and its carrier back before any takeover."""
         member = self._member
         if self._interruption is None or not member.has_hook:
+            return False
+        if member.reason is not Reason.LINK_UP or member.master or member.config.advert_interface:
             return False
         return now - self._interruption.at < member.timing.shortest_dead_time_s
 

@@ -217,6 +217,8 @@ class Engine:
             self._receive_advert(message, origin, now)
         elif has_lost and member.state is State.MASTER:
             self._overlap.receive_notice(message, origin, now)
+        elif message.kind is Kind.SOLICIT and not message.peer_id:
+            self._receive_search(now)
         elif message.is_bid:
             self._schedule.receive_bid(message.rank, now)
         elif message.hears_rival and message.peer_id == member.rank.sender_id:
@@ -632,16 +634,27 @@ class Engine:
         """Search for the master after a lost carrier, or listen for it."""
         member = self._member
         absence = self._absence
-        is_unnoticed = absence.is_unnoticed(now)
-        may_continue = absence.is_brief(now) or (is_unnoticed and absence.would_preempt(now))
-        if may_continue or member.config.advert_interface:
+        would_preempt = absence.is_unnoticed(now) and absence.would_preempt(now)
+        if absence.is_brief(now) or would_preempt or member.config.advert_interface:
             self._start_search(now)
         elif absence.is_interrupted:
-            # Its port may not forward yet, so it listens, but for less long than a backup.
-            interval_s = member.patient_interval_s(member.timing.interval_s, now)
-            self._schedule.plan(Reason.NOBODY_THERE, now, _LISTEN_INTERVALS * interval_s)
-            if is_unnoticed:
-                self._advertiser.send_late_bow_out(now)
+            self._listen_for_successor(now)
+        elif member.has_hook:
+            self.solicit_other_masters(now)  # A former master learns that this one was away too.
+
+    def _listen_for_successor(self, now: float) -> None:
+        """Listen, because the port may not forward yet, but for less long than a backup."""
+        member = self._member
+        interval_s = member.patient_interval_s(member.timing.interval_s, now)
+        self._schedule.start_dead_time(member.timing.interval_s, now)
+        self._schedule.plan(Reason.NOBODY_THERE, now, _LISTEN_INTERVALS * interval_s)
+        if self._absence.is_unnoticed(now):
+            self._advertiser.send_late_bow_out(now)
+
+    def _receive_search(self, now: float) -> None:
+        """Go first as the former master, because another member knows no master either."""
+        if self._absence.is_unnoticed(now) and self._search.due_at is None:
+            self._start_search(now)
 
     def _start_search(self, now: float) -> None:
         self._search.start(now, goes_first=self._absence.is_interrupted)
@@ -652,6 +665,10 @@ class Engine:
         self.awaits_winner = False
         if not member.may_be_master:
             self._follower.forget_master()
+            return
+        is_early = reason is Reason.NOBODY_THERE and self._absence.is_unnoticed(now)
+        if is_early and (member.hold_off.waits_for_checks or not member.can_serve):
+            self._listen_for_successor(now)
             return
         self._took_over_despite_conflict = bool(self._search.foreign_mac)
         if self._search.foreign_mac:

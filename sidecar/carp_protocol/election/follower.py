@@ -200,8 +200,11 @@ class Follower:
         if member.master and not member.master.sends_from(origin.source):
             return
         was_away = member.master is None and member.reason is Reason.LINK_UP
-        if was_away and member.has_hook and message.rank.fitness is Fitness.UNREACHABLE:
-            return  # Both have lost their carriers, so the former master goes first.
+        is_late = member.has_hook and message.rank.fitness is Fitness.UNREACHABLE
+        if member.strict and was_away and is_late and not self._schedule.is_planned:
+            # Both have lost their carriers. The former master goes first when it learns that.
+            member.packets.append(member.strict.question(member.rank, now))
+            return
         self._schedule.note_vacancy(now, message.peer_id)
         self._absence.receive_bow_out(message.rank, now)
         self.forget_master()

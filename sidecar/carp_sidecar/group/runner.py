@@ -676,6 +676,9 @@ class GroupRunner:
             case effects.StateChanged(reason=effects.Reason.LINK_UP | effects.Reason.STALLED):
                 self.health.recheck()
                 self._reporter.note(effect)
+            case effects.StateChanged(new=State.MASTER):
+                self.health.shorten_grace(self._now())
+                self._reporter.note(effect)
             case effects.SplitBrain(won=True):
                 self.hold_keeper.resume_forwarding(is_return=True)
                 self._reporter.note(effect)

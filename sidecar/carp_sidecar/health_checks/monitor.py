@@ -33,6 +33,8 @@ _RECHECK_PAUSES_S = (0.1, 0.2, 0.4, 0.8, 1.6)
 
 The network often needs a moment after its carrier is back.
 """
+_MASTER_GRACE_S = 0.5
+"""How long those failures are still excused once the host is master, and clients depend on it."""
 _FAILED = (HealthStatus.FAILING, HealthStatus.TIMING_OUT)
 _MESSAGE_LENGTH = 200
 _ROUNDING_MARGIN = 1e-6
@@ -163,6 +165,7 @@ class HealthChecker:
         self._on_status_change = on_standing
         self._spread = spread
         self._phase = phase
+        self._grace_ends_at = math.inf
         self._states: dict[str, CheckState] = {}
         self._tasks: dict[str, asyncio.Task[None]] = {}
 
@@ -220,10 +223,15 @@ class HealthChecker:
 
     def recheck(self) -> None:
         """Run all checks now, because this host was away and their results are outdated."""
+        self._grace_ends_at = math.inf
         for state in self._states.values():
             state.is_outdated = True
             state.recheck_pauses_s = list(_RECHECK_PAUSES_S) if state.thresholds.passing else []
             state.wake.set()
+
+    def shorten_grace(self, now: float) -> None:
+        """Soon count every failure after ``recheck``, because this host has become master."""
+        self._grace_ends_at = now + _MASTER_GRACE_S
 
     def is_in_doubt(self, required: int) -> bool:
         """Return whether a check that has no result since ``recheck`` could demote this host.
@@ -270,9 +278,10 @@ class HealthChecker:
             )
             _log.debug("health check %s: passed=%s, %s", check.name, passed, message)
             was_outdated = state.is_outdated
+            has_grace = state.recheck_pauses_s and loop.time() < self._grace_ends_at
             if passed and not state.wake.is_set():  # Otherwise the attempt began too early.
                 state.is_outdated = False
-            elif not passed and state.is_outdated and state.recheck_pauses_s:
+            elif not passed and state.is_outdated and has_grace:
                 await asyncio.sleep(state.recheck_pauses_s.pop(0))
                 continue
             before = state.standing
