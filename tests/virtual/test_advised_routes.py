@@ -16,14 +16,15 @@ def has_client_list():
 
 
 @pytest.mark.parametrize(
-    "page, heading",
+    "blocks",
     [
-        ("docs/how-to/hosts.md", "Let your server use the address"),
-        ("docs/reference/mac.md", "What a group changes on its host"),
+        code_blocks("docs/how-to/hosts.md", "Let your server use the address"),
+        code_blocks("docs/reference/mac.md", "What a group changes on its host"),
     ],
+    ids=["UDP server", "containers"],
 )
-def test_the_recipes_with_a_route_keep_waking_clients(world, page, heading):
-    (recipe,) = (block for block in code_blocks(page, heading) if block.startswith("routes"))
+def test_the_recipes_with_a_route_keep_waking_clients(world, blocks):
+    (recipe,) = (block for block in blocks if block.startswith("routes"))
     a, _ = start(world, **tomllib.loads(recipe))
     _, silent = connect(world)
     a.cut_power()
