@@ -2,10 +2,10 @@
 
 import pytest
 
-from chaos.sweep.cells import all_cells
+from chaos.sweep.cells import named
 from chaos.sweep.run import sweep
 
-pytestmark = [pytest.mark.needs("netns", "nft", "ipv6"), pytest.mark.acceptance, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.needs("netns", "nft", "ipv6"), pytest.mark.acceptance, pytest.mark.timeout(900)]
 VERSION_0_6_0 = "7fb5c9c3"
 VERSION_0_7_0 = "b5287486"
 
@@ -20,6 +20,5 @@ VERSION_0_7_0 = "b5287486"
     ids=["dead gateway", "failing host preempts", "backup restarts the service"],
 )
 def test_the_sweep_finds_a_regression_of_0_7_0(tmp_path, capsys, name, cost):
-    cells = [cell for cell in all_cells() if cell.name == name]
-    assert sweep(cells, VERSION_0_7_0, [VERSION_0_6_0], tmp_path) == 1
+    assert sweep(named([name]), VERSION_0_7_0, [VERSION_0_6_0], tmp_path) == 1
     assert cost in capsys.readouterr().out.partition("### Worse")[2]

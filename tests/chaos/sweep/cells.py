@@ -75,6 +75,11 @@ class Cell(NamedTuple):
         """The names of the members, the best first."""
         return "abc" if "three" in self.traits else "ab"
 
+    @property
+    def has_advert_network(self):
+        """Whether the members have a second interface for their adverts."""
+        return self.step.fault == "cut-adverts"
+
 
 def all_cells():
     """Return the cells of both layers."""
@@ -84,6 +89,11 @@ def all_cells():
             if SETUPS[setup].gateway or step in _COMMON_STEPS:
                 cells += [_cell("real", setup, one, step) for one in (traits, TRAITS.keys() - traits)]
     return cells
+
+
+def named(names):
+    """Return the cells with these names."""
+    return [cell for cell in all_cells() if cell.name in names]
 
 
 def sample(seed):

@@ -24,7 +24,7 @@ class Comparison(NamedTuple):
     def result(self):
         """``worse``, ``intended``, ``not worse``, or ``undecided`` while the cell needs another play."""
         if self._unintended():
-            return "worse" if self.plays >= PLAYS else "undecided"
+            return "worse" if self.plays >= PLAYS[self.cell.layer] else "undecided"
         return "intended" if self._higher() else "not worse"
 
     def describe(self):

@@ -2,9 +2,9 @@
 
 from typing import NamedTuple
 
-PLAYS = 3
-"""A cell counts as worse if the same cost is higher in this many plays in a row."""
-PHASES = (0.5, 0.15, 0.85)
+PLAYS = {"virtual": 3, "real": 5}
+"""A cell counts as worse if the same cost is higher in this many plays in a row. Real kernels have more races."""
+PHASES = (0.5, 0.15, 0.85, 0.3, 0.7)
 """For each play: the share of the advertisement interval that has passed when the fault begins."""
 
 

@@ -40,7 +40,7 @@ def groups_of(cell, member, sources, hook, check):
     else:
         groups = _written(cell.traits, hook, check)
     own = {"priority": _PRIORITIES[member]}
-    if cell.step.fault == "cut-adverts":
+    if cell.has_advert_network:
         own["advert_interface"] = "eth1"
     return [group | own for group in groups]
 

@@ -4,7 +4,7 @@ import math
 from collections.abc import Callable
 from typing import NamedTuple
 
-from chaos.connections.plan import SETUPS
+from chaos.connections.plan import SETUPS, Step
 from chaos.sweep.cells import SHORT_S, Cell
 from chaos.sweep.costs import Costs
 
@@ -50,6 +50,18 @@ INTENDED = (
         lambda cell: _waits_for_dead_time(cell) and _is_brief(cell),
         Costs(outage_s=SHORT_S, hang_s=SHORT_S),
         "Such a group sits out a brief fault, so that a pause runs no hook and costs no connection.",
+    ),
+    Difference(
+        ("0.6.0",),
+        lambda cell: _waits_for_dead_time(cell) and "three" in cell.traits,
+        Costs(silent_hang_s=1.0),
+        "Its successor wakes silent clients one advert later, because a third member may still hear the master.",
+    ),
+    Difference(
+        ("0.6.0",),
+        lambda cell: _waits_for_dead_time(cell) and cell.step == Step("reboot", "master", SHORT_S),
+        Costs(silent_hang_s=8.0),
+        "It does not miss a master that boots within the dead time, so only TCP keep-alive reveals the lost clients.",
     ),
     Difference(
         ("0.6.0",),

@@ -18,7 +18,7 @@ from chaos.sweep.version import Version
 
 REAL_JOBS_PER_PROCESSOR = 7
 """A cell on real kernels waits most of the time."""
-_CELLS_PER_WORKER = {"virtual": 60, "real": 1}
+_CELLS_PER_WORKER = {"virtual": 120, "real": 1}
 _RETRIES = 2
 """Further passes, for plays that did not finish."""
 _STAGGER_S = 4.0
@@ -43,7 +43,7 @@ def sweep(cells, commit, compared, output, jobs=None):
 
 def decide(cells, ours, releases, jobs=None):
     """Play the cells of one layer that have no result yet, and repeat those that look worse."""
-    for _ in range(PLAYS + _RETRIES):
+    for _ in range(max(PLAYS.values()) + _RETRIES):
         batches = []
         for version, missing in _missing(cells, ours, releases).items():
             size = _CELLS_PER_WORKER[missing[0].layer]

@@ -43,9 +43,11 @@ class Version:
         """
         is_real = cells[0].layer == "real"
         paths = [SOURCES] if is_real else [self._sources, self._tree / "tests"]
-        arguments = [self._sources, self.store.folder, *(cell.name for cell in cells)]
+        arguments = [self.store.folder, *(cell.name for cell in cells)]
+        if is_real:
+            arguments.insert(0, self._sources)
         return subprocess.run(
-            [sys.executable, "-m", "chaos.sweep.worker", *arguments],
+            [sys.executable, "-m", f"chaos.sweep.{cells[0].layer}.worker", *arguments],
             env=os.environ | {"PYTHONPATH": os.pathsep.join(map(str, [*paths, _CHECKOUT / "tests"]))},
             stdout=subprocess.PIPE,
             text=True,

@@ -19,6 +19,7 @@ from chaos.sweep.version import digest
 
 CELLS = all_cells()
 DEATH = Cell("virtual", "hosts", frozenset(), Step("death"))
+REPEATS = PLAYS[DEATH.layer]
 GOOD = Costs(outage_s=0.2)
 SLOW = Costs(outage_s=2.8)
 NEEDED_TRAITS = {"service-down": "check", "uplink-down": "sync"}
@@ -51,12 +52,12 @@ def test_no_two_cells_share_a_name():
         ([SLOW], "undecided"),
         ([SLOW, GOOD], "not worse"),
         ([SLOW, Costs(lost_older=1)], "not worse"),
-        ([SLOW] * PLAYS, "worse"),
-        ([Costs(hook_calls=1)] * PLAYS, "worse"),
+        ([SLOW] * REPEATS, "worse"),
+        ([Costs(hook_calls=1)] * REPEATS, "worse"),
     ],
 )
 def test_a_cell_is_worse_if_the_same_cost_is_higher_in_every_play(ours, result):
-    assert Comparison(DEATH, "0.6.0", ours, [GOOD] * PLAYS).result == result
+    assert Comparison(DEATH, "0.6.0", ours, [GOOD] * REPEATS).result == result
 
 
 @pytest.mark.parametrize(
@@ -70,7 +71,7 @@ def test_a_cell_is_worse_if_the_same_cost_is_higher_in_every_play(ours, result):
 )
 def test_an_intended_difference_covers_only_its_release_and_its_price(release, costs, result):
     cell = DEATH._replace(traits=frozenset({"hook"}))
-    assert Comparison(cell, release, [costs] * PLAYS, [GOOD] * PLAYS).result == result
+    assert Comparison(cell, release, [costs] * REPEATS, [GOOD] * REPEATS).result == result
 
 
 class FakeVersion:
@@ -91,7 +92,7 @@ class FakeVersion:
         return ""
 
 
-@pytest.mark.parametrize("costs, plays", [(GOOD, 1), (SLOW, PLAYS)])
+@pytest.mark.parametrize("costs, plays", [(GOOD, 1), (SLOW, REPEATS)])
 def test_only_a_cell_that_looks_worse_is_repeated_and_a_second_run_plays_nothing(tmp_path, costs, plays):
     for expected in (plays, 0):
         ours = FakeVersion(tmp_path / "ours", costs)

@@ -51,9 +51,8 @@ class Flows(Repeating):
         return sum(self._numbers[one] in self._refused or self._heard_s.get(one, 0) < since_s for one in self._clients)
 
     def _step(self):
-        # The order alternates, because it matters to a new gateway which end it sees first.
-        ends = list(self._numbers.items())
-        for end, number in reversed(ends) if self._steps % 2 else ends:
+        # The servers send first. That is the harder case for a new gateway, which has no NAT entry yet.
+        for end, number in reversed(list(self._numbers.items())):
             self._exchange(end, number)
         for listener, namespace in list(self._listeners.items()):
             self._accept(listener, namespace)

@@ -48,7 +48,7 @@ def play(cell, number, sources):
         flows = stack.enter_context(Flows())
         hooks = stack.enter_context(Hooks(lab, traffic, record.calls))
         site = Site(lab, setup, traffic, flows, cell)
-        if cell.step.fault == "cut-adverts":
+        if cell.has_advert_network:
             site.add_advert_network()
         members = CellMembers(lab, cell, site, sources, hooks.command)
         faults = CellFaults(lab, setup, site, traffic, members, wait)

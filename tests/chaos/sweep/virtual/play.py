@@ -1,5 +1,6 @@
 """Plays one cell on the virtual clock, with the daemon and the simulated kernel that this process imports."""
 
+import contextlib
 import tempfile
 from pathlib import Path
 
@@ -16,16 +17,29 @@ _WATCH_S = 22.0
 
 def play(cell, number):
     """Return the costs of the play with this number, and the log of each member."""
+    with running_site(cell, number) as site:
+        return play_fault(site, cell, number)
+
+
+@contextlib.contextmanager
+def running_site(cell, number):
+    """Yield a site that is ready for the fault. It suits all cells with the same traits and networks."""
     with tempfile.TemporaryDirectory() as folder, World(Path(folder), number, has_client_list=True) as world:
         site = Site(world, cell)
         site.elect()
-        clients = Clients(site, is_quiet="quiet" in cell.traits)
-        world.run(_SHARE_S)
-        master = world.hosts[0]
-        master.wait_for_advert()
-        world.run(PHASES[number] * master.group()["interval_s"])
-        ends_s = world.now + _WATCH_S
-        clients.begin()
-        Faults(site, cell.step).inject()
-        world.run(ends_s - world.now)
-        return clients.costs().rounded(), {f"sidecar-{host.name}": host.log() for host in world.hosts}
+        yield site
+
+
+def play_fault(site, cell, number):
+    """Like ``play``, on a site that is running already."""
+    world = site.world
+    clients = Clients(site, is_quiet="quiet" in cell.traits)
+    world.run(_SHARE_S)
+    master = world.hosts[0]
+    master.wait_for_advert()
+    world.run(PHASES[number] * master.group()["interval_s"])
+    ends_s = world.now + _WATCH_S
+    clients.begin()
+    Faults(site, cell.step).inject()
+    world.run(ends_s - world.now)
+    return clients.costs().rounded(), {f"sidecar-{host.name}": host.log() for host in world.hosts}

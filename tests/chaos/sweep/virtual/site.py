@@ -4,7 +4,7 @@ import functools
 import math
 import subprocess
 
-from chaos.connections.rules import Call
+from chaos.connections.rules import RETRY_S, Call
 from chaos.sweep.cells import AGE_S
 from chaos.sweep.groups import OUTER, groups_of
 from lab.sidecar import SOURCES
@@ -36,7 +36,7 @@ class Site:
             host.configure(*groups_of(cell, host.name, SOURCES, _HOOK, _CHECK))
             host._run_program = functools.partial(self._run_program, host, host._run_program)
             self.add_routes(host)
-        if cell.step.fault == "cut-adverts":
+        if cell.has_advert_network:
             self._add_network("eth1", 78)
         if "sync" in cell.traits:
             self._add_network(OUTER["interface"], 79)
@@ -89,9 +89,16 @@ class Site:
         self.calls.append(call)
         if call.stops:
             for connection in self.world.client().connections.values():
-                if connection.server is kernel and connection.works:
-                    connection.reset_at = self.world.now
+                if connection.server is kernel and connection.key in kernel.tcp.accepted:
+                    self._send_fin(connection, RETRY_S)
             kernel.tcp.accepted.clear()
             self._started.discard(kernel)
         if call.state == "MASTER":
             self._started.add(kernel)
+
+    def _send_fin(self, connection, retry_s):
+        """Tell a client that its server has closed the connection. TCP repeats that until it arrives."""
+        if self.world.client().receivers() == [connection.server]:
+            connection.reset_at = min(connection.reset_at, self.world.now)
+        else:
+            self.world.clock.after(retry_s, self._send_fin, connection, 2 * retry_s)
