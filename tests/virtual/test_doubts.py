@@ -111,6 +111,16 @@ def test_a_master_returns_if_its_default_route_follows_its_link(world, phase_s):
     assert world.until(lambda: a.has(VIP4)) < 0.7
 
 
+@pytest.mark.parametrize("route_follows, wait_s", [(True, 0), (False, 5)])
+def test_a_sync_group_waits_ten_seconds_for_its_default_route_before_it_preempts(world, route_follows, wait_s):
+    a, _ = start_with_default_routes(world, sync_group="both", **PREEMPTS)
+    set_down_and_up(world, a)
+    assert world.watch(5) == ["b"]
+    if route_follows:
+        a.kernel.default_routes.add("eth0")
+    assert world.until(lambda: a.has(VIP4)) == pytest.approx(wait_s, abs=0.5)
+
+
 def test_the_address_does_not_come_back_to_a_host_that_has_just_lost_its_subnet(world):
     a, _ = world.start_group(2)
     since = world.now

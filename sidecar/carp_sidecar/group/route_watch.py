@@ -18,6 +18,11 @@ _SETTLED_S = 60.0
 If it was master before, the user's hook program has by then removed the routes that it added for
 that role.
 """
+_SYNC_GROUP_WAIT_S = 10.0
+"""How long a sync group waits for its default route after its link is back.
+
+That route may exist only on the master, so its absence demotes no host, and the wait has to end.
+"""
 
 
 class RouteWatch:
@@ -31,6 +36,7 @@ class RouteWatch:
         self._is_querying = False
         self._is_outdated = False
         """Whether the link has come back since the last poll."""
+        self._awaits_route_until = 0.0
         self.has_lost_default_route = False
         self._had_default_route = default_interfaces()
         """The names of the interfaces that are known to have had a default route."""
@@ -38,6 +44,9 @@ class RouteWatch:
     def link_returned(self) -> None:
         """Distrust the last poll, because a link that goes down can take its routes with it."""
         self._is_outdated = True
+        config = self._group.config
+        if config.sync_group and self._has_ipv4 and not (config.routes or config.network):
+            self._awaits_route_until = self._group.now() + _SYNC_GROUP_WAIT_S
 
     def check_doubt(self) -> bool:
         """Return whether a route has been missing since the link came back.
@@ -47,10 +56,22 @@ class RouteWatch:
         """
         desired = self._group.wanted
         if self._is_outdated and desired:
-            has_ipv4 = any(address.version == 4 for address in self._group.config.addresses)
-            lacks_default_route = has_ipv4 and self._lacks_default_route()
+            lacks_default_route = self._has_ipv4 and self._lacks_default_route()
             self._is_outdated = lacks_default_route or bool(desired.lost_subnet)
-        return self._is_outdated
+        return self._is_outdated or self._sync_group_awaits_route()
+
+    def _sync_group_awaits_route(self) -> bool:
+        desired = self._group.wanted
+        if desired is None or self._group.now() >= self._awaits_route_until:
+            return False
+        if desired.link.name in self._had_default_route and not default_interfaces():
+            return True
+        self._awaits_route_until = 0.0
+        return False
+
+    @property
+    def _has_ipv4(self) -> bool:
+        return any(address.version == 4 for address in self._group.config.addresses)
 
     def look(self) -> None:
         """Poll the routes. Call this every few seconds.
