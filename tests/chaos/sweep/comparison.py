@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 from chaos.sweep.cells import Cell
 from chaos.sweep.costs import PLAYS, Costs, higher_costs
-from chaos.sweep.intended import differences
+from chaos.sweep.intended import allowances
 
 
 class Comparison(NamedTuple):
@@ -39,8 +39,8 @@ class Comparison(NamedTuple):
         costs = [f"{name} {values(self.ours, name)} instead of {values(self.theirs, name)}" for name in names]
         return f"{self.cell.name}: {'; '.join(costs)}"
 
-    def _higher(self, allowances=()):
-        return higher_costs(self.cell.layer, self.ours, self.theirs, allowances)
+    def _higher(self, allowed=()):
+        return higher_costs(self.cell.layer, self.ours, self.theirs, allowed)
 
     def _unintended(self):
-        return self._higher([one.allowance for one in differences(self.cell, self.release)])
+        return self._higher(allowances(self.cell, self.release))

@@ -1,95 +1,126 @@
 """Lists where clients fare worse than with an earlier release on purpose."""
 
 import math
-from collections.abc import Callable
 from typing import NamedTuple
 
-from chaos.connections.plan import SETUPS, Step
-from chaos.sweep.cells import SHORT_S, Cell
+from chaos.connections.plan import SETUPS
+from chaos.sweep.cells import SHORT_S
 from chaos.sweep.costs import Costs
 
 
-class Difference(NamedTuple):
-    """One decision, and its price."""
+class Price(NamedTuple):
+    """By how much the costs of some faults of the master may be higher. Anything more is still reported."""
 
-    releases: tuple[str, ...]
-    """The releases that did better."""
-    applies: Callable[[Cell], bool]
+    faults: tuple[str, ...]
     allowance: Costs
-    """By how much each cost may be higher. Anything more is still reported."""
+    needs: tuple[str, ...] = ()
+    """The words of ``_properties`` that a cell must have."""
+
+
+class Difference(NamedTuple):
+    """One decision, the releases that did better without it, and what it costs."""
+
     reason: str
+    releases: tuple[str, ...]
+    prices: list[Price]
 
 
 _LOST_CARRIERS = ("link-down", "uplink-down", "interface-down", "blocked-port", "flap", "switch-restart")
 _SILENCES = ("pause", "cut", "hang", "reboot", "death", *_LOST_CARRIERS)
-_ALL_CONNECTIONS = Costs(lost_older=math.inf, lost_newer=math.inf, silent_hang_s=math.inf)
-"""A sync group wakes no silent client by default, so such a client of a lost connection hangs."""
-
-
-def _hits_master(cell, faults):
-    return cell.step.victim == "master" and cell.step.fault in faults
-
-
-def _waits_for_dead_time(cell):
-    return bool(cell.traits & {"hook", "imported"}) and _hits_master(cell, _SILENCES)
-
-
-def _is_brief(cell):
-    return cell.step.lasts_s <= SHORT_S and cell.step.fault not in ("death", "reboot", "interface-down")
-
+_LOST = Costs(lost_older=math.inf, lost_newer=math.inf, silent_hang_s=math.inf)
+"""The master's connections end. A sync group wakes no silent client by default, so that wait has no limit."""
 
 INTENDED = (
     Difference(
+        "A group with a hook, or an imported one, waits for its dead time as keepalived does, "
+        "so that a pause runs no hook and costs no connection.",
         ("0.6.0",),
-        lambda cell: _waits_for_dead_time(cell) and not _is_brief(cell),
-        Costs(outage_s=2.7, hang_s=2.7),
-        "A group with a hook, or an imported one, replaces a silent master after its dead time, as keepalived does.",
+        [
+            Price(_SILENCES, Costs(outage_s=2.7, hang_s=2.7), ("dead-time", "long")),
+            Price(_SILENCES, Costs(outage_s=1, hang_s=1), ("dead-time", "brief")),
+            # A third member may still hear the master, and says so after the next advert.
+            Price(_SILENCES, Costs(silent_hang_s=1), ("dead-time", "three")),
+            # No backup misses a master that boots this quickly, so only TCP keep-alive reveals its lost clients.
+            Price(("reboot",), Costs(outage_s=2, hang_s=2, silent_hang_s=8), ("dead-time", "brief")),
+            # No backup has taken over, so the master continues until its check fails.
+            Price(
+                ("link-down", "pause"),
+                Costs(lost_newer=2, silent_hang_s=5, unfit_s=1),
+                ("dead-time", "brief", "broken-service"),
+            ),
+            # With one advert a second, two masters take turns more slowly, and find each other later.
+            Price(("cut-pair",), Costs(lost_newer=2, silent_hang_s=4), ("dead-time", "long")),
+            # Preemption waits for the next of those adverts.
+            Price(("demotion",), Costs(lost_newer=2, silent_hang_s=1), ("hook", "preemption")),
+            # The longer outage makes TCP back off once more.
+            Price(("switch-restart",), Costs(hang_s=6), ("hook", "long")),
+        ],
     ),
     Difference(
-        ("0.6.0",),
-        lambda cell: _waits_for_dead_time(cell) and _is_brief(cell),
-        Costs(outage_s=SHORT_S, hang_s=SHORT_S),
-        "Such a group sits out a brief fault, so that a pause runs no hook and costs no connection.",
-    ),
-    Difference(
-        ("0.6.0",),
-        lambda cell: _waits_for_dead_time(cell) and "three" in cell.traits,
-        Costs(silent_hang_s=1.0),
-        "Its successor wakes silent clients one advert later, because a third member may still hear the master.",
-    ),
-    Difference(
-        ("0.6.0",),
-        lambda cell: _waits_for_dead_time(cell) and cell.step == Step("reboot", "master", SHORT_S),
-        Costs(silent_hang_s=8.0),
-        "It does not miss a master that boots within the dead time, so only TCP keep-alive reveals the lost clients.",
-    ),
-    Difference(
-        ("0.6.0",),
-        lambda cell: bool(SETUPS[cell.setup].gateway) and _hits_master(cell, _SILENCES),
-        Costs(hang_s=3.0),
         "A new gateway holds the resets of forwarded connections for reset_after, so that they survive a pause.",
+        ("0.6.0",),
+        [Price((*_SILENCES, "cut-pair"), Costs(hang_s=3), ("gateway",))],
     ),
     Difference(
+        "A master with a hook does not return after a lost carrier or a long silence, so that no service runs twice.",
         ("0.6.0",),
-        lambda cell: "hook" in cell.traits and _hits_master(cell, _LOST_CARRIERS),
-        _ALL_CONNECTIONS._replace(hook_calls=2),
-        "A master that loses its carrier calls its hook at once and does not return, so that no service runs twice.",
+        [
+            Price(_LOST_CARRIERS, _LOST._replace(hook_calls=2), ("hook",)),
+            Price(("hang",), _LOST._replace(hook_calls=1), ("hook", "long")),
+        ],
     ),
     Difference(
-        ("0.6.0",),
-        lambda cell: _hits_master(cell, ["flap"]),
-        _ALL_CONNECTIONS._replace(outage_s=3.0, hang_s=3.0),
         "A master returns at most twice in a minute, because each return costs the connections of its successor.",
+        ("0.6.0",),
+        [Price(("flap",), _LOST._replace(outage_s=3, hang_s=3))],
     ),
     Difference(
-        ("0.6.0",),
-        lambda cell: bool(cell.step.service) and _is_brief(cell),
-        Costs(hang_s=2.0, silent_hang_s=2.0),
-        "A master whose health check does not pass does not return, so its clients wait for reset_after.",
+        "A host without its service or its default route does not take the address back, so its connections end.",
+        ("0.6.0", "0.7.0"),
+        [
+            Price(("interface-down",), _LOST._replace(hang_s=2.5), ("brief",)),
+            # It preempts when the route is back, by which time its successor has more clients.
+            Price(("interface-down",), Costs(lost_newer=8), ("preemption", "sync")),
+            Price(("link-down", "pause"), Costs(hang_s=2.5, silent_hang_s=2), ("broken-service", "brief")),
+            # Only that host could tell the silent clients of a sync group that its server has stopped.
+            Price(("link-down", "pause"), Costs(silent_hang_s=math.inf), ("broken-service", "hook", "sync")),
+        ],
+    ),
+    Difference(
+        "A hook gets MASTER only when the host has all addresses of its sync group, so that a server can bind to them.",
+        ("0.6.0", "0.7.0"),
+        [Price(("uplink-down",), Costs(outage_s=3), ("hook",))],
+    ),
+    Difference(
+        "A gateway that has forwarded for reset_after keeps the address and its new connections, "
+        "so those of a master that was cut off for longer end.",
+        ("0.6.0", "0.7.0"),
+        [Price(("cut", "cut-pair", "uplink-down"), _LOST._replace(lost_newer=0), ("gateway", "interface-mac", "long"))],
+    ),
+    Difference(
+        "A master serves as soon as its carrier is back, so it has more new connections when the carrier fails again.",
+        ("0.7.0",),
+        [Price(("flap",), Costs(lost_newer=3))],
     ),
 )
 
 
-def differences(cell, release):
-    """Return the intended differences from a release that apply to a cell."""
-    return [one for one in INTENDED if release in one.releases and one.applies(cell)]
+def allowances(cell, release):
+    """Return by how much the intended differences from a release may raise the costs of a cell."""
+    if cell.step.victim != "master":
+        return []
+    prices = [price for one in INTENDED if release in one.releases for price in one.prices]
+    return [one.allowance for one in prices if cell.step.fault in one.faults and _properties(cell) >= set(one.needs)]
+
+
+def _properties(cell):
+    """Return the traits of a cell, and further words that describe it."""
+    words = set(cell.traits)
+    words.add("brief" if 0 < cell.step.lasts_s <= SHORT_S else "long")
+    if cell.traits & {"hook", "imported"}:
+        words.add("dead-time")
+    if SETUPS[cell.setup].gateway:
+        words.add("gateway")
+    if cell.step.service:
+        words.add("broken-service")
+    return words
