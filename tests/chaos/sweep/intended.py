@@ -98,9 +98,17 @@ INTENDED = (
         [Price(("cut", "cut-pair", "uplink-down"), _LOST._replace(lost_newer=0), ("gateway", "interface-mac", "long"))],
     ),
     Difference(
-        "A master serves as soon as its carrier is back, so it has more new connections when the carrier fails again.",
+        "A master serves as soon as its carrier is back, so its clients meet each failure of a flapping carrier.",
         ("0.7.0",),
-        [Price(("flap",), Costs(lost_newer=3))],
+        [
+            Price(("flap",), Costs(lost_newer=3)),
+            Price(("flap",), Costs(outage_s=2), ("gateway", "hook", "preemption")),
+        ],
+    ),
+    Difference(
+        "Forwarded traffic is contact, so a backup gateway counts the returns too, and does not stand in a third time.",
+        ("0.7.0",),
+        [Price(("flap",), Costs(outage_s=2, lost_newer=8), ("gateway", "interface-mac"))],
     ),
 )
 
