@@ -38,7 +38,7 @@ DIGESTS = {
     "fence, removal": "b8c62e318f8c3aa5",
     "client list": "3ea5cd6e58c62ef6",
     "portmap": "9c7b21e5171a1e04",
-    "ring": "2fe7ebec5ad1fbb8",
+    "ring": "48222aaf1c9c948a",
     "slots": "7347a4ba2926107e",
     "slots, by address": "732c99cd1966e945",
 }
