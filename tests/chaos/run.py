@@ -54,7 +54,7 @@ from chaos.connections import plan as connections
 from chaos.connections.compare import play_all
 from chaos.plan import FAULTS, ROUNDS_OF_A_SCENE, Options, make_round, make_scenery
 from chaos.scene import Scene
-from chaos.sweep.cells import TRAITS, all_cells
+from chaos.sweep.cells import FAULTS_OF_SPREAD, TRAITS, all_cells, spread_cells
 from chaos.sweep.run import sweep
 from lab.namespace import LabError, become_root
 from lab.released import RELEASES, unpack
@@ -137,7 +137,7 @@ def _sweep_arguments(parser: argparse.ArgumentParser, asked: argparse.Namespace)
         if getattr(asked, option) != parser.get_default(option):
             parser.error(f"--{option} does not apply to --sweep; select with --cells")
     patterns = asked.cells or ["*"]
-    cells = all_cells()
+    cells = all_cells() + spread_cells()
     asked.cells = [cell for cell in cells if any(fnmatch.fnmatch(cell.name, f"*{one}*") for one in patterns)]
     if not asked.cells:
         parser.error(f"--cells selects nothing; the name of a cell looks like {cells[-1].name}")
@@ -233,7 +233,7 @@ def _parser() -> argparse.ArgumentParser:
     faults += "\nfaults of connections:\n" + "".join(
         f"  {word:15}{text}\n" for word, text in connections.FAULTS.items()
     )
-    for title, words in (("further faults", connections.FAULTS_OF_SWEEP), ("traits", TRAITS)):
+    for title, words in (("further faults", connections.FAULTS_OF_SWEEP | FAULTS_OF_SPREAD), ("traits", TRAITS)):
         faults += f"\n{title} of the sweep:\n" + "".join(f"  {word:15}{text}\n" for word, text in words.items())
     parser = argparse.ArgumentParser(
         prog="make chaos", description=__doc__, epilog=faults, formatter_class=argparse.RawDescriptionHelpFormatter

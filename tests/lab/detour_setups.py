@@ -30,7 +30,9 @@ KEEPING = "plain", "second NIC", "firewall"
 """The networks in which a handover keeps connections."""
 TWO_NICS = "second NIC", "strict second NIC", "filter for clients"
 
-_PROXY = """table ip kube-proxy {{
+_PROXY = """add table ip kube-proxy
+flush table ip kube-proxy
+table ip kube-proxy {{
     chain services {{ type nat hook prerouting priority dstnat;
         ip daddr {address} meta l4proto {{ tcp, udp }} th dport 80 dnat to {pods}; }}
     chain leaving {{ type nat hook postrouting priority srcnat; {masquerade} }}
@@ -68,6 +70,7 @@ class Service(Nodes):
     def __init__(self, lab, setup, has_detour, flags, sources):
         self.setup, self.has_detour, self.flags, self.sources, self.master = setup, has_detour, flags, sources, None
         self.pods = self.members = names = "abcde"[: setup.nodes]
+        self._pod_numbers = dict.fromkeys(names, 2)
         self.nic = "eth1" if setup.network in TWO_NICS else "eth0"
         if self.nic == "eth1":
             inner = lab.segment("inner")
@@ -87,7 +90,7 @@ class Service(Nodes):
         return self.lab[name].address(4, self.nic)
 
     def pod_address(self, name):
-        return f"10.244.{self.lab[name].number}.2"
+        return f"10.244.{self.lab[name].number}.{self._pod_numbers[name]}"
 
     def _add_pod(self, host):
         node, pod, gateway = host.namespace, self.lab.host(f"pod-{host.name}").namespace, f"10.244.{host.number}.1"
@@ -111,14 +114,7 @@ class Service(Nodes):
         for setting, value in (("ip_forward", 1), ("conf.all.arp_ignore", 1), ("conf.all.arp_announce", 2)):
             node.sysctl(f"net.ipv4.{setting}", value)
         node.sysctl("net.ipv4.conf.all.rp_filter", 1 if "strict" in self.setup.network else 2)
-        pods, masquerade = self.pod_address(host.name), ""
-        if "Cluster" in self.setup.policy:
-            choices = ", ".join(f"{place} : {self.pod_address(name)}" for place, name in enumerate(self.names))
-            pods, masquerade = (
-                f"numgen inc mod {len(self.names)} map {{ {choices} }}",
-                "ct status dnat masquerade fully-random;",
-            )
-        node.run("nft", "-f", "-", stdin=_PROXY.format(address=VIP4, pods=pods, masquerade=masquerade))
+        self.write_proxy_rules(host.name)
         if "firewall" in self.setup.network:
             node.run(
                 "nft",
@@ -127,6 +123,24 @@ class Service(Nodes):
                 stdin=_FIREWALL.format(outgoing="drop" if "outgoing" in self.setup.network else "accept"),
             )
         self._listen(pod, host.name)
+
+    def write_proxy_rules(self, name):
+        """Let the kube-proxy of a node follow ``pods``."""
+        pods, masquerade = self.pod_address(name), ""
+        if "Cluster" in self.setup.policy:
+            choices = ", ".join(f"{place} : {self.pod_address(other)}" for place, other in enumerate(self.pods))
+            pods = f"numgen inc mod {len(self.pods)} map {{ {choices} }}"
+            masquerade = "ct status dnat masquerade fully-random;"
+        self.lab[name].namespace.run(
+            "nft", "-f", "-", stdin=_PROXY.format(address=VIP4, pods=pods, masquerade=masquerade)
+        )
+
+    def renumber_pod(self, name):
+        """Give the pod of a node the address of a successor. It keeps the former one too."""
+        self._pod_numbers[name] += 1
+        self.lab[f"pod-{name}"].namespace.ip(f"addr add {self.pod_address(name)}/24 dev eth0")
+        for other in self.names.replace(name, ""):
+            self.lab[other].namespace.ip(f"route add {self.pod_address(name)} via {self.internal_ip(name)}")
 
     def start(self, name):
         if self.has_detour:

@@ -6,7 +6,12 @@ from typing import NamedTuple
 
 from chaos.connections.plan import FAULTS, FAULTS_OF_SWEEP, SETUPS, Step
 
-LAYERS = ("virtual", "real")
+LAYERS = ("virtual", "real", "spread")
+FAULTS_OF_SPREAD = {
+    "replaced-pod": "a node's pod is replaced while clients reuse their ports",
+    "flush": "a node loses the rules of kube-proxy for a while",
+    "stale-proxy": "a node's kube-proxy does not learn that its pod was replaced",
+}
 TRAITS = {
     "interface-mac": "the group uses the MAC of the interface, and not a virtual one",
     "preemption": "the best member takes the address back",
@@ -82,7 +87,7 @@ class Cell(NamedTuple):
 
 
 def all_cells():
-    """Return the cells of both layers."""
+    """Return the cells of plain hosts."""
     cells = [_cell("virtual", "hosts", traits, step) for traits in _virtual_traits() for step in _virtual_steps()]
     for step in _real_steps():
         for setup, traits in _REAL_SETUPS.items():
@@ -91,9 +96,19 @@ def all_cells():
     return cells
 
 
+def spread_cells():
+    """Return the cells that are compared with the same Service without spread, and not with a release."""
+    return [
+        Cell("spread", policy, frozenset(["three"]), Step(fault, victim))
+        for policy in ("cluster", "local")
+        for fault in FAULTS_OF_SPREAD
+        for victim in ("master", "backup")
+    ]
+
+
 def named(names):
     """Return the cells with these names."""
-    return [cell for cell in all_cells() if cell.name in names]
+    return [cell for cell in all_cells() + spread_cells() if cell.name in names]
 
 
 def sample(seed):

@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-PLAYS = {"virtual": 3, "real": 5}
+PLAYS = {"virtual": 3, "real": 5, "spread": 3}
 """A cell counts as worse if the same cost is higher in this many plays in a row. Real kernels have more races."""
 PHASES = (0.5, 0.15, 0.85, 0.3, 0.7)
 """For each play: the share of the advertisement interval that has passed when the fault begins."""
@@ -34,6 +34,7 @@ class Costs(NamedTuple):
 _NOISE = {
     "virtual": Costs(outage_s=0.3, lost_newer=1, hang_s=0.35, silent_hang_s=0.6, unfit_s=0.3),
     "real": Costs(outage_s=0.6, lost_newer=3, hang_s=1.0, silent_hang_s=1.0, unfit_s=1.0, broken_flows=1),
+    "spread": Costs(outage_s=0.1),
 }
 """The differences that do not count. Releases differ in where a fault falls between two ticks of their timers."""
 

@@ -1,6 +1,6 @@
 """Plays every setup of plain hosts against every single fault, and reports where clients fare worse than before.
 
-Read ``cells.py`` first, and then ``costs.py``. ``virtual/`` and ``real/`` play one cell in each layer.
+Read ``cells.py`` first, and then ``costs.py``. ``virtual/``, ``real/`` and ``spread/`` play one cell in each layer.
 """
 
 import os
@@ -18,7 +18,7 @@ from chaos.sweep.version import Version
 
 REAL_JOBS_PER_PROCESSOR = 7
 """A cell on real kernels waits most of the time."""
-_CELLS_PER_WORKER = {"virtual": 120, "real": 1}
+_CELLS_PER_WORKER = {"virtual": 120, "real": 1, "spread": 1}
 _RETRIES = 2
 """Further passes, for plays that did not finish."""
 _STAGGER_S = 4.0
@@ -31,12 +31,18 @@ def sweep(cells, commit, compared, output, jobs=None):
     code = 0
     with tempfile.TemporaryDirectory(prefix="kubecarp-sweep-") as scratch:
         ours, *releases = (Version(one, Path(scratch), output / "sweep") for one in (commit, *compared))
+        sides = dict.fromkeys(LAYERS, (ours, releases))
+        sides["spread"] = ours.with_spread("on"), [ours.with_spread("off")]
         try:
             for layer in LAYERS:
-                decide([cell for cell in cells if cell.layer == layer], ours, releases, jobs)
+                decide([cell for cell in cells if cell.layer == layer], *sides[layer], jobs)
         except KeyboardInterrupt:
             code = 130
-    comparisons = {release: [_compare(cell, ours, release) for cell in cells] for release in releases}
+    comparisons = {}
+    for cell in cells:
+        tested, others = sides[cell.layer]
+        for other in others:
+            comparisons.setdefault(other, []).append(_compare(cell, tested, other))
     has_passed = report.write(output / "sweep.md", ours, comparisons, time.monotonic() - began_s)
     return code or (0 if has_passed else 1)
 
@@ -76,7 +82,7 @@ def _missing(cells, ours, releases):
 
 def _workers(layer, jobs):
     processors = os.cpu_count()
-    if layer == "real":
+    if layer != "virtual":
         return jobs or REAL_JOBS_PER_PROCESSOR * processors
     return min(jobs or processors, processors)
 

@@ -1,6 +1,7 @@
 """Prepares the checkout or a commit for the sweep, and starts the workers that play its cells."""
 
 import compileall
+import copy
 import hashlib
 import os
 import re
@@ -23,6 +24,7 @@ class Version:
     """
 
     def __init__(self, commit, scratch, results):
+        self._spread = "off"
         self.name = commit or "the checkout"
         if commit:
             self._tree = unpack(commit, scratch)
@@ -36,16 +38,26 @@ class Version:
         self.release = release_of(self._sources)
         self.store = Store(results / f"{self.release}-{digest(self._sources)}")
 
+    def with_spread(self, spread):
+        """Return this version with spread "on" or "off". Its results depend on the code of the detour."""
+        variant = copy.copy(self)
+        variant._spread = spread
+        variant.name = variant.release = f"spread {spread}"
+        variant.store = Store(self.store.folder / f"{spread}-{digest(self._sources, ['carp_detour'])}")
+        return variant
+
     def play(self, cells):
         """Play some cells of one layer once more, and return what the worker has printed about failures.
 
         The simulated kernel depends on the internals of the daemon, so each version runs on its own.
         """
-        is_real = cells[0].layer == "real"
+        is_real = cells[0].layer != "virtual"
         paths = [SOURCES] if is_real else [self._sources, self._tree / "tests"]
         arguments = [self.store.folder, *(cell.name for cell in cells)]
         if is_real:
             arguments.insert(0, self._sources)
+        if cells[0].layer == "spread":
+            arguments.insert(0, self._spread)
         return subprocess.run(
             [sys.executable, "-m", f"chaos.sweep.{cells[0].layer}.worker", *arguments],
             env=os.environ | {"PYTHONPATH": os.pathsep.join(map(str, [*paths, _CHECKOUT / "tests"]))},
@@ -62,7 +74,7 @@ def release_of(sources):
     return re.search(r'__version__ = "(.*)"', (sources / "carp_sidecar/__init__.py").read_text())[1]
 
 
-def digest(sources):
-    """Return a digest of the code that runs on a plain host."""
-    paths = sorted(path for package in _PACKAGES_OF_HOSTS for path in (sources / package).rglob("*.py"))
+def digest(sources, packages=_PACKAGES_OF_HOSTS):
+    """Return a digest of some code, by default of what runs on a plain host."""
+    paths = sorted(path for package in packages for path in (sources / package).rglob("*.py"))
     return hashlib.sha256(b"".join(path.read_bytes() for path in paths)).hexdigest()[:12]

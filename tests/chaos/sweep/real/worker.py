@@ -10,7 +10,7 @@ from chaos.sweep.store import Store
 from lab.namespace import LabError
 
 
-def main(sources, folder, *names):
+def main(sources, folder, *names, play=play):
     store = Store(Path(folder))
     for cell in named(names):
         number = len(store.plays(cell))
