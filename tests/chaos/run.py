@@ -30,8 +30,9 @@ time for which the programs had to wait for a processor.
 The report is in build/chaos, with a diagram of each round. A round with a violation
 also leaves its timeline, its packets and the logs there.
 
---sweep draws nothing. It plays every setup of plain hosts against every single fault, with
-the checkout and with the previous release, and fails if clients fare worse in a cell. It
+--sweep is not random. It plays every setup of plain hosts against every single fault, with
+the checkout and with the previous release. Each such pair is a cell, and the run fails if
+one has a longer outage or hang, or more lost connections or calls of hooks. It
 stores each result in build/chaos/sweep, and plays only what is missing there.
 """
 

@@ -252,7 +252,7 @@ class SpreadReason(StrEnum):
     """The master's detour fails. Remedy: Read the message, which may name a kernel option or a
     bridge."""
     FILTERED = "Filtered"
-    """The network drops foreign source addresses. See
+    """The network drops foreign source addresses, or TCP of which it sees one direction. See
     docs/how-to/troubleshooting.md#a-handover-resets-connections."""
     NO_DETOUR = "NoDetour"
     """The master finds no other detour. Remedy: Finish the upgrade, allow pings, and keep the
