@@ -128,3 +128,19 @@ def test_the_address_does_not_come_back_to_a_host_that_has_just_lost_its_subnet(
     interrupt(world, a, "carrier", 1)
     world.run(5)
     assert a.takeovers(since) == []
+
+
+@pytest.mark.parametrize("threshold, period, failing_s", [(1, "5s", 1), (2, "1s", 2.9)])
+@pytest.mark.parametrize("backup_s", [0.8, 1, 1.2, 1.9])
+def test_checks_that_fail_on_all_hosts_after_a_restart_of_the_switch_move_nothing(
+    world, threshold, period, failing_s, backup_s
+):
+    a, b = world.start_group(2, health_checks=[CHECK | {"period": period, "failure_threshold": threshold}])
+    since = world.now
+    for host, down_s in ((a, 1), (b, backup_s)):
+        host.unplug()
+        world.clock.after(down_s, setattr, host.service(), "exit_code", 1)
+        world.clock.after(down_s, host.heal)
+        world.clock.after(down_s + failing_s, setattr, host.service(), "exit_code", 0)
+    world.run(12)
+    assert (world.masters(), b.takeovers(since)) == ("a", [])

@@ -149,6 +149,8 @@ class Engine:
         """Whether this member is the loser of two successors, and may still have the clients."""
         self._handover_until: float | None = None
         self._is_closing = False
+        self.was_asked = False
+        """Whether another member has asked for a master since this one was last interrupted."""
         self._took_over_despite_conflict = False
         """Whether this member took over although another host answered for the addresses."""
 
@@ -626,6 +628,7 @@ class Engine:
         if self._advertiser.is_stalled(now):
             silent_s = now - self._advertiser.advertised_at
             self._absence.interrupt(now)
+            self.was_asked = False
             self._change_state(Reason.STALLED, now)
             pause = f"this host sent no advert for {silent_s:.1f} s, which is too long to continue"
             self._member.effects.append(ReportProblem(f"{pause}; {PAUSE_CAUSES}"))
@@ -634,6 +637,7 @@ class Engine:
         """Search for the master after a lost carrier, or listen for it."""
         member = self._member
         absence = self._absence
+        self.was_asked = False
         would_preempt = absence.is_unnoticed(now) and absence.would_preempt(now)
         if absence.is_brief(now) or would_preempt or member.config.advert_interface:
             self._start_search(now)
@@ -653,6 +657,7 @@ class Engine:
 
     def _receive_search(self, now: float) -> None:
         """Go first as the former master, because another member knows no master either."""
+        self.was_asked = True
         if self._absence.is_unnoticed(now) and self._search.due_at is None:
             self._start_search(now)
 

@@ -624,6 +624,9 @@ class GroupRunner:
 
     def _review_doubt(self) -> None:
         """Tell the election whether this host knows that it can serve."""
+        if self.engine.was_asked:
+            # A backup was away too and excuses its failures, so it would only seem healthier.
+            self.health.restore_grace()
         awaits_checks = self.health.is_in_doubt(self.config.required_checks)
         awaits_routes = self.placement.route_watch.check_doubt()
         self.is_in_doubt = awaits_checks or awaits_routes

@@ -233,6 +233,15 @@ class HealthChecker:
         """Soon count every failure after ``recheck``, because this host has become master."""
         self._grace_ends_at = now + _MASTER_GRACE_S
 
+    def restore_grace(self) -> None:
+        """Undo ``shorten_grace``, and repeat the checks whose failures may have counted."""
+        if math.isinf(self._grace_ends_at):
+            return
+        self._grace_ends_at = math.inf
+        for state in self._states.values():
+            if state.is_outdated and state.standing in _FAILED:
+                state.wake.set()
+
     def is_in_doubt(self, required: int) -> bool:
         """Return whether a check that has no result since ``recheck`` could demote this host.
 
