@@ -10,6 +10,7 @@ from virtual.test_random_faults import SEEDS, cause_faults, is_final, wait_for
 from virtual.test_returns import interrupt
 
 OTHER = "10.78.0.100"
+PATIENT_CHECK = CHECK | {"period": "1s", "timeout": "1s", "failure_threshold": 2}
 
 
 def at_defaults(*arguments, **fields):
@@ -317,3 +318,38 @@ def test_each_call_continues_the_last_one_if_the_host_steps_down_while_its_hook_
     getattr(b, end)()
     world.run(10)
     assert [call.argv[4:6] for call in b.calls] == changes
+
+
+@pytest.mark.parametrize("way", ["check", "demote"])
+@pytest.mark.parametrize("takes_s", [0.005, 0.5])
+def test_a_short_loss_of_the_carrier_promotes_no_demoted_backup(world, way, takes_s):
+    a, b = start(world, health_checks=[PATIENT_CHECK])
+    LEAVING[way](b)
+    world.run(4)
+    since = world.now
+    a.service().takes_s = takes_s
+    interrupt(world, a, "carrier", 0.2)
+    world.run(8)
+    assert (world.masters(), b.hook_states(since)) == ("a", [])
+    assert world.client().outage_s(since) < 0.4 + 2 * takes_s
+
+
+@pytest.mark.parametrize("priority", [250, 150, 125, 100, 50])
+def test_a_short_loss_of_the_carrier_promotes_one_host_if_only_some_backups_are_demoted(world, priority):
+    a, b, c = start(world, (200, priority, 20))
+    c.request("demote")
+    since = world.now
+    interrupt(world, a, "carrier", 0.2)
+    world.run(8)
+    assert (len(a.takeovers(since) + b.takeovers(since)), c.takeovers(since)) == (1, [])
+
+
+@pytest.mark.parametrize("delay, takes_s", [("0s", 0.1), ("5s", 0.005)])
+def test_a_preferred_master_resumes_despite_a_slow_check_or_a_preemption_delay(world, delay, takes_s):
+    a, b = start(world, preemption={"enabled": True, "delay": delay}, health_checks=[PATIENT_CHECK])
+    since = world.now
+    a.service().takes_s = takes_s
+    interrupt(world, a, "carrier", 0.2)
+    world.run(8)
+    assert (world.masters(), b.hook_states(since)) == ("a", [])
+    assert world.client().outage_s(since) < 0.5

@@ -74,6 +74,11 @@ from carp_protocol.settings.config import GroupConfig
 # (CARP.md 1.4, row 3).
 _MULTICAST_TTL = 255
 _LISTEN_INTERVALS = 3
+_CHECK_WAIT_S = 0.2
+"""How long a former master waits for its health checks while a backup could serve instead."""
+_ASKED_CHECK_WAIT_S = 1.0
+"""How long it waits after a backup has asked it to go first."""
+_CHECK_POLL_S = 0.02
 _MISSED_TIMER_S = 0.01
 """A timer that fires more than this late shows that the process was paused."""
 _ELECTION_KINDS = (Kind.ADVERT, Kind.SOLICIT, Kind.NOTICE)
@@ -651,7 +656,8 @@ class Engine:
         member = self._member
         interval_s = member.patient_interval_s(member.timing.interval_s, now)
         self._schedule.start_dead_time(member.timing.interval_s, now)
-        self._schedule.plan(Reason.NOBODY_THERE, now, _LISTEN_INTERVALS * interval_s)
+        ends_at = member.since + _LISTEN_INTERVALS * interval_s
+        self._schedule.plan(Reason.NOBODY_THERE, now, max(0.0, ends_at - now))
         if self._absence.is_unnoticed(now):
             self._advertiser.send_late_bow_out(now)
 
@@ -660,6 +666,16 @@ class Engine:
         self.was_asked = True
         if self._absence.is_unnoticed(now) and self._search.due_at is None:
             self._start_search(now)
+
+    def _wait_for_checks(self, now: float) -> None:
+        """Postpone the takeover of a former master for a moment, and then leave it to a backup."""
+        member = self._member
+        wait_s = _ASKED_CHECK_WAIT_S if self.was_asked else _CHECK_WAIT_S
+        if member.can_serve and now < member.since + wait_s:
+            self._schedule.start_dead_time(member.timing.interval_s, now)
+            self._schedule.plan(Reason.NOBODY_THERE, now, _CHECK_POLL_S)
+        else:
+            self._listen_for_successor(now)
 
     def _start_search(self, now: float) -> None:
         self._search.start(now, goes_first=self._absence.is_interrupted)
@@ -673,7 +689,7 @@ class Engine:
             return
         is_early = reason is Reason.NOBODY_THERE and self._absence.is_unnoticed(now)
         if is_early and (member.hold_off.waits_for_checks or not member.can_serve):
-            self._listen_for_successor(now)
+            self._wait_for_checks(now)
             return
         self._took_over_despite_conflict = bool(self._search.foreign_mac)
         if self._search.foreign_mac:

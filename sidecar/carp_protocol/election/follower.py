@@ -201,8 +201,11 @@ class Follower:
             return
         was_away = member.master is None and member.reason is Reason.LINK_UP
         is_late = member.has_hook and message.rank.fitness is Fitness.UNREACHABLE
-        if member.strict and was_away and is_late and not self._schedule.is_planned:
-            # Both have lost their carriers. The former master goes first when it learns that.
+        # With an advert interface, the sender still has no carrier, and cannot go first.
+        is_more_demoted = member.rank.demotion > message.rank.demotion
+        should_defer = was_away or (is_more_demoted and not member.config.advert_interface)
+        if member.strict and should_defer and is_late and not self._schedule.is_planned:
+            # The former master goes first when it learns that this backup is no better off.
             member.packets.append(member.strict.question(member.rank, now))
             return
         self._schedule.note_vacancy(now, message.peer_id)
