@@ -82,3 +82,11 @@ def test_the_contact_of_one_group_counts_for_a_sync_group_that_has_moved_as_a_wh
     monkeypatch.setattr(contact_probe, "default_gateway", {"eth1": "10.78.0.3"}.get)
     a.cut_power()
     assert 2 < world.until(lambda: resets(b)) < 3.6
+
+
+def test_a_backup_that_is_cut_off_with_half_of_the_idle_neighbors_keeps_holding(world):
+    _, b = start(world)
+    neighbor, _ = add_neighbors(world, 2)
+    world.partition(b, neighbor)
+    run_without_resets(world, 20, b)
+    assert b.has(VIP4)

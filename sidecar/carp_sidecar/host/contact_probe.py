@@ -5,7 +5,7 @@ a quiet network it has to ask, or the first client to send would wait for the wh
 
 It probes the default gateway. The inner interface of a gateway has none, so there it probes the
 last clients that have asked for the MAC of a virtual IP. A backup sees those requests too, because
-they are multicast. A few clients may be cut off together with this host, so half have to answer.
+they are multicast. A few clients may be cut off together with this host, so most have to answer.
 """
 
 import asyncio
@@ -64,6 +64,6 @@ class ContactProbe:
         gateway = default_gateway(interface)
         targets = [gateway] if gateway else list(self._clients)
         self._unanswered = set(targets)
-        self._answers_needed = math.ceil(len(targets) / 2)
+        self._answers_needed = len(targets) // 2 + 1
         for target in targets:
             self._send(target)
