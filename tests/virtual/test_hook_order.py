@@ -353,3 +353,25 @@ def test_a_preferred_master_resumes_despite_a_slow_check_or_a_preemption_delay(w
     world.run(8)
     assert (world.masters(), b.hook_states(since)) == ("a", [])
     assert world.client().outage_s(since) < 0.5
+
+
+@pytest.mark.parametrize("broken, master, outage_s", [("a", "b", 1.5), ("ab", "a", 3.4)])
+def test_a_former_master_whose_check_fails_after_a_restart_of_the_switch_gives_way_only_to_a_healthy_backup(
+    world, broken, master, outage_s
+):
+    a, b = start(world, health_checks=[PATIENT_CHECK])
+    since = world.now
+    sent = a.group()["adverts"]["sent"]
+    for host in (a, b):
+        host.unplug()
+    world.run(0.3)
+    for host in (a, b):
+        host.service().exit_code = int(host.name in broken)
+        host.heal()
+    world.run(2.9)
+    assert a.group()["adverts"]["sent"] - sent < 15
+    for host in (a, b):
+        host.service().exit_code = 0
+    world.run(8)
+    assert [host.name for host in (a, b) if host.takeovers(since)] == [master]
+    assert world.client().outage_s(since) < outage_s

@@ -102,9 +102,13 @@ class Advertiser:
         self._send(self._member.codec.bow_out(self._member.rank, successor_id), now)
         self.due_at = None
 
-    def send_late_bow_out(self, now: float) -> None:
-        """Send the bow-out that a lost carrier has prevented. Its fitness shows that cause."""
-        rank = self._member.rank._replace(fitness=Fitness.UNREACHABLE)
+    def send_late_bow_out(self, now: float, *, is_final: bool) -> None:
+        """Send the bow-out that a lost carrier has prevented. Its fitness shows that cause.
+
+        A backup may answer by asking this member to go first. A final bow-out declines that.
+        """
+        fitness = Fitness.FAILING if is_final else Fitness.UNREACHABLE
+        rank = self._member.rank._replace(fitness=fitness)
         self._send(self._member.codec.bow_out(rank, 0), now)
 
     def is_stalled(self, now: float) -> bool:

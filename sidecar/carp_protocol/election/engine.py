@@ -659,7 +659,7 @@ class Engine:
         ends_at = member.since + _LISTEN_INTERVALS * interval_s
         self._schedule.plan(Reason.NOBODY_THERE, now, max(0.0, ends_at - now))
         if self._absence.is_unnoticed(now):
-            self._advertiser.send_late_bow_out(now)
+            self._advertiser.send_late_bow_out(now, is_final=self.was_asked)
 
     def _receive_search(self, now: float) -> None:
         """Go first as the former master, because another member knows no master either."""

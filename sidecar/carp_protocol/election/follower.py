@@ -208,6 +208,9 @@ class Follower:
             # The former master goes first when it learns that this backup is no better off.
             member.packets.append(member.strict.question(member.rank, now))
             return
+        has_declined = member.has_hook and message.rank.fitness is Fitness.FAILING
+        if was_away and has_declined and member.hold_off.waits_for_checks:
+            return  # The checks of both have yet to pass, so the former master keeps its turn.
         self._schedule.note_vacancy(now, message.peer_id)
         self._absence.receive_bow_out(message.rank, now)
         self.forget_master()
