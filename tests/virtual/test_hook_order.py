@@ -284,12 +284,12 @@ def test_the_hook_waits_for_a_slow_kernel(world):
     assert b.has(VIP4)
 
 
-def test_the_hook_waits_only_for_a_dead_time_for_a_group_that_stays_elsewhere(world):
+def test_the_hook_waits_only_for_an_interval_for_a_group_that_stays_elsewhere(world):
     _, b = start(world, has_second_group=True)
     since = world.now
     b.cut()
     world.until(lambda: b.has(VIP4))
-    assert 3 < world.until(lambda: b.hook_states(since)) < 4
+    assert 1 < world.until(lambda: b.hook_states(since)) < 1.6
     assert "without the addresses of other" in b.log()
 
 
@@ -375,3 +375,21 @@ def test_a_former_master_whose_check_fails_after_a_restart_of_the_switch_gives_w
     world.run(8)
     assert [host.name for host in (a, b) if host.takeovers(since)] == [master]
     assert world.client().outage_s(since) < outage_s
+
+
+def test_a_silent_cut_of_one_link_does_not_delay_the_hook_by_a_second_dead_time(world):
+    a, b = start(world, has_second_group=True)
+    since = world.now
+    a.cut()
+    world.until(lambda: b.has(VIP4))
+    assert world.until(lambda: b.hook_states(since)) < 1.6
+
+
+@pytest.mark.parametrize("phase_s", [0, 0.25, 0.5, 0.75])
+def test_the_hook_waits_for_the_group_that_misses_a_dead_master_last(world, phase_s):
+    a, b = start(world, has_second_group=True)
+    world.run(phase_s)
+    since = world.now
+    a.cut_power()
+    world.until(lambda: b.hook_states(since))
+    assert (b.has(VIP4), b.has(OTHER)) == (True, True)

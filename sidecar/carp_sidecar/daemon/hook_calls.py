@@ -142,6 +142,9 @@ class HookCalls:
         if group.hook and old is State.BACKUP and new is State.MASTER:
             configs = [group, *(runner.config for runner in self._moving_with(group))]
             limit_s = max(map(_dead_time_s, configs)) + _KERNEL_S
+            if Reason(event["reason"]) is Reason.MASTER_TIMED_OUT:
+                # If the whole host is silent, all dead times have begun within one interval.
+                limit_s -= _dead_time_s(group) - group.advertisement_interval_s
             deadline = self._loop.call_later(limit_s, self._stop_waiting, group)
             self._takeovers[group.name] = _Takeover(group, event, deadline)
         elif group.name not in self._takeovers:
