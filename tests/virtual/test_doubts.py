@@ -144,3 +144,16 @@ def test_checks_that_fail_on_all_hosts_after_a_restart_of_the_switch_move_nothin
         world.clock.after(down_s + failing_s, setattr, host.service(), "exit_code", 0)
     world.run(12)
     assert (world.masters(), b.takeovers(since)) == ("a", [])
+
+
+@pytest.mark.parametrize("fields", [{}, {"sync_group": "both"}], ids=["alone", "synced"])
+@pytest.mark.parametrize("demotion, master", [(20, "a"), (21, "b")])
+def test_a_doubt_delays_a_demotion_only_if_the_check_could_outweigh_it(world, fields, demotion, master):
+    check = CHECK | {"demotion": 20, "period": "10s", "failure_threshold": 3}
+    a, b = world.start_group(2, health_checks=[check], **fields)
+    b.service().exit_code = 1
+    interrupt(world, b, "carrier", 0.3)
+    world.run(5)
+    a.request("demote", amount=demotion)
+    world.run(1)
+    assert world.masters() == master

@@ -460,14 +460,17 @@ class Engine:
         """Set whether any group of the sync group has a hook, so that none returns alone."""
         self._member.is_synced_with_hook = has_hook
 
-    def set_doubt(self, is_in_doubt: bool, now: float) -> None:
-        """Set whether this member has yet to learn, after an interruption, if it can serve.
+    def set_doubt(self, doubt: int, now: float) -> None:
+        """Set by how much this member may turn out to be demoted after an interruption.
 
-        A backup in doubt replaces no master that serves clients.
+        From ``FAILING_DEMOTION`` on, it may be unable to serve. A backup in doubt replaces only a
+        master that serves no client, or is worse whatever the outcome.
         """
-        if is_in_doubt == self._member.hold_off.waits_for_checks:
+        hold_off = self._member.hold_off
+        if doubt == hold_off.doubt:
             return
-        self._member.hold_off.waits_for_checks = is_in_doubt
+        hold_off.doubt = doubt
+        hold_off.waits_for_checks = doubt > 0
         if self._member.state is State.BACKUP:
             self._follower.reconsider(now)
 

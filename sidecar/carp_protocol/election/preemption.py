@@ -14,7 +14,7 @@ from carp_protocol.effects import Reason
 from carp_protocol.election.damping import Damping
 from carp_protocol.election.rules import DEMOTED_ADVSKEW
 from carp_protocol.election.sync_group import APART_DEMOTION, UNABLE_DEMOTION
-from carp_protocol.fitness import Fitness, is_fitter
+from carp_protocol.fitness import FAILING_DEMOTION, Fitness, is_fitter
 from carp_protocol.rank import Rank
 from carp_protocol.settings.config import Preemption
 
@@ -142,6 +142,13 @@ class PreemptionHoldOff:
     """A minute after the last but one return of a master."""
     waits_for_checks: bool = False
     """Whether this member has yet to learn if it can serve. ``Engine.set_doubt`` sets it."""
+    doubt: int = 0
+    """By how much it may turn out to be demoted."""
+
+    @property
+    def _is_doubt_minor(self) -> bool:
+        """Whether this member is in doubt about its demotion, but not about its fitness."""
+        return 0 < self.doubt < FAILING_DEMOTION
 
     def ends_at(self, suspension: Suspension, delay_s: float = 0.0) -> float:
         """Return when a suspension ends, which is in the past if it does not apply."""
@@ -289,8 +296,8 @@ class PreemptionHoldOff:
         blocks: dict[Motive, Suspension | None] = {}
         if is_fitter(mine.fitness, master.fitness):
             blocks[Motive.FITNESS] = self.blocking(Motive.FITNESS, now)
-            serves_no_client = is_fitter(Fitness.LIMITED, master.fitness)
-            if serves_no_client and blocks[Motive.FITNESS] is Suspension.CHECKS:
+            is_harmless = self._is_doubt_minor or is_fitter(Fitness.LIMITED, master.fitness)
+            if is_harmless and blocks[Motive.FITNESS] is Suspension.CHECKS:
                 blocks[Motive.FITNESS] = None  # Whatever the checks find, no client loses.
         if is_fitter(master.fitness, mine.fitness) or master.demotion <= mine.demotion:
             return blocks
@@ -323,7 +330,11 @@ class PreemptionHoldOff:
 
         ``own`` is the demotion of this member.
         """
-        if self.blocking(Motive.DEMOTION, now):
+        suspension = self.blocking(Motive.DEMOTION, now)
+        if suspension is Suspension.CHECKS and self._is_doubt_minor:
+            apart = APART_DEMOTION if self.waits_for_first else 0
+            return max(self.successor_demotion, own + self.doubt + apart)
+        if suspension:
             return _ANY_DEMOTION
         # A master that is demoted only because another host has the first group of the sync group
         # must hand over to that host, and not to a third one.

@@ -175,9 +175,9 @@ class SyncGroups:
             runner.engine.hold_off.follow_first_group(is_elsewhere=is_elsewhere)
         amounts = sync_group.shared_demotions(states, interval_s, now)
         _apply_demotions(runners, amounts, shared_fitness(states))
-        is_in_doubt = any(runner.is_in_doubt for runner in runners)
+        doubt = sum(runner.doubt for runner in runners)
         for runner in runners:
-            runner.share_doubt(is_in_doubt)
+            runner.share_doubt(doubt)
         _share_contact(runners)
         _share_clients(runners, now)
 

@@ -27,7 +27,7 @@ from carp_protocol.election.health import HealthStatus, health_demotions, health
 from carp_protocol.election.hold import CONTACT_S
 from carp_protocol.election.ownership import AddressState, Ownership
 from carp_protocol.election.sync_group import SHARED_DEMOTION_NAME
-from carp_protocol.fitness import Fitness
+from carp_protocol.fitness import FAILING_DEMOTION, Fitness
 from carp_protocol.packets.counter import Identity
 from carp_protocol.packets.messages import Origin
 from carp_protocol.settings.config import Fence, GroupConfig
@@ -124,9 +124,9 @@ class GroupRunner:
         self.lowest_address = _lowest_address(config)
         """Orders the groups of a sync group in the same way on all hosts."""
         self._last_sync_state: tuple[object, ...] = ()
-        self.is_in_doubt = False
-        """Whether the health checks or the routes are not confirmed yet after an interruption."""
-        self._is_sync_group_in_doubt = False
+        self.doubt = 0
+        """By how much the health checks and routes that are not confirmed yet could demote it."""
+        self._sync_group_doubt = 0
         self.armed_for: float | None = None
         """The deadline of the group's timer. ``Timers`` maintains it."""
         # Both values are random, so that the periodic work of many groups is spread over time.
@@ -226,7 +226,7 @@ class GroupRunner:
         if not config.sync_group:
             self.engine.set_demotion(SHARED_DEMOTION_NAME, 0, self._now())
             self.engine.hold_off.follow_first_group(is_elsewhere=False)
-            self._is_sync_group_in_doubt = False
+            self._sync_group_doubt = 0
         self.health.update(config.health_checks)
         self._apply_health()
         self.engine.reconfigure(self.config, self._now())
@@ -453,10 +453,10 @@ class GroupRunner:
         self.demote(FENCE, None if lacks_fence else 0)
 
     @contained
-    def share_doubt(self, is_in_doubt: bool) -> None:
-        """Set whether any group of the sync group is in doubt, so that none takes over alone."""
-        if is_in_doubt != self._is_sync_group_in_doubt:
-            self._is_sync_group_in_doubt = is_in_doubt
+    def share_doubt(self, doubt: int) -> None:
+        """Set the doubt of the whole sync group, so that no group takes over alone."""
+        if doubt != self._sync_group_doubt:
+            self._sync_group_doubt = doubt
             self._process()
 
     @contained
@@ -627,10 +627,10 @@ class GroupRunner:
         if self.engine.was_asked:
             # A backup was away too and excuses its failures, so it would only seem healthier.
             self.health.restore_grace()
-        awaits_checks = self.health.is_in_doubt(self.config.required_checks)
-        awaits_routes = self.placement.route_watch.check_doubt()
-        self.is_in_doubt = awaits_checks or awaits_routes
-        self.engine.set_doubt(self.is_in_doubt or self._is_sync_group_in_doubt, self._now())
+        self.doubt = self.health.doubt(self.config.required_checks)
+        if self.placement.route_watch.check_doubt():
+            self.doubt = FAILING_DEMOTION
+        self.engine.set_doubt(max(self.doubt, self._sync_group_doubt), self._now())
 
     def _notify_sync_group(self) -> None:
         """Notify the sync group if something that it depends on has changed.
@@ -644,7 +644,7 @@ class GroupRunner:
             engine.master is None,
             engine.hold_off.refused_until,
             self.placement.lacks_link,
-            self.is_in_doubt,
+            self.doubt,
             engine.demotions.own_fitness,
             *engine.demotions.items(),
         )

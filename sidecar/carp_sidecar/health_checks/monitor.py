@@ -11,8 +11,9 @@ import ssl
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-from carp_protocol.election.health import HealthStatus, Thresholds, health_demotions
+from carp_protocol.election.health import HealthStatus, Thresholds, health_demotions, health_fitness
 from carp_protocol.errors import BadPacket
+from carp_protocol.fitness import FAILING_DEMOTION, Fitness
 from carp_protocol.settings.config import Exec, HealthCheck, HttpGet, LinkUp, Ping, TcpSocket
 from carp_sidecar.health_checks.http import StatusParser, request, server_name
 from carp_sidecar.health_checks.ping import ping
@@ -154,7 +155,7 @@ class HealthChecker:
         spread: Callable[[], float] = random.random,
         phase: float | None = None,
     ) -> None:
-        """``on_standing`` is called when ``standings`` or ``is_in_doubt`` may have changed.
+        """``on_standing`` is called when ``standings`` or ``doubt`` may have changed.
 
         ``spread`` returns a random number between 0 and 1, which delays a check's first attempt.
         With a ``phase`` from 0 to 1, ``ENDPOINT_CHECK`` runs at that point of its period. Groups
@@ -242,10 +243,11 @@ class HealthChecker:
             if state.is_outdated and state.standing in _FAILED:
                 state.wake.set()
 
-    def is_in_doubt(self, required: int) -> bool:
-        """Return whether a check that has no result since ``recheck`` could demote this host.
+    def doubt(self, required: int) -> int:
+        """Return by how much the checks without a result since ``recheck`` could demote this host.
 
-        The doubt ends when the check passes once, or reaches its failure threshold.
+        The result is ``FAILING_DEMOTION`` if they could lower its fitness. The doubt about a check
+        ends when it passes once, or reaches its failure threshold.
         """
         undecided = [
             name
@@ -253,13 +255,18 @@ class HealthChecker:
             if state.is_outdated and state.standing not in _FAILED
         ]
         if not undecided:
-            return False
+            return 0
         at_worst = [
             (state.check, HealthStatus.FAILING if name in undecided else state.standing)
             for name, state in self._states.items()
         ]
         demotions = health_demotions(at_worst, required, demoted=False)
-        return any(demotions[name] != 0 for name in undecided)
+        if all(demotions[name] == 0 for name in undecided):
+            return 0
+        if health_fitness(at_worst, demotions) is not Fitness.ABLE:
+            return FAILING_DEMOTION
+        # With ``required``, checks that have already failed may begin to count too.
+        return sum(demotions[name] or 0 for name in (demotions if required else undecided))
 
     async def close(self) -> None:
         """Stop all checks, and kill their running programs."""
