@@ -157,3 +157,15 @@ def test_a_doubt_delays_a_demotion_only_if_the_check_could_outweigh_it(world, fi
     a.request("demote", amount=demotion)
     world.run(1)
     assert world.masters() == master
+
+
+@pytest.mark.parametrize("change", [{"period": "2s"}, {"name": "renamed"}], ids=str)
+@pytest.mark.parametrize("exit_code, master", [(1, "b"), (0, "a")])
+def test_a_reload_that_changes_a_check_keeps_the_doubt_until_its_result(world, change, exit_code, master):
+    check = TUTORIAL_CHECK | {"timeout": "1s"}
+    a, _ = world.start_group(2, health_checks=[check], **PREEMPTS)
+    since = come_back(world, a, "carrier", exit_code=exit_code, takes_s=0.8)
+    world.run(0.05)
+    a.reload(group(advskew=0, health_checks=[check | change], **PREEMPTS))
+    world.run(15)
+    assert (world.masters(), bool(a.takeovers(since))) == (master, master == "a")

@@ -179,14 +179,18 @@ class HealthChecker:
         check has the status ``new``.
         """
         configured = {check.name: check for check in checks}
-        before = self._previous_statuses(checks)
+        previous = self._previous_states(checks)
         for name in list(self._states):
             if self._states[name].check != configured.get(name):
                 del self._states[name]
                 self._tasks.pop(name).cancel()
         for name, check in configured.items():
             if name not in self._states:
-                state = CheckState(check, before.get(name, new))
+                before = previous.get(name)
+                state = CheckState(check, before.standing if before else new)
+                if before:
+                    state.is_outdated = before.is_outdated
+                    state.recheck_pauses_s = list(before.recheck_pauses_s)
                 self._states[name] = state
                 self._tasks[name] = asyncio.create_task(
                     self._run(state), name=f"health check {name}"
@@ -194,19 +198,19 @@ class HealthChecker:
                 self._tasks[name].add_done_callback(_report_crash)
         self._states = {name: self._states[name] for name in configured}
 
-    def _previous_statuses(self, checks: Sequence[HealthCheck]) -> dict[str, HealthStatus]:
-        """Return the status that each check had, under its present name.
+    def _previous_states(self, checks: Sequence[HealthCheck]) -> dict[str, CheckState]:
+        """Return the state that each check had, under its present name.
 
         A check counts as renamed if one with the same action is gone. Otherwise a reload would let
         a broken host pass for healthy until the renamed check has failed again.
         """
         names = {check.name for check in checks}
-        statuses = {name: state.standing for name, state in self._states.items()}
+        states = dict(self._states)
         dropped = [state for name, state in self._states.items() if name not in names]
         for check, state in itertools.product(checks, dropped):
             if check.action == state.check.action:
-                statuses.setdefault(check.name, state.standing)
-        return statuses
+                states.setdefault(check.name, state)
+        return states
 
     def snapshot(self) -> list[dict[str, Any]]:
         """Return ``health_checks`` of the status document, in the order of the configuration."""
