@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from functools import cache, partial
 from pathlib import Path
 from typing import Any
+from unittest.mock import ANY
 
 import pytest
 
@@ -317,17 +318,15 @@ def test_a_restart_of_the_agent_does_not_disturb_the_groups(cluster: Cluster, me
     assert status["groups"][0]["since"] == before["status"]["groups"][0]["since"]
     assert status["groups"][0]["version"] == "v2"
     member.kill_agent()
-    version = cluster.api.get(CARP_NODE, "a")["metadata"]["resourceVersion"]
+    reported = cluster.api.get(CARP_NODE, "a")["status"]
     loaded = member.sidecar.status()["config"]["loaded"]
     member.start_agent()
     wait_until(
         lambda: member.agent_log().count("the sidecar answers") == 3, LONG_S, "the new agent follows the sidecar"
     )
     time.sleep(1.0)
-    assert cluster.api.get(CARP_NODE, "a")["metadata"]["resourceVersion"] == version, (
-        "nothing changed, so nothing is written"
-    )
-    assert member.sidecar.status()["config"]["loaded"] == loaded, "nor read again"
+    assert cluster.api.get(CARP_NODE, "a")["status"] == reported | {"heartbeat": ANY}, "only the heartbeat is new"
+    assert member.sidecar.status()["config"]["loaded"] == loaded, "the configuration is not read again"
     assert member.sidecar.group()["transitions"] == status["groups"][0]["transitions"]
 
 
