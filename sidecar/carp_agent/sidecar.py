@@ -15,6 +15,13 @@ from carp_agent.client_lists import ClientLists
 from carp_agent.errors import BadResponse, SidecarGone, SidecarRefused
 from carp_agent.poll_schedule import PollSchedule, RateLimiter
 from carp_common.control_connection import Connection
+from carp_common.control_requests import (
+    HandoverRequest,
+    OutdatedRequest,
+    ReloadRequest,
+    StatusRequest,
+    WatchRequest,
+)
 
 _ANSWER_S = 5.0
 """The timeout for a response of the sidecar."""
@@ -61,7 +68,7 @@ def reload(path: str, timeout_s: float = _RELOAD_S) -> tuple[list[str], list[str
     Raises SidecarRefused if it rejects the whole file, and otherwise SidecarGone or BadResponse.
     """
     with ControlConnection(path) as control:
-        response = control.ask(timeout_s, command="reload")
+        response = control.ask(timeout_s, **ReloadRequest(command="reload"))
     _expect_ok(response)
     config = response.get("result")
     if not isinstance(config, dict):
@@ -76,12 +83,9 @@ def handover(path: str, group: str, to: str | None, *, force: bool = False) -> N
 
     Raises SidecarRefused, SidecarGone or BadResponse.
     """
+    request = HandoverRequest(command="handover", group=group, to=to or None, force=force or None)
     with ControlConnection(path) as control:
-        _expect_ok(
-            control.ask(
-                _ANSWER_S, command="handover", group=group, to=to or None, force=force or None
-            )
-        )
+        _expect_ok(control.ask(_ANSWER_S, **request))
 
 
 def set_outdated(path: str, groups: Iterable[str]) -> None:
@@ -89,8 +93,9 @@ def set_outdated(path: str, groups: Iterable[str]) -> None:
 
     Raises SidecarRefused, SidecarGone or BadResponse.
     """
+    request = OutdatedRequest(command="outdated", groups=sorted(groups))
     with ControlConnection(path) as control:
-        _expect_ok(control.ask(_ANSWER_S, command="outdated", groups=sorted(groups)))
+        _expect_ok(control.ask(_ANSWER_S, **request))
 
 
 def _expect_ok(response: dict[str, Any]) -> None:
@@ -166,7 +171,7 @@ class StatusFollower:
 
     def _statuses(self, control: ControlConnection) -> Iterator[None]:
         """Report each status, and yield after it. Only an exception ends this generator."""
-        control.send(command="watch")
+        control.send(**WatchRequest(command="watch"))
         schedule = PollSchedule(self._limiter)
         client_lists = ClientLists()
         # At most one request is outstanding, and None means that there is none. The sidecar
@@ -181,7 +186,7 @@ class StatusFollower:
             else:
                 wait_s = schedule.wait_s(now)
                 if not wait_s:
-                    control.send(command="status")
+                    control.send(**StatusRequest(command="status"))
                     requested_at = now
                     continue
             line = control.read(wait_s)

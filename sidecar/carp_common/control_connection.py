@@ -39,7 +39,7 @@ class Connection(ABC):
         self._socket.close()
 
     def send(self, **fields: Any) -> None:
-        """Send one request. Fields whose value is None are omitted."""
+        """Send a request of ``control_requests.py``. Fields whose value is None are omitted."""
         request = {name: value for name, value in fields.items() if value is not None}
         self._socket.settimeout(self._send_s)
         try:

@@ -11,6 +11,10 @@ from ipaddress import ip_address
 from typing import Any
 
 from carp_common.control_connection import Connection
+from carp_common.control_requests import (
+    WakeRequest,
+    WakeResult,
+)
 from carp_common.detour_view import View, packed
 from carp_detour.forward.drainer import Drainer
 from carp_detour.kernel.access import LINUX, Kernel
@@ -109,10 +113,11 @@ class _Sidecar(Connection):
     """A connection to the sidecar's control socket. Every failure is a ConnectionError."""
 
     def wake(self, addresses: list[str]) -> list[bytes]:
-        response = self.ask(command="wake", addresses=addresses)
+        response = self.ask(**WakeRequest(command="wake", addresses=addresses))
         if not response.get("ok"):
             raise ConnectionError(f"the sidecar has refused: {response.get('error')}")
-        return list(map(packed, response["result"]["addresses"]))
+        result: WakeResult = response["result"]
+        return list(map(packed, result["addresses"]))
 
     def _unreachable(self, error: OSError | ValueError) -> Exception:
         return ConnectionError(f"the sidecar cannot be reached at {self._path} ({error})")

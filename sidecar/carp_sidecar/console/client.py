@@ -14,6 +14,16 @@ from collections import deque
 from typing import Any
 
 from carp_common.control_connection import Connection
+from carp_common.control_requests import (
+    ControlRequest,
+    DemoteRequest,
+    HandoverRequest,
+    ReloadRequest,
+    ResignRequest,
+    StatusRequest,
+    UndemoteRequest,
+    WatchRequest,
+)
 from carp_common.output import json_text, printable
 from carp_protocol.errors import CarpError
 from carp_protocol.reason import Reason
@@ -119,7 +129,7 @@ def _use_colour() -> bool:
 def status(arguments: Namespace) -> int:
     """Print the table of all groups, or one group in detail."""
     with Client(arguments.socket) as client:
-        document = client.request(command="status", group=arguments.group)
+        document = client.request(**StatusRequest(command="status", group=arguments.group))
     if arguments.output == "json":
         _print_json(document)
     elif arguments.output == "name":
@@ -155,20 +165,28 @@ def _print_overview(document: dict[str, Any], *, wide: bool) -> None:
 
 def act(arguments: Namespace) -> int:
     """Run ``demote``, ``undemote`` or ``resign``, and print a confirmation."""
-    fields: dict[str, Any] = {"command": arguments.command, "group": arguments.group}
     if arguments.command == "demote":
-        fields |= {"amount": arguments.amount, "exclude": arguments.exclude or None}
-        if arguments.output != "json":
-            return _demote(arguments, fields)
-    return _run_command(
-        arguments, fields, {"undemote": "not demoted by hand any more", "resign": "resigned"}
-    )
+        return _demote(arguments)
+    if arguments.command == "resign":
+        return _run_command(
+            arguments, ResignRequest(command="resign", group=arguments.group), "resigned"
+        )
+    request = UndemoteRequest(command="undemote", group=arguments.group)
+    return _run_command(arguments, request, "not demoted by hand any more")
 
 
-def _demote(arguments: Namespace, fields: dict[str, Any]) -> int:
+def _demote(arguments: Namespace) -> int:
     """Demote this host, and print which addresses will move."""
+    request = DemoteRequest(
+        command="demote",
+        group=arguments.group,
+        amount=arguments.amount,
+        exclude=arguments.exclude or None,
+    )
+    if arguments.output == "json":
+        return _run_command(arguments, request, "demoted")
     before = _groups_if_known(arguments.socket)
-    code = _run_command(arguments, fields, {"demote": "demoted"})
+    code = _run_command(arguments, request, "demoted")
     _print(*demotion_effects(arguments.group, before, _groups_if_known(arguments.socket)))
     return code
 
@@ -189,8 +207,12 @@ def reload(arguments: Namespace) -> int:
     The exit code is 2 if the file has problems, as it is for ``check``.
     """
     with Client(arguments.socket) as client:
-        response = client.ask(_RELOAD_TIMEOUT_S, command="reload")
-        running = len(client.request(command="status")["groups"]) if response.get("ok") else 0
+        response = client.ask(_RELOAD_TIMEOUT_S, **ReloadRequest(command="reload"))
+        running = (
+            len(client.request(**StatusRequest(command="status"))["groups"])
+            if response.get("ok")
+            else 0
+        )
     if arguments.output == "json":
         _print_json(response)
     problems = response.get("problems", [])
@@ -205,39 +227,34 @@ def reload(arguments: Namespace) -> int:
     return 2
 
 
-def _run_command(
-    arguments: Namespace, fields: dict[str, Any], confirmations: dict[str, str]
-) -> int:
-    """Send the request ``fields``, and print the JSON response or the command's confirmation."""
+def _run_command(arguments: Namespace, request: ControlRequest, confirmation: str) -> int:
+    """Send the request, and print the JSON response or the confirmation."""
     timeout_s = (
         _PREPARE_TIMEOUT_S if arguments.command in {"handover", "demote"} else _RESPONSE_TIMEOUT_S
     )
     with Client(arguments.socket) as client:
-        response = client.ask(timeout_s, **fields)
+        response = client.ask(timeout_s, **request)
     if arguments.output == "json":
         _print_json(response)
         return 0 if response.get("ok") else 1
     result_of(response)
     subject = "all groups" if arguments.group == "*" else arguments.group
-    _print(f"{subject}: {confirmations[arguments.command]}")
+    _print(f"{subject}: {confirmation}")
     return 0
 
 
 def handover(arguments: Namespace) -> int:
     """Hand a group over to another member, and wait until this host is no longer its master."""
-    fields = {
-        "command": "handover",
-        "group": arguments.group,
-        "to": arguments.to,
-        "force": arguments.force or None,
-    }
+    request = HandoverRequest(
+        command="handover", group=arguments.group, to=arguments.to, force=arguments.force or None
+    )
     if arguments.no_wait or arguments.output == "json":
-        return _run_command(arguments, fields, {"handover": "handover begun"})
+        return _run_command(arguments, request, "handover begun")
     with Client(arguments.socket) as client:
         before = _groups(client, arguments.group)
         masters = [name for name, group in before.items() if group["state"] == "MASTER"]
         # The response says only that the handover has begun.
-        result_of(client.ask(_PREPARE_TIMEOUT_S, **fields))
+        result_of(client.ask(_PREPARE_TIMEOUT_S, **request))
         after = _wait_until_settled(client, arguments.group, before, masters)
         if any(before[name].get("mode") == "Compatible" for name in masters):
             # A BSD host takes over at once, whatever its priority. We report the master that
@@ -267,7 +284,9 @@ def _wait_until_settled(
 
 
 def _groups(client: Client, group: str) -> dict[str, dict[str, Any]]:
-    document = client.request(command="status", group=None if group == "*" else group)
+    document = client.request(
+        **StatusRequest(command="status", group=None if group == "*" else group)
+    )
     return {entry["name"]: entry for entry in document["groups"]}
 
 
@@ -303,7 +322,7 @@ def _describe_handover(group: dict[str, Any]) -> str:
 def watch(arguments: Namespace) -> int:
     """Show changes until interrupted, as a live table on a terminal and otherwise as lines."""
     with Client(arguments.socket) as client:
-        document = client.request(command="watch")
+        document = client.request(**WatchRequest(command="watch"))
         if arguments.output == "json":
             _print(json_text(document))
         elif sys.stdout.isatty():
@@ -325,7 +344,7 @@ def _watch_live(client: Client, document: dict[str, Any], *, wide: bool) -> None
     while True:
         drawn_lines = _draw(document, changes, drawn_lines, wide=wide)
         line = client.read(_REDRAW_S)
-        client.send(command="status")
+        client.send(**StatusRequest(command="status"))
         while line is None or "event" in line:
             if line is not None:
                 changes.append(views.change_line(line))

@@ -16,8 +16,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapp
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any, Protocol, cast
 
+from carp_common.control_requests import FIELDS, ControlRequest, DemoteRequest, WakeResult
 from carp_common.logs import log_event
 from carp_protocol.errors import CarpError
 from carp_protocol.rank import MAX_DEMOTION
@@ -47,19 +48,6 @@ _GROUPS_AT_ONCE = 8
 """For how many groups we build the status before the event loop may handle packets again."""
 SOCKET_PATH_BYTES = 107
 """The longest path of a Unix socket. On Linux, sun_path has 108 bytes including the final NUL."""
-
-_FIELDS = {
-    "status": {"group"},
-    "watch": set(),
-    "reload": set(),
-    "handover": {"group", "to", "force"},
-    "demote": {"group", "amount", "exclude"},
-    "undemote": {"group"},
-    "resign": {"group"},
-    "wake": {"addresses"},
-    "outdated": {"groups"},
-}
-"""The commands, each with the fields that its request may have."""
 
 _log = logging.getLogger(__name__)
 
@@ -169,25 +157,33 @@ def parse_request_untrusted(line: bytes) -> Request:
         ) from error
     if not isinstance(document, dict):
         raise BadRequest('the request is not a JSON object; write for example {"command":"status"}')
-    command = document.pop("command", None)
-    if not isinstance(command, str) or command not in _FIELDS:
+    command = document.get("command")
+    if not isinstance(command, str) or command not in FIELDS:
         raise BadRequest(
-            f"there is no command {_quote(command)}; the commands are {', '.join(_FIELDS)}"
+            f"there is no command {_quote(command)}; the commands are {', '.join(FIELDS)}"
         )
-    if unknown := sorted(set(document) - _FIELDS[command]):
-        known = ", ".join(sorted(_FIELDS[command])) or "none"
+    if unknown := sorted(set(document) - FIELDS[command] - {"command"}):
+        known = ", ".join(sorted(FIELDS[command])) or "none"
         raise BadRequest(f"{command} has no field {_quote(unknown[0])}; its fields: {known}")
-    group = _optional_text(document, "group")
-    amount = _amount(document) if command == "demote" else None
-    return Request(
-        command,
-        None if group == "*" else group,
-        _optional_text(document, "to"),
-        amount,
-        _flag(document, "force"),
-        _addresses(document) if command == "wake" else (),
-        _groups(document) if command == "outdated" else frozenset(),
-    )
+    return _validate(cast(ControlRequest, document))
+
+
+def _validate(request: ControlRequest) -> Request:
+    """Check the values of a request, of which only the command and the field names are checked."""
+    name = _optional_text("group", request.get("group"))
+    group = None if name == "*" else name
+    match request["command"]:
+        case "handover":
+            to = _optional_text("to", request.get("to"))
+            return Request("handover", group, to, force=_flag("force", request.get("force", False)))
+        case "demote":
+            return Request("demote", group, amount=_amount(request))
+        case "wake":
+            return Request("wake", addresses=_addresses(request.get("addresses")))
+        case "outdated":
+            return Request("outdated", groups=_groups(request.get("groups")))
+        case _:
+            return Request(request["command"], group)
 
 
 def _quote(value: object) -> str:
@@ -195,28 +191,26 @@ def _quote(value: object) -> str:
     return text if len(text) <= 60 else text[:57] + "..."
 
 
-def _optional_text(document: dict[str, Any], name: str) -> str | None:
-    value = document.get(name)
+def _optional_text(name: str, value: object) -> str | None:
     if value is not None and (not isinstance(value, str) or not value):
         raise BadRequest(f"{name} is {_quote(value)}; it must be a text that is not empty")
     return value
 
 
-def _flag(document: dict[str, Any], name: str) -> bool:
-    value = document.get(name, False)
+def _flag(name: str, value: object) -> bool:
     if not isinstance(value, bool):
         raise BadRequest(f"{name} is {_quote(value)}; it must be true or false")
     return value
 
 
-def _amount(document: dict[str, Any]) -> int | None:
-    exclude = _flag(document, "exclude")
-    if exclude and "amount" in document:
+def _amount(request: DemoteRequest) -> int | None:
+    exclude = _flag("exclude", request.get("exclude", False))
+    if exclude and "amount" in request:
         raise BadRequest(
             "amount and exclude are both given; "
             "a group is demoted by an amount or taken out of the election"
         )
-    amount = document.get("amount", DEFAULT_DEMOTION)
+    amount = request.get("amount", DEFAULT_DEMOTION)
     if type(amount) is not int or not 1 <= amount <= MAX_DEMOTION:
         raise BadRequest(
             f"amount is {_quote(amount)}; it must be a number from 1 to {MAX_DEMOTION}"
@@ -224,15 +218,13 @@ def _amount(document: dict[str, Any]) -> int | None:
     return None if exclude else amount
 
 
-def _groups(document: dict[str, Any]) -> frozenset[str]:
-    names = document.get("groups")
+def _groups(names: list[str] | None) -> frozenset[str]:
     if not isinstance(names, list) or not all(isinstance(name, str) for name in names):
         raise BadRequest(f"groups is {_quote(names)}; it must be a list of names")
     return frozenset(names)
 
 
-def _addresses(document: dict[str, Any]) -> _Addresses:
-    texts = document.get("addresses")
+def _addresses(texts: list[str] | None) -> _Addresses:
     if not isinstance(texts, list) or len(texts) > _MAX_ADDRESSES:
         raise BadRequest(
             f"addresses is {_quote(texts)}; it must be a list of at most {_MAX_ADDRESSES} addresses"
@@ -428,7 +420,7 @@ class ControlSocket:
                     return {"ok": True, "result": self._daemon.status()}
                 case "wake":
                     covered = [str(address) for address in self._wake(request.addresses)]
-                    return {"ok": True, "result": {"addresses": covered}}
+                    return {"ok": True, "result": WakeResult(addresses=covered)}
                 case "reload":
                     return await self._reload()
                 case _:

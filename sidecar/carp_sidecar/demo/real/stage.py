@@ -18,6 +18,10 @@ from collections.abc import Iterator
 from importlib.util import find_spec
 from pathlib import Path
 
+from carp_common.control_requests import (
+    HandoverRequest,
+    WatchRequest,
+)
 from carp_sidecar.console.client import Client, CommandFailed, result_of
 from carp_sidecar.demo.real.client import pinging
 from carp_sidecar.demo.real.host import Host
@@ -166,7 +170,9 @@ class _RealStage(Stage):
         """Record the state changes of a sidecar until it exits."""
         status = self.story.hosts[name]
         with contextlib.suppress(CommandFailed), sidecar:
-            for group in result_of(sidecar.ask(TIMEOUT_S, command="watch"))["groups"]:
+            for group in result_of(sidecar.ask(TIMEOUT_S, **WatchRequest(command="watch")))[
+                "groups"
+            ]:
                 status.state = group["state"]
                 self.story.tell(name, f"{group['state']}: {describe_reason(group['reason'])}")
             while True:
@@ -190,7 +196,7 @@ class _RealStage(Stage):
 
     def hand_over(self, name: str) -> None:
         with self._hosts[name].connect() as sidecar:
-            answer = sidecar.ask(TIMEOUT_S, command="handover", group=GROUP)
+            answer = sidecar.ask(TIMEOUT_S, **HandoverRequest(command="handover", group=GROUP))
         if not answer["ok"]:
             self.story.tell(name, answer["error"])
 

@@ -1,0 +1,103 @@
+"""Declares the requests of the sidecar's control socket, for its clients and for its server.
+
+A client builds a request from its type, so that the type checker knows the fields::
+
+    connection.ask(**WakeRequest(command="wake", addresses=["192.0.2.1"]))
+
+The client omits a field whose value is None. A request without ``group`` concerns all groups.
+To add a command, declare it here, list it in ``ControlRequest``, and handle it in
+``carp_sidecar/console/control.py``. The manual describes each under "The control socket".
+"""
+
+from typing import Literal, NotRequired, TypedDict, get_args
+
+
+class StatusRequest(TypedDict):
+    """Asks for the status."""
+
+    command: Literal["status"]
+    group: NotRequired[str | None]
+
+
+class WatchRequest(TypedDict):
+    """Asks for the status, and subscribes to all later events."""
+
+    command: Literal["watch"]
+
+
+class ReloadRequest(TypedDict):
+    """Makes the sidecar read its configuration again. The result is ``config`` of the status."""
+
+    command: Literal["reload"]
+
+
+class HandoverRequest(TypedDict):
+    """Makes a master pass its addresses to the member ``to``, or to the best backup."""
+
+    command: Literal["handover"]
+    group: NotRequired[str | None]
+    to: NotRequired[str | None]
+    force: NotRequired[bool | None]
+
+
+class DemoteRequest(TypedDict):
+    """Demotes the host by ``amount``, or excludes it from the election."""
+
+    command: Literal["demote"]
+    group: NotRequired[str | None]
+    amount: NotRequired[int | None]
+    exclude: NotRequired[bool | None]
+
+
+class UndemoteRequest(TypedDict):
+    """Undoes ``demote`` and ``resign``."""
+
+    command: Literal["undemote"]
+    group: NotRequired[str | None]
+
+
+class ResignRequest(TypedDict):
+    """Takes the host out of the election without waiting for a successor."""
+
+    command: Literal["resign"]
+    group: NotRequired[str | None]
+
+
+class WakeRequest(TypedDict):
+    """Makes the sidecar wake the clients of these virtual IPs."""
+
+    command: Literal["wake"]
+    addresses: list[str]
+
+
+class WakeResult(TypedDict):
+    """The virtual IPs of a ``WakeRequest`` for which the sidecar has a client list."""
+
+    addresses: list[str]
+
+
+class OutdatedRequest(TypedDict):
+    """Demotes the host as out of date in these groups, and in no others."""
+
+    command: Literal["outdated"]
+    groups: list[str]
+
+
+ControlRequest = (
+    StatusRequest
+    | WatchRequest
+    | ReloadRequest
+    | HandoverRequest
+    | DemoteRequest
+    | UndemoteRequest
+    | ResignRequest
+    | WakeRequest
+    | OutdatedRequest
+)
+
+FIELDS: dict[str, set[str]] = {
+    command: request.__annotations__.keys() - {"command"}
+    for request in get_args(ControlRequest)
+    for command in get_args(request.__annotations__["command"])
+}
+"""The commands, each with the other fields that its request may have."""
