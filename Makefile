@@ -32,16 +32,16 @@ demo: ## watch an address survive the failure of its host (half a minute, needs 
 
 cluster: $(VENV)/.all programs cluster-programs ## start a Kubernetes cluster of three nodes with kubecarp (root; without micromamba, the first run builds Kubernetes)
 	@$(PROVIDE)
-	@PYTHONPATH=operator:sidecar:tests $(PY) -m lab.cluster_command up $(CNI_OPTIONS)
+	@PYTHONPATH=operator:sidecar:tests $(PY) -m lab.clusters.cluster_command up $(CNI_OPTIONS)
 
 cluster-down: ## stop that cluster
-	@PYTHONPATH=operator:sidecar:tests $(PY) -m lab.cluster_command down
+	@PYTHONPATH=operator:sidecar:tests $(PY) -m lab.clusters.cluster_command down
 
 cluster-shell: ## open a shell on a client of that cluster, with kubectl
-	@PYTHONPATH=operator:sidecar:tests $(PY) -m lab.cluster_command shell
+	@PYTHONPATH=operator:sidecar:tests $(PY) -m lab.clusters.cluster_command shell
 
 cluster-kill cluster-boot: ## cut or restore the power of a node: NODE=node-1
-	@PYTHONPATH=operator:sidecar:tests $(PY) -m lab.cluster_command $(@:cluster-%=%) $(NODE)
+	@PYTHONPATH=operator:sidecar:tests $(PY) -m lab.clusters.cluster_command $(@:cluster-%=%) $(NODE)
 
 ## Test
 
@@ -123,7 +123,7 @@ pages: $(VENV)/.all ## write the pages of docs/ that are made from code
 
 pictures: $(VENV)/.all programs ## take the screenshots in the documentation again (root)
 	@tests/setup.sh programs chromium
-	@PYTHONPATH=operator:sidecar:tests $(PY) -m lab.failover_page
+	@PYTHONPATH=operator:sidecar:tests $(PY) -m lab.hosts.failover_page
 
 site: $(VENV)/.all ## build the documentation as a website in build/site, and check the links of pages, messages, alerts and chart
 	@rm -rf build/pages && mkdir -p build/pages

@@ -15,7 +15,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
-from lab.machine import NEW as NEW_MACHINE
+from lab.machines.machine import NEW as NEW_MACHINE
 from tools.programs import CONTROL_PLANE, NO_TRAEFIK, PROGRAMS, find, provide_traefik
 
 # Deadlines and the check for slow generators look at the wall clock, so a busy machine would fail them.
@@ -91,7 +91,7 @@ def _no_ipv6() -> str:
 
 
 def _no_machines() -> str:
-    """Why no machine of its own (lab.machine) can be made here."""
+    """Why no machine of its own (lab.machines.machine) can be made here."""
     try:
         done = subprocess.run(
             [*NEW_MACHINE, "mount", "-t", "proc", "proc", "/proc"], capture_output=True, timeout=10, check=False

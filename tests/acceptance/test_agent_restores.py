@@ -7,8 +7,8 @@ import pytest
 from carp_agent.kube import resource_cache
 from carp_agent.kube.kubeapi import ApiHealth, Connection, Server
 from carp_agent.kube.resource_cache import ResourceCache
-from lab.control_plane import LOCAL_SERVER, ControlPlane
-from lab.namespace import become_root
+from lab.hosts.namespace import become_root
+from lab.kube.control_plane import LOCAL_SERVER, ControlPlane
 
 pytestmark = [pytest.mark.needs("netns", "kubernetes"), pytest.mark.slow]
 

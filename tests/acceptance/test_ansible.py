@@ -8,10 +8,10 @@ import subprocess
 
 import pytest
 
-from lab.debian import debian
-from lab.network import Lab
-from lab.sidecar import VIP4
-from lab.systemd import Systemd
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import VIP4
+from lab.hosts.systemd import Systemd
+from lab.machines.debian import debian
 from tools.release import ROOT, write_host_packages
 
 pytestmark = [pytest.mark.needs("machines", "mmdebstrap", "dpkg-deb", "ansible-playbook"), pytest.mark.timeout(1800)]

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-import lab.package_in_qemu
-from lab.debian_arm64 import run_shell
+from lab.machines.debian_arm64 import run_shell
+from lab.programs import package_in_qemu
 from tools.release import write_host_packages
 
 LIMIT_S = 1800
@@ -14,7 +14,7 @@ LIMIT_S = 1800
 SCRIPT = """
 dpkg --install --force-depends /opt/kubecarp.deb
 echo "passed: installation"
-PYTHONPATH=/usr/lib/kubecarp:/opt python3 -u -m lab.package_in_qemu
+PYTHONPATH=/usr/lib/kubecarp:/opt python3 -u -m lab.programs.package_in_qemu
 """
 
 pytestmark = [
@@ -25,7 +25,7 @@ pytestmark = [
 
 def test_the_debian_package_installs_and_two_hosts_fail_over(tmp_path):
     files = tmp_path / "files"
-    shutil.copytree(Path(lab.package_in_qemu.__file__).parent, files / "lab")
+    shutil.copytree(Path(package_in_qemu.__file__).parents[1], files / "lab")
     shutil.copy(write_host_packages(tmp_path / "dist").debian_package, files / "kubecarp.deb")
     said = run_shell(SCRIPT, files, tmp_path, LIMIT_S)
     print(said)

@@ -8,16 +8,16 @@ from pathlib import Path
 
 import pytest
 
-from lab import bad_days
-from lab.bad_days import Day, addresses, firewall, sentences, status, wait_well
-from lab.control_plane import ADDRESS, PORT
-from lab.groups import GROUP
-from lab.image import KUBECARP
-from lab.namespace import wait_until
-from lab.real_cluster import NAMESPACE, READY_S, RELEASE, RealCluster
-from lab.services import POOL, SERVICE, assigned, service
-from lab.survival import forget_failed_requests, hand_over
-from lab.web_server import ask, group_of, web_service
+from lab.clusters import bad_days
+from lab.clusters.bad_days import Day, addresses, firewall, sentences, status, wait_well
+from lab.clusters.image import KUBECARP
+from lab.clusters.real_cluster import NAMESPACE, READY_S, RELEASE, RealCluster
+from lab.clusters.survival import forget_failed_requests, hand_over
+from lab.hosts.namespace import wait_until
+from lab.kube.control_plane import ADDRESS, PORT
+from lab.kube.groups import GROUP
+from lab.kube.services import POOL, SERVICE, assigned, service
+from lab.traffic.web_server import ask, group_of, web_service
 
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah", "cc"),

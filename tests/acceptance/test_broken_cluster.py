@@ -7,12 +7,12 @@ import time
 
 import pytest
 
-from lab.groups import CARP_NODE, GROUP
-from lab.namespace import wait_until
-from lab.real_cluster import NAMESPACE, READY_S, RELEASE, RealCluster
-from lab.services import POOL, SERVICE, assigned, carp_pool
-from lab.survival import kubectl_carp
-from lab.web_server import PORT, ask, group_of, wait_served, web_server, web_service
+from lab.clusters.real_cluster import NAMESPACE, READY_S, RELEASE, RealCluster
+from lab.clusters.survival import kubectl_carp
+from lab.hosts.namespace import wait_until
+from lab.kube.groups import CARP_NODE, GROUP
+from lab.kube.services import POOL, SERVICE, assigned, carp_pool
+from lab.traffic.web_server import PORT, ask, group_of, wait_served, web_server, web_service
 
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"),

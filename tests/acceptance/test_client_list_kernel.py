@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from lab import silent_clients_in_qemu
-from lab.debian_kernel import run_python
-from lab.sidecar import SOURCES
+from lab.hosts.sidecar import SOURCES
+from lab.machines.debian_kernel import run_python
+from lab.programs import silent_clients_in_qemu
 
 LIMIT_S = 900
 
@@ -16,7 +16,7 @@ LIMIT_S = 900
 @pytest.mark.parametrize("release", [11, 12], ids=["Linux 5.10", "Linux 6.1"])
 def test_silent_clients_are_reset_and_sockets_closed_on_debians_kernel(tmp_path, release):
     program = Path(silent_clients_in_qemu.__file__)
-    said = run_python(program, tmp_path, f"{SOURCES}:{program.parents[1]}", LIMIT_S, release=release)
+    said = run_python(program, tmp_path, f"{SOURCES}:{program.parents[2]}", LIMIT_S, release=release)
     print(said)
     assert "passed: handover" in said, said
     assert "passed: death" in said, said

@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from lab.detour_comparison import FAULTS, case_of, compare, observe
+from lab.hosts.detour_comparison import FAULTS, case_of, compare, observe
 
 pytestmark = [pytest.mark.needs("netns", "nft"), pytest.mark.timing]
 

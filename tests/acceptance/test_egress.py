@@ -8,22 +8,22 @@ import time
 import pytest
 
 from carp_detour.egress.proofs import PATIENCE_S
-from lab import cluster_egress as egress
-from lab import survival
-from lab.alarms import no_alarms
-from lab.cluster_egress import SERVERS, VIPS, callers, egress_service, wait_sources, watching
-from lab.connections import SILENCE_S, new_socket
+from lab.clusters import cluster_egress as egress
+from lab.clusters import survival
+from lab.clusters.alarms import no_alarms
+from lab.clusters.cluster_egress import SERVERS, VIPS, callers, egress_service, wait_sources, watching
+from lab.clusters.image import released_image
+from lab.clusters.node import CTR, GATEWAY
+from lab.clusters.pod_network import Masquerading, ingress_policy, kube_router
+from lab.clusters.real_cluster import NAMESPACE, READY_S, RELEASE, VIP, RealCluster
 from lab.documentation import code_blocks
-from lab.egress import firewall
-from lab.image import released_image
-from lab.namespace import wait_until
-from lab.node import CTR, GATEWAY
-from lab.pod_network import Masquerading, ingress_policy, kube_router
-from lab.real_cluster import NAMESPACE, READY_S, RELEASE, VIP, RealCluster
+from lab.hosts.egress import firewall
+from lab.hosts.namespace import wait_until
+from lab.kube.services import SERVICE, assigned
 from lab.released import unpack
-from lab.services import SERVICE, assigned
-from lab.source_server import OPEN, source_of
-from lab.web_server import PORT, wait_served, wait_web_servers
+from lab.traffic.connections import SILENCE_S, new_socket
+from lab.traffic.source_server import OPEN, source_of
+from lab.traffic.web_server import PORT, wait_served, wait_web_servers
 
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah", "promtool"),

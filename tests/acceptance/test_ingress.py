@@ -6,7 +6,7 @@ import pytest
 
 from bench.cluster_contenders import CONTENDERS
 from bench.cluster_ingress import INGRESS
-from lab.real_cluster import RealCluster
+from lab.clusters.real_cluster import RealCluster
 
 pytestmark = [
     pytest.mark.needs(

@@ -5,14 +5,14 @@ import time
 
 import pytest
 
-from lab import ingress, ingress_guide, stacked_faults, survival
-from lab.image import program_image
-from lab.namespace import wait_until
-from lab.node import CTR
-from lab.real_cluster import READY_S, VIP
-from lab.stacked_cluster import StackedCluster, retry
-from lab.stacked_faults import WATCH_S
-from lab.web_server import web_service
+from lab.clusters import ingress, ingress_guide, stacked_faults, survival
+from lab.clusters.image import program_image
+from lab.clusters.node import CTR
+from lab.clusters.real_cluster import READY_S, VIP
+from lab.clusters.stacked_cluster import StackedCluster, retry
+from lab.clusters.stacked_faults import WATCH_S
+from lab.hosts.namespace import wait_until
+from lab.traffic.web_server import web_service
 from tools.programs import provide_traefik
 
 pytestmark = [

@@ -5,10 +5,9 @@ from pathlib import Path
 
 import pytest
 
-import lab.interface_kinds
-import lab.without_ipv6
-from lab.debian_kernel import run_python
-from lab.sidecar import SOURCES
+from lab.hosts.sidecar import SOURCES
+from lab.machines.debian_kernel import run_python
+from lab.programs import interface_kinds, without_ipv6
 
 LIMIT_S = 900
 """It took 96 s on one processor. The first run also downloads the kernel, 70 MB."""
@@ -17,14 +16,14 @@ pytestmark = [pytest.mark.needs("qemu-system-x86_64", "apt-get"), pytest.mark.ti
 
 
 def test_an_address_moves_on_every_kind_of_interface(tmp_path: Path) -> None:
-    program = Path(lab.interface_kinds.__file__)
-    said = run_python(program, tmp_path, f"{SOURCES}:{program.parents[1]}", LIMIT_S)
+    program = Path(interface_kinds.__file__)
+    said = run_python(program, tmp_path, f"{SOURCES}:{program.parents[2]}", LIMIT_S)
     results = [json.loads(line) for line in said.splitlines() if line.startswith("{")]
-    assert {one["kind"]: one["problem"] for one in results} == dict.fromkeys(lab.interface_kinds.KINDS, ""), said
+    assert {one["kind"]: one["problem"] for one in results} == dict.fromkeys(interface_kinds.KINDS, ""), said
 
 
 def test_addresses_move_on_a_kernel_without_ipv6(tmp_path: Path) -> None:
-    program = Path(lab.without_ipv6.__file__)
-    said = run_python(program, tmp_path, f"{SOURCES}:{program.parents[1]}", LIMIT_S, "ipv6.disable=1")
+    program = Path(without_ipv6.__file__)
+    said = run_python(program, tmp_path, f"{SOURCES}:{program.parents[2]}", LIMIT_S, "ipv6.disable=1")
     assert "virtual answers\ninterface answers\n" in said, said
     assert "Traceback" not in said

@@ -8,16 +8,16 @@ import re
 
 import pytest
 
-from lab import stacked_faults
+from lab.clusters import stacked_faults
+from lab.clusters.kubeadm import API_ADDRESS, adapt_to_lab
+from lab.clusters.real_cluster import READY_S, VIP
+from lab.clusters.stacked_cluster import StackedCluster, retry
+from lab.clusters.stacked_faults import SOON_S
 from lab.documentation import code_blocks
-from lab.kubeadm import API_ADDRESS, adapt_to_lab
-from lab.manifests import condition
-from lab.namespace import wait_until
-from lab.real_cluster import READY_S, VIP
-from lab.services import SERVICE, addresses_of, assignment, carp_pool
-from lab.stacked_cluster import StackedCluster, retry
-from lab.stacked_faults import SOON_S
-from lab.web_server import wait_web_servers, web_service
+from lab.fakes.manifests import condition
+from lab.hosts.namespace import wait_until
+from lab.kube.services import SERVICE, addresses_of, assignment, carp_pool
+from lab.traffic.web_server import wait_web_servers, web_service
 
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "kubeadm", "helm4", "containerd", "buildah", "curl"),

@@ -10,11 +10,11 @@ import pytest
 from carp_operator.api.crds import CRDS
 from carp_operator.api.pod import read_pod
 from carp_operator.marks.marker import _mark_body
-from lab.control_plane import ControlPlane
-from lab.kube_client import PATCHES, ApiError
-from lab.marks import add_nodes, add_ready_pod, add_service, marked_pods, report, set_ready, wait_marking
-from lab.namespace import become_root, wait_until
-from lab.operator_process import NAMESPACE, Operator
+from lab.hosts.namespace import become_root, wait_until
+from lab.kube.control_plane import ControlPlane
+from lab.kube.kube_client import PATCHES, ApiError
+from lab.kube.marks import add_nodes, add_ready_pod, add_service, marked_pods, report, set_ready, wait_marking
+from lab.kube.operator_process import NAMESPACE, Operator
 
 pytestmark = [pytest.mark.needs("netns", "kubernetes"), pytest.mark.timeout(400)]
 

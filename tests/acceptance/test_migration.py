@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from bench.cluster_contenders import CONTENDERS
+from lab.clusters.real_cluster import READY_S, VIP, RealCluster
 from lab.documentation import code_blocks
-from lab.groups import GROUP
-from lab.prober import Prober
-from lab.real_cluster import READY_S, VIP, RealCluster
-from lab.services import SERVICE, addresses_of, assignment, carp_pool
+from lab.kube.groups import GROUP
+from lab.kube.services import SERVICE, addresses_of, assignment, carp_pool
+from lab.traffic.prober import Prober
 
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"),

@@ -5,14 +5,14 @@ import time
 
 import pytest
 
-from lab import one_pod
-from lab.bad_days import status
-from lab.cluster_faults import FAULTS
-from lab.connections import NewConnections, OpenConnections
-from lab.namespace import wait_until
-from lab.real_cluster import READY_S, RealCluster
-from lab.services import SERVICE, assigned, carp_pool
-from lab.web_server import ask, group_of, wait_web_servers, web_server, web_service
+from lab.clusters import one_pod
+from lab.clusters.bad_days import status
+from lab.clusters.cluster_faults import FAULTS
+from lab.clusters.real_cluster import READY_S, RealCluster
+from lab.hosts.namespace import wait_until
+from lab.kube.services import SERVICE, assigned, carp_pool
+from lab.traffic.connections import NewConnections, OpenConnections
+from lab.traffic.web_server import ask, group_of, wait_web_servers, web_server, web_service
 
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"),

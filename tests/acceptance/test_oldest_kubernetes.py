@@ -6,13 +6,13 @@ import time
 import pytest
 import yaml
 
-from lab.alarms import no_alarms
-from lab.connections import NewConnections, OpenConnections
-from lab.namespace import wait_until
-from lab.real_cluster import CHART, NAMESPACE, READY_S, RELEASE, RealCluster
-from lab.services import assigned, carp_pool
-from lab.survival import hand_over, kubectl_carp, power_off, wait_all_pods, wait_detours
-from lab.web_server import ask, wait_served, wait_web_servers, web_server, web_service
+from lab.clusters.alarms import no_alarms
+from lab.clusters.real_cluster import CHART, NAMESPACE, READY_S, RELEASE, RealCluster
+from lab.clusters.survival import hand_over, kubectl_carp, power_off, wait_all_pods, wait_detours
+from lab.hosts.namespace import wait_until
+from lab.kube.services import assigned, carp_pool
+from lab.traffic.connections import NewConnections, OpenConnections
+from lab.traffic.web_server import ask, wait_served, wait_web_servers, web_server, web_service
 from tools.programs import from_conda_forge
 
 pytestmark = [

@@ -8,11 +8,11 @@ import subprocess
 import pytest
 
 from carp_sidecar import __version__
-from lab.debian import debian
-from lab.namespace import wait_until
-from lab.network import Lab
-from lab.sidecar import VIP4
-from lab.systemd import NAME, Systemd
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import VIP4
+from lab.hosts.systemd import NAME, Systemd
+from lab.machines.debian import debian
 from tools.release import write_host_packages
 
 pytestmark = [pytest.mark.needs("dpkg-deb", "rpmbuild"), pytest.mark.timeout(900)]

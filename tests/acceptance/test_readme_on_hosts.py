@@ -5,13 +5,13 @@ import shutil
 
 import pytest
 
-from lab.debian import debian
 from lab.documentation import code_blocks
-from lab.namespace import LabError, wait_until
-from lab.network import Lab
-from lab.prober import Prober
-from lab.sidecar import VIP4
-from lab.systemd import Systemd
+from lab.hosts.namespace import LabError, wait_until
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import VIP4
+from lab.hosts.systemd import Systemd
+from lab.machines.debian import debian
+from lab.traffic.prober import Prober
 from tools.release import write_host_packages
 
 pytestmark = [pytest.mark.needs("machines", "mmdebstrap", "dpkg-deb"), pytest.mark.timeout(900)]

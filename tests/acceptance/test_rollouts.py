@@ -6,13 +6,13 @@ from itertools import pairwise
 
 import pytest
 
-from lab import bad_days
-from lab.bad_days import Day, firewall, sentences, status, wait_well
-from lab.control_plane import PORT
-from lab.manifests import condition
-from lab.namespace import wait_until
-from lab.real_cluster import NAMESPACE, READY_S, RELEASE, RealCluster
-from lab.survival import forget_failed_requests
+from lab.clusters import bad_days
+from lab.clusters.bad_days import Day, firewall, sentences, status, wait_well
+from lab.clusters.real_cluster import NAMESPACE, READY_S, RELEASE, RealCluster
+from lab.clusters.survival import forget_failed_requests
+from lab.fakes.manifests import condition
+from lab.hosts.namespace import wait_until
+from lab.kube.control_plane import PORT
 
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"),

@@ -4,9 +4,9 @@ import contextlib
 
 import pytest
 
-from lab.alarms import no_alarms
-from lab.manifests import carp_group
-from lab.real_cluster import NAMESPACE, READY_S, VIP, RealCluster
+from lab.clusters.alarms import no_alarms
+from lab.clusters.real_cluster import NAMESPACE, READY_S, VIP, RealCluster
+from lab.fakes.manifests import carp_group
 
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah", "promtool"),

@@ -7,9 +7,9 @@ import pytest
 
 from bench.soak_cluster import PROBE_PORT, Cluster
 from bench.soak_samples import KERNEL, net_rows, sample
-from lab.namespace import LabError, wait_until
-from lab.network import Lab
-from lab.sidecar import Sidecar
+from lab.hosts.namespace import LabError, wait_until
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import Sidecar
 
 pytestmark = pytest.mark.needs("netns", "nft")
 

@@ -7,14 +7,14 @@ from collections import Counter, defaultdict
 
 import pytest
 
-from lab import on_and_off
-from lab.on_and_off import OFF, ON, POLICIES, deployment, losses, pods, settle, wait_pods
-from lab.pod_network import Masquerading
-from lab.real_cluster import NAMESPACE, READY_S, RealCluster
-from lab.services import carp_pool
-from lab.spread import narrow_downloads
-from lab.survival import kubectl_carp
-from lab.web_server import PORT, group_of
+from lab.clusters import on_and_off
+from lab.clusters.on_and_off import OFF, ON, POLICIES, deployment, losses, pods, settle, wait_pods
+from lab.clusters.pod_network import Masquerading
+from lab.clusters.real_cluster import NAMESPACE, READY_S, RealCluster
+from lab.clusters.spread import narrow_downloads
+from lab.clusters.survival import kubectl_carp
+from lab.kube.services import carp_pool
+from lab.traffic.web_server import PORT, group_of
 
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"),

@@ -8,12 +8,12 @@ import time
 
 import pytest
 
-from lab.alarms import no_alarms
-from lab.namespace import wait_until
-from lab.real_cluster import NAMESPACE, READY_S, RealCluster
-from lab.services import SERVICE, assigned, carp_pool
-from lab.survival import kubectl_carp
-from lab.web_server import ask, web_server, web_service
+from lab.clusters.alarms import no_alarms
+from lab.clusters.real_cluster import NAMESPACE, READY_S, RealCluster
+from lab.clusters.survival import kubectl_carp
+from lab.hosts.namespace import wait_until
+from lab.kube.services import SERVICE, assigned, carp_pool
+from lab.traffic.web_server import ask, web_server, web_service
 
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah", "promtool"),

@@ -3,8 +3,8 @@
 import pytest
 
 from lab.chromium import look_at
-from lab.failover_page import failover_page
-from lab.network import Lab
+from lab.hosts.failover_page import failover_page
+from lab.hosts.network import Lab
 
 pytestmark = pytest.mark.needs("netns", "chromium")
 

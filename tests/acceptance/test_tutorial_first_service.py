@@ -14,14 +14,14 @@ from pathlib import Path
 
 import pytest
 
+from lab.clusters.image import KUBECARP
+from lab.clusters.node import CTR
+from lab.clusters.real_cluster import RealCluster
+from lab.clusters.survival import detour
 from lab.documentation import ROOT, code_blocks
-from lab.image import KUBECARP
-from lab.namespace import wait_until
-from lab.node import CTR
-from lab.real_cluster import RealCluster
-from lab.services import assigned
-from lab.survival import detour
-from lab.web_server import connect
+from lab.hosts.namespace import wait_until
+from lab.kube.services import assigned
+from lab.traffic.web_server import connect
 from tools.programs import find
 
 pytestmark = [

@@ -5,12 +5,12 @@ import shutil
 
 import pytest
 
-from lab.debian import debian
 from lab.documentation import code_blocks
-from lab.namespace import wait_until
-from lab.network import Lab
-from lab.sidecar import VIP4
-from lab.systemd import Systemd
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import VIP4
+from lab.hosts.systemd import Systemd
+from lab.machines.debian import debian
 from tools.release import write_host_packages
 
 pytestmark = [pytest.mark.needs("machines", "mmdebstrap", "dpkg-deb", "curl"), pytest.mark.timeout(900)]

@@ -10,8 +10,8 @@ from chart.helm import NAMESPACE, RELEASE, HelmError, one_of
 from chart.test_install import MONITORING, install, upgrade
 from chart.test_render import containers
 from chart.test_upgrades import EXEC_CHECK, metrics_ports
-from lab.kube_fixtures import api, control_plane, shared_control_plane
-from lab.manifests import carp_group
+from lab.fakes.manifests import carp_group
+from lab.kube.kube_fixtures import api, control_plane, shared_control_plane
 from lab.released import RELEASES, unpack
 
 pytestmark = pytest.mark.needs("netns", "kubernetes")

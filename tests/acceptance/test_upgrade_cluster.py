@@ -5,18 +5,18 @@ import contextlib
 import pytest
 import yaml
 
-from lab.alarms import no_alarms
-from lab.connections import OpenConnections
-from lab.image import released_image
-from lab.manifests import carp_group
-from lab.namespace import wait_until
-from lab.prober import Prober
-from lab.real_cluster import NAMESPACE, READY_S, RELEASE, VIP, RealCluster
+from lab.clusters.alarms import no_alarms
+from lab.clusters.image import released_image
+from lab.clusters.real_cluster import NAMESPACE, READY_S, RELEASE, VIP, RealCluster
+from lab.clusters.spread import wait_spread
+from lab.clusters.survival import detour, wait_all_pods
+from lab.fakes.manifests import carp_group
+from lab.hosts.namespace import wait_until
+from lab.kube.services import assigned, carp_pool
 from lab.released import RELEASES, unpack
-from lab.services import assigned, carp_pool
-from lab.spread import wait_spread
-from lab.survival import detour, wait_all_pods
-from lab.web_server import wait_served, wait_web_servers, web_server, web_service
+from lab.traffic.connections import OpenConnections
+from lab.traffic.prober import Prober
+from lab.traffic.web_server import wait_served, wait_web_servers, web_server, web_service
 
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "helm4", "containerd", "buildah", "promtool"),

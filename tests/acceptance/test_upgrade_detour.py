@@ -5,11 +5,11 @@ import time
 import pytest
 
 from carp_detour.departure import DEPARTURE_FILE, REPLACED
-from lab.connections import OpenConnections
-from lab.detour import SOURCES
-from lab.detour_setups import Setup, running
+from lab.hosts.detour import SOURCES
+from lab.hosts.detour_setups import Setup, running
+from lab.hosts.sidecar import VIP4
 from lab.released import RELEASES, unpack
-from lab.sidecar import VIP4
+from lab.traffic.connections import OpenConnections
 
 pytestmark = [pytest.mark.needs("netns", "nft"), pytest.mark.timeout(300)]
 

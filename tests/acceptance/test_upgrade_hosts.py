@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from lab.namespace import wait_until
-from lab.network import Lab
-from lab.prober import Prober
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import VIP4, Sidecar, wait_single_master
 from lab.released import RELEASES, unpack
-from lab.sidecar import VIP4, Sidecar, wait_single_master
+from lab.traffic.prober import Prober
 
 pytestmark = [pytest.mark.needs("netns", "nft"), pytest.mark.timeout(600)]
 

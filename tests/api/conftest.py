@@ -7,11 +7,11 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from lab.control_plane import ControlPlane
-from lab.groups import CARP_NODE, INTERFACES, NODES
-from lab.kube_fixtures import api, control_plane, crds, lab, shared_control_plane
-from lab.operator_process import NAMESPACE, Operator
-from lab.stub_agents import StubAgents
+from lab.kube.control_plane import ControlPlane
+from lab.kube.groups import CARP_NODE, INTERFACES, NODES
+from lab.kube.kube_fixtures import api, control_plane, crds, lab, shared_control_plane
+from lab.kube.operator_process import NAMESPACE, Operator
+from lab.kube.stub_agents import StubAgents
 
 PORTS = itertools.count(9200)
 

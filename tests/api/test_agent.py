@@ -17,16 +17,16 @@ from unittest.mock import ANY
 import pytest
 
 from carp_common.times import read_time, write_time
-from lab.cluster import ROOT, Cluster, KubeMember
-from lab.control_plane import ControlPlane
-from lab.groups import CARP_NODE
-from lab.kube_client import LONG_S, Json, KubeClient
-from lab.namespace import wait_until
-from lab.network import Lab
-from lab.operator_process import NAMESPACE
-from lab.pod import AGENT
-from lab.sealing import seal_keys
-from lab.sidecar import KEY, VIP4
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Lab
+from lab.hosts.pod import AGENT
+from lab.hosts.sidecar import KEY, VIP4
+from lab.kube.cluster import ROOT, Cluster, KubeMember
+from lab.kube.control_plane import ControlPlane
+from lab.kube.groups import CARP_NODE
+from lab.kube.kube_client import LONG_S, Json, KubeClient
+from lab.kube.operator_process import NAMESPACE
+from lab.kube.sealing import seal_keys
 
 pytestmark = pytest.mark.needs("netns", "kubernetes", "helm4")
 

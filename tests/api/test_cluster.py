@@ -9,16 +9,16 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from lab.cluster import Cluster, KubeMember
-from lab.control_plane import ControlPlane
-from lab.groups import CARP_NODE, EVENT, GROUP, SECRET, entries, ready, reasons_of_events, wait_condition
-from lab.kube_client import LONG_S, Json
-from lab.manifests import carp_group, condition
-from lab.namespace import wait_until
-from lab.network import Lab
-from lab.operator_process import NAMESPACE
-from lab.prober import Prober
-from lab.sidecar import PLANNED, VIP4, VIP6
+from lab.fakes.manifests import carp_group, condition
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import PLANNED, VIP4, VIP6
+from lab.kube.cluster import Cluster, KubeMember
+from lab.kube.control_plane import ControlPlane
+from lab.kube.groups import CARP_NODE, EVENT, GROUP, SECRET, entries, ready, reasons_of_events, wait_condition
+from lab.kube.kube_client import LONG_S, Json
+from lab.kube.operator_process import NAMESPACE
+from lab.traffic.prober import Prober
 
 pytestmark = pytest.mark.needs("netns", "kubernetes", "helm4")
 

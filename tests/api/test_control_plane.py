@@ -4,8 +4,8 @@ import os
 
 import pytest
 
-from lab.control_plane import ControlPlane
-from lab.kube_client import KubeClient
+from lab.kube.control_plane import ControlPlane
+from lab.kube.kube_client import KubeClient
 from tools import programs
 
 pytestmark = pytest.mark.needs("netns", "kubernetes")

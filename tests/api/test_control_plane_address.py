@@ -5,13 +5,13 @@ import contextlib
 import pytest
 
 from chart.helm import CHART, RELEASE, Helm
-from lab.control_plane import LOCAL_SERVER, ControlPlane
-from lab.groups import GROUP, INTERFACES, NODES
-from lab.namespace import wait_until
-from lab.operator_process import NAMESPACE, Operator
-from lab.pki import kubeconfig
-from lab.services import POOL, SERVICE, addresses_of, assigned, assignment, carp_pool, service
-from lab.stub_agents import StubAgents
+from lab.hosts.namespace import wait_until
+from lab.kube.control_plane import LOCAL_SERVER, ControlPlane
+from lab.kube.groups import GROUP, INTERFACES, NODES
+from lab.kube.operator_process import NAMESPACE, Operator
+from lab.kube.pki import kubeconfig
+from lab.kube.services import POOL, SERVICE, addresses_of, assigned, assignment, carp_pool, service
+from lab.kube.stub_agents import StubAgents
 
 pytestmark = [pytest.mark.acceptance, pytest.mark.needs("netns", "kubernetes", "helm4"), pytest.mark.timeout(600)]
 

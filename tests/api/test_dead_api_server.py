@@ -6,11 +6,11 @@ import time
 import pytest
 
 from carp_operator.api.crds import CRDS
-from lab.control_plane import PORT, ControlPlane
-from lab.marks import add_nodes, add_ready_pod, add_service, marked_pods, report, wait_marking
-from lab.namespace import wait_until
-from lab.operator_process import NAMESPACE, Operator
-from lab.pki import kubeconfig
+from lab.hosts.namespace import wait_until
+from lab.kube.control_plane import PORT, ControlPlane
+from lab.kube.marks import add_nodes, add_ready_pod, add_service, marked_pods, report, wait_marking
+from lab.kube.operator_process import NAMESPACE, Operator
+from lab.kube.pki import kubeconfig
 
 pytestmark = [pytest.mark.acceptance, pytest.mark.needs("netns", "kubernetes", "nft"), pytest.mark.timeout(600)]
 

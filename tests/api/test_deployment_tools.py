@@ -11,9 +11,9 @@ import pytest
 import yaml
 
 from chart.helm import Helm, HelmError
-from lab.groups import GROUP, NODES
-from lab.manifests import carp_group, condition
-from lab.services import POOL, assigned, carp_pool, service
+from lab.fakes.manifests import carp_group, condition
+from lab.kube.groups import GROUP, NODES
+from lab.kube.services import POOL, assigned, carp_pool, service
 
 pytestmark = pytest.mark.needs("netns", "kubernetes", "helm4", "lua5.1")
 

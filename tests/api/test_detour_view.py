@@ -7,11 +7,11 @@ import pytest
 
 from carp_common.detour_view import VIEW_FILE, Host, decode_untrusted
 from carp_operator.api.names import RESET_AFTER_LABEL
-from lab.cluster import Cluster, rights
-from lab.endpoint_slices import endpoint, endpoint_slice, publish, service
-from lab.groups import CARP_NODE
-from lab.kube_client import LONG_S
-from lab.namespace import wait_until
+from lab.fakes.endpoint_slices import endpoint, endpoint_slice, publish, service
+from lab.hosts.namespace import wait_until
+from lab.kube.cluster import Cluster, rights
+from lab.kube.groups import CARP_NODE
+from lab.kube.kube_client import LONG_S
 
 pytestmark = pytest.mark.needs("netns", "kubernetes", "helm4")
 

@@ -8,11 +8,11 @@ import pytest
 from carp_common.egress import GRANT_CONDITION
 from carp_common.egress_file import EGRESS_FILE
 from carp_operator.api.names import EGRESS_ANNOTATION, EGRESS_CONDITION
-from lab.cluster import Cluster
-from lab.endpoint_slices import endpoint, selected_slice
-from lab.namespace import wait_until
-from lab.services import SERVICE, carp_pool, service
-from lab.sidecar import ENVIRONMENT, VIP4
+from lab.fakes.endpoint_slices import endpoint, selected_slice
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import ENVIRONMENT, VIP4
+from lab.kube.cluster import Cluster
+from lab.kube.services import SERVICE, carp_pool, service
 
 pytestmark = pytest.mark.needs("netns", "nft", "kubernetes", "helm4")
 

@@ -4,12 +4,12 @@ import contextlib
 
 import pytest
 
-from lab.control_plane import ControlPlane
 from lab.documentation import code_blocks
-from lab.groups import GROUP, INTERFACES, wait_ready
-from lab.namespace import become_root
-from lab.services import SERVICE, addresses_of, assigned, carp_pool, service
-from lab.stub_agents import StubAgents
+from lab.hosts.namespace import become_root
+from lab.kube.control_plane import ControlPlane
+from lab.kube.groups import GROUP, INTERFACES, wait_ready
+from lab.kube.services import SERVICE, addresses_of, assigned, carp_pool, service
+from lab.kube.stub_agents import StubAgents
 from tools import programs
 
 pytestmark = [pytest.mark.needs("netns", "kubernetes"), pytest.mark.acceptance]

@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from lab import ingress, ingress_guide
-from lab.control_plane import LOCAL_SERVER, READY_S, ControlPlane
-from lab.endpoint_slices import endpoint, endpoint_slice
-from lab.namespace import become_root, wait_until
-from lab.pki import kubeconfig
-from lab.real_cluster import VIP
-from lab.services import SERVICE
+from lab.clusters import ingress, ingress_guide
+from lab.clusters.real_cluster import VIP
+from lab.fakes.endpoint_slices import endpoint, endpoint_slice
+from lab.hosts.namespace import become_root, wait_until
+from lab.kube.control_plane import LOCAL_SERVER, READY_S, ControlPlane
+from lab.kube.pki import kubeconfig
+from lab.kube.services import SERVICE
 from tools.programs import find, provide_traefik
 
 pytestmark = [pytest.mark.needs("netns", "kubernetes", "traefik"), pytest.mark.acceptance, pytest.mark.timeout(600)]

@@ -11,11 +11,11 @@ from typing import Any
 
 import pytest
 
-from lab.control_plane import ControlPlane
-from lab.groups import CARP_NODE, GROUP, NODES, entries, ready, wait_condition
-from lab.kube_client import Json, KubeClient
-from lab.operator_process import NAMESPACE
-from lab.stub_agents import StubAgents
+from lab.kube.control_plane import ControlPlane
+from lab.kube.groups import CARP_NODE, GROUP, NODES, entries, ready, wait_condition
+from lab.kube.kube_client import Json, KubeClient
+from lab.kube.operator_process import NAMESPACE
+from lab.kube.stub_agents import StubAgents
 from tools import programs
 
 pytestmark = pytest.mark.needs("netns", "kubernetes")

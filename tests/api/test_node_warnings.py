@@ -4,10 +4,10 @@ import contextlib
 
 import pytest
 
-from lab.cluster import Cluster
-from lab.groups import CARP_NODE, GROUP
-from lab.manifests import carp_group
-from lab.sidecar import VIP4
+from lab.fakes.manifests import carp_group
+from lab.hosts.sidecar import VIP4
+from lab.kube.cluster import Cluster
+from lab.kube.groups import CARP_NODE, GROUP
 
 pytestmark = [pytest.mark.acceptance, pytest.mark.needs("netns", "nft", "kubernetes"), pytest.mark.timeout(600)]
 pytestmark.append(pytest.mark.timing)

@@ -4,14 +4,14 @@ Events.
 
 import pytest
 
-from lab.control_plane import ControlPlane
-from lab.groups import CARP_NODE, GROUP, NODES, SECRET, entries, ready, reasons_of_events, wait_condition
-from lab.kube_client import LONG_S, Json, KubeClient
-from lab.manifests import REFUSED_LATER, RefusedLater, carp_group, condition
-from lab.namespace import wait_until
-from lab.objects import secret
-from lab.operator_process import NAMESPACE, Operator
-from lab.stub_agents import StubAgents
+from lab.fakes.manifests import REFUSED_LATER, RefusedLater, carp_group, condition
+from lab.hosts.namespace import wait_until
+from lab.kube.control_plane import ControlPlane
+from lab.kube.groups import CARP_NODE, GROUP, NODES, SECRET, entries, ready, reasons_of_events, wait_condition
+from lab.kube.kube_client import LONG_S, Json, KubeClient
+from lab.kube.objects import secret
+from lab.kube.operator_process import NAMESPACE, Operator
+from lab.kube.stub_agents import StubAgents
 
 pytestmark = pytest.mark.needs("netns", "kubernetes")
 

@@ -11,16 +11,16 @@ from collections.abc import Callable
 
 import pytest
 
-from lab.control_plane import ControlPlane
-from lab.crashing_operator import EXIT_CODE, LAST_WORDS
-from lab.groups import CARP_NODE, GROUP, SECRET, entries, ready, reasons_of_events, wait_condition
-from lab.kube_client import LONG_S, KubeClient
-from lab.manifests import carp_group, condition
-from lab.namespace import LabError, wait_until
-from lab.objects import secret
-from lab.operator_process import CRASHING, NAMESPACE, Operator
-from lab.services import SERVICE, addresses_of, assigned, carp_pool, service
-from lab.stub_agents import StubAgents
+from lab.fakes.manifests import carp_group, condition
+from lab.hosts.namespace import LabError, wait_until
+from lab.kube.control_plane import ControlPlane
+from lab.kube.groups import CARP_NODE, GROUP, SECRET, entries, ready, reasons_of_events, wait_condition
+from lab.kube.kube_client import LONG_S, KubeClient
+from lab.kube.objects import secret
+from lab.kube.operator_process import CRASHING, NAMESPACE, Operator
+from lab.kube.services import SERVICE, addresses_of, assigned, carp_pool, service
+from lab.kube.stub_agents import StubAgents
+from lab.programs.crashing_operator import EXIT_CODE, LAST_WORDS
 
 pytestmark = pytest.mark.needs("netns", "kubernetes")
 

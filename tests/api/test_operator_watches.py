@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from lab.control_plane import LOCAL_SERVER, ControlPlane
-from lab.groups import GROUP, wait_condition
-from lab.kube_client import LONG_S, Json
-from lab.manifests import carp_group
-from lab.namespace import LabError, become_root, wait_until
-from lab.operator_process import NAMESPACE, Operator
-from lab.pki import kubeconfig
+from lab.fakes.manifests import carp_group
+from lab.hosts.namespace import LabError, become_root, wait_until
+from lab.kube.control_plane import LOCAL_SERVER, ControlPlane
+from lab.kube.groups import GROUP, wait_condition
+from lab.kube.kube_client import LONG_S, Json
+from lab.kube.operator_process import NAMESPACE, Operator
+from lab.kube.pki import kubeconfig
 
 pytestmark = pytest.mark.needs("netns", "kubernetes")
 

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from lab.control_plane import ControlPlane
-from lab.kube_client import KubeClient
-from lab.manifests import REFUSED_AT_APPLY, REFUSED_CHANGES, Refused, carp_group
-from lab.namespace import LabError
+from lab.fakes.manifests import REFUSED_AT_APPLY, REFUSED_CHANGES, Refused, carp_group
+from lab.hosts.namespace import LabError
+from lab.kube.control_plane import ControlPlane
+from lab.kube.kube_client import KubeClient
 
 pytestmark = pytest.mark.needs("netns", "kubernetes")
 

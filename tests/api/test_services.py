@@ -2,12 +2,12 @@
 
 import pytest
 
-from lab.groups import CARP_NODE, GROUP, NODES, wait_ready
-from lab.kube_client import LONG_S, Json, KubeClient
-from lab.namespace import wait_until
-from lab.operator_process import Operator
-from lab.services import POOL, SERVICE, addresses_of, assigned, assignment, carp_pool, service
-from lab.stub_agents import StubAgents
+from lab.hosts.namespace import wait_until
+from lab.kube.groups import CARP_NODE, GROUP, NODES, wait_ready
+from lab.kube.kube_client import LONG_S, Json, KubeClient
+from lab.kube.operator_process import Operator
+from lab.kube.services import POOL, SERVICE, addresses_of, assigned, assignment, carp_pool, service
+from lab.kube.stub_agents import StubAgents
 
 pytestmark = pytest.mark.needs("netns", "kubernetes")
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from lab.groups import CARP_NODE, GROUP, NODES, wait_ready
-from lab.kube_client import PATCHES, ApiError
-from lab.services import POOL, SERVICE, assigned, assignment, carp_pool, service
+from lab.kube.groups import CARP_NODE, GROUP, NODES, wait_ready
+from lab.kube.kube_client import PATCHES, ApiError
+from lab.kube.services import POOL, SERVICE, assigned, assignment, carp_pool, service
 
 pytestmark = pytest.mark.needs("netns", "kubernetes")
 

@@ -10,11 +10,11 @@ import pytest
 from carp_operator.cli.main import main
 from carp_operator.cli.moves.control_plane import StaticSidecar
 from carp_operator.cli.session import Session
-from lab.control_plane import ControlPlane
 from lab.fixtures import real_root
-from lab.network import Lab
-from lab.pod import StaticPod
-from lab.sidecar import KEY, wait_single_master
+from lab.hosts.network import Lab
+from lab.hosts.pod import StaticPod
+from lab.hosts.sidecar import KEY, wait_single_master
+from lab.kube.control_plane import ControlPlane
 
 __all__ = ["real_root"]
 

@@ -5,8 +5,8 @@ import time
 import pytest
 
 from carp_operator.api.names import LAST_ADDRESSES_ANNOTATION
-from lab.namespace import wait_until
-from lab.services import SERVICE, assigned, carp_pool, service
+from lab.hosts.namespace import wait_until
+from lab.kube.services import SERVICE, assigned, carp_pool, service
 
 pytestmark = [pytest.mark.acceptance, pytest.mark.needs("netns", "kubernetes"), pytest.mark.timeout(300)]
 

@@ -11,13 +11,13 @@ from carp_operator.api.group_schema import group_crd
 from carp_operator.api.names import FIELD_MANAGER
 from carp_operator.api.node_schema import node_crd
 from carp_operator.kube.bodies import status_body
-from lab.control_plane import ControlPlane
-from lab.groups import CARP_NODE, GROUP, entries, ready, wait_condition
-from lab.kube_client import LONG_S, Json, KubeClient
-from lab.manifests import carp_group, condition
-from lab.namespace import LabError, wait_until
-from lab.operator_process import Operator
-from lab.stub_agents import StubAgents
+from lab.fakes.manifests import carp_group, condition
+from lab.hosts.namespace import LabError, wait_until
+from lab.kube.control_plane import ControlPlane
+from lab.kube.groups import CARP_NODE, GROUP, entries, ready, wait_condition
+from lab.kube.kube_client import LONG_S, Json, KubeClient
+from lab.kube.operator_process import Operator
+from lab.kube.stub_agents import StubAgents
 
 pytestmark = pytest.mark.needs("netns", "kubernetes")
 

@@ -28,11 +28,11 @@ from carp_operator.controller.cache import Cache, Kind
 from carp_operator.controller.watch import relist
 from carp_operator.kube.api import Api
 from carp_operator.marks.pods import choose_pods
-from lab.endpoint_slices import endpoint, endpoint_slice, service
-from lab.namespace import wait_until
-from lab.objects import node
-from lab.pki import Authority, kubeconfig
-from lab.service_world import ServiceWorld
+from lab.fakes.endpoint_slices import endpoint, endpoint_slice, service
+from lab.fakes.service_world import ServiceWorld
+from lab.hosts.namespace import wait_until
+from lab.kube.objects import node
+from lab.kube.pki import Authority, kubeconfig
 
 SERVICES = 1000
 GROUPS = 32

@@ -19,14 +19,14 @@ from typing import Any
 
 from bench import results
 from carp_operator.api.crds import CRDS
-from lab.cluster import Cluster
-from lab.control_plane import ControlPlane
+from lab.fakes.manifests import carp_group
 from lab.fixtures import simple_lab
-from lab.groups import GROUP, wait_condition
-from lab.manifests import carp_group
-from lab.namespace import wait_until
-from lab.prober import Prober
-from lab.sidecar import VIP4
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import VIP4
+from lab.kube.cluster import Cluster
+from lab.kube.control_plane import ControlPlane
+from lab.kube.groups import GROUP, wait_condition
+from lab.traffic.prober import Prober
 from tools.programs import find
 
 RUNS = 20

@@ -42,13 +42,13 @@ from bench.cluster_spread import SPREAD
 from bench.cluster_stacked import STACKED
 from bench.cluster_survival import SURVIVAL
 from bench.cluster_table import Shape, Table
-from lab.cluster_faults import FAULTS, suffer
-from lab.cni_plugins import choose_network
-from lab.manifests import carp_group
-from lab.namespace import LabError
-from lab.pod_network import DualStack, Masquerading, PodNetwork, WithPolicies
-from lab.real_cluster import VIP, RealCluster
-from lab.stacked_cluster import StackedCluster
+from lab.clusters.cluster_faults import FAULTS, suffer
+from lab.clusters.cni_plugins import choose_network
+from lab.clusters.pod_network import DualStack, Masquerading, PodNetwork, WithPolicies
+from lab.clusters.real_cluster import VIP, RealCluster
+from lab.clusters.stacked_cluster import StackedCluster
+from lab.fakes.manifests import carp_group
+from lab.hosts.namespace import LabError
 from tools.programs import NO_TRAEFIK, build, provide_traefik
 
 RUNS = 5

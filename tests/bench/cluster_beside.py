@@ -13,9 +13,9 @@ from ipaddress import IPv4Address
 from typing import Any
 
 from bench.cluster_contenders import Contender
-from lab.namespace import LabError
-from lab.prober import Prober, ProbeResult
-from lab.real_cluster import VIP, RealCluster
+from lab.clusters.real_cluster import VIP, RealCluster
+from lab.hosts.namespace import LabError
+from lab.traffic.prober import Prober, ProbeResult
 
 QUESTION_MS, KNOCK_MS = 10.0, 5.0
 PORT = 80

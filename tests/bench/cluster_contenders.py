@@ -12,13 +12,13 @@ from typing import Any
 
 import yaml
 
-from lab.image import program_image
-from lab.kube_client import Json
-from lab.namespace import LabError, wait_until
-from lab.prober import Prober
-from lab.real_cluster import NAMESPACE, READY_S, VIP, RealCluster
-from lab.services import carp_pool
-from lab.web_server import group_of, wait_served, wait_web_servers, web_server, web_service
+from lab.clusters.image import program_image
+from lab.clusters.real_cluster import NAMESPACE, READY_S, VIP, RealCluster
+from lab.hosts.namespace import LabError, wait_until
+from lab.kube.kube_client import Json
+from lab.kube.services import carp_pool
+from lab.traffic.prober import Prober
+from lab.traffic.web_server import group_of, wait_served, wait_web_servers, web_server, web_service
 from tools.programs import find, source, version
 
 APPLY_S = 60.0

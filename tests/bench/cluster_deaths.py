@@ -4,10 +4,10 @@ import random
 import time
 
 from bench.cluster_table import another, failures
-from lab import survival
-from lab.connections import NewConnections
-from lab.keep_alive import KeepAliveClients
-from lab.real_cluster import VIP
+from lab.clusters import survival
+from lab.clusters.real_cluster import VIP
+from lab.traffic.connections import NewConnections
+from lab.traffic.keep_alive import KeepAliveClients
 
 WAITS_S = 1.0
 """A client that has had no answer for a second is not back yet."""

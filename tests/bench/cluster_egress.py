@@ -11,15 +11,15 @@ from itertools import pairwise
 
 from bench.cluster_survival import drain, upgrade
 from bench.cluster_table import Row, Shape, Table, another
-from lab import cluster_egress as egress
-from lab import survival
-from lab.cluster_egress import JOB_VIPS, SERVERS, VIPS, callers, outside_server, watching
-from lab.connections import SILENCE_S, new_socket
-from lab.namespace import wait_until
-from lab.real_cluster import READY_S, VIP
-from lab.services import SERVICE
-from lab.source_server import NEW_PER_S, OPEN
-from lab.spread import slow_ports
+from lab.clusters import cluster_egress as egress
+from lab.clusters import survival
+from lab.clusters.cluster_egress import JOB_VIPS, SERVERS, VIPS, callers, outside_server, watching
+from lab.clusters.real_cluster import READY_S, VIP
+from lab.clusters.spread import slow_ports
+from lab.hosts.namespace import wait_until
+from lab.kube.services import SERVICE
+from lab.traffic.connections import SILENCE_S, new_socket
+from lab.traffic.source_server import NEW_PER_S, OPEN
 
 DEATH_S = {"kubecarp": 12.0, "kube-vip": 25.0}
 """Longer than kubecarp waits for its probes, and than kube-vip needs to take over a Lease."""
@@ -143,7 +143,7 @@ def _transfer_mbit(pod, listener, direction):
         with listener.accept()[0] as server:
             server.settimeout(SILENCE_S)
             sender, receiver = (client, server) if direction == "upload" else (server, client)
-            sender.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, b"reno")  # as lab.web_server does
+            sender.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, b"reno")  # as lab.traffic.web_server does
             began = time.monotonic()
             sent = pool.submit(send, sender)
             size = sum(iter(partial(receiver.recv_into, bytearray(1 << 20)), 0))

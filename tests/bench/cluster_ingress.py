@@ -7,10 +7,10 @@ from collections import Counter, defaultdict
 from functools import partial
 
 from bench.cluster_table import Row, Table, another
-from lab import ingress, survival
-from lab.connections import OpenConnections
-from lab.namespace import wait_until
-from lab.real_cluster import NAMESPACE, READY_S, VIP
+from lab.clusters import ingress, survival
+from lab.clusters.real_cluster import NAMESPACE, READY_S, VIP
+from lab.hosts.namespace import wait_until
+from lab.traffic.connections import OpenConnections
 
 WATCH_S = 65.0
 """Kubernetes drops the pods of a dead node after about a minute."""

@@ -10,14 +10,15 @@ from typing import NamedTuple
 from bench.cluster_table import Row, Shape, Table
 from bench.interruptions import FAULTS, LEGEND, by_variant
 from carp_operator.api.names import HANDOVER_ANNOTATION, HANDOVER_TO_ANNOTATION
-from lab import losses, one_pod, spread, survival
-from lab.groups import GROUP
-from lab.mixed_clients import LOW_RATES, MixedClients
-from lab.namespace import wait_until
-from lab.real_cluster import READY_S, VIP
-from lab.services import SERVICE, addresses_of, assigned, carp_pool
-from lab.short_faults import pause
-from lab.web_server import ask, web_service
+from lab.clusters import one_pod, spread, survival
+from lab.clusters.real_cluster import READY_S, VIP
+from lab.hosts.namespace import wait_until
+from lab.hosts.short_faults import pause
+from lab.kube.groups import GROUP
+from lab.kube.services import SERVICE, addresses_of, assigned, carp_pool
+from lab.traffic import losses
+from lab.traffic.mixed_clients import LOW_RATES, MixedClients
+from lab.traffic.web_server import ask, web_service
 
 VICTIM = "node-2"
 _OTHER = "node-1"

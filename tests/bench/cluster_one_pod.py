@@ -5,10 +5,10 @@ from itertools import cycle, islice
 
 from bench.cluster_survival import OPEN, REST_S, upgrade
 from bench.cluster_table import Row, Table, failures
-from lab import one_pod
-from lab.connections import NewConnections, OpenConnections
-from lab.real_cluster import VIP
-from lab.services import assigned
+from lab.clusters import one_pod
+from lab.clusters.real_cluster import VIP
+from lab.kube.services import assigned
+from lab.traffic.connections import NewConnections, OpenConnections
 
 ROLLOUTS = 12
 _HOME, _OTHER = "node-1", "node-2"

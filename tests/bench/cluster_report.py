@@ -11,7 +11,7 @@ from bench import interruptions, results
 from bench.cluster_beside import PHASES
 from bench.cluster_contenders import CONTENDERS
 from bench.cluster_table import Table
-from lab.cluster_faults import FAULTS
+from lab.clusters.cluster_faults import FAULTS
 from tools.programs import locked, version
 
 Runs = list[dict[str, Any]]

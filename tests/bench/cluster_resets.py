@@ -14,12 +14,12 @@ from functools import partial
 from bench.cluster_deaths import WAITS_S
 from bench.cluster_survival import REST_S
 from bench.cluster_table import Row, Table, find_master
-from lab import survival
-from lab.keep_alive import CLIENTS, TIMEOUT_S, KeepAliveClients, keep_alive_server
-from lab.namespace import LabError, wait_until
-from lab.real_cluster import READY_S, VIP
-from lab.services import assigned, carp_pool
-from lab.web_server import ask, connect, wait_served
+from lab.clusters import survival
+from lab.clusters.real_cluster import READY_S, VIP
+from lab.hosts.namespace import LabError, wait_until
+from lab.kube.services import assigned, carp_pool
+from lab.traffic.keep_alive import CLIENTS, TIMEOUT_S, KeepAliveClients, keep_alive_server
+from lab.traffic.web_server import ask, connect, wait_served
 
 LISTENERS = 6
 LISTEN_S = 10.0

@@ -10,11 +10,11 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any
 
-from lab.groups import GROUP
-from lab.namespace import LabError
-from lab.network import Host
-from lab.real_cluster import NAMESPACE, RealCluster
-from lab.services import POOL, SERVICE, carp_pool, service
+from lab.clusters.real_cluster import NAMESPACE, RealCluster
+from lab.hosts.namespace import LabError
+from lab.hosts.network import Host
+from lab.kube.groups import GROUP
+from lab.kube.services import POOL, SERVICE, carp_pool, service
 
 FIRST = IPv4Address("10.78.0.1")
 ROUTE = "10.78.0.0/22"

@@ -13,12 +13,12 @@ from functools import partial
 from bench.cluster_services import processor_s
 from bench.cluster_survival import OPEN, REST_S, SECOND_VIP, SHORT_S, calling, under_policies, upgrade
 from bench.cluster_table import Row, Table, another, failures, find_master
-from lab import spread, survival
-from lab.connections import Call, NewConnections, OpenConnections, Transfers, open_connection
-from lab.namespace import wait_until
-from lab.real_cluster import READY_S, SIDECAR_PORT, VIP
-from lab.services import POOL
-from lab.web_server import wait_served, wait_web_servers, web_server
+from lab.clusters import spread, survival
+from lab.clusters.real_cluster import READY_S, SIDECAR_PORT, VIP
+from lab.hosts.namespace import wait_until
+from lab.kube.services import POOL
+from lab.traffic.connections import Call, NewConnections, OpenConnections, Transfers, open_connection
+from lab.traffic.web_server import wait_served, wait_web_servers, web_server
 
 PORT_MBIT, TRANSFERS, TRANSFER_S = 20, 30, 20
 GRACE_S = 30

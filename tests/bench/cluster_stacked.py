@@ -1,10 +1,10 @@
 """The table for three kubeadm nodes that each run etcd, the control plane and workloads."""
 
 from bench.cluster_table import Row, Shape, Table
-from lab import ingress, stacked_faults
-from lab.keep_alive import CLIENTS
-from lab.stacked_cluster import retry
-from lab.stacked_faults import SOON_S, WATCH_S
+from lab.clusters import ingress, stacked_faults
+from lab.clusters.stacked_cluster import retry
+from lab.clusters.stacked_faults import SOON_S, WATCH_S
+from lab.traffic.keep_alive import CLIENTS
 
 
 def _leader_dies(cluster, contender, master):

@@ -10,15 +10,15 @@ from functools import partial
 from bench.cluster_contenders import CONTENDERS, WITHOUT_DETOUR
 from bench.cluster_deaths import CALM_S, death
 from bench.cluster_table import Row, Shape, Table, another, failures, find_master
-from lab import spread, survival
-from lab.connections import NewConnections, NewFlows, OpenConnections, OpenFlows
-from lab.image import PAUSE
-from lab.keep_alive import CLIENTS, PAUSE_S, TIMEOUT_S, keep_alive_server
-from lab.namespace import wait_until
-from lab.pod_network import ingress_policy
-from lab.real_cluster import NAMESPACE, READY_S, RELEASE, VIP
-from lab.services import POOL, SERVICE, assigned, carp_pool
-from lab.web_server import PORT, group_of, wait_served, web_service
+from lab.clusters import spread, survival
+from lab.clusters.image import PAUSE
+from lab.clusters.pod_network import ingress_policy
+from lab.clusters.real_cluster import NAMESPACE, READY_S, RELEASE, VIP
+from lab.hosts.namespace import wait_until
+from lab.kube.services import POOL, SERVICE, assigned, carp_pool
+from lab.traffic.connections import NewConnections, NewFlows, OpenConnections, OpenFlows
+from lab.traffic.keep_alive import CLIENTS, PAUSE_S, TIMEOUT_S, keep_alive_server
+from lab.traffic.web_server import PORT, group_of, wait_served, web_service
 
 DEATH_S = 70.0
 """Kubernetes drops dead pods after about a minute. The long rows include that moment."""

@@ -4,8 +4,8 @@ import os
 from collections.abc import Callable, Collection
 from typing import NamedTuple
 
-from lab.prober import Prober
-from lab.real_cluster import READY_S, VIP
+from lab.clusters.real_cluster import READY_S, VIP
+from lab.traffic.prober import Prober
 
 
 def find_master(cluster, contender, address=VIP):

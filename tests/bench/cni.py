@@ -17,15 +17,15 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from bench import results
-from lab.cni_plugins import choose_network
-from lab.groups import GROUP
-from lab.manifests import carp_group
-from lab.namespace import LabError, Namespace, wait_until
-from lab.pod_network import WithPolicies, ingress_policy
-from lab.real_cluster import READY_S, VIP, RealCluster
-from lab.services import SERVICE, assigned, carp_pool
-from lab.survival import kubectl_carp
-from lab.web_server import PORT, connect, wait_served, wait_web_servers, web_server, web_service
+from lab.clusters.cni_plugins import choose_network
+from lab.clusters.pod_network import WithPolicies, ingress_policy
+from lab.clusters.real_cluster import READY_S, VIP, RealCluster
+from lab.clusters.survival import kubectl_carp
+from lab.fakes.manifests import carp_group
+from lab.hosts.namespace import LabError, Namespace, wait_until
+from lab.kube.groups import GROUP
+from lab.kube.services import SERVICE, assigned, carp_pool
+from lab.traffic.web_server import PORT, connect, wait_served, wait_web_servers, web_server, web_service
 
 CALLER = Path(__file__).with_name("cni_caller.py")
 VIP6 = "fd77::100"

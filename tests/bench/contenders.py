@@ -10,9 +10,9 @@ from datetime import datetime
 from typing import Any
 
 from bench.faults import FAULTS, Member
-from lab.network import Host, Lab
-from lab.peers import Keepalived, Peer, Ucarp
-from lab.sidecar import VIP4, VIP6, Sidecar, group
+from lab.hosts.network import Host, Lab
+from lab.hosts.peers import Keepalived, Peer, Ucarp
+from lab.hosts.sidecar import VIP4, VIP6, Sidecar, group
 
 INTERVALS_S = (1.0, 0.2, 0.1, 0.01)
 FAST_S = 0.1

@@ -24,14 +24,14 @@ from carp_detour.forward import ring_rules
 from carp_detour.forward.ring import Ring
 from carp_detour.kernel.uplink import Uplink
 from carp_operator.api.crds import CRDS
-from lab.cluster import Cluster
-from lab.control_plane import ControlPlane
-from lab.endpoint_slices import endpoint, endpoint_slice, publish, service
-from lab.groups import CARP_NODE
-from lab.namespace import become_root, wait_until
-from lab.network import Lab
-from lab.sealing import seal_keys
-from lab.sidecar import ENVIRONMENT, KEY, MALLOC, SOURCES
+from lab.fakes.endpoint_slices import endpoint, endpoint_slice, publish, service
+from lab.hosts.namespace import become_root, wait_until
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import ENVIRONMENT, KEY, MALLOC, SOURCES
+from lab.kube.cluster import Cluster
+from lab.kube.control_plane import ControlPlane
+from lab.kube.groups import CARP_NODE
+from lab.kube.sealing import seal_keys
 
 INTERVAL_MS = 100
 DEATHS = 3

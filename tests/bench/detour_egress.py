@@ -17,9 +17,9 @@ from carp_common.kernel.netfilter import Netfilter
 from carp_detour.egress import rules
 from carp_detour.egress.plan import plan_egress
 from carp_operator.egress.blocks import LAYOUT
-from lab.detour import Detour
-from lab.namespace import become_root
-from lab.network import Lab
+from lab.hosts.detour import Detour
+from lab.hosts.namespace import become_root
+from lab.hosts.network import Lab
 
 NODES = SERVICES = 100
 PODS = 10

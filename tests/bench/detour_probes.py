@@ -15,9 +15,9 @@ from pathlib import Path
 
 from carp_common.detour_view import Host, View
 from carp_common.times import read_time
-from lab.detour import Detour
-from lab.namespace import become_root
-from lab.network import Lab
+from lab.hosts.detour import Detour
+from lab.hosts.namespace import become_root
+from lab.hosts.network import Lab
 
 
 def processor_s(pid):

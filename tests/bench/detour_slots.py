@@ -13,8 +13,8 @@ from bench.hosts import show
 from carp_common.detour_view import Endpoint, Frontend, Host, Spread, View, packed
 from carp_detour.forward.spreader import Spreader
 from carp_detour.liveness.snapshot import HostSnapshot, HostState, HostStatus, ProbeResults
-from lab.namespace import become_root
-from lab.network import Lab
+from lab.hosts.namespace import become_root
+from lab.hosts.network import Lab
 
 HOSTS = tuple(Host(f"node-{number}", (f"10.77.0.{number}",)) for number in range(1, 101))
 NAMES = tuple(sorted(host.name for host in HOSTS))

@@ -10,10 +10,10 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Protocol
 
-from lab.namespace import LabError
-from lab.network import Host, Lab
-from lab.peers import Keepalived
-from lab.sidecar import Sidecar
+from lab.hosts.namespace import LabError
+from lab.hosts.network import Host, Lab
+from lab.hosts.peers import Keepalived
+from lab.hosts.sidecar import Sidecar
 
 LOSS = 0.3
 FLAPS, WITHOUT_CARRIER_S, WITH_CARRIER_S = 3, 0.1, 0.2

@@ -17,11 +17,11 @@ from bench import results
 from bench.host_variants import variants
 from bench.interruptions import FAULTS, LEGEND, by_variant, lines
 from bench.machine import machine
-from lab import pair_events, pair_setups
-from lab.namespace import LabError, become_root
-from lab.network import Lab
-from lab.pair_gateways import GATEWAYS
-from lab.pair_programs import KeepalivedPair, KubecarpPair
+from lab.hosts import pair_events, pair_setups
+from lab.hosts.namespace import LabError, become_root
+from lab.hosts.network import Lab
+from lab.hosts.pair_gateways import GATEWAYS
+from lab.hosts.pair_programs import KeepalivedPair, KubecarpPair
 from lab.released import unpack
 
 PREVIOUS_RELEASE = "7fb5c9c3"

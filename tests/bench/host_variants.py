@@ -2,13 +2,13 @@
 
 from itertools import count, product
 
-from lab.answering import serve
-from lab.mixed_clients import LOW_RATES
-from lab.namespace import wait_until
-from lab.pair_programs import READY_S, VHID, KeepalivedPair
-from lab.pair_setups import Site
-from lab.peers import Keepalived
-from lab.sidecar import Sidecar, hand_over, wait_single_master
+from lab.hosts.namespace import wait_until
+from lab.hosts.pair_programs import READY_S, VHID, KeepalivedPair
+from lab.hosts.pair_setups import Site
+from lab.hosts.peers import Keepalived
+from lab.hosts.sidecar import Sidecar, hand_over, wait_single_master
+from lab.traffic.answering import serve
+from lab.traffic.mixed_clients import LOW_RATES
 
 _MACS = {"virtual MAC": "Virtual", "MAC of the interface": "Interface"}
 

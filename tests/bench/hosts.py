@@ -19,11 +19,11 @@ from bench.runs import Pair, run
 from bench.successors import measure
 from carp_common.kernel.socket_buffers import enlarge_buffers
 from carp_sidecar.kernel.socket_options import attach, doctor_filter, drop_all
-from lab.namespace import become_root, wait_until
-from lab.network import Lab
-from lab.peers import Keepalived
+from lab.hosts.namespace import become_root, wait_until
+from lab.hosts.network import Lab
+from lab.hosts.peers import Keepalived
+from lab.hosts.sidecar import BURST_S, ENVIRONMENT, SOURCES, VIP4, Sidecar, group
 from lab.released import RELEASES, unpack
-from lab.sidecar import BURST_S, ENVIRONMENT, SOURCES, VIP4, Sidecar, group
 
 CASES = ("pods", "reload", "death", "interfaces", "beside")
 ON_REQUEST = ("successors", "takeover")

@@ -16,12 +16,12 @@ from statistics import mean
 from bench import results
 from bench.cluster_contenders import Kubecarp, MetalLB
 from bench.machine import machine
-from lab.image import released_image
-from lab.namespace import wait_until
-from lab.processor_time import containers_of, memory_mb, used_s
-from lab.real_cluster import READY_S, RealCluster
+from lab.clusters.image import released_image
+from lab.clusters.processor_time import containers_of, memory_mb, used_s
+from lab.clusters.real_cluster import READY_S, RealCluster
+from lab.hosts.namespace import wait_until
 from lab.released import unpack
-from lab.web_server import ask
+from lab.traffic.web_server import ask
 from tools.programs import build
 
 RELEASED = "7fb5c9c3"

@@ -8,9 +8,9 @@ import statistics
 from collections import Counter
 from functools import partial
 
-from lab.losses import CONNECT_S, DEATH_S
-from lab.mixed_clients import BUSY, EACH, LONG, LONG_S, LOW_RATES, PATIENCE_S, RATES, SHORT
-from lab.short_faults import cut, lose_carrier, pause, restart_switch
+from lab.hosts.short_faults import cut, lose_carrier, pause, restart_switch
+from lab.traffic.losses import CONNECT_S, DEATH_S
+from lab.traffic.mixed_clients import BUSY, EACH, LONG, LONG_S, LOW_RATES, PATIENCE_S, RATES, SHORT
 
 LEGEND = f"""\
 Each address has {EACH} idle connections, and {EACH} busy ones that ask every {BUSY.gap_s:g} s. Its clients also keep

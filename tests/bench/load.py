@@ -18,9 +18,9 @@ from typing import Any, NamedTuple
 
 from bench import idle_pods, results
 from bench.machine import machine
-from lab.namespace import LabError, become_root, wait_until
-from lab.network import Host, Lab
-from lab.sidecar import Sidecar, group
+from lab.hosts.namespace import LabError, become_root, wait_until
+from lab.hosts.network import Host, Lab
+from lab.hosts.sidecar import Sidecar, group
 
 SETTLE_S, WATCH_S = 3.0, 20.0
 READY_S = 120.0

@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from lab.peers import version_of
+from lab.hosts.peers import version_of
 
 
 def machine(command: str) -> dict[str, str]:

@@ -28,7 +28,7 @@ from bench.machine import machine
 from bench.runs import Pair, run
 from bench.start import start_to_answer_ms
 from bench.together import all_die
-from lab.namespace import LabError, become_root
+from lab.hosts.namespace import LabError, become_root
 
 FAILURES_ALLOWED = 3
 """Runs of a cell that may fail (a busy machine) before it is given up."""

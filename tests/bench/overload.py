@@ -9,9 +9,9 @@ import time
 from dataclasses import asdict, dataclass, field
 
 from bench import results
-from lab.network import Lab
-from lab.peers import Keepalived
-from lab.sidecar import VIP4, Sidecar, group
+from lab.hosts.network import Lab
+from lab.hosts.peers import Keepalived
+from lab.hosts.sidecar import VIP4, Sidecar, group
 
 MAX_MOVES = 10
 KEEPALIVED_VIP = "10.77.0.101"

@@ -10,11 +10,11 @@ from typing import Any
 
 from bench.contenders import CONTENDERS, Cell, decided_s
 from bench.faults import FAULTS, Member
-from lab.namespace import LabError, wait_until
-from lab.network import Host, Lab
-from lab.prober import Prober, ProbeResult
-from lab.sidecar import Sidecar
-from lab.witness import Sighting, Witness
+from lab.hosts.namespace import LabError, wait_until
+from lab.hosts.network import Host, Lab
+from lab.hosts.sidecar import Sidecar
+from lab.traffic.prober import Prober, ProbeResult
+from lab.traffic.witness import Sighting, Witness
 
 TAKEOVER_TIMEOUT_S = 20.0
 

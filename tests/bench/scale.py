@@ -19,12 +19,12 @@ from typing import Any
 
 from bench import api_load, results, scale_marks
 from carp_operator.api.crds import CRDS
-from lab.control_plane import ControlPlane
-from lab.kube_client import Json
-from lab.manifests import carp_group
-from lab.namespace import wait_until
-from lab.operator_process import NAMESPACE, Operator
-from lab.stub_agents import StubAgents
+from lab.fakes.manifests import carp_group
+from lab.hosts.namespace import wait_until
+from lab.kube.control_plane import ControlPlane
+from lab.kube.kube_client import Json
+from lab.kube.operator_process import NAMESPACE, Operator
+from lab.kube.stub_agents import StubAgents
 
 RACKS, NODES_OF_A_RACK, GROUPS_OF_A_RACK = 10, 10, 100
 GROUP = "kubecarp.io/v1alpha1/CarpGroup"

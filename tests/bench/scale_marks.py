@@ -13,11 +13,11 @@ from pathlib import Path
 
 from bench import results
 from chart.helm import CHART, RELEASE, Helm
-from lab.control_plane import LOCAL_SERVER, ControlPlane
-from lab.marks import add_nodes, add_ready_pod, add_service, marked_pods, report, wait_marking
-from lab.namespace import wait_until
-from lab.operator_process import NAMESPACE, Operator
-from lab.pki import kubeconfig
+from lab.hosts.namespace import wait_until
+from lab.kube.control_plane import LOCAL_SERVER, ControlPlane
+from lab.kube.marks import add_nodes, add_ready_pod, add_service, marked_pods, report, wait_marking
+from lab.kube.operator_process import NAMESPACE, Operator
+from lab.kube.pki import kubeconfig
 
 NODES = [f"node-{number}" for number in range(100)]
 DYING = NODES[:3]

@@ -28,14 +28,14 @@ from typing import NamedTuple
 
 from bench import results, silent_costs
 from bench.machine import machine
-from lab import debian_programs
-from lab.control_plane import ControlPlane
-from lab.namespace import become_root, wait_until
-from lab.network import Lab
-from lab.peers import Keepalived
+from lab.hosts.namespace import become_root, wait_until
+from lab.hosts.network import Lab
+from lab.hosts.peers import Keepalived
+from lab.hosts.sidecar import VIP4, Sidecar
+from lab.kube.control_plane import ControlPlane
+from lab.machines import debian_programs
 from lab.released import unpack
-from lab.sidecar import VIP4, Sidecar
-from lab.silent_clients import serve, wait_copied, wait_rules
+from lab.traffic.silent_clients import serve, wait_copied, wait_rules
 from tools import programs
 
 READY_S = 90

@@ -13,10 +13,10 @@ from pathlib import Path
 from bench import crowd_program
 from carp_common.kernel.socket_buffers import enlarge_buffers
 from carp_protocol.packets.messages import Kind
-from lab.namespace import wait_until
-from lab.network import Lab
-from lab.sidecar import VIP4, Sidecar, group, start_cluster
-from lab.silent_clients import wait_copied, wait_rules
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import VIP4, Sidecar, group, start_cluster
+from lab.traffic.silent_clients import wait_copied, wait_rules
 
 CROWD = 10_000
 """The connections of one process, to one port."""

@@ -18,8 +18,8 @@ from bench.machine import machine
 from bench.soak_cluster import Cluster
 from bench.soak_samples import sample
 from bench.soak_slopes import slopes, table
-from lab.namespace import LabError, become_root
-from lab.network import Lab
+from lab.hosts.namespace import LabError, become_root
+from lab.hosts.network import Lab
 
 SAMPLE_EVERY_S = 15.0
 """At least: 600 samples of a run of hours are a file that can be kept."""

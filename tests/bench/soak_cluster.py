@@ -8,9 +8,9 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
-from lab.namespace import LabError, wait_until
-from lab.network import Lab
-from lab.sidecar import Sidecar, group
+from lab.hosts.namespace import LabError, wait_until
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import Sidecar, group
 
 PROBE_PORT = 9112
 RANK_STEP = 16

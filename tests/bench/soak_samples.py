@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from lab.namespace import wait_until
-from lab.sidecar import Sidecar
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import Sidecar
 
 PROCESS = {
     "rss_kb": "resident memory (RSS) in KB",

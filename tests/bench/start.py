@@ -3,10 +3,10 @@
 import time
 
 from bench.contenders import Cell, kubecarp_member
-from lab.namespace import wait_until
-from lab.network import Lab
-from lab.prober import Prober
-from lab.sidecar import VIP4
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import VIP4
+from lab.traffic.prober import Prober
 
 
 def start_to_answer_ms(interval_s: float) -> float:

@@ -7,10 +7,10 @@ import random
 import time
 from dataclasses import dataclass, field
 
-from lab.namespace import wait_until
-from lab.network import Lab
-from lab.prober import Prober
-from lab.sidecar import VIP4, Sidecar, group, wait_single_master
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import VIP4, Sidecar, group, wait_single_master
+from lab.traffic.prober import Prober
 
 INTERVAL_S = 0.2
 LIMIT_S = 30

@@ -4,10 +4,10 @@ import time
 from typing import Any
 
 from bench.contenders import CONTENDERS, WIDE, Cell, decided_s
-from lab.namespace import wait_until
-from lab.network import Lab
-from lab.sidecar import Sidecar
-from lab.sweep import Sweep
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import Sidecar
+from lab.traffic.sweep import Sweep
 
 START_TIMEOUT_S = 60.0
 

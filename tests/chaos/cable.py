@@ -12,7 +12,7 @@ import threading
 import time
 from collections.abc import Callable
 
-from lab.network import Host, Lab
+from lab.hosts.network import Host, Lab
 
 SOL_PACKET, PACKET_VNET_HDR, PACKET_IGNORE_OUTGOING = 263, 15, 23  # linux/socket.h, linux/if_packet.h
 ETH_P_ALL = 0x0003

@@ -12,7 +12,7 @@ from datetime import datetime
 from pathlib import Path
 
 from chaos.evidence import arrivals
-from lab.namespace import LabError
+from lab.hosts.namespace import LabError
 
 _FRAMES = list(range(50))
 _RTMGRP_LINK = 0x1

@@ -4,7 +4,7 @@ import contextlib
 import socket
 import time
 
-from lab.namespace import LabError
+from lab.hosts.namespace import LabError
 
 _ETHERTYPE = 0x88B5
 """IEEE 802 reserves it for experiments. Unlike a ping, such a frame changes no neighbor cache."""

@@ -15,7 +15,7 @@ from chaos.cable import Cable
 from chaos.host_changes import CHANGES
 from chaos.plan import INTERVALS_S, Strike
 from chaos.world import ADDRESSES, Member, World
-from lab.capture import gratuitous_arp, inject
+from lab.traffic.capture import gratuitous_arp, inject
 
 Step = tuple[float, Callable[[], None]]
 """A later part of a fault: when, as a share of the time it lasts, and what."""

@@ -4,7 +4,7 @@ import socket
 import struct
 from collections.abc import Callable
 
-from lab.network import Host
+from lab.hosts.network import Host
 
 Undo = Callable[[], None]
 _DESCRIPTIONS = (r"B\374ro", r"kubecarp:/var/lib/kubecarp:0,0:web", r"two\nlines")

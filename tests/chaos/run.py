@@ -57,9 +57,9 @@ from chaos.plan import FAULTS, ROUNDS_OF_A_SCENE, Options, make_round, make_scen
 from chaos.scene import Scene
 from chaos.sweep.cells import FAULTS_OF_SPREAD, TRAITS, all_cells, spread_cells
 from chaos.sweep.run import sweep
-from lab.namespace import LabError, become_root
+from lab.hosts.namespace import LabError, become_root
+from lab.hosts.sidecar import SOURCES
 from lab.released import RELEASES, unpack
-from lab.sidecar import SOURCES
 
 OUTPUT = Path("build/chaos")
 PARTS = {"addresses": FAULTS, "connections": connections.FAULTS}

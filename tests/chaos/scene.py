@@ -15,7 +15,7 @@ from chaos.invariants import OBSERVED_S, RESOLUTION_S, UNREPORTED, UNREPORTED_S,
 from chaos.plan import Round, Scenery, Strike
 from chaos.timeline import Happening, Timeline
 from chaos.world import Member, World
-from lab.capture import Capture
+from lab.traffic.capture import Capture
 
 REMAKING = ("unplug", "device", "carrier", "bridge")
 Show = Callable[[str], None]

@@ -10,10 +10,10 @@ from types import TracebackType
 from typing import Self
 
 from chaos.timeline import SLOT_S
-from lab.capture import SO_TIMESTAMPNS, kernel_time_s
-from lab.network import Host, Lab
-from lab.prober_program import Neighbours
-from lab.witness import listen
+from lab.hosts.network import Host, Lab
+from lab.programs.prober_program import Neighbours
+from lab.traffic.capture import SO_TIMESTAMPNS, kernel_time_s
+from lab.traffic.witness import listen
 
 SOL_PACKET, PACKET_IGNORE_OUTGOING = 263, 23  # linux/socket.h, linux/if_packet.h
 LATE_S = SLOT_S

@@ -13,9 +13,9 @@ from typing import Any, Self
 from chaos.bounds import Bounds, bounds_of
 from chaos.plan import SKEWS, Scenery
 from chaos.watch import Watch
-from lab.namespace import LabError, wait_until
-from lab.network import Host, Lab
-from lab.sidecar import VIP4, VIP6, Sidecar, group
+from lab.hosts.namespace import LabError, wait_until
+from lab.hosts.network import Host, Lab
+from lab.hosts.sidecar import VIP4, VIP6, Sidecar, group
 
 ADDRESSES = (VIP4, VIP6)
 MORE = "10.77.0.101"

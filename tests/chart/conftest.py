@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from chart.helm import Helm
-from lab.control_plane import ControlPlane
 from lab.fixtures import lab
-from lab.kube_client import Json
-from lab.kube_fixtures import api, control_plane, shared_control_plane
+from lab.kube.control_plane import ControlPlane
+from lab.kube.kube_client import Json
+from lab.kube.kube_fixtures import api, control_plane, shared_control_plane
 
 HELMS = [
     pytest.param("helm3", marks=[pytest.mark.needs("helm3"), pytest.mark.acceptance]),

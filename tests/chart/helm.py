@@ -12,8 +12,8 @@ from typing import Any
 
 import yaml
 
-from lab.control_plane import ControlPlane
-from lab.kube_client import Json
+from lab.kube.control_plane import ControlPlane
+from lab.kube.kube_client import Json
 from tools.programs import find
 
 CHART = Path(__file__).resolve().parents[2] / "charts" / "kubecarp"

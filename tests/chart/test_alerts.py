@@ -10,7 +10,7 @@ import yaml
 
 from chart.extremes import ALERTS
 from chart.helm import NAMESPACE, Helm, one_of
-from lab import alarms
+from lab.clusters import alarms
 
 pytestmark = pytest.mark.needs("promtool", "helm4")
 

@@ -13,8 +13,8 @@ import pytest
 
 from chart import test_alerts as cluster
 from chart import test_host_alerts as hosts
-from lab.namespace import wait_until
-from lab.sidecar import STEADY, Sidecar, group, wait_single_master
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import STEADY, Sidecar, group, wait_single_master
 from tools.dashboard import dashboard
 
 PANELS = {panel["title"]: panel for panel in json.loads(dashboard())["panels"]}

@@ -7,8 +7,8 @@ import pytest
 
 from chart.helm import NAMESPACE
 from chart.test_rights import GROUP, IN_FORCE_S, NODE, Installation
-from lab.control_plane import LOCAL_SERVER, ControlPlane
-from lab.namespace import wait_until
+from lab.hosts.namespace import wait_until
+from lab.kube.control_plane import LOCAL_SERVER, ControlPlane
 
 pytestmark = pytest.mark.needs("netns", "kubernetes", "helm4")
 

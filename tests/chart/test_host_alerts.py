@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from lab.documentation import ROOT
-from lab.sidecar import VIP4, Sidecar, group, start_cluster, wait_master
+from lab.hosts.sidecar import VIP4, Sidecar, group, start_cluster, wait_master
 
 pytestmark = pytest.mark.needs("promtool")
 

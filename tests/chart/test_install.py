@@ -14,11 +14,11 @@ import yaml
 
 from chart.extremes import ALL_OFF, ALL_ON, EXTREMES
 from chart.helm import CHART, NAMESPACE, RELEASE, Helm, HelmError
-from lab.control_plane import ControlPlane
-from lab.kube_client import ApiError, Json, KubeClient
-from lab.manifests import carp_group
-from lab.namespace import wait_until
-from lab.services import carp_pool
+from lab.fakes.manifests import carp_group
+from lab.hosts.namespace import wait_until
+from lab.kube.control_plane import ControlPlane
+from lab.kube.kube_client import ApiError, Json, KubeClient
+from lab.kube.services import carp_pool
 
 pytestmark = pytest.mark.needs("netns", "kubernetes")
 

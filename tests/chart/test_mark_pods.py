@@ -7,12 +7,12 @@ import pytest
 
 from carp_operator.cli.snapshot import read_operator
 from chart.helm import CHART, NAMESPACE, RELEASE, Helm
-from lab.control_plane import LOCAL_SERVER
-from lab.kube_client import PATCHES, ApiError
-from lab.marks import add_nodes, add_ready_pod, add_service, marked_pods, report, set_ready, wait_marking
-from lab.namespace import wait_until
-from lab.operator_process import Operator
-from lab.pki import kubeconfig
+from lab.hosts.namespace import wait_until
+from lab.kube.control_plane import LOCAL_SERVER
+from lab.kube.kube_client import PATCHES, ApiError
+from lab.kube.marks import add_nodes, add_ready_pod, add_service, marked_pods, report, set_ready, wait_marking
+from lab.kube.operator_process import Operator
+from lab.kube.pki import kubeconfig
 
 pytestmark = [pytest.mark.needs("netns", "kubernetes", "helm4"), pytest.mark.timeout(300)]
 

@@ -3,14 +3,14 @@
 import pytest
 
 from chart.helm import CHART, NAMESPACE, RELEASE, Helm
-from lab.control_plane import LOCAL_SERVER
-from lab.groups import INTERFACES
-from lab.kube_client import PATCHES, ApiError
-from lab.manifests import carp_group
-from lab.namespace import wait_until
-from lab.operator_process import Operator
-from lab.pki import kubeconfig
-from lab.stub_agents import StubAgents
+from lab.fakes.manifests import carp_group
+from lab.hosts.namespace import wait_until
+from lab.kube.control_plane import LOCAL_SERVER
+from lab.kube.groups import INTERFACES
+from lab.kube.kube_client import PATCHES, ApiError
+from lab.kube.operator_process import Operator
+from lab.kube.pki import kubeconfig
+from lab.kube.stub_agents import StubAgents
 
 pytestmark = pytest.mark.needs("netns", "kubernetes", "helm4")
 

@@ -12,7 +12,7 @@ import carp_detour.__main__
 from carp_sidecar import __version__
 from chart.extremes import ALL_OFF, ALL_ON, EXTREMES, SERVICE_MONITORS
 from chart.helm import CHART, NAMESPACE, Helm, HelmError, find_object, one_of
-from lab.kube_client import Json
+from lab.kube.kube_client import Json
 from tools.publishing import REPOSITORY
 
 every_extreme = pytest.mark.parametrize("values", [pytest.param(values, id=name) for name, values in EXTREMES.items()])

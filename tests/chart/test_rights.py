@@ -14,12 +14,12 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 from carp_agent.key_pair import open_untrusted
 from carp_common.sealed_keys import sealing_context
 from chart.helm import CHART, NAMESPACE, RELEASE, Helm
-from lab import objects
-from lab.control_plane import ControlPlane
-from lab.kube_client import PATCHES, ApiError, Json, KubeClient
-from lab.manifests import carp_group
-from lab.namespace import wait_until
-from lab.operator_process import Operator
+from lab.fakes.manifests import carp_group
+from lab.hosts.namespace import wait_until
+from lab.kube import objects
+from lab.kube.control_plane import ControlPlane
+from lab.kube.kube_client import PATCHES, ApiError, Json, KubeClient
+from lab.kube.operator_process import Operator
 
 pytestmark = pytest.mark.needs("netns", "kubernetes", "helm4")
 

@@ -14,8 +14,8 @@ from chart.extremes import ALL_OFF, ALL_ON
 from chart.helm import NAMESPACE, HelmError, find_object, one_of
 from chart.test_install import install, upgrade
 from chart.test_render import containers
-from lab.manifests import carp_group
-from lab.namespace import LabError, wait_until
+from lab.fakes.manifests import carp_group
+from lab.hosts.namespace import LabError, wait_until
 
 with_api_server = pytest.mark.needs("netns", "kubernetes")
 EXEC_CHECK = {"name": "program", "exec": {"command": ["/bin/true"]}}

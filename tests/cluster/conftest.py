@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from lab.manifests import carp_group
-from lab.pod_network import PodNetwork, WithPolicies
-from lab.real_cluster import NAMESPACE, VIP, RealCluster
-from lab.services import POOL, SERVICE, carp_pool
-from lab.web_server import wait_web_servers, web_server
+from lab.clusters.pod_network import PodNetwork, WithPolicies
+from lab.clusters.real_cluster import NAMESPACE, VIP, RealCluster
+from lab.fakes.manifests import carp_group
+from lab.kube.services import POOL, SERVICE, carp_pool
+from lab.traffic.web_server import wait_web_servers, web_server
 from tools.programs import find
 from tools.release import Release, write_release
 

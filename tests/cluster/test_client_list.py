@@ -6,14 +6,14 @@ import time
 
 import pytest
 
-from lab.control_plane import PORT
-from lab.namespace import wait_until
-from lab.real_cluster import READY_S
-from lab.services import assigned
-from lab.silent_clients import KINDS, Clients, Server, ask, wait_outcome
-from lab.survival import hand_over, power_off, wait_detours, wait_node_ports
-from lab.web_server import PORT as POD_PORT
-from lab.web_server import wait_web_servers, web_server, web_service
+from lab.clusters.real_cluster import READY_S
+from lab.clusters.survival import hand_over, power_off, wait_detours, wait_node_ports
+from lab.hosts.namespace import wait_until
+from lab.kube.control_plane import PORT
+from lab.kube.services import assigned
+from lab.traffic.silent_clients import KINDS, Clients, Server, ask, wait_outcome
+from lab.traffic.web_server import PORT as POD_PORT
+from lab.traffic.web_server import wait_web_servers, web_server, web_service
 from tools.programs import find
 
 from .conftest import API_ADDRESS

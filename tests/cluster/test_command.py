@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from lab.image import kubecarp_image, pause_image
-from lab.namespace import wait_until
+from lab.clusters.image import kubecarp_image, pause_image
+from lab.hosts.namespace import wait_until
 from tools.programs import cache_folder
 
 pytestmark = [
@@ -36,7 +36,7 @@ class Developer:
         self._environment = os.environ | {"XDG_CACHE_HOME": str(cache), "PYTHONPATH": paths}
 
     def command(self, *words: str) -> "subprocess.CompletedProcess[str]":
-        argv = [sys.executable, "-m", "lab.cluster_command", *words]
+        argv = [sys.executable, "-m", "lab.clusters.cluster_command", *words]
         return subprocess.run(argv, env=self._environment, capture_output=True, text=True, timeout=LIMIT_S, check=False)
 
     def kubectl(self, *words: str) -> str:

@@ -15,10 +15,10 @@ from pathlib import Path
 import pytest
 import yaml
 
-from lab.control_plane import PORT, REMOTE_ETCD
-from lab.image import KUBECARP
-from lab.namespace import LabError, wait_until
-from lab.real_cluster import VIP, RealCluster
+from lab.clusters.image import KUBECARP
+from lab.clusters.real_cluster import VIP, RealCluster
+from lab.hosts.namespace import LabError, wait_until
+from lab.kube.control_plane import PORT, REMOTE_ETCD
 from tools.programs import find
 
 from .conftest import API_ADDRESS

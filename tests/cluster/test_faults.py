@@ -4,13 +4,13 @@ import contextlib
 
 import pytest
 
-from lab.alarms import no_alarms
-from lab.cluster_faults import FAULTS, NOTHING_MS, ClusterFault, suffer
-from lab.groups import GROUP
-from lab.kube_client import Json
-from lab.manifests import carp_group, condition
-from lab.namespace import wait_until
-from lab.real_cluster import NAMESPACE, VIP, RealCluster
+from lab.clusters.alarms import no_alarms
+from lab.clusters.cluster_faults import FAULTS, NOTHING_MS, ClusterFault, suffer
+from lab.clusters.real_cluster import NAMESPACE, VIP, RealCluster
+from lab.fakes.manifests import carp_group, condition
+from lab.hosts.namespace import wait_until
+from lab.kube.groups import GROUP
+from lab.kube.kube_client import Json
 
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "containerd", "buildah", "promtool"),

@@ -6,12 +6,12 @@ import time
 
 import pytest
 
-from lab.marks import CARP_NODE
-from lab.namespace import wait_until
-from lab.real_cluster import READY_S
-from lab.services import assigned
-from lab.survival import hand_over, kubectl_carp, wait_detours
-from lab.web_server import ask, group_of, wait_served, web_service
+from lab.clusters.real_cluster import READY_S
+from lab.clusters.survival import hand_over, kubectl_carp, wait_detours
+from lab.hosts.namespace import wait_until
+from lab.kube.marks import CARP_NODE
+from lab.kube.services import assigned
+from lab.traffic.web_server import ask, group_of, wait_served, web_service
 
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"),

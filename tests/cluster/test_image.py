@@ -15,7 +15,7 @@ import pytest
 from packaging.requirements import Requirement
 
 from carp_sidecar import __version__
-from lab.sidecar import MALLOC
+from lab.hosts.sidecar import MALLOC
 from tools.closure import closure, roots
 from tools.image import KUBECARP, ROOT, SOURCES, key_of, kubecarp_image
 from tools.image_root import ImageRoot

@@ -6,15 +6,15 @@ from pathlib import Path
 
 import pytest
 
-from lab.alarms import no_alarms
-from lab.groups import GROUP
-from lab.kube_client import Json
-from lab.manifests import carp_group
-from lab.namespace import wait_until
-from lab.real_cluster import CHART, NAMESPACE, RELEASE, VIP, RealCluster
-from lab.services import SERVICE, assigned, carp_pool
-from lab.survival import wait_detours
-from lab.web_server import web_service
+from lab.clusters.alarms import no_alarms
+from lab.clusters.real_cluster import CHART, NAMESPACE, RELEASE, VIP, RealCluster
+from lab.clusters.survival import wait_detours
+from lab.fakes.manifests import carp_group
+from lab.hosts.namespace import wait_until
+from lab.kube.groups import GROUP
+from lab.kube.kube_client import Json
+from lab.kube.services import SERVICE, assigned, carp_pool
+from lab.traffic.web_server import web_service
 
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "helm4", "containerd", "buildah", "promtool"),

@@ -5,13 +5,13 @@ import time
 
 import pytest
 
-from lab import spread as spreading
+from lab.clusters import spread as spreading
+from lab.clusters.interruptions import Clients, make_master, pause, placed_service
+from lab.clusters.real_cluster import READY_S
+from lab.clusters.survival import power_off, wait_detours
 from lab.documentation import code_blocks
-from lab.interruptions import Clients, make_master, pause, placed_service
-from lab.namespace import wait_until
-from lab.real_cluster import READY_S
-from lab.services import POOL
-from lab.survival import power_off, wait_detours
+from lab.hosts.namespace import wait_until
+from lab.kube.services import POOL
 
 pytestmark = [
     pytest.mark.acceptance,

@@ -4,11 +4,11 @@ import time
 
 import pytest
 
-from lab.namespace import wait_until
-from lab.real_cluster import READY_S
-from lab.services import assigned
-from lab.survival import hand_over, wait_detours
-from lab.web_server import group_of, wait_served, web_service
+from lab.clusters.real_cluster import READY_S
+from lab.clusters.survival import hand_over, wait_detours
+from lab.hosts.namespace import wait_until
+from lab.kube.services import assigned
+from lab.traffic.web_server import group_of, wait_served, web_service
 
 pytestmark = [
     pytest.mark.acceptance,

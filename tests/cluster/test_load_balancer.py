@@ -2,12 +2,12 @@
 
 import pytest
 
-from lab.alarms import no_alarms
-from lab.namespace import wait_until
-from lab.prober import Prober
-from lab.real_cluster import RealCluster
-from lab.services import SERVICE, assigned
-from lab.web_server import ask, connect, wait_served, wait_web_servers, web_service
+from lab.clusters.alarms import no_alarms
+from lab.clusters.real_cluster import RealCluster
+from lab.hosts.namespace import wait_until
+from lab.kube.services import SERVICE, assigned
+from lab.traffic.prober import Prober
+from lab.traffic.web_server import ask, connect, wait_served, wait_web_servers, web_service
 
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah", "promtool"),

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from lab.machine import Machine
-from lab.namespace import wait_until
-from lab.network import Lab
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Lab
+from lab.machines.machine import Machine
 
 pytestmark = pytest.mark.needs("machines")
 

@@ -4,14 +4,14 @@ import re
 
 import pytest
 
-from lab import one_pod
-from lab.alarms import no_alarms, warnings
-from lab.cluster_faults import FAULTS
-from lab.connections import NewConnections, OpenConnections
-from lab.namespace import wait_until
-from lab.real_cluster import READY_S
-from lab.services import assigned
-from lab.web_server import ask, group_of, web_service
+from lab.clusters import one_pod
+from lab.clusters.alarms import no_alarms, warnings
+from lab.clusters.cluster_faults import FAULTS
+from lab.clusters.real_cluster import READY_S
+from lab.hosts.namespace import wait_until
+from lab.kube.services import assigned
+from lab.traffic.connections import NewConnections, OpenConnections
+from lab.traffic.web_server import ask, group_of, web_service
 
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah", "promtool"),

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from carp_operator.api.crds import CRDS
-from lab.control_plane import ControlPlane
-from lab.image import ROOT
-from lab.manifests import carp_group
+from lab.clusters.image import ROOT
+from lab.fakes.manifests import carp_group
+from lab.kube.control_plane import ControlPlane
 from tools.release import write_host_packages
 
 pytestmark = [pytest.mark.needs("machines", "kubernetes", "helm4", "buildah", "rpmbuild"), pytest.mark.timeout(900)]

@@ -2,10 +2,10 @@
 
 import pytest
 
-from lab.namespace import wait_until
-from lab.pod_network import ingress_policy
-from lab.services import assigned
-from lab.web_server import ask, connect, wait_served, web_service
+from lab.clusters.pod_network import ingress_policy
+from lab.hosts.namespace import wait_until
+from lab.kube.services import assigned
+from lab.traffic.web_server import ask, connect, wait_served, web_service
 
 pytestmark = [pytest.mark.needs("machines", "kubernetes", "kubelet", "containerd", "buildah"), pytest.mark.timeout(420)]
 

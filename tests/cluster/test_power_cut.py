@@ -6,13 +6,13 @@ from contextlib import ExitStack
 
 import pytest
 
-from lab.groups import GROUP
-from lab.kube_client import Json
-from lab.manifests import carp_group
-from lab.namespace import wait_until
-from lab.prober import Prober
-from lab.real_cluster import READY_S, RealCluster
-from lab.web_server import PORT, web_server
+from lab.clusters.real_cluster import READY_S, RealCluster
+from lab.fakes.manifests import carp_group
+from lab.hosts.namespace import wait_until
+from lab.kube.groups import GROUP
+from lab.kube.kube_client import Json
+from lab.traffic.prober import Prober
+from lab.traffic.web_server import PORT, web_server
 
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"),

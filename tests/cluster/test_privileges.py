@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
-from lab.namespace import wait_until
-from lab.real_cluster import NAMESPACE, VIP, RealCluster
+from lab.clusters.real_cluster import NAMESPACE, VIP, RealCluster
+from lab.hosts.namespace import wait_until
 
 pytestmark = [pytest.mark.needs("machines", "kubernetes", "kubelet", "containerd", "buildah"), pytest.mark.timeout(300)]
 

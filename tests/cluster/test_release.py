@@ -4,9 +4,9 @@ import subprocess
 
 import pytest
 
-from lab.manifests import carp_group
-from lab.namespace import wait_until
-from lab.real_cluster import NAMESPACE, READY_S, RELEASE, VIP, RealCluster
+from lab.clusters.real_cluster import NAMESPACE, READY_S, RELEASE, VIP, RealCluster
+from lab.fakes.manifests import carp_group
+from lab.hosts.namespace import wait_until
 
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "helm4", "containerd", "buildah"),

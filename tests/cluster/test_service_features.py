@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from lab.kube_client import Json
-from lab.namespace import wait_until
-from lab.real_cluster import RealCluster
-from lab.services import SERVICE, addresses_of, assigned
-from lab.web_server import PORT, TRY_S, ask, web_service
+from lab.clusters.real_cluster import RealCluster
+from lab.hosts.namespace import wait_until
+from lab.kube.kube_client import Json
+from lab.kube.services import SERVICE, addresses_of, assigned
+from lab.traffic.web_server import PORT, TRY_S, ask, web_service
 
 pytestmark = [
     pytest.mark.acceptance,

@@ -4,10 +4,10 @@ import time
 
 import pytest
 
-from lab.manifests import carp_group
-from lab.namespace import wait_until
-from lab.real_cluster import READY_S, VIP
-from lab.survival import hand_over
+from lab.clusters.real_cluster import READY_S, VIP
+from lab.clusters.survival import hand_over
+from lab.fakes.manifests import carp_group
+from lab.hosts.namespace import wait_until
 
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"),

@@ -6,15 +6,15 @@ from collections import Counter
 
 import pytest
 
-from lab.cluster_faults import FAULTS
-from lab.connections import NewConnections, OpenConnections, open_connection
-from lab.interruptions import Clients, make_master, place_pods, placed_service
-from lab.namespace import wait_until
-from lab.real_cluster import READY_S
-from lab.services import assigned
-from lab.spread import switch, wait_serving, wait_spread
-from lab.survival import hand_over, kubectl_carp, power_off, wait_detours
-from lab.web_server import ask, wait_served, web_service
+from lab.clusters.cluster_faults import FAULTS
+from lab.clusters.interruptions import Clients, make_master, place_pods, placed_service
+from lab.clusters.real_cluster import READY_S
+from lab.clusters.spread import switch, wait_serving, wait_spread
+from lab.clusters.survival import hand_over, kubectl_carp, power_off, wait_detours
+from lab.hosts.namespace import wait_until
+from lab.kube.services import assigned
+from lab.traffic.connections import NewConnections, OpenConnections, open_connection
+from lab.traffic.web_server import ask, wait_served, web_service
 
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"),

@@ -2,10 +2,10 @@
 
 import pytest
 
-from lab.cluster_egress import ANNOTATION, pods_of, wait_reason, wait_sources
-from lab.services import assigned
-from lab.source_server import Caller, source_server
-from lab.web_server import web_service
+from lab.clusters.cluster_egress import ANNOTATION, pods_of, wait_reason, wait_sources
+from lab.kube.services import assigned
+from lab.traffic.source_server import Caller, source_server
+from lab.traffic.web_server import web_service
 
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"),

@@ -4,14 +4,14 @@ import time
 
 import pytest
 
-from lab.alarms import no_alarms
-from lab.cluster_faults import FAULTS
-from lab.connections import NewConnections, OpenConnections
-from lab.namespace import wait_until
-from lab.real_cluster import NAMESPACE, READY_S
-from lab.services import assigned
-from lab.survival import avoided, detour, hand_over, wait_all_pods, wait_detours
-from lab.web_server import wait_served, web_service
+from lab.clusters.alarms import no_alarms
+from lab.clusters.cluster_faults import FAULTS
+from lab.clusters.real_cluster import NAMESPACE, READY_S
+from lab.clusters.survival import avoided, detour, hand_over, wait_all_pods, wait_detours
+from lab.hosts.namespace import wait_until
+from lab.kube.services import assigned
+from lab.traffic.connections import NewConnections, OpenConnections
+from lab.traffic.web_server import wait_served, web_service
 
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah", "promtool"),

@@ -3,7 +3,7 @@
 from carp_protocol.errors import ConfigError
 from carp_protocol.settings.user_text import to_text
 from carp_sidecar.importer.bsd.command import convert
-from lab import bsd_files as files
+from lab.fakes import bsd_files as files
 
 
 def _import(name: str, data: bytes, **others: str) -> None:

@@ -31,9 +31,9 @@ from carp_protocol.settings.reader import read_document
 from carp_protocol.settings.writer import key_texts, to_document
 from carp_sidecar.importer.keepalived.command import convert
 from carp_sidecar.importer.keepalived.expansion import NotKeepalived
-from lab.keepalived_configurations import CONFIGURATIONS, read_toml
-from lab.sealing import PRIVATE_KEY, seal_keys
-from lab.sidecar import KEY, group, to_toml
+from lab.fakes.keepalived_configurations import CONFIGURATIONS, read_toml
+from lab.hosts.sidecar import KEY, group, to_toml
+from lab.kube.sealing import PRIVATE_KEY, seal_keys
 from unit.operator import fake_cluster as fake
 
 ROOT = Path(__file__).resolve().parents[2]

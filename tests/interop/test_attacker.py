@@ -7,12 +7,12 @@ from collections.abc import Callable
 
 import pytest
 
-from lab.attacker import altered, overheard, refitted
-from lab.capture import inject
-from lab.namespace import LabError, wait_until
-from lab.network import Lab
-from lab.peers import Ucarp
-from lab.sidecar import VIP4, Sidecar, group, wait_single_master
+from lab.hosts.namespace import LabError, wait_until
+from lab.hosts.network import Lab
+from lab.hosts.peers import Ucarp
+from lab.hosts.sidecar import VIP4, Sidecar, group, wait_single_master
+from lab.traffic.attacker import altered, overheard, refitted
+from lab.traffic.capture import inject
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.needs("ucarp"), pytest.mark.acceptance]
 

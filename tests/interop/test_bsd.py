@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 import yaml
 
-from lab.capture import Capture, inject
-from lab.namespace import wait_until
-from lab.sidecar import VIP4, VIP6, Sidecar, group, stays
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import VIP4, VIP6, Sidecar, group, stays
+from lab.traffic.capture import Capture, inject
 from vectors.pcap import VECTORS, frames
 
 pytestmark = pytest.mark.needs("netns")

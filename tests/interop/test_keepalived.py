@@ -15,12 +15,12 @@ import pytest
 
 from carp_sidecar.importer.keepalived.command import convert
 from lab.documentation import code_blocks
-from lab.namespace import wait_until
-from lab.network import Lab
-from lab.peers import Keepalived
-from lab.prober import Prober
-from lab.sidecar import STEADY, VIP4, Sidecar, start_cluster
-from lab.witness import Witness
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Lab
+from lab.hosts.peers import Keepalived
+from lab.hosts.sidecar import STEADY, VIP4, Sidecar, start_cluster
+from lab.traffic.prober import Prober
+from lab.traffic.witness import Witness
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.needs("keepalived")]
 

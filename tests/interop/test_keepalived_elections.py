@@ -13,10 +13,10 @@ from typing import NamedTuple
 import pytest
 
 from carp_sidecar.importer.keepalived.command import convert
-from lab.namespace import wait_until
-from lab.network import Lab
-from lab.peers import Keepalived
-from lab.sidecar import Sidecar
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Lab
+from lab.hosts.peers import Keepalived
+from lab.hosts.sidecar import Sidecar
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.needs("keepalived"), pytest.mark.acceptance]
 

@@ -6,12 +6,12 @@ import time
 import pytest
 
 from carp_sidecar.host.vhid_users import LISTEN_S
-from lab.capture import Capture
-from lab.namespace import wait_until
-from lab.peers import Keepalived
-from lab.pod import FedSidecar
-from lab.prober import Prober
-from lab.sidecar import STEADY, VIP4, Sidecar, group
+from lab.hosts.namespace import wait_until
+from lab.hosts.peers import Keepalived
+from lab.hosts.pod import FedSidecar
+from lab.hosts.sidecar import STEADY, VIP4, Sidecar, group
+from lab.traffic.capture import Capture
+from lab.traffic.prober import Prober
 
 pytestmark = pytest.mark.needs("netns", "nft", "keepalived")
 

@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
-from lab.network import Lab
-from lab.peers import Keepalived
-from lab.sidecar import Sidecar, group
-from lab.sweep import Sweep
+from lab.hosts.network import Lab
+from lab.hosts.peers import Keepalived
+from lab.hosts.sidecar import Sidecar, group
+from lab.traffic.sweep import Sweep
 
 pytestmark = [pytest.mark.needs("netns", "keepalived"), pytest.mark.timeout(180), pytest.mark.acceptance]
 

@@ -5,12 +5,12 @@ from typing import Any
 
 import pytest
 
-from lab.capture import Capture
-from lab.namespace import wait_until
-from lab.network import Lab
-from lab.peers import PASSWORD, Ucarp
-from lab.prober import Prober, ProbeResult
-from lab.sidecar import VIP4, Sidecar, group
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Lab
+from lab.hosts.peers import PASSWORD, Ucarp
+from lab.hosts.sidecar import VIP4, Sidecar, group
+from lab.traffic.capture import Capture
+from lab.traffic.prober import Prober, ProbeResult
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.needs("ucarp")]
 

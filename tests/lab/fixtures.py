@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from lab.namespace import LabError, become_root
-from lab.network import Lab
+from lab.hosts.namespace import LabError, become_root
+from lab.hosts.network import Lab
 
 
 @contextlib.contextmanager

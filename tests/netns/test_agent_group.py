@@ -11,10 +11,10 @@ from typing import Any
 
 import pytest
 
-from lab.namespace import LabError, wait_until
-from lab.network import Lab
-from lab.pod import AGENT, CONFIG, FedSidecar, document
-from lab.sidecar import STEADY, VIP4, group
+from lab.hosts.namespace import LabError, wait_until
+from lab.hosts.network import Lab
+from lab.hosts.pod import AGENT, CONFIG, FedSidecar, document
+from lab.hosts.sidecar import STEADY, VIP4, group
 
 pytestmark = pytest.mark.needs("netns")
 

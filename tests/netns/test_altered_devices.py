@@ -2,8 +2,8 @@
 
 import pytest
 
-from lab.namespace import wait_until
-from lab.sidecar import STEADY, Sidecar, group, start_cluster
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import STEADY, Sidecar, group, start_cluster
 
 pytestmark = [pytest.mark.needs("netns", "ip"), pytest.mark.slow]
 

@@ -13,11 +13,11 @@ from urllib.request import urlopen
 import pytest
 
 from carp_common.frames import gratuitous_arp_reply, gratuitous_arp_request
-from lab.attacker import Flood, altered, forged, overheard, refitted, sum_of
-from lab.capture import inject
-from lab.namespace import wait_until
-from lab.network import Host, Lab
-from lab.sidecar import STEADY, VIP4, Sidecar, group, start_cluster, stays, wait_single_master
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Host, Lab
+from lab.hosts.sidecar import STEADY, VIP4, Sidecar, group, start_cluster, stays, wait_single_master
+from lab.traffic.attacker import Flood, altered, forged, overheard, refitted, sum_of
+from lab.traffic.capture import inject
 
 pytestmark = [pytest.mark.needs("netns", "ip")]
 

@@ -9,9 +9,9 @@ from functools import partial
 import pytest
 
 from carp_common.frames import arp_request
-from lab.clients import ROUTER, add_router, who_answers
-from lab.namespace import wait_until
-from lab.sidecar import STEADY, VIP4, Sidecar, group, hand_over
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import STEADY, VIP4, Sidecar, group, hand_over
+from lab.traffic.clients import ROUTER, add_router, who_answers
 
 pytestmark = pytest.mark.needs("netns", "ip", "ping", "nft", "iptables")
 

@@ -4,10 +4,10 @@ import time
 
 import pytest
 
-from lab.namespace import Namespace, wait_until
-from lab.network import Lab
-from lab.prober import Prober
-from lab.sidecar import STEADY, VIP4, Sidecar, group, hand_over, start_cluster
+from lab.hosts.namespace import Namespace, wait_until
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import STEADY, VIP4, Sidecar, group, hand_over, start_cluster
+from lab.traffic.prober import Prober
 
 pytestmark = pytest.mark.needs("netns")
 

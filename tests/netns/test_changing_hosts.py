@@ -9,9 +9,8 @@ import sys
 
 import pytest
 
-from lab.capture import Capture
-from lab.namespace import LabError, wait_until
-from lab.sidecar import (
+from lab.hosts.namespace import LabError, wait_until
+from lab.hosts.sidecar import (
     CALM,
     STEADY,
     VIP4,
@@ -23,6 +22,7 @@ from lab.sidecar import (
     wait_master,
     wait_single_master,
 )
+from lab.traffic.capture import Capture
 
 pytestmark = [pytest.mark.needs("netns", "ip", "ping"), pytest.mark.slow]
 

@@ -5,8 +5,8 @@ import pytest
 from chaos.connections.compare import play_all
 from chaos.connections.plan import Plan, Step
 from chaos.connections.play import play_round
+from lab.hosts.sidecar import SOURCES
 from lab.released import unpack
-from lab.sidecar import SOURCES
 
 pytestmark = pytest.mark.needs("netns", "nft", "ipv6")
 VERSION_0_4_0 = "5f5ab707"

@@ -13,13 +13,23 @@ import pytest
 
 from carp_sidecar.clients import reports
 from carp_sidecar.clients.table import MAX_CONNECTIONS
-from lab.detour import SOURCES, leads_to
-from lab.detour_setups import Service, Setup
-from lab.namespace import wait_until
-from lab.network import Lab
+from lab.hosts.detour import SOURCES, leads_to
+from lab.hosts.detour_setups import Service, Setup
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import (
+    STEADY,
+    VIP4,
+    VIP6,
+    Sidecar,
+    group,
+    hand_over,
+    start_cluster,
+    wait_master,
+    wait_single_master,
+)
 from lab.released import unpack
-from lab.sidecar import STEADY, VIP4, VIP6, Sidecar, group, hand_over, start_cluster, wait_master, wait_single_master
-from lab.silent_clients import (
+from lab.traffic.silent_clients import (
     KINDS,
     LIMIT_S,
     STRICT_FIREWALL,

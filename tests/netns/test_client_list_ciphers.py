@@ -5,7 +5,7 @@ import socket
 import pytest
 
 from carp_sidecar.clients import stream
-from lab.sidecar import ENVIRONMENT, STEADY, Sidecar, group, wait_master
+from lab.hosts.sidecar import ENVIRONMENT, STEADY, Sidecar, group, wait_master
 
 pytestmark = pytest.mark.needs("netns", "nft")
 

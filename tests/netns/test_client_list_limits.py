@@ -6,8 +6,8 @@ import time
 
 import pytest
 
-from lab.sidecar import STEADY, VIP4, Sidecar, group, start_cluster, wait_master
-from lab.silent_clients import LIMIT_S, Clients, serve, wait_copied, wait_rules
+from lab.hosts.sidecar import STEADY, VIP4, Sidecar, group, start_cluster, wait_master
+from lab.traffic.silent_clients import LIMIT_S, Clients, serve, wait_copied, wait_rules
 
 pytestmark = [pytest.mark.needs("netns", "nft"), pytest.mark.slow]
 

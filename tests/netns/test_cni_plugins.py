@@ -7,8 +7,8 @@ from ipaddress import ip_address
 
 import pytest
 
-from lab.namespace import wait_until
-from lab.sidecar import CALM, STEADY, VIP4, VIP6, Sidecar, group
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import CALM, STEADY, VIP4, VIP6, Sidecar, group
 
 pytestmark = pytest.mark.needs("netns", "nft")
 

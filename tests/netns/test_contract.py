@@ -13,9 +13,9 @@ from carp_sidecar.fencing import fence
 from carp_sidecar.kernel.requests import Sysctl, encode_address_add, encode_address_del, encode_device_sysctls
 from carp_sidecar.packets.probe import Prober, Responder
 from carp_sidecar.packets.sockets import PacketSockets
-from lab import hands as lab_hands
-from lab.hands import STATE_DIR, group, inside, until
-from lab.sidecar import VIP4, VIP6
+from lab.hosts import hands as lab_hands
+from lab.hosts.hands import STATE_DIR, group, inside, until
+from lab.hosts.sidecar import VIP4, VIP6
 from virtual.clock import Loop
 from virtual.world import World
 

@@ -4,8 +4,8 @@ import sys
 
 import pytest
 
-from lab.network import Lab
-from lab.sidecar import SOURCES
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import SOURCES
 
 pytestmark = pytest.mark.needs("netns")
 

@@ -12,10 +12,10 @@ import pytest
 from carp_common.kernel.netfilter import Netfilter
 from carp_detour.departure import REMOVED, REPLACED
 from carp_detour.kernel.proxy import unsupported_reason
-from lab.connections import OpenConnections
-from lab.detour_nodes import ADDRESSES, LARGE, NO_PINGS, WITHOUT_DUP, Nodes, ask, behind_a_small_mtu
-from lab.namespace import wait_until
-from lab.sidecar import AS_IN_A_POD, stays, wait_single_master
+from lab.hosts.detour_nodes import ADDRESSES, LARGE, NO_PINGS, WITHOUT_DUP, Nodes, ask, behind_a_small_mtu
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import AS_IN_A_POD, stays, wait_single_master
+from lab.traffic.connections import OpenConnections
 
 pytestmark = pytest.mark.needs("netns", "conntrack")
 

@@ -18,13 +18,13 @@ from carp_common.kernel.netfilter import Netfilter
 from carp_detour.departure import REMOVED, REPLACED
 from carp_detour.egress.proofs import ANSWER_LIFETIME_S, PATIENCE_S
 from carp_operator.egress.blocks import LAYOUT
-from lab.debian_packages import unpacked
-from lab.detour_nodes import ADDRESSES, WITHOUT_DUP, ask, behind_a_small_mtu
 from lab.documentation import code_blocks
-from lab.egress import PODS, SERVERS, TCP, UDP, BusyFlows, EgressNodes, exchange, firewall
-from lab.namespace import wait_until
+from lab.hosts.detour_nodes import ADDRESSES, WITHOUT_DUP, ask, behind_a_small_mtu
+from lab.hosts.egress import PODS, SERVERS, TCP, UDP, BusyFlows, EgressNodes, exchange, firewall
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import VIP4, VIP6, stays, wait_single_master
+from lab.machines.debian_packages import unpacked
 from lab.released import unpack
-from lab.sidecar import VIP4, VIP6, stays, wait_single_master
 from netns.test_detour_spread import spread, wait_shares
 
 pytestmark = pytest.mark.needs("netns", "nft")

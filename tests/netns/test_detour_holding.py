@@ -6,9 +6,9 @@ import time
 
 import pytest
 
-from lab.detour_nodes import ask
-from lab.detour_setups import Setup, running
-from lab.sidecar import VIP4
+from lab.hosts.detour_nodes import ask
+from lab.hosts.detour_setups import Setup, running
+from lab.hosts.sidecar import VIP4
 
 pytestmark = pytest.mark.needs("netns", "nft")
 acceptance = pytest.mark.acceptance

@@ -8,12 +8,12 @@ from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.netlink import attributes
 from carp_detour.avoid import translation_rules
-from lab.debian_packages import nft_command
-from lab.detour_nodes import ask
-from lab.detour_setups import Setup, running
-from lab.detour_tables import load_all_tables
-from lab.namespace import wait_until
-from lab.sidecar import CALM, VIP4, VIP6, start_cluster
+from lab.hosts.detour_nodes import ask
+from lab.hosts.detour_setups import Setup, running
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import CALM, VIP4, VIP6, start_cluster
+from lab.machines.debian_packages import nft_command
+from lab.programs.detour_tables import load_all_tables
 
 pytestmark = pytest.mark.needs("netns", "nft")
 

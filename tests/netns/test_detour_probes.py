@@ -9,10 +9,10 @@ import pytest
 
 from carp_common.detour_view import VIEW_FILE, Endpoint, Frontend, Host, View
 from carp_detour.departure import DEPARTURE_FILE, REMOVED
-from lab.detour import Detour
-from lab.detour_nodes import behind_a_small_mtu
-from lab.namespace import wait_until
-from lab.seccomp import refused, under
+from lab.hosts.detour import Detour
+from lab.hosts.detour_nodes import behind_a_small_mtu
+from lab.hosts.namespace import wait_until
+from lab.programs.seccomp import refused, under
 
 pytestmark = pytest.mark.needs("netns")
 

@@ -10,12 +10,12 @@ import pytest
 
 from carp_common.detour_view import Endpoint, Frontend, Host, View, packed
 from carp_detour.reset.tickles import REFUSED
-from lab.detour import Detour
-from lab.detour_nodes import ADDRESSES, WAIT_S, Nodes, ask, is_acknowledged
-from lab.detour_setups import Setup, running
-from lab.namespace import wait_until
-from lab.sidecar import STEADY, VIP4, VIP6, Sidecar, group, start_cluster
-from lab.silent_clients import wait_rules
+from lab.hosts.detour import Detour
+from lab.hosts.detour_nodes import ADDRESSES, WAIT_S, Nodes, ask, is_acknowledged
+from lab.hosts.detour_setups import Setup, running
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import STEADY, VIP4, VIP6, Sidecar, group, start_cluster
+from lab.traffic.silent_clients import wait_rules
 
 pytestmark = pytest.mark.needs("netns", "nft")
 

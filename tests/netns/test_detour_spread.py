@@ -9,10 +9,10 @@ import pytest
 
 from carp_common.detour_view import HEARTBEAT_FILE, Endpoint, Frontend, Rank, Spread, packed
 from carp_detour.departure import REPLACED
-from lab.detour_nodes import ADDRESSES, LARGE, WITHOUT_DUP, Nodes, ask, behind_a_small_mtu
-from lab.detour_setups import Setup, running
-from lab.namespace import wait_until
-from lab.sidecar import VIP4, VIP6, wait_single_master
+from lab.hosts.detour_nodes import ADDRESSES, LARGE, WITHOUT_DUP, Nodes, ask, behind_a_small_mtu
+from lab.hosts.detour_setups import Setup, running
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import VIP4, VIP6, wait_single_master
 
 pytestmark = pytest.mark.needs("netns", "nft")
 

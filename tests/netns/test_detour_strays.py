@@ -12,8 +12,8 @@ from ipaddress import ip_interface
 import pytest
 
 from carp_common.detour_view import Endpoint, Frontend, Host, Spread, View, packed
-from lab.detour import Detour
-from lab.namespace import wait_until
+from lab.hosts.detour import Detour
+from lab.hosts.namespace import wait_until
 
 pytestmark = pytest.mark.needs("netns", "nft")
 

@@ -19,7 +19,7 @@ from carp_detour.avoid.proxy_pods import pods_in_rules
 from carp_detour.avoid.translator import Translator
 from carp_detour.liveness.snapshot import HostSnapshot, HostState, HostStatus, Silence
 from carp_detour.reset.resetter import Resetter
-from lab.namespace import wait_until
+from lab.hosts.namespace import wait_until
 
 pytestmark = pytest.mark.needs("netns", "nft")
 

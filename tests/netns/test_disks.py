@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from lab.disks import Disk, disk, hung_folder
-from lab.namespace import wait_until
-from lab.network import Lab
-from lab.sidecar import STEADY, Sidecar, group, start_cluster, wait_master
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import STEADY, Sidecar, group, start_cluster, wait_master
+from lab.machines.disks import Disk, disk, hung_folder
 
 pytestmark = pytest.mark.needs("netns")
 

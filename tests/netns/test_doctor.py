@@ -6,9 +6,9 @@ from collections.abc import Sequence
 
 import pytest
 
-from lab.network import Lab
-from lab.prober import Prober
-from lab.sidecar import ENVIRONMENT, PROGRAM, PROGRAM_TIMEOUT_S, STEADY, VIP4, start_cluster
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import ENVIRONMENT, PROGRAM, PROGRAM_TIMEOUT_S, STEADY, VIP4, start_cluster
+from lab.traffic.prober import Prober
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.needs("nft")]
 

@@ -6,9 +6,19 @@ import subprocess
 
 import pytest
 
-from lab.clients import who_answers
-from lab.namespace import wait_until
-from lab.sidecar import ENVIRONMENT, PROGRAM, STEADY, VIP4, Sidecar, group, hand_over, start_cluster, wait_single_master
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import (
+    ENVIRONMENT,
+    PROGRAM,
+    STEADY,
+    VIP4,
+    Sidecar,
+    group,
+    hand_over,
+    start_cluster,
+    wait_single_master,
+)
+from lab.traffic.clients import who_answers
 
 pytestmark = pytest.mark.needs("netns", "ip", "ping")
 

@@ -6,11 +6,11 @@ import sys
 
 import pytest
 
-from lab.capture import Capture
-from lab.clients import who_answers
-from lab.namespace import wait_until
-from lab.network import Lab
-from lab.sidecar import STEADY, VIP4, Sidecar, group, start_cluster, stays, wait_single_master
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import STEADY, VIP4, Sidecar, group, start_cluster, stays, wait_single_master
+from lab.traffic.capture import Capture
+from lab.traffic.clients import who_answers
 
 pytestmark = pytest.mark.needs("netns")
 
@@ -68,7 +68,7 @@ def test_after_a_bug_another_host_serves_and_the_sidecar_starts_again(
     lab: Lab, monkeypatch: pytest.MonkeyPatch, where: str
 ) -> None:
     with monkeypatch.context() as patch:
-        patch.setattr("lab.sidecar.PROGRAM", [sys.executable, "-c", _WITH_BUG, where])
+        patch.setattr("lab.hosts.sidecar.PROGRAM", [sys.executable, "-c", _WITH_BUG, where])
         first = Sidecar(lab, lab["a"], [group(**STEADY)]).start()
     first.wait_state("MASTER")
     second = Sidecar(lab, lab["b"], [group(advskew=50, **STEADY)]).start()

@@ -16,13 +16,13 @@ from typing import Any
 
 import pytest
 
-from lab import seccomp
-from lab.clients import wait_answered_by
-from lab.namespace import wait_until
-from lab.network import Host, Lab
-from lab.prober import Prober
-from lab.sidecar import NO_RETURN, STEADY, VIP4, VIP6, Sidecar, group, hand_over, start_cluster, wait_master
-from lab.witness import Witness
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Host, Lab
+from lab.hosts.sidecar import NO_RETURN, STEADY, VIP4, VIP6, Sidecar, group, hand_over, start_cluster, wait_master
+from lab.programs import seccomp
+from lab.traffic.clients import wait_answered_by
+from lab.traffic.prober import Prober
+from lab.traffic.witness import Witness
 
 pytestmark = pytest.mark.needs("netns")
 

@@ -6,9 +6,9 @@ import sys
 import pytest
 
 from lab.documentation import code_blocks
-from lab.namespace import wait_until
-from lab.network import Host, Lab
-from lab.sidecar import STEADY, VIP4, Sidecar, group
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Host, Lab
+from lab.hosts.sidecar import STEADY, VIP4, Sidecar, group
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.slow]
 

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 
 from lab.documentation import code_blocks
-from lab.namespace import wait_until
-from lab.network import Host, Lab, Segment
-from lab.sidecar import STEADY, Sidecar, hand_over
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Host, Lab, Segment
+from lab.hosts.sidecar import STEADY, Sidecar, hand_over
 
 pytestmark = pytest.mark.needs("netns", "conntrackd", "conntrack")
 

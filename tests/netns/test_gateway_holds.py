@@ -9,9 +9,9 @@ from types import SimpleNamespace
 import pytest
 
 from carp_sidecar.packets.client_sensor import ClientSensor
-from lab.namespace import wait_until
-from lab.sidecar import STEADY, VIP4, VIP6, start_cluster
-from lab.silent_clients import LIMIT_S, ask, serve
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import STEADY, VIP4, VIP6, start_cluster
+from lab.traffic.silent_clients import LIMIT_S, ask, serve
 
 pytestmark = pytest.mark.needs("netns", "nft")
 

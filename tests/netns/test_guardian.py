@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 
-from lab.namespace import wait_until
-from lab.network import Host, Lab
-from lab.prober import Prober
-from lab.sidecar import SOURCES, STEADY, VIP4, VIP6, Sidecar, group
-from lab.witness import Witness
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Host, Lab
+from lab.hosts.sidecar import SOURCES, STEADY, VIP4, VIP6, Sidecar, group
+from lab.traffic.prober import Prober
+from lab.traffic.witness import Witness
 
 pytestmark = pytest.mark.needs("netns")
 

@@ -7,8 +7,8 @@ import tomllib
 import pytest
 
 from lab.documentation import code_blocks
-from lab.namespace import wait_until
-from lab.sidecar import STEADY, VIP4, VIP6, Sidecar, group, hand_over, start_cluster, wait_master
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import STEADY, VIP4, VIP6, Sidecar, group, hand_over, start_cluster, wait_master
 
 pytestmark = pytest.mark.needs("netns")
 

@@ -7,8 +7,8 @@ import time
 
 import pytest
 
-from lab.network import Lab
-from lab.sidecar import PLANNED, STEADY, start_cluster, wait_master
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import PLANNED, STEADY, start_cluster, wait_master
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.slow]
 

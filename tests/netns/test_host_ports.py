@@ -10,9 +10,9 @@ import socket
 import pytest
 
 from carp_sidecar.kernel.host_ports import read_host_ports
-from lab.namespace import wait_until
-from lab.pod import FedSidecar, document
-from lab.sidecar import CALM, STEADY, VIP4, VIP6, Sidecar, group
+from lab.hosts.namespace import wait_until
+from lab.hosts.pod import FedSidecar, document
+from lab.hosts.sidecar import CALM, STEADY, VIP4, VIP6, Sidecar, group
 
 PORTMAP = "/usr/lib/cni/portmap"
 pytestmark = pytest.mark.needs("netns", "nft", "iptables", PORTMAP)

@@ -7,12 +7,9 @@ from urllib.request import urlopen
 
 import pytest
 
-from lab.capture import ETH_P_ARP, Capture, Frame
-from lab.clients import wait_answered_by
-from lab.namespace import wait_until
-from lab.network import Host, Lab
-from lab.prober import Prober
-from lab.sidecar import (
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Host, Lab
+from lab.hosts.sidecar import (
     BURST_S,
     STEADY,
     VIP4,
@@ -24,6 +21,9 @@ from lab.sidecar import (
     wait_master,
     wait_single_master,
 )
+from lab.traffic.capture import ETH_P_ARP, Capture, Frame
+from lab.traffic.clients import wait_answered_by
+from lab.traffic.prober import Prober
 
 pytestmark = pytest.mark.needs("netns")
 

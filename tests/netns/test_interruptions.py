@@ -15,10 +15,10 @@ import pytest
 
 from carp_protocol.packets.header import checksum
 from lab.documentation import code_blocks
-from lab.namespace import wait_until
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import STEADY, VIP4, VIP6, Sidecar, group, hand_over, wait_master
 from lab.released import unpack
-from lab.sidecar import STEADY, VIP4, VIP6, Sidecar, group, hand_over, wait_master
-from lab.silent_clients import LIMIT_S, Clients, ask, serve, wait_copied, wait_outcome, wait_rules
+from lab.traffic.silent_clients import LIMIT_S, Clients, ask, serve, wait_copied, wait_outcome, wait_rules
 
 pytestmark = pytest.mark.needs("netns", "nft")
 

@@ -18,9 +18,9 @@ from carp_sidecar.kernel import address_plan, macvlan, netlink, requests
 from carp_sidecar.kernel.arp_sysctls import ArpSysctls
 from carp_sidecar.kernel.links import ChangeKind
 from carp_sidecar.kernel.netlink import _Channel
-from lab.hands import STATE_DIR, TIMEOUT_S, Hands, group, inside, until
-from lab.namespace import wait_until
-from lab.network import Host, Lab
+from lab.hosts.hands import STATE_DIR, TIMEOUT_S, Hands, group, inside, until
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Host, Lab
 
 NO_DEVICE = 9999
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from lab.network import Lab
-from lab.sidecar import ENVIRONMENT, KEY, PROGRAM_TIMEOUT_S
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import ENVIRONMENT, KEY, PROGRAM_TIMEOUT_S
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.usefixtures("real_root"), pytest.mark.slow]
 

@@ -14,11 +14,11 @@ import pytest
 import yaml
 
 from carp_operator.cli.main import main
-from lab.network import Host, Lab
-from lab.pki import Authority
-from lab.pod import FedSidecar, StaticPod, document
-from lab.prober import Prober, ProbeResult
-from lab.sidecar import CALM, Sidecar, group, wait_single_master
+from lab.hosts.network import Host, Lab
+from lab.hosts.pod import FedSidecar, StaticPod, document
+from lab.hosts.sidecar import CALM, Sidecar, group, wait_single_master
+from lab.kube.pki import Authority
+from lab.traffic.prober import Prober, ProbeResult
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.usefixtures("real_root"), pytest.mark.acceptance]
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from lab.namespace import Namespace
-from lab.network import Lab
+from lab.hosts.namespace import Namespace
+from lab.hosts.network import Lab
 
 pytestmark = pytest.mark.needs("netns")
 

@@ -8,9 +8,9 @@ import sys
 
 import pytest
 
-from lab import sidecar
-from lab.namespace import wait_until
-from lab.sidecar import CALM, STEADY, Sidecar, group
+from lab.hosts import sidecar
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import CALM, STEADY, Sidecar, group
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.slow]
 

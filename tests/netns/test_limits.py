@@ -5,10 +5,10 @@ from collections.abc import Callable
 
 import pytest
 
-from lab.namespace import wait_until
-from lab.network import Host, Lab
-from lab.sidecar import STEADY, Sidecar, group
-from lab.sweep import Sweep
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Host, Lab
+from lab.hosts.sidecar import STEADY, Sidecar, group
+from lab.traffic.sweep import Sweep
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.slow]
 

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from lab.network import Lab
-from lab.sidecar import PLANNED, STEADY, Sidecar, group, stays, wait_master
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import PLANNED, STEADY, Sidecar, group, stays, wait_master
 
 pytestmark = [pytest.mark.needs("netns", "ip", "ping")]
 

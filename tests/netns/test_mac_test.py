@@ -11,7 +11,7 @@ from contextlib import contextmanager
 import pytest
 
 from carp_sidecar.virtual_mac import mac_test
-from lab.clients import ROUTER, add_router
+from lab.traffic.clients import ROUTER, add_router
 
 pytestmark = [pytest.mark.needs("netns", "ip"), pytest.mark.slow]
 

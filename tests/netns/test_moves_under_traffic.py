@@ -11,14 +11,15 @@ from functools import partial
 
 import pytest
 
-from lab import losses, pair_events, short_faults
-from lab.capture import ETH_P_ARP
-from lab.connections import Repeating
-from lab.network import Lab
-from lab.pair_gateways import GATEWAYS
-from lab.pair_programs import KeepalivedPair, KubecarpPair
-from lab.pair_setups import database, dead_time, hooked, imported, plain
-from lab.sidecar import VIP4
+from lab.hosts import pair_events, short_faults
+from lab.hosts.network import Lab
+from lab.hosts.pair_gateways import GATEWAYS
+from lab.hosts.pair_programs import KeepalivedPair, KubecarpPair
+from lab.hosts.pair_setups import database, dead_time, hooked, imported, plain
+from lab.hosts.sidecar import VIP4
+from lab.traffic import losses
+from lab.traffic.capture import ETH_P_ARP
+from lab.traffic.connections import Repeating
 
 pytestmark = pytest.mark.needs("netns", "nft")
 

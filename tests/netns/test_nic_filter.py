@@ -2,8 +2,8 @@
 
 import pytest
 
-from lab.namespace import wait_until
-from lab.sidecar import ENVIRONMENT, PROGRAM
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import ENVIRONMENT, PROGRAM
 
 pytestmark = [pytest.mark.needs("netns", "ip", "bridge"), pytest.mark.slow]
 

@@ -10,9 +10,9 @@ from urllib.request import urlopen
 
 import pytest
 
-from lab.namespace import wait_until
-from lab.network import Host, Lab
-from lab.sidecar import NO_RETURN, STEADY, VIP4, Sidecar, group, start_cluster, wait_master
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Host, Lab
+from lab.hosts.sidecar import NO_RETURN, STEADY, VIP4, Sidecar, group, start_cluster, wait_master
 
 pytestmark = [pytest.mark.needs("netns")]
 

@@ -4,10 +4,10 @@ import socket
 
 import pytest
 
-from lab.namespace import wait_until
-from lab.own_connections import local_routes, service_group, start_node, survive_a_handover, wait_sources
-from lab.pod import document
-from lab.sidecar import VIP4, VIP6, Sidecar
+from lab.hosts.namespace import wait_until
+from lab.hosts.pod import document
+from lab.hosts.sidecar import VIP4, VIP6, Sidecar
+from lab.programs.own_connections import local_routes, service_group, start_node, survive_a_handover, wait_sources
 
 pytestmark = [pytest.mark.needs("netns", "nft"), pytest.mark.usefixtures("real_root")]
 

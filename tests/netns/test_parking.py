@@ -7,12 +7,12 @@ import threading
 import pytest
 
 from carp_agent.sidecar import StatusFollower
-from lab.clients import who_answers
-from lab.namespace import wait_until
-from lab.own_connections import local_routes
-from lab.pod import FedSidecar, document
-from lab.prober import Prober
-from lab.sidecar import STEADY, VIP4, VIP6, group, stays, wait_master
+from lab.hosts.namespace import wait_until
+from lab.hosts.pod import FedSidecar, document
+from lab.hosts.sidecar import STEADY, VIP4, VIP6, group, stays, wait_master
+from lab.programs.own_connections import local_routes
+from lab.traffic.clients import who_answers
+from lab.traffic.prober import Prober
 
 pytestmark = [pytest.mark.needs("netns", "ip", "nft"), pytest.mark.usefixtures("real_root")]
 

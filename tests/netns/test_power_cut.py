@@ -5,9 +5,9 @@ import time
 
 import pytest
 
-from lab.namespace import wait_until
-from lab.network import Lab
-from lab.sidecar import STEADY, start_cluster
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import STEADY, start_cluster
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.slow]
 

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from lab.namespace import wait_until
-from lab.network import Lab
-from lab.prober import Prober
-from lab.sidecar import STEADY, VIP4, Sidecar, start_cluster
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import STEADY, VIP4, Sidecar, start_cluster
+from lab.traffic.prober import Prober
 
 pytestmark = pytest.mark.needs("netns")
 

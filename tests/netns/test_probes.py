@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from lab.network import Lab
-from lab.prober import Prober
+from lab.hosts.network import Lab
+from lab.traffic.prober import Prober
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.acceptance]
 

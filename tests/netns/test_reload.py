@@ -2,9 +2,9 @@
 
 import pytest
 
-from lab.namespace import wait_until
-from lab.prober import Prober
-from lab.sidecar import STEADY, VIP4, Sidecar, group
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import STEADY, VIP4, Sidecar, group
+from lab.traffic.prober import Prober
 
 pytestmark = pytest.mark.needs("netns")
 

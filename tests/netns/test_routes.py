@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from lab.namespace import wait_until
-from lab.network import Host, Lab
-from lab.sidecar import NO_RETURN, STEADY, Sidecar, group, hand_over, wait_master
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Host, Lab
+from lab.hosts.sidecar import NO_RETURN, STEADY, Sidecar, group, hand_over, wait_master
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.slow]
 

@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
-from lab.namespace import wait_until
-from lab.network import Lab
-from lab.seccomp import PROFILE, number_of, refused, under
-from lab.sidecar import NO_RETURN, STEADY, VIP4, VIP6, Sidecar, group, hand_over, wait_master, wait_single_master
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import NO_RETURN, STEADY, VIP4, VIP6, Sidecar, group, hand_over, wait_master, wait_single_master
+from lab.programs.seccomp import PROFILE, number_of, refused, under
 
 pytestmark = [pytest.mark.needs("netns", "libseccomp"), pytest.mark.timeout(180), pytest.mark.slow]
 

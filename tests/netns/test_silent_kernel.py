@@ -9,10 +9,10 @@ from urllib.request import urlopen
 
 import pytest
 
-from lab.namespace import wait_until
-from lab.network import Host, Lab
-from lab.prober import Prober
-from lab.sidecar import STEADY, VIP4, VIP6, Sidecar, group, start_cluster
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Host, Lab
+from lab.hosts.sidecar import STEADY, VIP4, VIP6, Sidecar, group, start_cluster
+from lab.traffic.prober import Prober
 
 pytestmark = pytest.mark.needs("netns")
 
@@ -37,7 +37,7 @@ The real lock would stop every test here.
 def start_with_lock(lab: Lab, host: Host, lock: Path, monkeypatch: pytest.MonkeyPatch, **fields: Any) -> Sidecar:
     """A backup whose kernel does not answer while the file ``lock`` exists."""
     with monkeypatch.context() as patch:
-        patch.setattr("lab.sidecar.PROGRAM", [sys.executable, "-c", _WITH_LOCK, str(lock)])
+        patch.setattr("lab.hosts.sidecar.PROGRAM", [sys.executable, "-c", _WITH_LOCK, str(lock)])
         member = Sidecar(lab, host, [group(**fields)]).start()
     member.wait_for(lambda one: one["state"] == "BACKUP" and one["master"], "hears the master")
     return member

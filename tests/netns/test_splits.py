@@ -8,9 +8,9 @@ from types import SimpleNamespace
 import pytest
 
 from carp_sidecar.packets.client_sensor import ClientSensor
-from lab.namespace import wait_until
-from lab.sidecar import VIP4, VIP6, hand_over, start_cluster, wait_single_master
-from lab.silent_clients import LIMIT_S, Clients, ask, serve
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import VIP4, VIP6, hand_over, start_cluster, wait_single_master
+from lab.traffic.silent_clients import LIMIT_S, Clients, ask, serve
 
 pytestmark = pytest.mark.needs("netns", "nft")
 

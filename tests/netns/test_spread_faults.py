@@ -9,8 +9,8 @@ import pytest
 from carp_common.detour_view import Endpoint, Frontend, Host, Spread, View, packed
 from carp_common.slots import slot_of, weighted_owners
 from carp_operator.cli import share_checks
-from lab.detour_nodes import ADDRESSES, Nodes, ask
-from lab.namespace import wait_until
+from lab.hosts.detour_nodes import ADDRESSES, Nodes, ask
+from lab.hosts.namespace import wait_until
 
 pytestmark = [pytest.mark.needs("netns", "nft"), pytest.mark.slow]
 

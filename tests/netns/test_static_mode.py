@@ -8,8 +8,8 @@ import pytest
 import yaml
 
 from carp_operator.cli.main import main
-from lab.network import Host, Lab
-from lab.sidecar import STEADY, Sidecar, wait_single_master
+from lab.hosts.network import Host, Lab
+from lab.hosts.sidecar import STEADY, Sidecar, wait_single_master
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.slow]
 

@@ -13,8 +13,8 @@ import pytest
 from carp_operator.cli.main import main
 from carp_operator.cli.static.this_node import interface_note
 from carp_protocol.settings.config import GroupConfig
-from lab.namespace import wait_until
-from lab.sidecar import KEY, STEADY, VIP4, VIP6, Sidecar, group
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import KEY, STEADY, VIP4, VIP6, Sidecar, group
 
 pytestmark = pytest.mark.needs("netns")
 

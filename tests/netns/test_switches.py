@@ -7,11 +7,9 @@ from typing import Any
 import pytest
 
 from carp_common.frames import arp_request
-from lab.capture import ETH_P_ARP, ETH_P_IPV6, Capture, Frame, inject, parse_carp
-from lab.namespace import wait_until
-from lab.network import Lab, Port
-from lab.prober import Prober
-from lab.sidecar import (
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Lab, Port
+from lab.hosts.sidecar import (
     CALM,
     STEADY,
     VIP4,
@@ -24,6 +22,8 @@ from lab.sidecar import (
     wait_master,
     wait_single_master,
 )
+from lab.traffic.capture import ETH_P_ARP, ETH_P_IPV6, Capture, Frame, inject, parse_carp
+from lab.traffic.prober import Prober
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.needs("nft")]
 

@@ -5,11 +5,11 @@ import os
 import pytest
 
 from lab.documentation import code_blocks
-from lab.namespace import wait_until
-from lab.network import Lab
-from lab.prober import Prober
-from lab.sidecar import VIP4, Sidecar, group
-from lab.systemd import NAME, Systemd
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import VIP4, Sidecar, group
+from lab.hosts.systemd import NAME, Systemd
+from lab.traffic.prober import Prober
 
 pytestmark = pytest.mark.needs("netns", "machines", "systemd")
 

@@ -7,11 +7,11 @@ from contextlib import contextmanager
 import pytest
 
 from carp_sidecar.kernel.requests import Sysctl, encode_device_sysctls
-from lab.hands import Hands, inside
-from lab.namespace import wait_until
-from lab.network import Host, Lab
-from lab.prober import Prober
-from lab.sidecar import STEADY, Sidecar, group
+from lab.hosts.hands import Hands, inside
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Host, Lab
+from lab.hosts.sidecar import STEADY, Sidecar, group
+from lab.traffic.prober import Prober
 
 pytestmark = [pytest.mark.needs("netns")]
 

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from lab.namespace import wait_until
-from lab.sidecar import STEADY, VIP4, Sidecar, group
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import STEADY, VIP4, Sidecar, group
 
 pytestmark = [pytest.mark.needs("netns", "nft"), pytest.mark.slow]
 

@@ -7,9 +7,9 @@ import pytest
 
 from carp_agent.carpnode import CarpNode
 from carp_agent.document import Settings, encode, render_untrusted
-from lab.network import Lab
-from lab.pod import FedSidecar
-from lab.sidecar import KEY, STEADY
+from lab.hosts.network import Lab
+from lab.hosts.pod import FedSidecar
+from lab.hosts.sidecar import KEY, STEADY
 from unit.agent.fake_api import group
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.usefixtures("real_root"), pytest.mark.slow]

@@ -9,9 +9,9 @@ import pytest
 
 from carp_agent.report import StatusInput, build_untrusted
 from carp_protocol.settings.key_case import snake
-from lab.namespace import wait_until
-from lab.service_world import ServiceWorld
-from lab.sidecar import STEADY, Sidecar, hand_over, start_cluster, wait_single_master
+from lab.fakes.service_world import ServiceWorld
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import STEADY, Sidecar, hand_over, start_cluster, wait_single_master
 
 pytestmark = pytest.mark.needs("netns")
 

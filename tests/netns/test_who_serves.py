@@ -2,9 +2,9 @@
 
 import pytest
 
-from lab.clients import ROUTER, add_router, who_answers
-from lab.namespace import wait_until
-from lab.sidecar import STEADY, Sidecar, group, start_cluster, wait_master
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import STEADY, Sidecar, group, start_cluster, wait_master
+from lab.traffic.clients import ROUTER, add_router, who_answers
 
 pytestmark = [pytest.mark.needs("netns", "ip", "ping")]
 

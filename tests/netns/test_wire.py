@@ -6,8 +6,8 @@ from functools import partial
 import pytest
 
 from carp_common import frames
-from lab.hands import Ear, Hands, group, inside, until, with_ears
-from lab.network import Lab
+from lab.hosts.hands import Ear, Hands, group, inside, until, with_ears
+from lab.hosts.network import Lab
 
 pytestmark = pytest.mark.needs("netns", "ip")
 

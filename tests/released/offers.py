@@ -38,8 +38,8 @@ from carp_protocol.errors import ConfigError
 from carp_protocol.settings.reader import Fields, read_document
 from carp_sidecar.console.endpoints import Endpoints
 from carp_sidecar.runtime.measurements import Measurements
-from lab.namespace import wait_until
-from lab.sidecar import Sidecar, group
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import Sidecar, group
 from released.ports import reserved_port
 from released.python_names import all_names, exports, library, members
 from unit.fake_daemon import DEADLINE_S, FakeDaemon, group_status

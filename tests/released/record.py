@@ -2,7 +2,7 @@
 
     PYTHONPATH=operator:sidecar:tests .venv/bin/python tests/released/record.py VERSION
 
-To record another checkout, put its three folders first on PYTHONPATH. Never edit a record to make a test pass.
+To record another checkout, run the copy of this script that it contains. Never edit a record to make a test pass.
 """
 
 import argparse
@@ -17,9 +17,9 @@ from unittest.mock import patch
 import yaml
 
 from carp_sidecar.daemon.daemon import StateDir
-from lab import world
-from lab.namespace import become_root
-from lab.network import Lab
+from lab.fakes import world
+from lab.hosts.namespace import become_root
+from lab.hosts.network import Lab
 from released import offers
 from unit.operator.fake_cluster import FakeApi, run
 
@@ -80,7 +80,7 @@ def stored(folder):
         "objects": {kind.name: list(bodies.values()) for kind, bodies in cluster.objects.items() if bodies},
     }
     if find_spec("carp_operator.kube.sealing"):
-        sealing = import_module("lab.sealing")
+        sealing = import_module("lab.kube.sealing")
         files["private.key"] = sealing.PRIVATE_KEY.private_bytes_raw().hex()
         files["sealed keys"] = sealing.seal_keys("a", {("uid-1", "key-1"): "9f" * 32})
     return json.loads(json.dumps(files))  # Without shared parts, YAML needs no anchors.

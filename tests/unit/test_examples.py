@@ -14,7 +14,7 @@ from carp_protocol.settings.config import DEFAULT_CONTROL_SOCKET, DEFAULT_STATE_
 from carp_sidecar import __version__
 from carp_sidecar.cli import main
 from carp_sidecar.daemon.config_file import DEFAULT_PATH, load
-from lab.sidecar import MALLOC
+from lab.hosts.sidecar import MALLOC
 from tools.publishing import REPOSITORY
 
 ROOT = Path(__file__).resolve().parents[2]

@@ -27,7 +27,7 @@ from carp_sidecar.clients.rules import Rules
 from carp_sidecar.clients.tickles import send_tickles
 from carp_sidecar.fencing.rules import Tables
 from carp_sidecar.kernel import nft_portmap
-from lab.detour_tables import all_tables
+from lab.programs.detour_tables import all_tables
 
 pytestmark = pytest.mark.skipif(sys.byteorder != "little", reason="netlink uses the byte order of the host")
 

@@ -12,7 +12,7 @@ from carp_protocol.settings.config import Detection, MacAddress
 from carp_protocol.settings.reader import read_document
 from carp_sidecar.daemon import config_file
 from carp_sidecar.host.state_file import StateDir
-from lab import world
+from lab.fakes import world
 from released import offers
 from released.compare import RECORDS, lost, replaces
 from unit.operator.fake_cluster import FakeApi, run

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from lab.manifests import REFUSED_LATER
+from lab.fakes.manifests import REFUSED_LATER
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGE = (ROOT / "docs/how-to/troubleshooting.md").read_text()

@@ -10,7 +10,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from lab.namespace import Namespace
+from lab.hosts.namespace import Namespace
 from tools.programs import find
 
 TEST_LIMIT = "30m"

@@ -8,8 +8,8 @@ import sysconfig
 import tempfile
 from pathlib import Path
 
-from lab.debian_programs import unpacked
-from lab.image import PAUSE, program_image
+from lab.clusters.image import PAUSE, program_image
+from lab.machines.debian_programs import unpacked
 from tools.image import cached_archive, commit_layer
 from tools.programs import find, version
 

@@ -8,8 +8,8 @@ import shutil
 import sys
 import time
 
-from lab.image import ROOT, ImageError
-from lab.namespace import LabError
+from lab.clusters.image import ROOT, ImageError
+from lab.hosts.namespace import LabError
 from tools.programs import FOR_CI, ProgramError, build
 from upstream.e2e import list_tests, log_path, run_tests
 from upstream.expectations import problem, reason

@@ -5,12 +5,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from bench.cluster_contenders import POOL, MetalLB
-from lab.control_plane import ADDRESS
-from lab.image import program_image
-from lab.node import CTR
-from lab.pod_network import PodNetwork
-from lab.real_cluster import RealCluster
-from lab.services import carp_pool
+from lab.clusters.image import program_image
+from lab.clusters.node import CTR
+from lab.clusters.pod_network import PodNetwork
+from lab.clusters.real_cluster import RealCluster
+from lab.kube.control_plane import ADDRESS
+from lab.kube.services import carp_pool
 from upstream import images
 from upstream.name_server import DOMAIN, name_server
 

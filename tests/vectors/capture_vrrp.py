@@ -5,10 +5,10 @@ As root, in tests: ``python -m vectors.capture_vrrp``.
 
 import struct
 
-from lab.capture import SNAPLEN, Capture
-from lab.namespace import wait_until
-from lab.network import Lab
-from lab.peers import Keepalived
+from lab.hosts.namespace import wait_until
+from lab.hosts.network import Lab
+from lab.hosts.peers import Keepalived
+from lab.traffic.capture import SNAPLEN, Capture
 from vectors.pcap import VECTORS
 
 KINDS = [

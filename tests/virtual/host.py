@@ -14,7 +14,7 @@ from carp_sidecar.demo.simulated.world import GUARDIAN_S
 from carp_sidecar.guardian.link import GuardianLink
 from carp_sidecar.host.state_file import StateDir
 from carp_sidecar.runtime.subprocesses import Outcome
-from lab.sidecar import KEY, to_toml
+from lab.hosts.sidecar import KEY, to_toml
 from virtual.clock import Loop
 from virtual.kernel import Kernel
 
@@ -86,7 +86,7 @@ class Host:
         return str(path)
 
     def configure(self, *groups, **settings):
-        """Write the configuration. ``lab.sidecar.group`` makes the groups. The sidecar does not read it yet."""
+        """Write the configuration. ``lab.hosts.sidecar.group`` makes the groups. The sidecar does not read it yet."""
         self._settings |= settings
         authentication = {"authentication": {"mode": "Strict", "key_file": str(self.directory / "key")}}
         lines = [f"{name} = {to_toml(value)}" for name, value in self._settings.items()]

@@ -4,7 +4,7 @@ import json
 from dataclasses import replace
 
 from carp_common.frames import GROUP_MAC_IPV4, PROTOCOL_CARP, ipv4_frame
-from lab.attacker import sum_of
+from lab.traffic.attacker import sum_of
 from virtual import host as host_module
 
 

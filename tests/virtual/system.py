@@ -44,7 +44,7 @@ from virtual import tcp
 from virtual.nftables import Transactions
 from virtual.sockets import Socket, open_socket
 
-PACKAGES = ("carp_sidecar", "carp_common", "carp_protocol", "lab.hands")
+PACKAGES = ("carp_sidecar", "carp_common", "carp_protocol", "lab.hosts.hands")
 EPOCH_S = 1_800_000_000
 """What the wall clock shows when the virtual one shows 0."""
 NETLINK_S = 0.0001

@@ -4,7 +4,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from lab.sidecar import VIP4, VIP6, group
+from lab.hosts.sidecar import VIP4, VIP6, group
 from virtual.host import CHECK
 from virtual.system import NoClients, kernel
 

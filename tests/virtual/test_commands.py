@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from lab.sidecar import group
+from lab.hosts.sidecar import group
 from virtual.host import CHECK, Refused
 from virtual.observe import demotions, logged
 

@@ -9,7 +9,7 @@ import pytest
 from carp_common.status.group_report import GROUP_REPORT
 from carp_common.status.node import NODE_STATUS
 from carp_sidecar.runtime.logs import log_change
-from lab.sidecar import VIP4, group
+from lab.hosts.sidecar import VIP4, group
 from virtual.host import Refused
 
 OTHER = "10.77.0.101"

@@ -5,7 +5,7 @@ import errno
 import pytest
 from pyroute2 import NetlinkError
 
-from lab.sidecar import VIP4, VIP6, group
+from lab.hosts.sidecar import VIP4, VIP6, group
 from virtual.observe import logged, warns
 
 DEVICE = "carp1-2"

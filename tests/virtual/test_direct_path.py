@@ -6,8 +6,8 @@ import pytest
 
 from carp_common.frames import GROUP_MAC_IPV4
 from carp_protocol.packets.strict import Extension
-from lab.attacker import DIGEST_AT, altered
-from lab.sidecar import group
+from lab.hosts.sidecar import group
+from lab.traffic.attacker import DIGEST_AT, altered
 from virtual.observe import unicast_adverts, warns
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from lab.sidecar import VIP4, group
+from lab.hosts.sidecar import VIP4, group
 from virtual.host import CHECK
 from virtual.test_interruptions import FAULTS
 from virtual.test_returns import WAITING, interrupt

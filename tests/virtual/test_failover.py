@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from carp_sidecar.cli import main
-from lab.sidecar import VIP4, VIP6, group
+from lab.hosts.sidecar import VIP4, VIP6, group
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "examples" / "routers"
 MACS = pytest.mark.parametrize("mac", ["Virtual", "Interface"])

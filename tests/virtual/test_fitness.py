@@ -3,7 +3,7 @@
 import pytest
 
 from carp_sidecar.demo.simulated.host import KernelBehaviour as Mood
-from lab.sidecar import VIP4, VIP6, group
+from lab.hosts.sidecar import VIP4, VIP6, group
 from virtual.host import CHECK, Refused
 
 NOBODY = "the master cannot serve, and no backup has taken over"

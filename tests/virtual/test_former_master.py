@@ -3,7 +3,7 @@
 from ipaddress import ip_address
 
 from carp_common.departure import RUNNING
-from lab.sidecar import VIP4, group
+from lab.hosts.sidecar import VIP4, group
 
 
 def test_undemote_lets_a_member_that_has_resigned_take_over_again(world):

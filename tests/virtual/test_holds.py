@@ -6,7 +6,7 @@ import pytest
 
 from carp_protocol.election.hold import Turnout
 from carp_sidecar.kernel.forwarded_connections import ForwardedConnections
-from lab.sidecar import VIP4, group
+from lab.hosts.sidecar import VIP4, group
 from virtual.observe import logged, use_groups_of_operator
 from virtual.system import NoClients
 

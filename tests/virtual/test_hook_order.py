@@ -2,7 +2,7 @@
 
 import pytest
 
-from lab.sidecar import VIP4, group
+from lab.hosts.sidecar import VIP4, group
 from virtual.host import CHECK
 from virtual.kernel import Mood
 from virtual.test_interruptions import FAULTS, PRIORITIES, resets

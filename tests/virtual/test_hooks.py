@@ -2,7 +2,7 @@
 
 import pytest
 
-from lab.sidecar import VIP4, group
+from lab.hosts.sidecar import VIP4, group
 from virtual.host import Program
 
 HOOK = {"hook": ["/hook"]}

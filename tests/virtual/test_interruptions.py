@@ -6,8 +6,8 @@ import pytest
 
 from carp_common.frames import GROUP_MAC_IPV4, GROUP_MAC_IPV6
 from carp_protocol.election.hold import CONTACT_S
-from lab.attacker import refitted
-from lab.sidecar import VIP4, VIP6, group
+from lab.hosts.sidecar import VIP4, VIP6, group
+from lab.traffic.attacker import refitted
 from virtual.host import CHECK
 
 CABLE = "eth9"

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from carp_common.kernel.netlink import HEADER
-from lab.sidecar import VIP4, VIP6, group
+from lab.hosts.sidecar import VIP4, VIP6, group
 from virtual.host import CHECK
 from virtual.kernel import DELADDR, NEWADDR, Mood
 from virtual.observe import demotions, logged, warns

@@ -7,7 +7,7 @@ import pytest
 
 from carp_sidecar.group import runner
 from carp_sidecar.health_checks import monitor
-from lab.sidecar import group
+from lab.hosts.sidecar import group
 
 
 def starve(world, host, seconds):

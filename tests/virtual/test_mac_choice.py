@@ -2,7 +2,7 @@
 
 import pytest
 
-from lab.sidecar import VIP4, group
+from lab.hosts.sidecar import VIP4, group
 from virtual.observe import advertise_vrrp, logged, warns
 
 VIRTUAL_MAC = "00:00:5e:00:01:01"

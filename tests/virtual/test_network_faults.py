@@ -6,8 +6,8 @@ import pytest
 
 from carp_common.frames import GROUP_MAC_IPV4, gratuitous_arp_reply, gratuitous_arp_request, unsolicited_neighbor_advert
 from carp_sidecar.demo.simulated.network import Impairments
-from lab.attacker import altered, refitted
-from lab.sidecar import VIP4, VIP6, group
+from lab.hosts.sidecar import VIP4, VIP6, group
+from lab.traffic.attacker import altered, refitted
 
 MACS = pytest.mark.parametrize("mac", ["Virtual", "Interface"])
 CABLE = "eth9"

@@ -12,7 +12,7 @@ from carp_common.kernel import nft_decoding as decode
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.table_names import RING_TABLE
-from lab.sidecar import VIP4, VIP6, group
+from lab.hosts.sidecar import VIP4, VIP6, group
 from unit.fake_netfilter import FakeNetfilter
 from virtual.observe import demotions
 

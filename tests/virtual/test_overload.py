@@ -6,7 +6,7 @@ from itertools import pairwise
 import pytest
 
 from carp_sidecar.health_checks import monitor as health
-from lab.sidecar import VIP4, group
+from lab.hosts.sidecar import VIP4, group
 from virtual.host import CHECK
 
 SLOW_CHECK = CHECK | {"period": "1s", "timeout": "1s", "failure_threshold": 3}

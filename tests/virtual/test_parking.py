@@ -6,7 +6,7 @@ import pytest
 
 from carp_common.departure import REMOVED, REPLACED, RUNNING
 from carp_common.frames import gratuitous_arp_request
-from lab.sidecar import VIP4, VIP6, group
+from lab.hosts.sidecar import VIP4, VIP6, group
 from virtual.host import CHECK
 
 MACS_AND_FAMILIES = pytest.mark.parametrize("mac, address", [("Virtual", VIP4), ("Interface", VIP4), ("Auto", VIP6)])

@@ -7,7 +7,7 @@ import pytest
 from carp_common.departure import REPLACED
 from carp_common.frames import GROUP_MAC_IPV4, gratuitous_arp_reply
 from carp_sidecar.group.mac_choice import MacChoice
-from lab.sidecar import VIP4, group
+from lab.hosts.sidecar import VIP4, group
 from virtual.host import CHECK
 from virtual.observe import advertise_vrrp, demotions, logged, unicast_adverts
 

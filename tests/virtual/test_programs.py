@@ -2,7 +2,7 @@
 
 import pytest
 
-from lab.sidecar import group
+from lab.hosts.sidecar import group
 from virtual.host import CHECK, Refused
 
 WAYS = {

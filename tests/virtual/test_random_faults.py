@@ -9,7 +9,7 @@ import os
 import pytest
 
 from carp_sidecar.demo.simulated.network import Impairments
-from lab.sidecar import VIP4, group
+from lab.hosts.sidecar import VIP4, group
 from virtual.host import CHECK
 from virtual.segment import STEADY
 

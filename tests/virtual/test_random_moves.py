@@ -10,7 +10,7 @@ from itertools import permutations
 import pytest
 
 from carp_sidecar.demo.simulated.network import Impairments
-from lab.sidecar import VIP4, group
+from lab.hosts.sidecar import VIP4, group
 from virtual.host import CHECK
 from virtual.segment import STEADY
 from virtual.test_overload import SLOW_CHECK, moves_within, start_overloaded

@@ -4,7 +4,7 @@ import contextlib
 
 import pytest
 
-from lab.sidecar import VIP4, VIP6, group
+from lab.hosts.sidecar import VIP4, VIP6, group
 from virtual.host import CHECK, Refused
 
 OTHER = "10.77.0.101"

@@ -4,7 +4,7 @@ import math
 
 import pytest
 
-from lab.sidecar import VIP4, group
+from lab.hosts.sidecar import VIP4, group
 from virtual.host import CHECK
 from virtual.tcp import ClientConnection
 from virtual.test_interruptions import FAULTS, PRIORITIES, pause, resets, resume, run_without_resets, start

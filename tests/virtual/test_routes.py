@@ -8,7 +8,7 @@ import pytest
 
 from carp_common.departure import REPLACED
 from carp_common.kernel.netlink import HEADER, attributes
-from lab.sidecar import VIP4, VIP6, group
+from lab.hosts.sidecar import VIP4, VIP6, group
 from virtual.kernel import Kernel
 from virtual.observe import logged, use_groups_of_operator, warns
 

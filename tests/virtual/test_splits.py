@@ -2,7 +2,7 @@
 
 import pytest
 
-from lab.sidecar import VIP4, group
+from lab.hosts.sidecar import VIP4, group
 
 pytestmark = pytest.mark.parametrize("priorities", [(200, 100), (100, 200)], ids=["better master", "better backup"])
 

@@ -3,7 +3,7 @@
 import pytest
 
 from carp_sidecar.demo.simulated.network import Impairments
-from lab.sidecar import VIP4, VIP6, group
+from lab.hosts.sidecar import VIP4, VIP6, group
 
 LEAVES = {
     "handover": lambda host: host.request("handover", group="web"),

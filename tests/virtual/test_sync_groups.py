@@ -8,7 +8,7 @@ import contextlib
 import pytest
 
 from carp_protocol.election.sync_group import UNABLE_DEMOTION
-from lab.sidecar import group
+from lab.hosts.sidecar import group
 from virtual.host import CHECK, Refused
 
 LAN, WAN = "10.77.0.100", "10.78.0.100"

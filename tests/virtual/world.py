@@ -15,7 +15,7 @@ import logging
 from random import Random
 
 from carp_common.logs import JsonFormatter
-from lab.sidecar import VIP4, group
+from lab.hosts.sidecar import VIP4, group
 from virtual.client import Client
 from virtual.clock import Clock
 from virtual.host import Host

@@ -16,7 +16,7 @@ from chaos.connections.network import ADVERT_INTERFACE, MEMBERS, OUTSIDE, TWIN
 from chaos.connections.plan import BOOT_S, FLAP_UP_S, FLAPS
 from chaos.connections.rules import DUE_S, MAX_RETURNS, NOWHERE_S, RETURN_WINDOW_S, Absence, Fault, StepDown
 from chaos.evidence import reaches, require
-from lab.namespace import Namespace, wait_until
+from lab.hosts.namespace import Namespace, wait_until
 
 MOVE_S = 30.0
 GAP_SHARE = 0.7

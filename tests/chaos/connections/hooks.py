@@ -4,7 +4,7 @@ import time
 
 from chaos.connections.network import GROUPS, PORT
 from chaos.connections.rules import Call
-from lab.connections import Repeating
+from lab.traffic.connections import Repeating
 
 _SCRIPT = 'echo "$(date +%s.%N) $(hostname) $1 $4 $5 $6" >> "$0-calls"\n'
 

@@ -14,9 +14,9 @@ from carp_common.egress import Block, Egress
 from chaos.connections.network import ADVERT_INTERFACE, GROUPS, MEMBERS, PORT, TESTED, TWIN, VERSIONS
 from chaos.connections.plan import SETUPS
 from chaos.connections.rules import Move
-from lab.detour import Detour
-from lab.namespace import LabError, wait_until
-from lab.sidecar import AS_IN_A_POD, Sidecar, group, wait_single_master
+from lab.hosts.detour import Detour
+from lab.hosts.namespace import LabError, wait_until
+from lab.hosts.sidecar import AS_IN_A_POD, Sidecar, group, wait_single_master
 
 SETTLE_S = 40.0
 _BLOCKS = tuple(Block(name, 1024 * place, 1024 * place + 1023) for place, name in enumerate(MEMBERS, 40))

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from chaos.connections.rules import Connection
 from chaos.connections.traffic import KINDS, SHORT
-from lab.connections import Repeating
+from lab.traffic.connections import Repeating
 
 MEMBERS = "abc"
 OUTSIDE = "client"

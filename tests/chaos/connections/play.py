@@ -18,9 +18,9 @@ from chaos.connections.network import MEMBERS, OUTSIDE, TESTED, TWIN, Network, S
 from chaos.connections.plan import SETUPS
 from chaos.connections.stalls import Stalls
 from chaos.connections.traffic import Traffic
-from lab.namespace import LabError, wait_until
-from lab.network import Lab
-from lab.sidecar import SOURCES
+from lab.hosts.namespace import LabError, wait_until
+from lab.hosts.network import Lab
+from lab.hosts.sidecar import SOURCES
 
 CONNECT_S = 4.0
 """TCP repeats a SYN at least twice in this time."""

@@ -4,7 +4,7 @@ import contextlib
 import time
 from pathlib import Path
 
-from lab.connections import Repeating
+from lab.traffic.connections import Repeating
 
 
 class Stalls(Repeating):

@@ -7,8 +7,8 @@ import subprocess
 import tomllib
 
 from chaos.connections.rules import RESTART
-from lab.namespace import LabError
-from lab.sidecar import PROGRAM, PROGRAM_TIMEOUT_S, VIP4, VIP6
+from lab.hosts.namespace import LabError
+from lab.hosts.sidecar import PROGRAM, PROGRAM_TIMEOUT_S, VIP4, VIP6
 
 INNER = {"name": "default", "vhid": 1, "interface": "eth0", "addresses": [VIP4, VIP6]}
 OUTER = {"name": "outer", "vhid": 2, "interface": "eth2", "addresses": ["10.79.0.100", "fd79::64"]}

@@ -10,8 +10,8 @@ import subprocess
 import sys
 
 from chaos.sweep.store import Store
+from lab.hosts.sidecar import SOURCES
 from lab.released import unpack
-from lab.sidecar import SOURCES
 
 _CHECKOUT = SOURCES.parent
 _PACKAGES_OF_HOSTS = ("carp_common", "carp_protocol", "carp_sidecar")

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import Any, Self
 from urllib.parse import parse_qs, urlsplit
 
-from lab.sealing import seal_keys
+from lab.kube.sealing import seal_keys
 from unit.agent.tls_server import Request, TlsServer, answer, chunk, chunked, read_request, wait_for
 
 NODE = "router-003"

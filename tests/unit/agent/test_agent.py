@@ -23,7 +23,7 @@ from carp_agent.node_checks import step_back
 from carp_agent.sidecar import reload
 from carp_common.logs import Log
 from carp_common.times import write_time
-from lab.sealing import PUBLIC_KEY, write_private_key
+from lab.kube.sealing import PUBLIC_KEY, write_private_key
 from unit.agent.fake_api import NODE, TOKEN, FakeApi, group
 from unit.agent.fake_sidecar import FakeSidecar
 from unit.agent.tls_server import DEADLINE_S, wait_for

@@ -15,7 +15,7 @@ from carp_agent.carpnode import CarpNode
 from carp_agent.configurator import Configurator
 from carp_agent.document import KeyName, Settings
 from carp_agent.sidecar import reload
-from lab.sealing import seal_keys, write_private_key
+from lab.kube.sealing import seal_keys, write_private_key
 from unit.agent.fake_api import group
 from unit.agent.fake_sidecar import FakeSidecar
 from unit.agent.tls_server import wait_for

@@ -10,7 +10,7 @@ from carp_agent.services import frontends, read_service_untrusted, read_slice_un
 from carp_common import egress_file
 from carp_common.egress import GRANT_CONDITION, Block, Grant
 from carp_common.logs import Log
-from lab.endpoint_slices import endpoint, endpoint_slice, selected_slice, service
+from lab.fakes.endpoint_slices import endpoint, endpoint_slice, selected_slice, service
 
 
 def granted(*addresses, message=None, created="2026-01-02T00:00:00Z", **spec):

@@ -24,8 +24,8 @@ from carp_common.detour_view import (
 )
 from carp_common.logs import Log
 from carp_detour import loop
-from lab.endpoint_slices import endpoint, endpoint_slice, service
-from lab.namespace import wait_until
+from lab.fakes.endpoint_slices import endpoint, endpoint_slice, service
+from lab.hosts.namespace import wait_until
 
 LOG = Log()
 """Its thread begins before the tests, which wait for the end of their own threads."""

@@ -13,7 +13,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
-from lab.pki import Authority
+from lab.kube.pki import Authority
 
 DEADLINE_S = 20.0
 """Longer than anything takes on a busy machine; only a failing test waits for it."""

@@ -20,7 +20,7 @@ from carp_detour.kernel.uplink import Uplink
 from carp_detour.liveness.snapshot import HostSnapshot, HostState, HostStatus, ProbeResults, Silence
 from carp_detour.reset.resetter import Resetter
 from carp_detour.worker import Worker
-from lab.namespace import wait_until
+from lab.hosts.namespace import wait_until
 
 VIP, OTHER = "10.0.0.100", "10.0.0.2"
 PODS = Endpoint(packed("10.1.0.1"), 80, "a"), Endpoint(packed("10.1.0.2"), 80, "b")

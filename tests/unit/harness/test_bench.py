@@ -9,7 +9,7 @@ import pytest
 from bench.contenders import CONTENDERS, cells
 from bench.figures import table
 from bench.outages import write
-from lab.witness import Sighting
+from lab.traffic.witness import Sighting
 
 MACHINE = {"command": "make bench", "processor": "2 x test"}
 

@@ -1,8 +1,8 @@
 """The report of the benchmarks of interruptions."""
 
 from bench.interruptions import by_variant, lines
-from lab.losses import DEATH_S, count
-from lab.mixed_clients import LONG, Connection
+from lab.traffic.losses import DEATH_S, count
+from lab.traffic.mixed_clients import LONG, Connection
 
 NAMES = {"192.0.2.1": "Local", "2001:db8::1": "Local"}
 MASTERS = {"192.0.2.1": "a", "2001:db8::1": "b"}

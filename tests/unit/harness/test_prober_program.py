@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from lab.prober_program import Record
+from lab.programs.prober_program import Record
 
 
 def test_answers_are_in_time_although_the_clock_of_the_machine_is_set(monkeypatch: pytest.MonkeyPatch) -> None:

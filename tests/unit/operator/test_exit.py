@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from lab.operator_process import SOURCES
+from lab.kube.operator_process import SOURCES
 
 WITH_A_STUCK_THREAD = """
 import logging, sys, threading

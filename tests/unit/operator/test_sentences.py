@@ -9,7 +9,7 @@ import pytest
 from carp_operator.api.reasons import Reason
 from carp_operator.controller.cache import Kind
 from carp_operator.groups.masters import SUCCESSOR_TIMEOUT_S
-from lab.world import NODES, Cluster
+from lab.fakes.world import NODES, Cluster
 
 RANKED = [{"node": "a", "priority": 255}, {"node": "b", "priority": 200}, {"node": "c", "priority": 100}]
 """a is master, then b, then c."""

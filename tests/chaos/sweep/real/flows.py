@@ -4,7 +4,7 @@ import contextlib
 import socket
 import time
 
-from lab.connections import Repeating
+from lab.traffic.connections import Repeating
 
 _IP_FREEBIND = 15
 _SILENT_S = 2.0

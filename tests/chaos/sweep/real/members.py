@@ -5,7 +5,7 @@ import time
 from chaos.connections.members import SETTLE_S, Members
 from chaos.connections.plan import Plan
 from chaos.sweep.groups import groups_of
-from lab.namespace import wait_until
+from lab.hosts.namespace import wait_until
 
 _CHECK = 'read host < /proc/sys/kernel/hostname; test ! -e "$0-fails-on-$host"\n'
 

@@ -19,8 +19,8 @@ from chaos.sweep.real.flows import Flows
 from chaos.sweep.real.measure import measure
 from chaos.sweep.real.members import CellMembers
 from chaos.sweep.real.site import Site
-from lab.namespace import LabError
-from lab.network import Lab
+from lab.hosts.namespace import LabError
+from lab.hosts.network import Lab
 
 _SHARE_S = 1.5
 """The time in which the backups learn of the connections."""

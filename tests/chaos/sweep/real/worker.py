@@ -7,7 +7,7 @@ from pathlib import Path
 from chaos.sweep.cells import named
 from chaos.sweep.real.play import play
 from chaos.sweep.store import Store
-from lab.namespace import LabError
+from lab.hosts.namespace import LabError
 
 
 def main(sources, folder, *names, play=play):

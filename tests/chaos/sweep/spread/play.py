@@ -4,10 +4,10 @@ import time
 
 from chaos.sweep.cells import LONG_S
 from chaos.sweep.costs import Costs
-from lab.connections import EVERY_S, NewConnections, OpenConnections
-from lab.detour_nodes import ask
-from lab.detour_setups import Setup, running
-from lab.sidecar import VIP4
+from lab.hosts.detour_nodes import ask
+from lab.hosts.detour_setups import Setup, running
+from lab.hosts.sidecar import VIP4
+from lab.traffic.connections import EVERY_S, NewConnections, OpenConnections
 
 _POLICIES = {"cluster": ("Cluster", "spread Cluster"), "local": ("Local", "spread")}
 _VICTIMS = {"master": "a", "backup": "b"}

@@ -3,13 +3,16 @@
 import functools
 import math
 import subprocess
+from pathlib import Path
 
+import carp_sidecar
 from chaos.connections.rules import RETRY_S, Call
 from chaos.sweep.cells import AGE_S
 from chaos.sweep.groups import OUTER, groups_of
-from lab.sidecar import SOURCES
 from virtual.host import Program
 
+_SOURCES = Path(carp_sidecar.__file__).parents[1]
+"""The programs of the version that is played. The lab may be that of another version."""
 _START_S = 4.0
 _HOOK = ["/bin/echo"]
 _CHECK = ["/service"]
@@ -33,7 +36,7 @@ class Site:
         self._started = set()
         """The kernels on which a hook has started the server."""
         for host in world.add_hosts(len(cell.members)):
-            host.configure(*groups_of(cell, host.name, SOURCES, _HOOK, _CHECK))
+            host.configure(*groups_of(cell, host.name, _SOURCES, _HOOK, _CHECK))
             host._run_program = functools.partial(self._run_program, host, host._run_program)
             self.add_routes(host)
         if cell.has_advert_network:

@@ -16,7 +16,7 @@ from carp_agent.errors import ApiError, ResponseTooLarge, UsageError
 from carp_agent.kube import kubeapi
 from carp_agent.kube.kubeapi import ApiHealth, Connection, Server, _describe_error
 from carp_common.logs import Log
-from lab.pki import Authority
+from lab.kube.pki import Authority
 from unit.agent.tls_server import (
     DEADLINE_S,
     Handler,

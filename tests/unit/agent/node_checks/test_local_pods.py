@@ -13,7 +13,7 @@ from carp_agent.node_checks import kube_proxy, local_pods_monitor
 from carp_agent.node_checks.backends import Backend
 from carp_agent.node_checks.local_pods import pod_checks, with_changes
 from carp_operator.controller.cache import Kind
-from lab.service_world import ServiceWorld
+from lab.fakes.service_world import ServiceWorld
 
 VIP = "10.77.0.200"
 LIVEZ = {"httpGet": {"host": "127.0.0.1", "port": 10256, "path": "/livez"}}

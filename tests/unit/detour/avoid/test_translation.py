@@ -11,7 +11,7 @@ from carp_agent.services import frontends, read_service_untrusted, read_slice_un
 from carp_common.detour_view import API_SERVICE, View, decode_untrusted, encode, packed
 from carp_detour.avoid.translation import PROXY_LAG_S, Plan, Planner
 from carp_detour.liveness.snapshot import HostSnapshot, HostState, HostStatus, Silence
-from lab.endpoint_slices import endpoint, endpoint_slice, service
+from lab.fakes.endpoint_slices import endpoint, endpoint_slice, service
 
 VIP, CLUSTER_IP = "192.0.2.1", "10.96.0.9"
 A, B, C = (endpoint(f"10.0.0.{number}", node) for number, node in enumerate("abc", 1))

@@ -27,7 +27,7 @@ from carp_detour.forward.slots import (
     weighted_owners,
 )
 from carp_detour.liveness.snapshot import HostSnapshot, HostState, HostStatus, ProbeResults
-from lab.endpoint_slices import endpoint, endpoint_slice, service
+from lab.fakes.endpoint_slices import endpoint, endpoint_slice, service
 
 VIP = "192.0.2.1"
 A, B, C = (endpoint(f"10.0.0.{number}", node) for number, node in enumerate("abc", 1))

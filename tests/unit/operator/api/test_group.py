@@ -33,7 +33,7 @@ from carp_protocol.settings.config import (
     Preemption,
     TcpSocket,
 )
-from lab.pieces import group
+from lab.fakes.pieces import group
 
 WHEN = "2026-11-25T12:00:00Z"
 

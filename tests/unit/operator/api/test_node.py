@@ -7,7 +7,7 @@ import pytest
 
 from carp_operator.api.errors import BadObject
 from carp_operator.api.node import CarpNode, GroupReport, Node, read_carp_node, read_node
-from lab import pieces
+from lab.fakes import pieces
 
 READY = {"type": "Ready", "status": "True"}
 REPORT = {

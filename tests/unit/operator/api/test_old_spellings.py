@@ -7,8 +7,8 @@ import pytest
 from carp_operator.api.group import HandoverRequest
 from carp_operator.api.node import read_carp_node
 from carp_operator.controller.cache import Kind
-from lab.pieces import group
-from lab.world import Cluster
+from lab.fakes.pieces import group
+from lab.fakes.world import Cluster
 
 
 def check(**fields):

@@ -11,7 +11,7 @@ from carp_operator.api import crds
 from carp_operator.api.crds import crds_yaml
 from carp_operator.api.reasons import ConditionType, EventReason, Reason
 from carp_operator.api.schema import DURATION
-from lab.admission import Refused, admit
+from lab.fakes.admission import Refused, admit
 
 Json = dict[str, Any]
 CRDS = {crd["spec"]["names"]["kind"]: crd for crd in crds.CRDS}

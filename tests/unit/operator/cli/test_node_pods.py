@@ -15,7 +15,7 @@ from carp_operator.cli.snapshot import Snapshot, read_group_snapshot, read_opera
 from carp_operator.cli.stuck_pods import PodProblem, Workload
 from carp_operator.controller.cache import Kind
 from carp_sidecar.runtime.lateness import LatenessWatch
-from lab.service_world import ServiceWorld
+from lab.fakes.service_world import ServiceWorld
 
 
 def pod(cluster, age_s, *, agent_is_ready=True, restarts=0):

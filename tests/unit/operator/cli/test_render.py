@@ -19,7 +19,7 @@ from carp_operator.cli.main import main
 from carp_operator.cli.static.schema_check import check, with_defaults
 from carp_protocol.settings.config import Detection, MacAddress, Mode, PeerMode, SidecarConfig
 from carp_sidecar.daemon import config_file
-from lab.manifests import REFUSED_AT_APPLY, Refused
+from lab.fakes.manifests import REFUSED_AT_APPLY, Refused
 
 ROOT = Path(__file__).resolve().parents[4]
 SCHEMA = group_crd()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]

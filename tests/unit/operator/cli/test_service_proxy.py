@@ -10,9 +10,9 @@ from carp_operator.cli.proxy_checks import WAITING_POOL
 from carp_operator.controller.cache import Kind
 from carp_operator.kube import paths
 from carp_protocol.settings.config import Detection
-from lab.admission import admit
 from lab.documentation import ROOT, code_blocks
-from lab.service_world import ServiceWorld
+from lab.fakes.admission import admit
+from lab.fakes.service_world import ServiceWorld
 from unit.operator.cli.test_doctor import cilium
 from unit.operator.cli.test_protections import CILIUM, HANGS, ON, cluster
 from unit.operator.fake_cluster import group, members, run, service

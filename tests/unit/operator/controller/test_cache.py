@@ -10,7 +10,7 @@ import pytest
 from carp_operator.controller.cache import Cache, Kind
 from carp_operator.groups.world import Changes, KeyRing
 from carp_operator.kube.bodies import ring_body
-from lab.pieces import group
+from lab.fakes.pieces import group
 
 Json = dict[str, Any]
 

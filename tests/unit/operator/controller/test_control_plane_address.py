@@ -10,7 +10,7 @@ from carp_operator.controller.cache import Cache, Kind
 from carp_operator.controller.watch import refresh_api_servers
 from carp_operator.kube import paths
 from carp_operator.kube.api import ApiError
-from lab.service_world import ServiceWorld
+from lab.fakes.service_world import ServiceWorld
 
 ADDRESS = "10.77.0.200"
 OTHER = "10.77.0.201"

@@ -16,9 +16,9 @@ from carp_operator.groups.planner import Planner
 from carp_operator.kube.api import Api, ApiError
 from carp_operator.metrics import Metrics
 from carp_operator.services.planner import ServicePlanner
-from lab.groups import INTERFACES
-from lab.manifests import carp_group
-from lab.objects import node
+from lab.fakes.manifests import carp_group
+from lab.kube.groups import INTERFACES
+from lab.kube.objects import node
 
 Json = dict[str, Any]
 DEADLINE_S = 30.0

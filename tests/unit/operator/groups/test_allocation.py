@@ -13,8 +13,8 @@ from carp_operator.api.node import Node
 from carp_operator.api.reasons import Reason
 from carp_operator.groups.allocation import Claim, CurrentAllocation, VhidCandidates, allocate, vhid_candidates
 from carp_operator.groups.world import Refusal, World
-from lab.pieces import group
-from lab.world import Cluster
+from lab.fakes.pieces import group
+from lab.fakes.world import Cluster
 
 NET, OTHER = "10.77.0.0/24", "10.78.0.0/24"
 OLD, NEW = "2026-01-01T00:00:00Z", "2026-02-01T00:00:00Z"

@@ -13,7 +13,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 from carp_operator.controller.cache import Kind
 from carp_operator.groups.entries import refresh_entry
 from carp_operator.kube.bodies import carp_node_body
-from lab.world import Cluster
+from lab.fakes.world import Cluster
 
 
 def orders(cluster: Cluster) -> dict[str, list[str]]:

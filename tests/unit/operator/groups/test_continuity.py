@@ -4,8 +4,8 @@ import pytest
 
 from carp_operator.api.names import EXCLUDE_LABEL, GROUP_LABEL, MANAGED_BY, POOL_LABEL
 from carp_operator.controller.cache import Kind
-from lab.service_world import ServiceWorld
-from lab.world import Cluster
+from lab.fakes.service_world import ServiceWorld
+from lab.fakes.world import Cluster
 
 RANGE = "10.77.0.200-10.77.0.239"
 NO_NODE = {"nodeSelector": {"matchLabels": {"role": "lb"}}}

@@ -13,7 +13,7 @@ import pytest
 from carp_operator.api.names import EXCLUDE_LABEL
 from carp_operator.controller.cache import Kind
 from carp_operator.groups import continuity
-from lab.service_world import ServiceWorld
+from lab.fakes.service_world import ServiceWorld
 
 ZONES = {"a": "east", "b": "east", "c": "east", "d": "west"}
 SERVICES = "stuv"

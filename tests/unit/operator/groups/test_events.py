@@ -10,8 +10,8 @@ from carp_operator.controller.cache import Kind
 from carp_operator.groups.events import Event, transition_events
 from carp_protocol.effects import State
 from carp_protocol.election.rules import TRANSITIONS
-from lab.pieces import group, report
-from lab.world import KEY, Cluster
+from lab.fakes.pieces import group, report
+from lab.fakes.world import KEY, Cluster
 
 RANKED = [{"node": "a", "priority": 255}, {"node": "b", "priority": 200}, {"node": "c", "priority": 100}]
 

@@ -3,9 +3,9 @@
 import pytest
 
 from carp_operator.controller.cache import Kind
-from lab.manifests import condition
-from lab.service_world import ServiceWorld
-from lab.world import Cluster
+from lab.fakes.manifests import condition
+from lab.fakes.service_world import ServiceWorld
+from lab.fakes.world import Cluster
 
 
 def rollout_state(cluster, name="web", kind=Kind.GROUP):

@@ -6,7 +6,7 @@ import pytest
 
 from carp_operator.api.group import HANDOVER_TTL_S, format_time
 from carp_operator.controller.cache import Kind
-from lab.world import NODES, Cluster
+from lab.fakes.world import NODES, Cluster
 
 Json = dict[str, Any]
 

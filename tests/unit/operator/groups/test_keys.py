@@ -12,8 +12,8 @@ from carp_operator.api.reasons import Reason
 from carp_operator.controller.cache import Kind
 from carp_operator.groups.keys import next_ring, source_key
 from carp_operator.groups.world import KeyRing, Refusal
-from lab.pieces import group
-from lab.world import KEY, NODES, Cluster
+from lab.fakes.pieces import group
+from lab.fakes.world import KEY, NODES, Cluster
 
 ONE, TWO, THREE = b"1" * 64, b"2" * 64, b"3" * 64
 STRICT, COMPATIBLE = (

@@ -16,7 +16,7 @@ from carp_operator.groups.masters import (
     claims_from_status,
     find_masters,
 )
-from lab import pieces
+from lab.fakes import pieces
 
 T = 1_790_000_000.0
 

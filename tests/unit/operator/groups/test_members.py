@@ -3,7 +3,7 @@
 import pytest
 
 from carp_operator.controller.cache import Kind
-from lab.world import NODES, Cluster
+from lab.fakes.world import NODES, Cluster
 
 SELECT = {"matchLabels": {"edge": "yes"}}
 

@@ -9,7 +9,7 @@ from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.reasons import Reason
 from carp_operator.groups.membership import runs_here, select_members
 from carp_operator.groups.world import KeyRing, World
-from lab.pieces import carp_node, group, interface, node, world
+from lab.fakes.pieces import carp_node, group, interface, node, world
 
 ETH0 = interface("eth0", "10.77.0.1/24")
 RUNS = {"name": "web", "vhid": 1, "addresses": ["10.77.0.100"]}

@@ -7,7 +7,7 @@ import pytest
 
 from carp_operator.api.node import Interface
 from carp_operator.groups.networks import find_interface, networks_of, placement_of, placement_of_entry
-from lab.pieces import group, interface
+from lab.fakes.pieces import group, interface
 
 ETH0 = interface("eth0", "10.77.0.1/24", "fd77::1/64")
 ETH1 = interface("eth1", "10.0.0.1/8", "192.0.2.1/24")

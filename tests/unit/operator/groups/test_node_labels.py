@@ -3,7 +3,7 @@
 from carp_operator.api.names import address_label
 from carp_operator.api.node import read_node
 from carp_operator.groups.node_labels import label_changes
-from lab.world import Cluster
+from lab.fakes.world import Cluster
 
 LABEL = address_label("10.77.0.100")
 

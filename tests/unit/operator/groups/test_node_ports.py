@@ -9,7 +9,7 @@ from carp_operator.api.service import read_service
 from carp_operator.groups.node_ports import NodePortUsage
 from carp_protocol.settings.ports import parse_port_range, parse_service_ports
 from carp_protocol.settings.table import MAX_SERVICE_PORTS
-from lab.service_world import ServiceWorld
+from lab.fakes.service_world import ServiceWorld
 from unit.operator.groups.test_unserved import carp, words
 
 FIRST, SECOND = "10.77.0.200", "10.77.0.201"

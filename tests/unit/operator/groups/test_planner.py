@@ -9,7 +9,7 @@ import pytest
 from carp_operator.controller.cache import Kind
 from carp_operator.groups.masters import SUCCESSOR_TIMEOUT_S
 from carp_operator.groups.silent_agents import SILENCE_S
-from lab.world import KEY, NODES, Cluster
+from lab.fakes.world import KEY, NODES, Cluster
 
 Json = dict[str, Any]
 SELECT = {"matchLabels": {"edge": "yes"}}

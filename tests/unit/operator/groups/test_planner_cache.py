@@ -15,7 +15,7 @@ from carp_operator.controller.cache import Kind
 from carp_operator.groups.history import GroupHistory
 from carp_operator.groups.planner import Planner
 from carp_operator.groups.world import Changes
-from lab.world import Cluster
+from lab.fakes.world import Cluster
 
 SEEDS = range(int(os.environ.get("SEEDS", "12")))
 STEPS = 60

@@ -8,7 +8,7 @@ import pytest
 
 from carp_operator.controller.cache import Kind
 from carp_operator.groups.planner import Plan
-from lab.world import Cluster
+from lab.fakes.world import Cluster
 
 GROUPS, NODES = 100, 30
 LIMITS_MS = {"everything": 2000, "one group": 200, "one report": 50, "one node": 1500, "nothing": 20}

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from carp_operator.controller.cache import Kind
-from lab.world import Cluster
+from lab.fakes.world import Cluster
 
 Json = dict[str, Any]
 

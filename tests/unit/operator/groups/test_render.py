@@ -24,8 +24,8 @@ from carp_operator.groups.world import KeyRing, Member, Refusal
 from carp_protocol.settings.config import GroupConfig
 from carp_protocol.settings.key_case import snake
 from carp_protocol.settings.reader import read_document
-from lab.admission import admit
-from lab.pieces import group, interface, node
+from lab.fakes.admission import admit
+from lab.fakes.pieces import group, interface, node
 
 ENTRY = node_crd()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"]["groups"][
     "items"

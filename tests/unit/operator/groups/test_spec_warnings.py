@@ -3,7 +3,7 @@
 import pytest
 
 from carp_operator.controller.cache import Kind
-from lab.world import Cluster
+from lab.fakes.world import Cluster
 from unit.operator.cli.test_doctor import doctor
 from unit.operator.fake_cluster import FakeApi, group, members, run
 

@@ -3,7 +3,7 @@
 import pytest
 
 from carp_operator.controller.cache import Kind
-from lab.world import Cluster
+from lab.fakes.world import Cluster
 
 
 def relist(cluster: Cluster) -> None:

@@ -3,8 +3,8 @@
 import pytest
 
 from carp_operator.controller.cache import Kind
-from lab.service_world import ServiceWorld
-from lab.world import Cluster
+from lab.fakes.service_world import ServiceWorld
+from lab.fakes.world import Cluster
 
 REFUSED = {"vhid": 9}
 """The VHID of a running group cannot change."""

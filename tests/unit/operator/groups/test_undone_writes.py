@@ -8,7 +8,7 @@ import pytest
 from carp_operator.api.names import LAST_ADDRESSES_ANNOTATION, SPREAD_ANNOTATION, SPREAD_CONDITION
 from carp_operator.controller.cache import Kind
 from carp_operator.controller.node_labels import NodeLabels
-from lab.service_world import ServiceWorld
+from lab.fakes.service_world import ServiceWorld
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from carp_operator.controller.cache import Kind
-from lab.world import Cluster
+from lab.fakes.world import Cluster
 
 Json = dict[str, Any]
 

@@ -6,7 +6,7 @@ import pytest
 
 from carp_operator.controller.cache import Kind
 from carp_operator.metrics import Metrics
-from lab.service_world import ServiceWorld
+from lab.fakes.service_world import ServiceWorld
 from unit.operator.fake_cluster import FakeApi, run
 
 ADDRESS = "10.77.0.200"

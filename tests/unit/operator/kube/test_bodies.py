@@ -13,8 +13,8 @@ from carp_operator.groups.events import Event
 from carp_operator.groups.planner import CarpNodeWrite
 from carp_operator.groups.world import KeyRing
 from carp_operator.kube.bodies import carp_node_body, event_body, read_ring, read_secret, ring_body, status_body
-from lab.admission import admit
-from lab.pieces import group
+from lab.fakes.admission import admit
+from lab.fakes.pieces import group
 
 RING = KeyRing(sign="key-2", keys={"key-1": b"1" * 64, "key-2": b"2" * 64}, rotated_for="now", owner="uid-web")
 EVENT = Event(

@@ -9,7 +9,7 @@ from aiohttp import web
 from carp_operator.compat import open_quick_api
 from carp_operator.kube.api import Api, ApiError
 from carp_operator.kube.async_api import open_async_api
-from lab.pki import Authority, kubeconfig
+from lab.kube.pki import Authority, kubeconfig
 
 DEAD_DRAWS = 2
 

@@ -12,8 +12,8 @@ from carp_operator.api.node import NO_KEYS, SealedKeys
 from carp_operator.controller.cache import Kind
 from carp_operator.groups.keys import NodeKeys
 from carp_operator.kube.sealing import seal
-from lab.sealing import PRIVATE_KEY, PUBLIC_KEY
-from lab.world import Cluster
+from lab.fakes.world import Cluster
+from lab.kube.sealing import PRIVATE_KEY, PUBLIC_KEY
 
 KEYS = NodeKeys(
     PUBLIC_KEY, {("uid-web", "key-1"): b"secret", ("uid-web", "key-2"): b"newer", ("uid-mail", "key-1"): b"other"}

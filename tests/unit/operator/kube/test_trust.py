@@ -20,7 +20,7 @@ from aiohttp import ClientConnectorCertificateError
 
 from carp_operator.kube.api import Api, ApiError
 from carp_operator.kube.session import open_session
-from lab.pki import Authority, kubeconfig
+from lab.kube.pki import Authority, kubeconfig
 from unit.agent.tls_server import TlsServer, answer, read_request
 
 STRICT = ssl.VERIFY_X509_PARTIAL_CHAIN | ssl.VERIFY_X509_STRICT

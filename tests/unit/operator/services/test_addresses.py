@@ -14,7 +14,7 @@ from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import Service, read_service
 from carp_operator.services.addresses import Assignment, Pools, assign
 from carp_operator.services.subnets import Subnets
-from lab.pieces import carp_node, interface
+from lab.fakes.pieces import carp_node, interface
 
 NODES = [
     carp_node("a", interface("eth0", "10.77.0.1/24", "fd77::1/64"), gateways=(ip_address("10.77.0.254"),)),

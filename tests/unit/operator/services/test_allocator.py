@@ -13,7 +13,7 @@ from carp_operator.services.pools import Pools
 from carp_operator.services.records import AddressRecord, AddressRecords
 from carp_operator.services.requests import AddressProblem
 from carp_operator.services.subnets import Subnets
-from lab.pieces import carp_node, interface
+from lab.fakes.pieces import carp_node, interface
 
 ADDRESS, NEXT = ip_address("10.77.0.200"), ip_address("10.77.0.201")
 OF_A_NODE = {ADDRESS: "an address of node a"}

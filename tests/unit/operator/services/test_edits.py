@@ -4,7 +4,7 @@ import pytest
 
 from carp_operator.api.names import SERVICES_ANNOTATION
 from carp_operator.controller.cache import Kind
-from lab.service_world import ServiceWorld
+from lab.fakes.service_world import ServiceWorld
 
 FIRST, SECOND, THIRD = "10.77.0.101", "10.77.0.102", "10.77.0.103"
 SHARE = {"kubecarp.io/share": "dns"}

@@ -6,7 +6,7 @@ import pytest
 
 from carp_operator.api.names import POOL_LABEL
 from carp_operator.controller.cache import Kind
-from lab.service_world import ServiceWorld
+from lab.fakes.service_world import ServiceWorld
 
 DUAL_STACK = {"ipFamilies": ["IPv4", "IPv6"], "ipFamilyPolicy": "RequireDualStack"}
 

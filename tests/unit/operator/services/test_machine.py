@@ -24,7 +24,7 @@ from hypothesis.stateful import (
 )
 
 from carp_operator.controller.cache import Kind
-from lab.service_world import ServiceWorld
+from lab.fakes.service_world import ServiceWorld
 
 NAMES = st.sampled_from("stuvwxyz")
 SHARERS = st.sampled_from("pqr")

@@ -6,7 +6,7 @@ import pytest
 
 from carp_operator.api.names import EXCLUDE_LABEL, POOL_LABEL
 from carp_operator.controller.cache import Kind
-from lab.service_world import ServiceWorld
+from lab.fakes.service_world import ServiceWorld
 
 
 @pytest.fixture

@@ -1,7 +1,7 @@
 """A pool promises no address that it cannot give."""
 
 from carp_operator.controller.cache import Kind
-from lab.service_world import ServiceWorld
+from lab.fakes.service_world import ServiceWorld
 
 
 def status_with(world, *addresses):

@@ -9,7 +9,7 @@ import pytest
 from carp_operator.api.names import LAST_ADDRESSES_ANNOTATION, SERVICES_ANNOTATION
 from carp_operator.api.service import last_addresses_text
 from carp_operator.controller.cache import Kind
-from lab.service_world import ServiceWorld
+from lab.fakes.service_world import ServiceWorld
 
 KINDS = (Kind.SERVICE, Kind.GROUP, Kind.POOL)
 

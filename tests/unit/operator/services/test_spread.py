@@ -14,7 +14,7 @@ from carp_operator.api.names import (
     SPREAD_LABEL,
 )
 from carp_operator.controller.cache import Kind
-from lab.service_world import ServiceWorld
+from lab.fakes.service_world import ServiceWorld
 
 ADDRESS = "10.77.0.200"
 

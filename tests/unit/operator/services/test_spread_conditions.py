@@ -6,7 +6,7 @@ import pytest
 
 from carp_operator.api.names import SHARE_ANNOTATION, SPREAD_ANNOTATION, SPREAD_CONDITION
 from carp_operator.controller.cache import Kind
-from lab.service_world import ServiceWorld
+from lab.fakes.service_world import ServiceWorld
 from unit.operator.fake_cluster import FakeApi, run
 
 ADDRESS = "10.77.0.200"

@@ -22,8 +22,8 @@ from carp_protocol.settings.config import Dialect, MacAddress, Mode
 from carp_sidecar.cli import main
 from carp_sidecar.daemon.config_file import load
 from carp_sidecar.importer.bsd.command import convert
-from lab import bsd_files as files
-from lab.bsd_files import PASSWORD, read_carp_groups, read_groups
+from lab.fakes import bsd_files as files
+from lab.fakes.bsd_files import PASSWORD, read_carp_groups, read_groups
 
 ROOT = Path(__file__).resolve().parents[4]
 ALIAS = 'ifconfig_em0_alias0="inet vhid 1 pass hunter2 alias 192.0.2.10/32"\n'

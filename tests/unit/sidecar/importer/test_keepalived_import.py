@@ -12,7 +12,7 @@ from carp_sidecar.importer.keepalived.command import convert
 from carp_sidecar.importer.keepalived.expansion import NotKeepalived, expand
 from carp_sidecar.importer.keepalived.statements import Statement, parse
 from lab.documentation import code_blocks
-from lab.keepalived_configurations import CONFIGURATIONS, convert_file, read_toml
+from lab.fakes.keepalived_configurations import CONFIGURATIONS, convert_file, read_toml
 
 INSTANCE = "vrrp_instance web {\ninterface eth0\nvirtual_router_id 51\nvirtual_ipaddress { 10.77.0.100/24 }\n"
 

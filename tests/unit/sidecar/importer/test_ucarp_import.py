@@ -5,7 +5,7 @@ import pytest
 from carp_protocol.errors import ConfigError
 from carp_sidecar.cli import main
 from carp_sidecar.importer.bsd.command import convert
-from lab.bsd_files import read_groups
+from lab.fakes.bsd_files import read_groups
 
 STANZA = "iface eth0 inet static\n address 192.0.2.2\n netmask 255.255.255.0\n ucarp-vid 1\n ucarp-vip 192.0.2.10\n"
 DEBIAN = STANZA + " ucarp-password secret\n"
