@@ -7,9 +7,8 @@ import yaml
 
 from chart.conftest import cluster_helm, crds
 from chart.helm import NAMESPACE, RELEASE, HelmError, one_of
-from chart.test_install import MONITORING, install, upgrade
-from chart.test_render import containers
-from chart.test_upgrades import EXEC_CHECK, metrics_ports
+from chart.installation import EXEC_CHECK, MONITORING, install, metrics_ports, upgrade
+from chart.rendered import containers
 from lab.fakes.manifests import carp_group
 from lab.kube.kube_fixtures import api, control_plane, shared_control_plane
 from lab.released import RELEASES, unpack

@@ -11,8 +11,8 @@ import urllib.request
 
 import pytest
 
-from chart import test_alerts as cluster
-from chart import test_host_alerts as hosts
+from chart import alert_cases as cluster
+from chart import host_alert_cases as hosts
 from lab.hosts.namespace import wait_until
 from lab.hosts.sidecar import STEADY, Sidecar, group, wait_single_master
 from tools.dashboard import dashboard

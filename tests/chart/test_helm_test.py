@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from chart.helm import NAMESPACE
-from chart.test_rights import GROUP, IN_FORCE_S, NODE, Installation
+from chart.installation import GROUP, IN_FORCE_S, NODE, Installation
 from lab.hosts.namespace import wait_until
 from lab.kube.control_plane import LOCAL_SERVER, ControlPlane
 

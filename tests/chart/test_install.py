@@ -14,6 +14,11 @@ import yaml
 
 from chart.extremes import ALL_OFF, ALL_ON, EXTREMES
 from chart.helm import CHART, NAMESPACE, RELEASE, Helm, HelmError
+from chart.installation import (
+    MONITORING,
+    install,
+    upgrade,
+)
 from lab.fakes.manifests import carp_group
 from lab.hosts.namespace import wait_until
 from lab.kube.control_plane import ControlPlane
@@ -27,53 +32,6 @@ GROUP = "kubecarp.io/v1alpha1/CarpGroup"
 LONG_ENOUGH_S = 30.0
 
 
-def record(properties: Json) -> Json:
-    return {"type": "object", "properties": properties}
-
-
-def texts(of: str = "string") -> Json:
-    return {"type": "array", "items": {"type": of}}
-
-
-def monitoring(kind: str, spec: Json) -> Json:
-    """A kind of the Prometheus operator with those fields that the chart uses: a field of another name is refused."""
-    plural = f"{kind.lower()}s"
-    schema = {"openAPIV3Schema": record({"spec": record(spec)})}
-    return {
-        "apiVersion": "apiextensions.k8s.io/v1",
-        "kind": "CustomResourceDefinition",
-        "metadata": {"name": f"{plural}.monitoring.coreos.com"},
-        "spec": {
-            "group": "monitoring.coreos.com",
-            "scope": "Namespaced",
-            "names": {"plural": plural, "kind": kind},
-            "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
-        },
-    }
-
-
-TEXT: Json = {"type": "string"}
-MAP: Json = {"type": "object", "additionalProperties": TEXT}
-ENDPOINTS: Json = {
-    "type": "array",
-    "items": record(
-        {
-            "port": TEXT,
-            "interval": TEXT,
-            "relabelings": {"type": "array", "items": record({"sourceLabels": texts(), "targetLabel": TEXT})},
-        }
-    ),
-}
-SELECTOR = record({"matchLabels": MAP})
-RULE = record({"alert": TEXT, "expr": TEXT, "for": TEXT, "labels": MAP, "annotations": MAP})
-RULES = {"type": "array", "items": record({"name": TEXT, "rules": {"type": "array", "items": RULE}})}
-MONITORING = [
-    monitoring("PodMonitor", {"jobLabel": TEXT, "selector": SELECTOR, "podMetricsEndpoints": ENDPOINTS}),
-    monitoring("ServiceMonitor", {"jobLabel": TEXT, "selector": SELECTOR, "endpoints": ENDPOINTS}),
-    monitoring("PrometheusRule", {"groups": RULES}),
-]
-
-
 @pytest.mark.parametrize("values", [pytest.param(values, id=name) for name, values in EXTREMES.items()])
 def test_every_object_passes_the_real_validation(cluster_helm: Helm, control_plane: ControlPlane, values: Json) -> None:
     control_plane.install(MONITORING)
@@ -85,23 +43,6 @@ def test_every_object_passes_the_real_validation(cluster_helm: Helm, control_pla
             control_plane.api.create(thing, fieldValidation="Strict", fieldManager="helm", **dry_run)
         except ApiError as error:
             pytest.fail(f"{thing['kind']} {thing['metadata']['name']}: {error}")
-
-
-def install(
-    helm: Helm,
-    *words: str,
-    values: Json | None = None,
-    release: str = RELEASE,
-    namespace: str = NAMESPACE,
-    chart: Path = CHART,
-) -> str:
-    return helm.run(
-        "install", release, str(chart), "--namespace", namespace, "--create-namespace", *words, values=values or {}
-    )
-
-
-def upgrade(helm: Helm, *words: str, values: Json | None = None) -> str:
-    return helm.run("upgrade", RELEASE, str(CHART), "--namespace", NAMESPACE, *words, values=values or {})
 
 
 def test_install_upgrade_rollback_uninstall(cluster_helm: Helm, api: KubeClient) -> None:

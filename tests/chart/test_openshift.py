@@ -4,7 +4,7 @@ import pytest
 
 from chart.extremes import ALL_ON
 from chart.helm import NAMESPACE, find_object, one_of
-from chart.test_render import node_pod, pods
+from chart.rendered import node_pod, pods
 
 OPENSHIFT = ("--api-versions", "security.openshift.io/v1")
 KIND = "SecurityContextConstraints"

@@ -3,7 +3,6 @@
 import socket
 import subprocess
 import sys
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -12,28 +11,11 @@ import carp_detour.__main__
 from carp_sidecar import __version__
 from chart.extremes import ALL_OFF, ALL_ON, EXTREMES, SERVICE_MONITORS
 from chart.helm import CHART, NAMESPACE, Helm, HelmError, find_object, one_of
+from chart.rendered import containers, node_pod, pods
 from lab.kube.kube_client import Json
 from tools.publishing import REPOSITORY
 
 every_extreme = pytest.mark.parametrize("values", [pytest.param(values, id=name) for name, values in EXTREMES.items()])
-
-
-def pods(objects: list[Json]) -> Iterator[tuple[str, Json]]:
-    """Every pod of the chart: the name of what makes it, and its spec."""
-    for one in objects:
-        if one["kind"] in ("Deployment", "DaemonSet"):
-            yield one["metadata"]["name"], one["spec"]["template"]["spec"]
-        elif one["kind"] == "Pod":
-            yield one["metadata"]["name"], one["spec"]
-
-
-def containers(objects: list[Json]) -> dict[str, Json]:
-    return {container["name"]: container for _, spec in pods(objects) for container in spec["containers"]}
-
-
-def node_pod(objects: list[Json]) -> Json:
-    spec: Json = one_of(objects, "DaemonSet")["spec"]["template"]["spec"]
-    return spec
 
 
 @every_extreme

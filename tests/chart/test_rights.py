@@ -13,56 +13,20 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
 from carp_agent.key_pair import open_untrusted
 from carp_common.sealed_keys import sealing_context
-from chart.helm import CHART, NAMESPACE, RELEASE, Helm
+from chart.helm import NAMESPACE
+from chart.installation import GROUP, IN_FORCE_S, NODE, Installation
 from lab.fakes.manifests import carp_group
 from lab.hosts.namespace import wait_until
 from lab.kube import objects
 from lab.kube.control_plane import ControlPlane
-from lab.kube.kube_client import PATCHES, ApiError, Json, KubeClient
+from lab.kube.kube_client import PATCHES, ApiError, KubeClient
 from lab.kube.operator_process import Operator
 
 pytestmark = pytest.mark.needs("netns", "kubernetes", "helm4")
 
-GROUP, NODE, SECRET = "kubecarp.io/v1alpha1/CarpGroup", "kubecarp.io/v1alpha1/CarpNode", "v1/Secret"
 READ = {"get", "list", "watch"}
-IN_FORCE_S = 30.0
-"""A policy is in force a second after it was made; before that the API server lets pass what it will refuse."""
 
 Rights = dict[tuple[str, str], set[str]]
-
-
-class Installation:
-    """The chart in an API server, and its accounts."""
-
-    def __init__(self, plane: ControlPlane, home: Path) -> None:
-        self.plane = plane
-        self.helm = Helm("helm4", home, plane)
-
-    def install(self, values: Json | None = None) -> None:
-        self.helm.run(
-            "install", RELEASE, str(CHART), "--namespace", NAMESPACE, "--create-namespace", values=values or {}
-        )
-        self.plane._wait_namespace(NAMESPACE)
-
-    def account(self, name: str, pod: str = "") -> KubeClient:
-        return self.plane.client(self.plane.token(name, NAMESPACE, pod))
-
-    def agent(self, node: str) -> KubeClient:
-        """The agent of a node, with the token that its pod has."""
-        self.plane.add_node(node)
-        template = self.plane.api.get("apps/v1/DaemonSet", "kubecarp-agent", NAMESPACE)["spec"]["template"]["spec"]
-        pod = objects.pod(f"node-{node}", NAMESPACE, node, **template)
-        pod["spec"].pop("priorityClassName")  # the plugin that knows this class is not among those of the test
-        self.plane.api.create(pod)
-        self.plane.api.create(
-            {
-                "apiVersion": "kubecarp.io/v1alpha1",
-                "kind": "CarpNode",
-                "metadata": {"name": node},
-                "spec": {"groups": []},
-            }
-        )
-        return self.account("kubecarp-agent", f"node-{node}")
 
 
 @pytest.fixture(scope="module")

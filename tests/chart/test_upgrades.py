@@ -12,17 +12,12 @@ import pytest
 from carp_protocol.settings.table import GROUP, HEALTH_CHECK
 from chart.extremes import ALL_OFF, ALL_ON
 from chart.helm import NAMESPACE, HelmError, find_object, one_of
-from chart.test_install import install, upgrade
-from chart.test_render import containers
+from chart.installation import EXEC_CHECK, install, metrics_ports, upgrade
+from chart.rendered import containers
 from lab.fakes.manifests import carp_group
 from lab.hosts.namespace import LabError, wait_until
 
 with_api_server = pytest.mark.needs("netns", "kubernetes")
-EXEC_CHECK = {"name": "program", "exec": {"command": ["/bin/true"]}}
-
-
-def metrics_ports(objects):
-    return [containers(objects)[name]["ports"][0]["containerPort"] for name in ("sidecar", "agent", "operator")]
 
 
 def take(values, *names):

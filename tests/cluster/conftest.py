@@ -1,5 +1,7 @@
 """Fixtures of the cluster layer: one real cluster for all its tests. Before each of them every node has power."""
 
+__all__ = ["control_planes"]
+
 import contextlib
 import sys
 from collections.abc import Iterator
@@ -7,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from cluster.control_plane_address import API_ADDRESS, control_planes
 from lab.clusters.pod_network import PodNetwork, WithPolicies
 from lab.clusters.real_cluster import NAMESPACE, VIP, RealCluster
 from lab.fakes.manifests import carp_group
@@ -14,9 +17,6 @@ from lab.kube.services import POOL, SERVICE, carp_pool
 from lab.traffic.web_server import wait_web_servers, web_server
 from tools.programs import find
 from tools.release import Release, write_release
-
-API_ADDRESS = "10.77.0.50"
-"""The address of the control plane in some tests. The certificate of the API servers names it."""
 
 
 @pytest.hookimpl(trylast=True)

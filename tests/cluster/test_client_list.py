@@ -6,6 +6,7 @@ import time
 
 import pytest
 
+from cluster.control_plane_address import API_ADDRESS, CHECKED_S, holders
 from lab.clusters.real_cluster import READY_S
 from lab.clusters.survival import hand_over, power_off, wait_detours, wait_node_ports
 from lab.hosts.namespace import wait_until
@@ -15,9 +16,6 @@ from lab.traffic.silent_clients import KINDS, Clients, Server, ask, wait_outcome
 from lab.traffic.web_server import PORT as POD_PORT
 from lab.traffic.web_server import wait_web_servers, web_server, web_service
 from tools.programs import find
-
-from .conftest import API_ADDRESS
-from .test_control_plane_address import CHECKED_S, control_planes, holders  # noqa: F401 - a fixture
 
 pytestmark = [
     pytest.mark.acceptance,
@@ -80,7 +78,7 @@ def test_listening_waiting_and_downloading_clients_are_reset_whichever_node_dies
     goal("until the last reset", 1000 * (max(client.ended_at for client in silent) - died), limit_ms=4000)
 
 
-def test_a_watch_ends_when_the_master_of_the_control_plane_address_dies(control_planes, goal):  # noqa: F811
+def test_a_watch_ends_when_the_master_of_the_control_plane_address_dies(control_planes, goal):
     cluster = control_planes
     client = cluster.client.namespace
     time.sleep(CHECKED_S)

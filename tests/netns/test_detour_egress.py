@@ -25,7 +25,7 @@ from lab.hosts.namespace import wait_until
 from lab.hosts.sidecar import VIP4, VIP6, stays, wait_single_master
 from lab.machines.debian_packages import unpacked
 from lab.released import unpack
-from netns.test_detour_spread import spread, wait_shares
+from netns.spread_nodes import spread, wait_shares
 
 pytestmark = pytest.mark.needs("netns", "nft")
 acceptance = pytest.mark.acceptance

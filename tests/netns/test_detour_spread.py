@@ -7,17 +7,17 @@ from ipaddress import ip_network
 
 import pytest
 
-from carp_common.detour_view import HEARTBEAT_FILE, Endpoint, Frontend, Rank, Spread, packed
+from carp_common.detour_view import HEARTBEAT_FILE, Spread
 from carp_detour.departure import REPLACED
 from lab.hosts.detour_nodes import ADDRESSES, LARGE, WITHOUT_DUP, Nodes, ask, behind_a_small_mtu
 from lab.hosts.detour_setups import Setup, running
 from lab.hosts.namespace import wait_until
 from lab.hosts.sidecar import VIP4, VIP6, wait_single_master
+from netns.spread_nodes import fields, spread, wait_shares
 
 pytestmark = pytest.mark.needs("netns", "nft")
 
 TCP, UDP = socket.SOCK_STREAM, socket.SOCK_DGRAM
-PODS = {4: packed("10.244.0.2"), 16: packed("fd44::2")}
 IP_MTU_DISCOVER = 10
 COUNT = 40
 """Of 40 clients, one of three nodes gets none in one of three million runs."""
@@ -30,43 +30,6 @@ SOURCE_GUARD = """table bridge guard { chain wire { type filter hook forward pri
 def nodes(lab, request):
     with Nodes(lab, kernel_lacks=getattr(request, "param", None)) as nodes:
         yield nodes
-
-
-def fields(members="abc", terminating="", **settings):
-    pods = tuple(Endpoint(b"", 80, name, Rank.TERMINATING if name in terminating else Rank.READY) for name in "abc")
-    frontends = [
-        Frontend(
-            "default/web",
-            packed(address),
-            protocol,
-            80,
-            tuple(pod._replace(address=PODS[len(packed(address))]) for pod in pods),
-            **settings,
-        )
-        for address in ADDRESSES
-        for protocol in (socket.IPPROTO_TCP, socket.IPPROTO_UDP)
-    ]
-    spread = (Spread(ADDRESSES, tuple(members)),) if members else ()
-    return {"frontends": tuple(frontend._replace(policy_local=True) for frontend in frontends), "spread": spread}
-
-
-def spread(nodes, *arguments, **settings):
-    nodes.view = fields(*arguments, **settings)
-    for name in nodes.names:
-        nodes.show(name)
-
-
-def wait_shares(nodes, master, serving, **left_out):
-    """Until the master reports this for both addresses."""
-    expected = [(list(ADDRESSES), dict.fromkeys(serving) | left_out)] if serving else []
-
-    def shares(status):
-        return [
-            (one["addresses"], {node["name"]: node.get("reason") for node in one["nodes"]})
-            for one in status.get("spread", ())
-        ]
-
-    nodes.detours[master].wait(lambda status: shares(status) == expected, f"{master} reports {expected}")
 
 
 def served(nodes, expected, kind=TCP, **options):

@@ -1,6 +1,7 @@
 """Groups whose master leaves, and the record of who took over afterwards."""
 
 from carp_protocol.effects import State, StateChanged
+from carp_protocol.fitness import Fitness
 from carp_sidecar.demo.simulated.network import Impairments
 from simulation.members import make_config
 from simulation.world import World
@@ -61,3 +62,32 @@ def serves_throughout(world, seconds):
         world.run(0.002)
         served &= any(host.holds and not host.stalled for host in world.hosts.values())
     return served
+
+
+def overtake(world, leave, late=(2,), for_s=0.1):
+    """The master leaves while some members stand still, until another one has taken over."""
+    since = world.now
+    for number in late:
+        world.stall(number)
+    LEAVES[leave](world, world.masters()[0])
+    world.run_until(lambda: takeovers(world, since), 2)
+    world.run(for_s)
+    for number in late:
+        world.wake(number)
+
+
+def advertise(member, now):
+    """Begin the interval of a master now."""
+    if hasattr(member, "advertise"):
+        member.advertise(now)
+    else:
+        member.reconfigure(member.config, now)
+
+
+LIMITED = "host", 192, Fitness.LIMITED
+DOWN = "health/web", 128, Fitness.FAILING
+
+
+def demote(world, number, name, amount, fitness=Fitness.ABLE):
+    world.do(number, lambda engine, now: engine.set_demotion(name, amount, now, fitness))
+    world.run(5)

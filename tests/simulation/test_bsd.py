@@ -7,23 +7,12 @@ import pytest
 from carp_protocol.effects import SplitBrain, State
 from carp_protocol.fitness import Fitness
 from carp_protocol.packets.messages import Origin
-from carp_protocol.settings.config import Authentication, Detection, Dialect, Mode, Preemption
 from simulation.bsd_members import BsdHost, FreeBsd, OpenBsd
-from simulation.members import PASSWORD, Member, make_config
+from simulation.bsd_settings import config_beside
+from simulation.members import Member
 from simulation.world import World
 
 both = pytest.mark.parametrize("kernel", [FreeBsd, OpenBsd])
-
-
-def config_beside(kernel, *, preempt=False, **fields):
-    dialect = Dialect.OPENBSD if kernel is OpenBsd else Dialect.COMMON
-    authentication = Authentication(mode=Mode.COMPATIBLE, key=PASSWORD, dialect=dialect)
-    fields |= {
-        "advertisement_interval_s": 1.0,
-        "detection": Detection.DEAD_TIME,
-        "preemption": Preemption(enabled=preempt),
-    }
-    return make_config(authentication=authentication, **fields)
 
 
 def mixed(kernel, *advskews, **fields):

@@ -11,9 +11,18 @@ from carp_protocol.effects import PacketRejected
 from carp_protocol.settings.config import Preemption
 from lab.released import unpack
 from simulation.bsd_members import FreeBsd
-from simulation.successors import LEAVES, LOSSLESS, established, serves_throughout
-from simulation.test_bsd import config_beside
-from simulation.test_successor import DOWN, LIMITED, advertise, demote, overtake
+from simulation.bsd_settings import config_beside
+from simulation.successors import (
+    DOWN,
+    LEAVES,
+    LIMITED,
+    LOSSLESS,
+    advertise,
+    demote,
+    established,
+    overtake,
+    serves_throughout,
+)
 from simulation.world import World
 
 pytestmark = pytest.mark.acceptance  # They need the history of the checkout.

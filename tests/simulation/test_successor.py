@@ -5,12 +5,22 @@ from ipaddress import ip_address
 import pytest
 
 from carp_protocol.effects import SplitBrain, State
-from carp_protocol.fitness import Fitness
 from carp_protocol.settings.config import Detection, Mode, Preemption
 from simulation.bsd_members import BsdHost, FreeBsd, OpenBsd, Ucarp
+from simulation.bsd_settings import config_beside
 from simulation.members import make_config
-from simulation.successors import LEAVES, LOSSLESS, established, serves_throughout, takeovers
-from simulation.test_bsd import config_beside
+from simulation.successors import (
+    DOWN,
+    LEAVES,
+    LIMITED,
+    LOSSLESS,
+    advertise,
+    demote,
+    established,
+    overtake,
+    serves_throughout,
+    takeovers,
+)
 from simulation.world import World
 
 SEEDS = range(3)
@@ -114,18 +124,6 @@ def test_the_next_member_takes_over_if_the_best_one_dies_before_its_turn():
     world.crash(2)
     assert serves_throughout(world, 1)
     assert len(takeovers(world, since)) == 1
-
-
-def overtake(world, leave, late=(2,), for_s=0.1):
-    """The master leaves while some members stand still, until another one has taken over."""
-    since = world.now
-    for number in late:
-        world.stall(number)
-    LEAVES[leave](world, world.masters()[0])
-    world.run_until(lambda: takeovers(world, since), 2)
-    world.run(for_s)
-    for number in late:
-        world.wake(number)
 
 
 @pytest.mark.parametrize("leave", LEAVES)
@@ -270,14 +268,6 @@ def test_equal_compatible_masters_never_all_step_down(kernel, members, other, ap
     assert world.longest_gap_s(since) == 0
 
 
-def advertise(member, now):
-    """Begin the interval of a master now."""
-    if hasattr(member, "advertise"):
-        member.advertise(now)
-    else:
-        member.reconfigure(member.config, now)
-
-
 def test_equal_compatible_backups_leave_no_gap_after_a_handover():
     world = World([config_beside(None, advskew=advskew) for advskew in (0, 50, 50, 50)])
     world.boot()
@@ -318,14 +308,6 @@ def test_a_deaf_backup_that_stays_master_counts_as_one_split_brain(mode):
 
 
 # ---- a host that only some clients reach ---------------------------------------------------------
-
-LIMITED = "host", 192, Fitness.LIMITED
-DOWN = "health/web", 128, Fitness.FAILING
-
-
-def demote(world, number, name, amount, fitness=Fitness.ABLE):
-    world.do(number, lambda engine, now: engine.set_demotion(name, amount, now, fitness))
-    world.run(5)
 
 
 def preempting_pair(kind, advskews):

@@ -57,6 +57,12 @@ def test_tests_are_not_packages() -> None:
     assert not list((ROOT / "tests").rglob("__init__.py"))
 
 
+def test_nothing_imports_from_a_test_module() -> None:
+    imports_test = re.compile(r"^ *(?:from [\w.]*\btest_\w+ import|(?:from \S+ )?import [\w., ]*\btest_)", re.MULTILINE)
+    importers = [short(path) for path in (ROOT / "tests").rglob("*.py") if imports_test.search(path.read_text())]
+    assert importers == [], "move what the tests share into a helper module beside them"
+
+
 def test_operator_is_the_standard_one_for_python_m_in_the_root() -> None:
     done = subprocess.run(
         [sys.executable, "-c", "import operator; print(operator.__file__)"],

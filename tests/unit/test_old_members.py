@@ -30,12 +30,11 @@ from carp_sidecar.clients.table import client_of, home_at
 from carp_sidecar.clients.upstream import Upstream
 from carp_sidecar.clients.waker import Waker
 from simulation.members import Member, cluster, origin_of
-from unit.detour.liveness.test_hosts import Network
-from unit.operator.services.test_allocator import ADDRESS, LONER, MAIL, OF_A_NODE, WEB, allocator
-from unit.protocol.test_absence import lose_carrier, replaced_after
-from unit.protocol.test_damping import SECOND, after_two_timeouts
-from unit.sidecar.clients.test_decisions import POD, V4, V6, connection, members, on_virtual_clock
-from unit.sidecar.health_checks.test_health import Changes, check, checker_with, soon
+from unit.detour.liveness.fake_network import Network
+from unit.operator.services.allocators import ADDRESS, LONER, MAIL, OF_A_NODE, WEB, allocator
+from unit.protocol.histories import SECOND, after_two_timeouts, lose_carrier, replaced_after
+from unit.sidecar.clients.fake_members import POD, V4, V6, connection, members, on_virtual_clock
+from unit.sidecar.health_checks.checkers import Changes, check, checker_with, soon
 
 
 def old(module, name):

@@ -6,8 +6,7 @@ import pytest
 
 from carp_sidecar.console.views import missing_client_lists
 from lab.documentation import code_blocks
-from virtual.test_interruptions import start
-from virtual.test_returns import connect
+from virtual.interruptions import connect, start
 
 
 @pytest.fixture

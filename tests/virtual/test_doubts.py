@@ -4,8 +4,7 @@ import pytest
 
 from lab.hosts.sidecar import VIP4, group
 from virtual.host import CHECK
-from virtual.test_interruptions import FAULTS
-from virtual.test_returns import WAITING, interrupt
+from virtual.interruptions import FAULTS, WAITING, interrupt
 
 PREEMPTS = {"preemption": {"enabled": True}}
 TUTORIAL_CHECK = CHECK | {"period": "1s", "failure_threshold": 2}

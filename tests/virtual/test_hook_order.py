@@ -4,10 +4,9 @@ import pytest
 
 from lab.hosts.sidecar import VIP4, group
 from virtual.host import CHECK
+from virtual.interruptions import FAULTS, PRIORITIES, interrupt, resets
 from virtual.kernel import Mood
-from virtual.test_interruptions import FAULTS, PRIORITIES, resets
-from virtual.test_random_faults import SEEDS, cause_faults, is_final, wait_for
-from virtual.test_returns import interrupt
+from virtual.random_faults import SEEDS, cause_faults, is_final, wait_for
 
 OTHER = "10.78.0.100"
 PATIENT_CHECK = CHECK | {"period": "1s", "timeout": "1s", "failure_threshold": 2}

@@ -5,8 +5,7 @@ import pytest
 from carp_common.frames import arp_request, neighbor_solicitation
 from carp_sidecar.host import contact_probe
 from lab.hosts.sidecar import VIP4, VIP6, group
-from virtual.test_interruptions import resets, run_without_resets, start
-from virtual.test_returns import WAITING
+from virtual.interruptions import WAITING, resets, run_without_resets, start
 
 DETECTIONS = pytest.mark.parametrize("fields", [{}, WAITING], ids=["Probe", "DeadTime"])
 

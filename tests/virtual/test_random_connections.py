@@ -9,8 +9,8 @@ import os
 
 import pytest
 
+from virtual.random_faults import cause_faults, log, start_members
 from virtual.tcp import ClientConnection
-from virtual.test_random_faults import cause_faults, log, start_members
 
 SEEDS = range(int(os.environ.get("SEEDS", "1")))
 RESET_AFTER_S = 3.0

@@ -12,10 +12,10 @@ import pytest
 from carp_sidecar.demo.simulated.network import Impairments
 from lab.hosts.sidecar import VIP4, group
 from virtual.host import CHECK
+from virtual.interruptions import backdate_start
+from virtual.overload import SLOW_CHECK, moves_within, start_overloaded
+from virtual.random_faults import PRIORITIES, begin_fault
 from virtual.segment import STEADY
-from virtual.test_overload import SLOW_CHECK, moves_within, start_overloaded
-from virtual.test_random_faults import PRIORITIES, begin_fault
-from virtual.test_splits import backdate_start
 
 QUICK_SEEDS = int(os.environ.get("SEEDS", "10"))
 INTERVAL_S = 0.2

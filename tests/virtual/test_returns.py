@@ -6,10 +6,20 @@ import pytest
 
 from lab.hosts.sidecar import VIP4, group
 from virtual.host import CHECK
+from virtual.interruptions import (
+    FAULTS,
+    PRIORITIES,
+    WAITING,
+    connect,
+    interrupt,
+    pause,
+    resets,
+    resume,
+    run_without_resets,
+    start,
+)
 from virtual.tcp import ClientConnection
-from virtual.test_interruptions import FAULTS, PRIORITIES, pause, resets, resume, run_without_resets, start
 
-WAITING = {"detection": "DeadTime", "advertisement_interval": "1s"}
 KEEPALIVED_S = 3 + (256 - 100) / 256
 """When a backup of keepalived with the default priority takes over, after the last advert."""
 
@@ -17,20 +27,6 @@ KEEPALIVED_S = 3 + (256 - 100) / 256
 @pytest.fixture
 def has_client_list():
     return True
-
-
-def interrupt(world, host, fault, seconds):
-    begin, end = FAULTS[fault]
-    begin(host)
-    world.run(seconds)
-    end(host)
-
-
-def connect(world):
-    """Return a busy and a silent connection, once the backups have them."""
-    connections = [ClientConnection(world.clock, world.client(), is_busy=is_busy) for is_busy in (True, False)]
-    world.run(2)
-    return connections
 
 
 def test_waiting_for_the_dead_time_does_not_delay_the_resets(world):

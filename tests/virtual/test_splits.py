@@ -3,15 +3,9 @@
 import pytest
 
 from lab.hosts.sidecar import VIP4, group
+from virtual.interruptions import backdate_start
 
 pytestmark = pytest.mark.parametrize("priorities", [(200, 100), (100, 200)], ids=["better master", "better backup"])
-
-
-def backdate_start(hosts):
-    """Skip the first 30 s, in which a backup that takes over is provisional and gives way for that reason alone."""
-    for host in hosts:
-        for runner in host.daemon._runners.values():
-            runner.engine.hold_off.up_since -= 30
 
 
 def start(world, priorities, **fields):

@@ -3,8 +3,8 @@
 import pytest
 
 from virtual.host import CHECK
-from virtual.test_interruptions import start
-from virtual.test_overload import start_overloaded
+from virtual.interruptions import start
+from virtual.overload import start_overloaded
 
 HANDED_OVER = "this host handed the group over on request; `carp-sidecar undemote {name}` resumes it"
 

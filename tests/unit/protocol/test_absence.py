@@ -19,16 +19,11 @@ from simulation.members import (
     run_together,
     talk,
 )
+from unit.protocol.histories import lose_carrier, replaced_after
 
 
 def holds(member):
     return member.engine.hold_ends_at(member.now) is not None
-
-
-def lose_carrier(member, seconds):
-    member.engine.link_changed(False, member.now)
-    member.advance(seconds)
-    member.engine.link_changed(True, member.now)
 
 
 def fall_silent(master):
@@ -41,16 +36,6 @@ def become_unreachable(master):
 
 def hand_over(master):
     master.engine.handover(master.now)
-
-
-def replaced_after(event):
-    master, successor = cluster(0, 100)
-    event(master)
-    for packet in master.packets():
-        successor.hear(packet, master.number)
-    successor.advance(4)
-    assert successor.state() is State.MASTER
-    return master, successor
 
 
 @pytest.mark.parametrize("event, may_return", [(fall_silent, True), (become_unreachable, True), (hand_over, False)])

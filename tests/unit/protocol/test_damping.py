@@ -4,18 +4,7 @@ import pytest
 
 from carp_protocol.election.damping import Damping
 from carp_protocol.fitness import Fitness
-from carp_protocol.rank import Rank
-
-FIRST = Rank(1, 0, demotion=128, sender_id=1, fitness=Fitness.TIMING_OUT)
-SECOND = FIRST._replace(sender_id=2)
-
-
-def after_two_timeouts(*, was_first):
-    damping = Damping()
-    damping.observe(FIRST, 0, is_own=was_first)
-    assert damping.wait_s(FIRST, 0) == 0
-    damping.observe(SECOND, 5, is_own=False)
-    return damping
+from unit.protocol.histories import FIRST, SECOND, after_two_timeouts
 
 
 @pytest.mark.parametrize(

@@ -3,24 +3,14 @@
 import pytest
 
 from carp_operator.kube import paths
-from unit.operator.fake_cluster import FakeApi, group, members, node, run
+from unit.operator.cli.samples import cilium, config_map, doctor
+from unit.operator.fake_cluster import group, members, node
 
 ON_NIC = {"macAddress": "Interface", "hostPorts": "Closed"}
 
 
-def config_map(name, data):
-    return {"kind": "ConfigMap", "metadata": {"name": name}, "data": data}
-
-
 def proxy(text):
     return config_map("kube-proxy", {"config.conf": text})
-
-
-def cilium(**settings):
-    return config_map(
-        "cilium-config",
-        {"kube-proxy-replacement": "true"} | {key.replace("_", "-"): text for key, text in settings.items()},
-    )
 
 
 def calico(method, family="IP"):
@@ -46,14 +36,6 @@ def host_endpoint(interface, node_name="node-a"):
 
 def annotated(key, text):
     return node("node-a") | {"metadata": {"name": "node-a", "annotations": {key: text}}}
-
-
-def doctor(*bodies, forbidden=()):
-    api = FakeApi(node("node-a", address="10.0.0.11"), *bodies)
-    api.forbidden = set(forbidden)
-    code, out, err = run(api, "doctor")
-    assert not err
-    return code, " ".join(out.split())
 
 
 @pytest.mark.parametrize(

@@ -6,18 +6,12 @@ import re
 import pytest
 
 from carp_operator.kube import paths
+from unit.operator.cli.samples import INGRESS, detour
 from unit.operator.fake_cluster import NODES, FakeApi, Refused, ago, carp_node, event, group, lease, members, node, run
 
 NOTE = "3 of the pods of node-b are set to not ready"
-INGRESS = {"kind": "IngressClass", "metadata": {"name": "traefik"}}
 GATEWAY = INGRESS | {"kind": "GatewayClass"}
 GUIDE = "docs/how-to/ingress.md"
-
-
-def detour(name, **status):
-    body = carp_node(name)
-    body["status"]["detour"] = {"active": True, "probing": True} | status
-    return body
 
 
 def cluster(*bodies):

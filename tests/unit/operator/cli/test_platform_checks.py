@@ -4,8 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from unit.operator.cli.test_doctor import cilium, doctor
-from unit.operator.cli.test_marks import INGRESS, detour
+from unit.operator.cli.samples import INGRESS, cilium, detour, doctor
 from unit.operator.fake_cluster import lease, node
 
 GUIDES = Path(__file__).resolve().parents[4] / "docs/how-to"

@@ -5,13 +5,9 @@ import json
 import pytest
 
 from carp_operator.api.names import EGRESS_ANNOTATION, EGRESS_CONDITION, MARKS_PODS_ANNOTATION
+from unit.operator.cli.protected_cluster import CILIUM, HANGS, ON, cluster
 from unit.operator.fake_cluster import (
-    NODES,
-    FakeApi,
     carp_node,
-    group,
-    lease,
-    members,
     node,
     report,
     run,
@@ -19,10 +15,7 @@ from unit.operator.fake_cluster import (
     silent_operator,
 )
 
-ON = {"active": True, "probing": True}
-CILIUM = {"active": False, "probing": True, "reason": "Cilium runs without kube-proxy on this node"}
 CLUSTER_IPS = {"clusterIPs": True}
-HANGS = {"active": False, "reason": "carp-detour hangs or does not run"}
 REFUSAL = "open connections over IPv4 are reset in a move, because the kernel refuses the rules"
 NO_RING = ON | {"problems": [REFUSAL], "handoverWarnings": [REFUSAL]}
 SKIPS = ON | {
@@ -37,19 +30,6 @@ BOTH_OFF = "new connections (the detour is off), open connections (the detour is
 BYPASS = "Cilium's Services bypass netfilter"
 ALL_OFF = f"{BOTH_OFF}, waiting clients ({BYPASS})"
 MAYBE = "(Cilium may replace kube-proxy)"
-
-
-def cluster(detours, *more, marks_pods=False, client_list="Working"):
-    """``marks_pods``: None for a cluster without a Lease."""
-    bodies = [group("web", *members()), service("web", "10.0.0.5"), *map(node, NODES)]
-    for name, detour in zip(NODES, detours, strict=True):
-        state = "Master" if name == "node-a" else "Backup"
-        bodies.append(carp_node(name, report("web", state, clientList={"state": client_list})))
-        bodies[-1]["status"]["detour"] = detour
-    if marks_pods is not None:
-        bodies.append(lease())
-        bodies[-1]["metadata"]["annotations"] = {MARKS_PODS_ANNOTATION: "operator-1"} if marks_pods else {}
-    return FakeApi(*bodies, *more)
 
 
 def shown(api):

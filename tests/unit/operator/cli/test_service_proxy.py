@@ -13,8 +13,8 @@ from carp_protocol.settings.config import Detection
 from lab.documentation import ROOT, code_blocks
 from lab.fakes.admission import admit
 from lab.fakes.service_world import ServiceWorld
-from unit.operator.cli.test_doctor import cilium
-from unit.operator.cli.test_protections import CILIUM, HANGS, ON, cluster
+from unit.operator.cli.protected_cluster import CILIUM, HANGS, ON, cluster
+from unit.operator.cli.samples import cilium
 from unit.operator.fake_cluster import group, members, run, service
 
 BESIDE = ON | {"cilium": True}

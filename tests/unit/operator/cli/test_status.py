@@ -23,6 +23,7 @@ from carp_operator.cli.findings import Level
 from carp_operator.cli.show.views import LEVEL_STYLES
 from carp_operator.cli.terminal import Screen, compact_table, message_table
 from carp_operator.kube import paths
+from unit.operator.cli.samples import healthy
 from unit.operator.fake_cluster import (
     NODES,
     FakeApi,
@@ -41,11 +42,6 @@ from unit.operator.fake_cluster import (
 )
 
 ROOT = Path(__file__).resolve().parents[4]
-
-
-def healthy(*more: dict[str, object]) -> FakeApi:
-    bodies = [group("intranet", *members()), *map(node, NODES), *(carp_node(name) for name in NODES), lease(), *more]
-    return FakeApi(*bodies)
 
 
 def lines(api: FakeApi, *argv: str) -> list[str]:
@@ -412,7 +408,7 @@ def test_the_live_view_is_not_green_while_it_cannot_read_the_cluster(output, mon
 PROGRAM = """
 import sys
 sys.path[:0] = ["tests", "operator", "sidecar"]
-from unit.operator.cli.test_status import healthy
+from unit.operator.cli.samples import healthy
 from unit.operator.fake_cluster import FakeClock, group, members
 from carp_operator.cli.cluster import Cluster
 from carp_operator.cli.main import main

@@ -19,7 +19,7 @@ from carp_operator.controller.cache import Kind
 from carp_sidecar.runtime import logs
 from unit.fake_daemon import group_status, status_document
 from unit.operator.fake_cluster import NODES, FakeApi, ago, group, members, node, run, service
-from unit.operator.groups.test_unserved import ADDRESS, carp, serving, wait, words
+from unit.operator.groups.served_cluster import ADDRESS, carp, serving, wait, words
 
 ROOT = Path(__file__).resolve().parents[4]
 TEXT = "these words"

@@ -6,7 +6,6 @@ tests/api has a real one.
 import asyncio
 import contextlib
 import json
-import threading
 import time
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -20,9 +19,7 @@ from carp_operator.controller.cache import Cache
 from carp_operator.controller.watch import WatchError, Watches
 from carp_operator.kube.api import Api, ApiError, Json
 from carp_operator.kube.session import open_session
-
-ENDS_S = 30.0
-"""kopf needs some seconds to stop."""
+from unit.operator.controller.watching import DISCOVERY, ENDS_S, no_thread_is_left
 
 
 class Server:
@@ -86,25 +83,6 @@ class Server:
         return {"items": [{"metadata": {"name": name, "uid": name, "resourceVersion": "1"}}], "metadata": metadata}
 
 
-def resources(*names: str) -> Json:
-    verbs = ["get", "list", "watch"]
-    return {
-        "resources": [
-            {"name": name, "singularName": "", "kind": name, "namespaced": name == "secrets", "verbs": verbs}
-            for name in names
-        ]
-    }
-
-
-VERSION = {"groupVersion": "kubecarp.io/v1alpha1", "version": "v1alpha1"}
-DISCOVERY: dict[str, Json] = {
-    "/api": {"versions": ["v1"]},
-    "/api/v1": resources("nodes", "secrets", "namespaces", "events"),
-    "/apis": {"groups": [{"name": "kubecarp.io", "versions": [VERSION], "preferredVersion": VERSION}]},
-    "/apis/kubecarp.io/v1alpha1": resources("carpgroups", "carpnodes"),
-}
-
-
 @pytest.fixture
 async def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Server]:
     found = Server()
@@ -147,13 +125,6 @@ async def ends(server: Server, **options: float) -> str:
         await asyncio.wait_for(watches.run(), ENDS_S)
     await asyncio.to_thread(no_thread_is_left)
     return str(caught.value)
-
-
-def no_thread_is_left() -> None:
-    for thread in threading.enumerate():
-        if thread.name == "kopf":
-            thread.join(ENDS_S)
-            assert not thread.is_alive()
 
 
 async def test_each_request_has_the_credentials_of_a_login_plugin(server: Server) -> None:

@@ -10,7 +10,7 @@ from carp_operator.groups.node_ports import NodePortUsage
 from carp_protocol.settings.ports import parse_port_range, parse_service_ports
 from carp_protocol.settings.table import MAX_SERVICE_PORTS
 from lab.fakes.service_world import ServiceWorld
-from unit.operator.groups.test_unserved import carp, words
+from unit.operator.groups.served_cluster import carp, words
 
 FIRST, SECOND = "10.77.0.200", "10.77.0.201"
 PRIVATE = {"loadBalancerSourceRanges": ["192.0.2.0/24"], "ports": [{"port": 80, "nodePort": 30080}]}

@@ -4,7 +4,7 @@ import pytest
 
 from carp_operator.controller.cache import Kind
 from lab.fakes.world import Cluster
-from unit.operator.cli.test_doctor import doctor
+from unit.operator.cli.samples import doctor
 from unit.operator.fake_cluster import FakeApi, group, members, run
 
 UNKNOWN_NODE = {"priorities": [{"node": "d", "priority": 0}]}

@@ -7,26 +7,7 @@ import pytest
 from carp_operator.controller.cache import Kind
 from carp_operator.metrics import Metrics
 from lab.fakes.service_world import ServiceWorld
-from unit.operator.fake_cluster import FakeApi, run
-
-ADDRESS = "10.77.0.200"
-LOCAL = {"externalTrafficPolicy": "Local", "healthCheckNodePort": 30000}
-UNSERVED = "kubecarp.io/Unserved"
-
-
-def serving(**spec):
-    """The master is a."""
-    world = ServiceWorld()
-    world.pool("lan", ADDRESS)
-    world.service("web", **spec)
-    for name in "bc":
-        world.add_node(name, cordoned=True)
-    world.rest()
-    for name in "bc":
-        world.add_node(name)
-    world.rest()
-    assert world.status("lan-1")["master"]["node"] == "a"
-    return world
+from unit.operator.groups.served_cluster import ADDRESS, LOCAL, UNSERVED, carp, serving, wait, words
 
 
 def pods_on(world, nodes, message="any words", http_status=503, **fields):
@@ -43,25 +24,8 @@ def pods_on(world, nodes, message="any words", http_status=503, **fields):
         )
 
 
-def wait(world, seconds=5):
-    world.rest()
-    world.now += seconds
-    world.rest()
-
-
-def carp(world, *argv):
-    kinds = (Kind.GROUP, Kind.NODE, Kind.CARP_NODE, Kind.SERVICE)
-    return run(
-        FakeApi(*(body | {"kind": str(kind)} for kind in kinds for body in world.objects[kind].values())), *argv
-    )[:2]
-
-
 def conditions(world, group="lan-1"):
     return {one["type"]: one["status"] for one in world.status(group)["conditions"]}
-
-
-def words(text):
-    return " ".join(text.split())
 
 
 def test_a_local_service_without_a_pod_on_a_member_is_unserved_until_it_has_one():

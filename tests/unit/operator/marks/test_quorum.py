@@ -9,7 +9,7 @@ from aiohttp import web
 from carp_operator.kube.api import Api
 from carp_operator.marks.quorum import QuorumWatch
 from unit.fake_daemon import until
-from unit.operator.controller.test_watch import DISCOVERY, no_thread_is_left
+from unit.operator.controller.watching import DISCOVERY, no_thread_is_left
 
 
 def node(name, version, ready="True"):

@@ -5,46 +5,18 @@ from ipaddress import ip_address
 
 import pytest
 
-from carp_operator.api.pool import read_pool
 from carp_operator.api.reasons import ServiceReason
-from carp_operator.api.service import Service
-from carp_operator.services.allocator import AddressAllocator, Basis
-from carp_operator.services.pools import Pools
+from carp_operator.services.allocator import Basis
 from carp_operator.services.records import AddressRecord, AddressRecords
 from carp_operator.services.requests import AddressProblem
-from carp_operator.services.subnets import Subnets
-from lab.fakes.pieces import carp_node, interface
+from unit.operator.services.allocators import ADDRESS, LONER, MAIL, NEXT, OF_A_NODE, WEB, allocator, pool
 
-ADDRESS, NEXT = ip_address("10.77.0.200"), ip_address("10.77.0.201")
-OF_A_NODE = {ADDRESS: "an address of node a"}
-WEB = Service(namespace="default", name="web", ports=frozenset([("TCP", 80)]), labels={"app": "web"}, share="key")
-MAIL = replace(WEB, name="mail", ports=frozenset([("TCP", 25)]))
-"""It can share an address with WEB, unlike the next two."""
 SHOP = replace(WEB, name="shop")
-LONER = replace(MAIL, name="loner", share="")
 REASSIGNED = replace(WEB, condition={"reason": ServiceReason.REASSIGN})
 
 FOR_MAIL = {"serviceSelector": {"matchLabels": {"app": "mail"}}}
 FOR_OTHER_TEAM = {"namespaceSelector": {"matchLabels": {"team": "other"}}}
 FOR_OUR_TEAM = {"namespaceSelector": {"matchLabels": {"team": "ours"}}}
-
-
-def pool(name="lan", addresses="10.77.0.200-203", **spec):
-    return read_pool({"metadata": {"name": name}, "spec": {"addresses": [addresses], **spec}})
-
-
-def allocator(*, pools=None, users=(), external=(), others=None, **facts):
-    """``users`` have ADDRESS, and ``external`` have it in their externalIPs. ``facts`` are fields of ``Pools``."""
-    subnets = Subnets([carp_node("a", interface("eth0", "10.77.0.1/24"))])
-    made = AddressAllocator(
-        Pools(pools or [pool()], subnets.ranges, **{"reserved": subnets.reserved, **facts}),
-        {"default": {"team": "ours"}},
-        others or {},
-        [replace(service, external_ips=(ADDRESS,)) for service in external],
-    )
-    for user in users:
-        assert made.give(user, ADDRESS, Basis.KEEP) is None
-    return made
 
 
 def kept_for_mail():

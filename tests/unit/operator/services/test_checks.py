@@ -1,7 +1,7 @@
 """The health checks of the groups of Services: those of the pool, and those of kube-proxy."""
 
 from carp_operator.controller.cache import Kind
-from unit.operator.groups.test_unserved import ADDRESS, LOCAL, UNSERVED, carp, serving, wait, words
+from unit.operator.groups.served_cluster import ADDRESS, LOCAL, UNSERVED, carp, serving, wait, words
 
 GATEWAY = {"name": "gateway", "ping": {"host": "10.77.0.254"}}
 NO_KUBE_PROXY = {

@@ -6,7 +6,7 @@ import pytest
 
 from carp_protocol.election.hold import Turnout
 from carp_sidecar.clients.table import CLOSED
-from unit.sidecar.clients.test_decisions import NUMBERS, POD, V4, V6, connection, members, on_virtual_clock
+from unit.sidecar.clients.fake_members import NUMBERS, POD, V4, V6, connection, members, on_virtual_clock
 
 
 def now():

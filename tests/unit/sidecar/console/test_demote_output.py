@@ -7,7 +7,7 @@ import pytest
 from carp_sidecar.cli import main
 from carp_sidecar.console.demotion_effects import demotion_effects
 from unit.fake_daemon import group_status
-from unit.sidecar.test_cli import MASTER, Served
+from unit.sidecar.served_daemon import MASTER, Served
 
 
 def master(name="web", total=0, *, excluded=False, **fields):

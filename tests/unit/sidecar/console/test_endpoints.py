@@ -7,8 +7,6 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 
 import pytest
 
@@ -19,41 +17,7 @@ from carp_sidecar.console import endpoints
 from carp_sidecar.console.endpoints import Endpoints, parse_address
 from carp_sidecar.runtime.measurements import Measurements
 from unit.fake_daemon import DEADLINE_S, FakeDaemon, group_status, until
-
-
-@asynccontextmanager
-async def served(daemon: FakeDaemon) -> AsyncIterator[tuple[str, int]]:
-    """Endpoints on a free port."""
-    server = Endpoints("127.0.0.1:0", daemon, Measurements())
-    server.start()
-    try:
-        yield await bound(server)
-    finally:
-        await server.close()
-
-
-async def bound(server: Endpoints) -> tuple[str, int]:
-    await until(lambda: server.bound is not None)
-    assert server.bound
-    return server.bound
-
-
-def exchange(address: tuple[str, int], request: bytes) -> tuple[int, str]:
-    """Status and body of one request; (0, "") if the server hung up."""
-    with socket.create_connection(address, DEADLINE_S) as client:
-        answer = b""
-        try:
-            client.sendall(request)
-            while data := client.recv(65_536):
-                answer += data
-        except ConnectionError:
-            pass
-    head, _, body = answer.decode().partition("\r\n\r\n")
-    return int(head.split()[1]) if head else 0, body
-
-
-async def get(address: tuple[str, int], path: str, method: str = "GET") -> tuple[int, str]:
-    return await asyncio.to_thread(exchange, address, f"{method} {path} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
+from unit.sidecar.console.served_endpoints import bound, exchange, get, served
 
 
 async def test_each_endpoint_responds() -> None:

@@ -18,7 +18,7 @@ from carp_operator import endpoints as operator_endpoints
 from carp_sidecar.console import endpoints as sidecar_endpoints
 from released.ports import reserved_port
 from unit.fake_daemon import DEADLINE_S, FakeDaemon, until
-from unit.sidecar.console.test_endpoints import get, served
+from unit.sidecar.console.served_endpoints import get, served
 
 
 @contextlib.asynccontextmanager

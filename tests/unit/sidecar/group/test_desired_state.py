@@ -10,7 +10,7 @@ from carp_protocol.fitness import Fitness
 from carp_protocol.settings.config import MacAddress, PeerMode, Peers
 from carp_protocol.settings.routes import Route
 from carp_sidecar.group.desired import DesiredState, HostSnapshot, desired_state
-from unit.sidecar.kernel.test_address_plan import ETH0, STATE_DIR, address, group, link, macvlan, snapshot
+from unit.sidecar.kernel.snapshots import ETH0, STATE_DIR, address, group, link, macvlan, snapshot
 
 OWN = address("10.0.0.1/24")
 

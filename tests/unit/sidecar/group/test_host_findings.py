@@ -10,7 +10,7 @@ from carp_protocol.fitness import Fitness
 from carp_protocol.settings.config import MacAddress, Network, PeerMode, Peers
 from carp_protocol.settings.routes import Route
 from carp_sidecar.group.desired import HostSnapshot, desired_state, without_addresses
-from unit.sidecar.kernel.test_address_plan import ETH0, STATE_DIR, address, group, link, macvlan, snapshot
+from unit.sidecar.kernel.snapshots import ETH0, STATE_DIR, address, group, link, macvlan, snapshot
 
 V4, V6 = "10.0.0.9", "fd77::9"
 OWN, OWN6 = address("10.0.0.1/24"), address("fd77::1/64")

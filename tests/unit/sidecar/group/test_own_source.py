@@ -3,7 +3,7 @@
 import pytest
 
 from carp_protocol.settings.config import HostPorts
-from unit.sidecar.group.test_group_runner import COMPATIBLE, Host, config
+from unit.sidecar.group.fake_host import COMPATIBLE, Host, config
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

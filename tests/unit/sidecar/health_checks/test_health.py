@@ -10,7 +10,7 @@ import struct
 import subprocess
 import sys
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import replace
@@ -22,15 +22,14 @@ import pytest
 
 from carp_protocol.election.health import HealthStatus
 from carp_protocol.errors import BadPacket
-from carp_protocol.settings.config import Action, Exec, HealthCheck, HttpGet, LinkUp, Ping, TcpSocket
+from carp_protocol.settings.config import Exec, HealthCheck, HttpGet, LinkUp, Ping, TcpSocket
 from carp_sidecar.health_checks import monitor as health
 from carp_sidecar.health_checks.http import _parse_status_line_untrusted
-from carp_sidecar.health_checks.monitor import HealthChecker
 from carp_sidecar.kernel.links import Link, Links
 from carp_sidecar.runtime import subprocesses
 from unit.fake_daemon import DEADLINE_S, until
+from unit.sidecar.health_checks.checkers import Changes, check, checker_with, soon
 
-Changes = asyncio.Queue[tuple[str, bool, str]]
 OK = b"HTTP/1.1 200 OK\r\n\r\n"
 HINTS = b"HTTP/1.1 103 Early Hints\r\nLink: </style.css>; rel=preload\r\n\r\n"
 PASSED = (True, "HTTP status 200")
@@ -94,10 +93,6 @@ def resolve_to(monkeypatch: pytest.MonkeyPatch, *addresses: str) -> None:
         return list(addresses)
 
     monkeypatch.setattr(health, "look_up", look_up)
-
-
-def check(action: Action, **fields: float) -> HealthCheck:
-    return HealthCheck(name="web", action=action, timeout_s=fields.pop("timeout_s", DEADLINE_S), **fields)
 
 
 @pytest.mark.parametrize(
@@ -632,18 +627,6 @@ async def test_a_link_is_looked_at_when_it_changes() -> None:
         assert await soon(changes.get()) == ("web", True, "has a carrier")
     finally:
         await checker.close()
-
-
-async def checker_with(changes: Changes, *checks: HealthCheck, links: Links | None = None) -> HealthChecker:
-    checker = HealthChecker(
-        links or Links(), lambda *change: changes.put_nowait(change), lambda: None, spread=lambda: 0.0
-    )
-    checker.update(checks)
-    return checker
-
-
-async def soon(awaitable: Awaitable[tuple[str, bool, str]]) -> tuple[str, bool, str]:
-    return await asyncio.wait_for(awaitable, DEADLINE_S)
 
 
 async def test_the_debug_log_shows_each_attempt(caplog):

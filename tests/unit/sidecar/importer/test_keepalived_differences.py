@@ -10,7 +10,7 @@ from carp_sidecar.cli import main
 from carp_sidecar.importer.keepalived.command import convert
 from carp_sidecar.importer.keepalived.expansion import NotKeepalived
 from carp_sidecar.runtime.sandbox import SHIPPED, folder_around
-from unit.sidecar.importer.test_keepalived_import import INSTANCE, translate
+from unit.sidecar.importer.translation import INSTANCE, translate
 
 PREEMPTS = {"preemption": {"enabled": True}}
 SCRIPT = "vrrp_script up { script /bin/true };"

@@ -12,9 +12,8 @@ from carp_sidecar.importer.keepalived.command import convert
 from carp_sidecar.importer.keepalived.expansion import NotKeepalived, expand
 from carp_sidecar.importer.keepalived.statements import Statement, parse
 from lab.documentation import code_blocks
-from lab.fakes.keepalived_configurations import CONFIGURATIONS, convert_file, read_toml
-
-INSTANCE = "vrrp_instance web {\ninterface eth0\nvirtual_router_id 51\nvirtual_ipaddress { 10.77.0.100/24 }\n"
+from lab.fakes.keepalived_configurations import CONFIGURATIONS, convert_file
+from unit.sidecar.importer.translation import INSTANCE, translate
 
 LINK = {"name": "link-eth1", "link": {"interface": "eth1"}}
 
@@ -36,13 +35,6 @@ def tree(text: str, host: str = "main", **files: str) -> list[Any]:
 def shape(statement: Statement) -> Any:
     words = " ".join(statement.words)
     return {words: [shape(one) for one in statement.block]} if statement.block else words
-
-
-def translate(text: str) -> tuple[list[dict[str, Any]], list[tuple[int, str]]]:
-    """Return the groups, and the line and keyword of each warning in the report."""
-    toml, report = convert("keepalived.conf", text, host="main", read_files=lambda _: [])
-    read_toml(toml)
-    return tomllib.loads(toml)["group"], [(line.number, keyword) for line, keyword, _ in sorted(report.left)]
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from carp_protocol.settings.config import HostPorts, Network, NodePorts
 from carp_protocol.settings.routes import Route
 from carp_sidecar.kernel import address_plan
 from carp_sidecar.kernel.requests import FENCED_LIFETIME_S, encode_address_add, encode_address_del
-from unit.sidecar.kernel.test_address_plan import ETH0, MARK, STATE_DIR, address, group, link, macvlan, snapshot
+from unit.sidecar.kernel.snapshots import ETH0, MARK, STATE_DIR, address, group, link, macvlan, snapshot
 
 V4, V6 = "10.0.0.9", "fd77::9"
 ROUTED = {"routes": (Route(to=ip_network("10.9.0.0/16")),)}

@@ -15,7 +15,7 @@ from carp_sidecar.virtual_mac.bound_sockets import BoundSocket
 from carp_sidecar.virtual_mac.compat import udp_ports
 from carp_sidecar.virtual_mac.rule_sets import RuleSet
 from carp_sidecar.virtual_mac.servers import ServerInspector
-from unit.sidecar.kernel.test_address_plan import ETH0, address, group, link, snapshot
+from unit.sidecar.kernel.snapshots import ETH0, address, group, link, snapshot
 
 WIREGUARD = replace(link(3, "wg0", kind="wireguard"), mac="")
 
