@@ -25,10 +25,47 @@ help:
 	@echo "kubecarp: virtual IP addresses that survive the death of their host"
 	@awk -F ':.*## ' '/^## / { print "\n" substr($$0, 4) } /^[a-z -]+:.*## / { printf "  make %-25s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-## Try
+## Start here
 
 demo: ## watch an address survive the failure of its host (half a minute, needs Python 3.11)
 	@tests/setup.sh demo $(VENV)
+
+check: $(VENV)/.all ## run static checks, unit tests, simulated clusters and daemons on a virtual clock
+	@$(RUN) --part quick static $(PURE_LAYERS)
+
+test: $(VENV)/.all programs ## run the tests of `make check`, and real sidecars beside ucarp and keepalived
+	@$(RUN) --part quick static $(PURE_LAYERS) $(HOST_LAYERS)
+
+test-slow: $(VENV)/.all programs ## run the slow tests of the same layers
+	@tests/setup.sh programs cc
+	@$(RUN) --part slow $(PURE_LAYERS) $(HOST_LAYERS)
+
+test-kubernetes: $(VENV)/.all programs cluster-programs ## run the tests that need a real API server or cluster (without micromamba, the first run builds Kubernetes)
+	-@$(PROVIDE)
+	@$(RUN) --part quick $(KUBE_LAYERS)
+
+lint: $(VENV)/.all ## run the static checks alone: ruff, mypy, import-linter
+	@$(RUN) static
+
+format: $(VENV)/.all ## format the code, and repair what ruff can repair
+	@$(VENV)/bin/ruff check --fix-only --quiet
+	@$(VENV)/bin/ruff format
+
+pages: $(VENV)/.all ## write the pages of docs/ that are made from code
+	@PYTHONPATH=operator:sidecar $(PY) -m tools.pages
+	@PYTHONPATH=operator:sidecar $(PY) -m tools.chart_files
+
+site: $(VENV)/.all ## build the documentation as a website in build/site, and check the links of pages, messages, alerts and chart
+	@rm -rf build/pages && mkdir -p build/pages
+	@cp -r --parents README.md CHANGELOG.md CONTRIBUTING.md LICENSE docs examples charts/kubecarp/README.md charts/kubecarp/files build/pages
+	@$(VENV)/bin/mkdocs build --quiet --strict --config-file docs/mkdocs.yml
+	@$(PY) -m pytest -q tests/unit/test_links.py
+
+clean: ## remove everything that the other commands made here
+	@rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .import_linter_cache .hypothesis .coverage build dist
+	@find operator sidecar tests tools -name __pycache__ -type d -prune -exec rm -rf {} + 2>/dev/null || true
+
+## Try a cluster
 
 cluster: $(VENV)/.all programs cluster-programs ## start a Kubernetes cluster of three nodes with kubecarp (root; without micromamba, the first run builds Kubernetes)
 	@$(PROVIDE)
@@ -43,21 +80,7 @@ cluster-shell: ## open a shell on a client of that cluster, with kubectl
 cluster-kill cluster-boot: ## cut or restore the power of a node: NODE=node-1
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m lab.clusters.cluster_command $(@:cluster-%=%) $(NODE)
 
-## Test
-
-test: $(VENV)/.all programs ## run the tests of `make check`, and real sidecars beside ucarp and keepalived
-	@$(RUN) --part quick static $(PURE_LAYERS) $(HOST_LAYERS)
-
-check: $(VENV)/.all ## run static checks, unit tests, simulated clusters and daemons on a virtual clock
-	@$(RUN) --part quick static $(PURE_LAYERS)
-
-test-slow: $(VENV)/.all programs ## run the slow tests of the same layers
-	@tests/setup.sh programs cc
-	@$(RUN) --part slow $(PURE_LAYERS) $(HOST_LAYERS)
-
-test-kubernetes: $(VENV)/.all programs cluster-programs ## run the tests that need a real API server or cluster (without micromamba, the first run builds Kubernetes)
-	-@$(PROVIDE)
-	@$(RUN) --part quick $(KUBE_LAYERS)
+## Test more
 
 test-upstream: $(VENV)/.all programs cluster-programs ## run Kubernetes' own tests of load balancers and Services, also with MetalLB (root; over an hour; ARGS=--help shows how to run a part)
 	@$(UPSTREAM) $(ARGS)
@@ -76,13 +99,6 @@ acceptance: $(VENV)/.all programs cluster-programs ## run the tests that take ov
 		PYTHONPATH=sidecar:tests $(PY) -m chaos.run --sweep || failed="$${failed:+$$failed, }make chaos ARGS=--sweep"; \
 		$(UPSTREAM) || failed="$${failed:+$$failed, }make test-upstream"; \
 		$(RUN) --summary --failed "$$failed"; status=$$?; rm "$$KUBECARP_TEST_RESULTS"; exit $$status
-
-lint: $(VENV)/.all ## run the static checks alone: ruff, mypy, import-linter
-	@$(RUN) static
-
-format: $(VENV)/.all ## format the code, and repair what ruff can repair
-	@$(VENV)/bin/ruff check --fix-only --quiet
-	@$(VENV)/bin/ruff format
 
 coverage: $(VENV)/.all ## show which lines and branches the unit tests do not reach
 	@$(VENV)/bin/coverage run -m pytest -q tests/unit
@@ -117,27 +133,13 @@ rpm: ## write only the RPM and the wheel for plain hosts to dist/ (needs rpmbuil
 	@tests/setup.sh build $(VENV)
 	@PYTHONPATH=sidecar $(PY) -m tools.release --only rpm
 
-pages: $(VENV)/.all ## write the pages of docs/ that are made from code
-	@PYTHONPATH=operator:sidecar $(PY) -m tools.pages
-	@PYTHONPATH=operator:sidecar $(PY) -m tools.chart_files
-
 pictures: $(VENV)/.all programs ## take the screenshots in the documentation again (root)
 	@tests/setup.sh programs chromium
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m lab.hosts.failover_page
 
-site: $(VENV)/.all ## build the documentation as a website in build/site, and check the links of pages, messages, alerts and chart
-	@rm -rf build/pages && mkdir -p build/pages
-	@cp -r --parents README.md CHANGELOG.md CONTRIBUTING.md LICENSE docs examples charts/kubecarp/README.md charts/kubecarp/files build/pages
-	@$(VENV)/bin/mkdocs build --quiet --strict --config-file docs/mkdocs.yml
-	@$(PY) -m pytest -q tests/unit/test_links.py
-
 lock: ## write requirements.lock again after a change of dependencies (needs uv)
 	@uv pip compile --quiet --universal --generate-hashes --all-extras --python-version 3.11 \
 		--no-header --no-emit-index-url --output-file requirements.lock pyproject.toml
-
-clean: ## remove everything that the other commands made here
-	@rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .import_linter_cache .hypothesis .coverage build dist
-	@find operator sidecar tests tools -name __pycache__ -type d -prune -exec rm -rf {} + 2>/dev/null || true
 
 ## Measure
 
