@@ -1,4 +1,5 @@
 # Runs what a contributor runs before sending a change. A release waits for it too.
+# With CI=true, a test that cannot run fails. sudo drops that variable, so each command sets it again.
 name: test
 on:
   pull_request:
@@ -13,7 +14,9 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-      - run: sudo make --keep-going test test-slow
+      # A test of the demo makes a user namespace without root, which Ubuntu restricts.
+      - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      - run: sudo env CI=true make --keep-going test test-slow
   newest-python:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
@@ -22,7 +25,7 @@ jobs:
       - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
         with:
           python-version: "3.14"
-      - run: sudo make check PYTHON="$(command -v python3.14)"
+      - run: sudo env CI=true make check PYTHON="$(command -v python3.14)"
   kubernetes:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
@@ -32,5 +35,4 @@ jobs:
       - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
         with:
           init-shell: none
-      # With CI=true, a test that cannot run fails.
       - run: sudo env CI=true PATH="$PATH" make test-kubernetes KUBE_LAYERS="api chart"

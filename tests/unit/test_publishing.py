@@ -119,6 +119,12 @@ def test_only_a_job_that_waits_for_the_tests_may_publish():
     assert set(publishing["needs"]) == {"test", "release"}
 
 
+def test_a_test_that_cannot_run_stops_a_release():
+    for job in WORKFLOWS["test"]["jobs"].values():
+        (command,) = (step["run"] for step in job["steps"] if "make " in step.get("run", ""))
+        assert command.startswith("sudo env CI=true ")
+
+
 def test_every_action_is_pinned_to_a_commit():
     steps = [step for one in WORKFLOWS.values() for job in one["jobs"].values() for step in job.get("steps", [])]
     actions = {step["uses"] for step in steps if "uses" in step}
