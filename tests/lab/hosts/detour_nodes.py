@@ -22,6 +22,8 @@ from lab.hosts.sidecar import CALM, VIP4, VIP6, start_cluster, wait_single_maste
 ADDRESSES = (VIP4, VIP6)
 LARGE = 20_000
 WAIT_S = 15
+STALL_S = 0.04
+"""Half of the delay after which a named successor gives way to the bid of another backup."""
 WITHOUT_DUP = dict.fromkeys("abc", ("dup",))
 """As on Talos."""
 NO_PINGS = (
@@ -208,12 +210,19 @@ class Nodes(contextlib.ExitStack):
     def move_to(self, name):
         """Move the group to this node.
 
-        On a busy machine the node may miss its turn, and another one takes over. That one is then asked.
+        The node may miss its turn only if a busy machine has kept the two sidecars waiting for a processor. The member
+        that has the group afterwards is then asked again.
         """
+        successor = self.sidecars[self.names.index(name)]
 
         def has_moved():
-            wait_single_master(self.sidecars).request("handover", group="web", to=self.lab[name].address())
-            return wait_single_master(self.sidecars).host.name == name
+            former = wait_single_master(self.sidecars)
+            before_s = former.run_delay_s() + successor.run_delay_s()
+            former.request("handover", group="web", to=successor.host.address())
+            master = wait_single_master(self.sidecars)
+            delay_s = former.run_delay_s() + successor.run_delay_s() - before_s
+            assert master is successor or delay_s > STALL_S, f"{master.host.name} has the group instead of {name}"
+            return master is successor
 
         wait_until(has_moved, 30, f"{name} takes over", 0.5)
 

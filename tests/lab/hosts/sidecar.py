@@ -311,6 +311,11 @@ class Sidecar:
             check=False,
         )
 
+    def run_delay_s(self) -> float:
+        """Return for how long the daemon's event loop has waited for a processor, or 0 if the kernel does not count."""
+        counters = Path(f"/proc/{self.status()['pid']}/schedstat")
+        return int(counters.read_text().split()[1]) / 1e9 if counters.exists() else 0.0
+
     def log(self) -> str:
         """Return the log so far."""
         return self.log_path.read_text(errors="replace") if self.log_path.exists() else ""
