@@ -260,22 +260,32 @@ def the_ca_is_rotated(site, targets):
     hand_over(site, targets["plain"])
 
 
-@pytest.mark.parametrize(
-    "day_of",
-    [
-        a_node_is_deleted_and_joins_again,
-        a_node_gets_a_new_address,
-        a_clock_is_wrong_by_an_hour,
-        the_release_is_installed_again,
-        all_objects_are_restored_without_their_status,
-        the_ca_is_rotated,
-    ],
-    ids=lambda day_of: day_of.__name__,
-)
+MAY_LOSE = {
+    a_node_is_deleted_and_joins_again: "those of the master",
+    a_node_gets_a_new_address: "those of the master",
+    a_clock_is_wrong_by_an_hour: "none",
+    the_release_is_installed_again: "all",
+    all_objects_are_restored_without_their_status: "all",
+    the_ca_is_rotated: "none",
+}
+"""Which open connections each day may cost. On two days, no node has the addresses for a while."""
+
+
+@pytest.mark.parametrize("day_of", MAY_LOSE, ids=lambda day_of: day_of.__name__)
 def test_the_cluster_heals_with_the_same_addresses(site, targets, day_of):
+    master = master_of(site, targets["plain"]).name
     with Day(site, targets) as day:
         day_of(site, targets)
         wait_well(site)
     assert addresses(site) == targets
     assert day.green_in_vain_s() < NOTICED_S
     assert group_of(site, targets["plain"])["status"]["readyCount"] == len(site.nodes)
+
+    # A connection to a spread address depends only on the node of its pod.
+    of_master = sum(name == "plain" or node == master for name, node in zip(day.services, day.nodes, strict=True))
+    assert day.lost <= {"none": 0, "those of the master": of_master, "all": len(day.nodes)}[MAY_LOSE[day_of]]
+
+    with Day(site, targets) as next_day:
+        time.sleep(2)
+        hand_over(site, targets["plain"])
+    assert next_day.lost == 0, "connections survive a handover again"

@@ -104,11 +104,12 @@ class Day:
 
     def __enter__(self):
         self.began = time.monotonic()
+        self.services = 6 * list(self._targets)
         self.nodes = []
         with contextlib.ExitStack() as stack:  # After an error here, a running client would keep pytest from ending.
             self._open = stack.enter_context(_Open(self._client))
-            for address in 6 * list(self._targets.values()):
-                connection, node = open_connection(self._client, address)
+            for name in self.services:
+                connection, node = open_connection(self._client, self._targets[name])
                 self._open.add(connection)
                 self.nodes.append(node)
             self._new = [stack.enter_context(_New(self._client, one)) for one in self._targets.values()]
