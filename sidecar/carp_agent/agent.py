@@ -62,6 +62,7 @@ from carp_agent.sidecar import StatusFollower
 from carp_agent.view_file import ViewFile
 from carp_common.inbox import Inbox, Worker, start_thread
 from carp_common.logs import Log
+from carp_common.status.sidecar import SidecarStatus
 from carp_common.times import write_time
 
 _HEARTBEAT_S = 10.0
@@ -507,7 +508,7 @@ class Agent:
 
     # ---- reporting the status --------------------------------------------------------------------
 
-    def _receive_status(self, document: dict[str, Any] | None) -> None:
+    def _receive_status(self, document: SidecarStatus | None) -> None:
         was_connected = self.stats.connected
         # The report also lists this host's default gateways, and reading them can fail.
         logged_problem = self._reporter.gateways.problem

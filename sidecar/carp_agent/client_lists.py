@@ -6,12 +6,11 @@ if a later status of the sidecar still shows it.
 """
 
 import math
-from collections.abc import Mapping
-from typing import Any
 
 from carp_common.status.codes import Code, code_of
 from carp_common.status.fields import PARSE_ERRORS
 from carp_common.status.group_report import ClientListState
+from carp_common.status.sidecar import ClientListStatus, ConfirmedClientList, SidecarStatus
 
 _CONFIRM_S = 4.0
 """How long a failure has to last. The sidecar retries a connection every 3 s at the latest."""
@@ -21,11 +20,11 @@ class ClientLists:
     """Follows the statuses of one connection to the sidecar."""
 
     def __init__(self) -> None:
-        self._confirmed: dict[str, dict[str, str]] = {}
+        self._confirmed: dict[str, ConfirmedClientList] = {}
         self._due: dict[str, float] = {}
         """When the failure of each group will have lasted long enough."""
 
-    def confirm(self, document: Mapping[str, Any], now: float) -> float:
+    def confirm(self, document: SidecarStatus, now: float) -> float:
         """Add ``confirmed_client_list`` to each group. Return when to poll again."""
         confirmed = {}
         due = {}
@@ -47,7 +46,7 @@ class ClientLists:
         return min((at for at in due.values() if at > now), default=math.inf)
 
 
-def _condense(status: Mapping[str, Any]) -> dict[str, str]:
+def _condense(status: ClientListStatus) -> ConfirmedClientList:
     reason = str(status["reason"])
     if status.get("unprotected"):
         return {"state": ClientListState.FAILING, "reason": "; ".join(status["unprotected"])}

@@ -9,7 +9,6 @@ previous entry back.
 """
 
 import errno
-from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -19,6 +18,7 @@ from carp_agent.carpnode import CarpNode
 from carp_agent.document import Settings, changed_groups, encode, keep_entries, render_untrusted
 from carp_agent.errors import BadResponse, SidecarGone, SidecarRefused
 from carp_agent.sealed_keys import KeyChain
+from carp_common.status.sidecar import ConfigStatus
 from carp_common.times import read_time
 
 
@@ -48,7 +48,7 @@ class Configurator:
         self._control_socket = control_socket
         self.key_chain = KeyChain(Path(path).with_name("private.key"))
 
-    def apply(self, node: CarpNode | None, running: Mapping[str, Any] | None) -> Outcome:
+    def apply(self, node: CarpNode | None, running: ConfigStatus | None) -> Outcome:
         """Make one attempt to have the sidecar run ``node``, or no groups if ``node`` is None.
 
         ``running`` is the ``config`` section of the sidecar's status, or None if the sidecar is not
@@ -84,7 +84,7 @@ class Configurator:
             files.sync_folder(self._path)
         return outcome
 
-    def _needs_reload(self, node: CarpNode | None, running: Mapping[str, Any]) -> bool:
+    def _needs_reload(self, node: CarpNode | None, running: ConfigStatus) -> bool:
         """Return whether the sidecar runs another CarpNode generation, or loaded an older file."""
         loaded = read_time(running.get("loaded"))
         return (

@@ -11,12 +11,13 @@ import threading
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import cast
 
 from carp_agent import files
 from carp_common.detour_view import STATUS_FILE, WITHOUT_RULES
 from carp_common.file_changes import changes
 from carp_common.status.codes import Code
+from carp_common.status.detour import DetourFields
 from carp_common.status.detour_report import DETOUR_REPORT
 from carp_common.status.fields import PARSE_ERRORS
 
@@ -25,7 +26,7 @@ _STALE_AFTER_S = 15.0
 
 The detour writes its status every second, unless it is waiting for the kernel.
 """
-_NOT_RUNNING = {
+_NOT_RUNNING: DetourFields = {
     "active": False,
     "reason": "carp-detour hangs or does not run; look at the container detour of the node's pod",
     "reasonCode": Code.NOT_RUNNING.value,
@@ -36,14 +37,14 @@ class DetourStatus:
     """Calls ``on_change`` with each new status of the detour. Run it in a dedicated thread."""
 
     def __init__(
-        self, folder: str, on_change: Callable[[dict[str, Any]], None], *, cluster_ips: bool = False
+        self, folder: str, on_change: Callable[[DetourFields], None], *, cluster_ips: bool = False
     ) -> None:
         # The agent chooses which Services the detour sees, so the detour cannot report this.
-        self._settings = {"clusterIPs": cluster_ips}
+        self._cluster_ips = cluster_ips
         self._path = f"{folder}/{STATUS_FILE}"
         self._on_change = on_change
         self._ended = threading.Event()
-        self._status: dict[str, Any] = {}
+        self._status: DetourFields = {}
         self._written_at = 0.0
         self._read_at = time.monotonic()
         self.without_rules = frozenset[int]()
@@ -70,8 +71,9 @@ class DetourStatus:
             self._written_at = written_at
             # A malformed file is treated like a missing one.
             with contextlib.suppress(*PARSE_ERRORS, RecursionError):
-                reported = json.loads(files.read(self._path) or b"")
-                status = DETOUR_REPORT.write(reported | self._settings | {"cilium": _runs_cilium()})
+                reported: DetourFields = json.loads(files.read(self._path) or b"")
+                added = DetourFields(clusterIPs=self._cluster_ips, cilium=_runs_cilium())
+                status = cast(DetourFields, DETOUR_REPORT.write(reported | added))
                 self.without_rules = frozenset(reported.get(WITHOUT_RULES, ()))
                 self._read_at = now
         if now - self._read_at > _STALE_AFTER_S:

@@ -19,6 +19,7 @@ from carp_agent.errors import UsageError
 from carp_agent.kube.kubeapi import ApiHealth
 from carp_common.detour_view import SLOTS
 from carp_common.logs import Log
+from carp_common.status.detour import DetourFields
 from carp_common.times import read_time
 from carp_common.webserver import HttpResponse, listen_when_possible
 from carp_protocol.settings.host_port import parse_host_port
@@ -43,7 +44,7 @@ class Stats:
         """The number of writes of this node's status to the API server, by result."""
         self.applies = {"ok": 0, "failed": 0, "refused": 0}
         """The number of attempts to apply a configuration, by result."""
-        self.detour: dict[str, Any] = {}
+        self.detour: DetourFields = {}
         """The last status of the detour. Empty if this node runs none."""
         self.view_is_outdated = False
         """Whether the agent's copy of the Services and their pods is stale."""
@@ -121,7 +122,7 @@ def _agent_metrics(stats: Stats, now: float) -> Iterator[Metric]:
     )
 
 
-def _detour_metrics(status: dict[str, Any]) -> Iterator[Metric]:
+def _detour_metrics(status: DetourFields) -> Iterator[Metric]:
     if not status:
         return
     works = bool(status.get("active")) and not status.get("problems")

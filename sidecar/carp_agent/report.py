@@ -16,6 +16,16 @@ from carp_agent.errors import BadResponse
 from carp_common.outdated import DEMOTION_NAME
 from carp_common.status.fields import PARSE_ERRORS
 from carp_common.status.node import NODE_STATUS
+from carp_common.status.sidecar import (
+    AddressStatus,
+    CheckStatus,
+    DemotionStatus,
+    GroupStatus,
+    InterfaceStatus,
+    SidecarStatus,
+    VhidInUse,
+    WarningStatus,
+)
 
 Entry = dict[str, Any]
 
@@ -37,7 +47,7 @@ etcd rejects objects above 1.5 MB, and a single fault of the host can give every
 class StatusInput:
     """Everything that a status is built from, except the previous status."""
 
-    document: Mapping[str, Any] | None
+    document: SidecarStatus | None
     """The status of the sidecar, or None if it is not running."""
     _: KW_ONLY
     time: str = field(compare=False)
@@ -64,7 +74,7 @@ class StatusInput:
     """Why this node cannot pass packets on to the pods, by group name."""
     parked: Collection[str] = ()
     """The groups that were parked in the sidecar's last status, which no report may have shown."""
-    logged_warnings: Sequence[Mapping[str, Any]] = ()
+    logged_warnings: Sequence[WarningStatus] = ()
     """The warnings that the agent itself has logged."""
 
 
@@ -170,7 +180,7 @@ def _without_sidecar(previous: Mapping[str, Any], inputs: StatusInput) -> Entry:
 
 
 def _from_sidecar(
-    document: Mapping[str, Any], previous: Mapping[str, Any], inputs: StatusInput
+    document: SidecarStatus, previous: Mapping[str, Any], inputs: StatusInput
 ) -> Entry:
     """Return the values for the fields that come from a running sidecar."""
     # A restarted sidecar counts its transitions from 0, so an equal count would not prove that the
@@ -197,7 +207,7 @@ def _from_sidecar(
     }
 
 
-def _group(group: Mapping[str, Any], previous: Mapping[str, Any], inputs: StatusInput) -> Entry:
+def _group(group: GroupStatus, previous: Mapping[str, Any], inputs: StatusInput) -> Entry:
     """Return the sidecar's status of a group, with the fields that differ in ``GROUP_REPORT``."""
     if None in map(group.get, _ESSENTIAL):
         raise ValueError(f"a group lacks one of {', '.join(_ESSENTIAL)}")
@@ -236,7 +246,7 @@ def _group(group: Mapping[str, Any], previous: Mapping[str, Any], inputs: Status
     return values
 
 
-def _without_outdated(demotion: Entry) -> Entry:
+def _without_outdated(demotion: DemotionStatus) -> DemotionStatus:
     reasons = [reason for reason in demotion["reasons"] if reason["name"] != DEMOTION_NAME]
     if reasons == demotion["reasons"]:
         return demotion
@@ -244,7 +254,7 @@ def _without_outdated(demotion: Entry) -> Entry:
     return demotion | {"reasons": reasons, "total": min(total, demotion["total"])}
 
 
-def _only_of_master(addresses: Sequence[Entry], inputs: StatusInput) -> Entry:
+def _only_of_master(addresses: Sequence[AddressStatus], inputs: StatusInput) -> Entry:
     """Return what is wrong with the addresses of a master, and with the pods behind them.
 
     Backups do not report the pods, so that one pod does not change the status of every member.
@@ -258,20 +268,20 @@ def _only_of_master(addresses: Sequence[Entry], inputs: StatusInput) -> Entry:
     }
 
 
-def _of_program(program: str, warnings: Sequence[Mapping[str, Any]]) -> list[Entry]:
+def _of_program(program: str, warnings: Sequence[WarningStatus]) -> list[Entry]:
     return [{**warning, "program": program} for warning in warnings]
 
 
-def _health_check(check: Entry) -> Entry:
+def _health_check(check: CheckStatus) -> Mapping[str, object]:
     """Keep the details only of a check that fails."""
     if check["passing"] is False:
         return check
     return {"name": check["name"], "passing": check["passing"]}
 
 
-def _interface(entry: Entry, vhids_in_use: Mapping[str, Any]) -> Entry:
+def _interface(entry: InterfaceStatus, vhids_in_use: Mapping[str, list[VhidInUse]]) -> Entry:
     vhids = [user["vhid"] for user in vhids_in_use.get(entry["name"], ())]
-    return entry | {"state": _INTERFACE_STATES[entry["state"]], "vhids_in_use": vhids}
+    return {**entry, "state": _INTERFACE_STATES[entry["state"]], "vhids_in_use": vhids}
 
 
 def _as_dict(value: object) -> Mapping[str, Any]:

@@ -24,6 +24,8 @@ from carp_agent.kube.kubeapi import Connection
 from carp_agent.report import StatusInput, build_untrusted, reported_faults, unreadable_status
 from carp_agent.rollout import RetryTimer, Rollout
 from carp_agent.view_file import ViewStatus
+from carp_common.status.detour import DetourFields
+from carp_common.status.sidecar import ConfigStatus, SidecarStatus, WarningStatus
 
 _RETRY_S = (0.2, 30.0)
 """The first and the longest backoff after a failed write."""
@@ -82,7 +84,7 @@ class Reporter:
         self._accepted: Report | None = None
         """The last report that the API server has accepted."""
         self._retry = RetryTimer(*_RETRY_S)
-        self.document: Mapping[str, Any] | None = None
+        self.document: SidecarStatus | None = None
         """The sidecar's own status. None before the first one, and while ``absent`` is set."""
         self.groups = frozenset[str]()
         """The names of the groups that the sidecar runs."""
@@ -93,13 +95,13 @@ class Reporter:
         self.kube_proxy_port = 0
         """The port at which kube-proxy has answered, or 0 if it has not."""
         self.kube_proxy_needs_ipv6 = False
-        self.detour: Mapping[str, Any] = {}
+        self.detour: DetourFields = {}
         """The status of ``carp-detour``, which detects dead nodes. Empty if this node runs none."""
         self.view = ViewStatus()
         """The state of the agent's copy of the Services and their pods."""
         self.forwarding_faults: Mapping[str, str] | None = None
         """Why this node cannot reach the pods, by group. None until the CarpNode is known."""
-        self.logged_warnings: Sequence[Mapping[str, Any]] = ()
+        self.logged_warnings: Sequence[WarningStatus] = ()
         """The warnings that the agent itself has logged."""
 
     @property
@@ -108,7 +110,7 @@ class Reporter:
         return self._accepted is not None
 
     @property
-    def config(self) -> Mapping[str, Any]:
+    def config(self) -> ConfigStatus:
         """The ``config`` section of the sidecar's status."""
         config = (self.document or {}).get("config")
         return config if isinstance(config, dict) else {}
@@ -118,7 +120,7 @@ class Reporter:
         """The start time of the sidecar. Empty if it is not running."""
         return str((self.document or {}).get("started", ""))
 
-    def receive_untrusted(self, document: Mapping[str, Any] | None) -> None:
+    def receive_untrusted(self, document: SidecarStatus | None) -> None:
         """Store a status of the sidecar, or None if the sidecar has exited.
 
         Raises BadResponse, and keeps the previous status in that case.
@@ -134,7 +136,7 @@ class Reporter:
         self.absent = document is None
         self.gateways.refresh()
 
-    def receive_detour(self, status: Mapping[str, Any]) -> None:
+    def receive_detour(self, status: DetourFields) -> None:
         """Store the detour's status. A change in the unresponsive hosts cancels any backoff."""
         if _unresponsive_hosts(status) != _unresponsive_hosts(self.detour):
             self._retry.reset()
@@ -257,7 +259,7 @@ class Reporter:
     @property
     def has_new_verdict(self) -> bool:
         """Whether the detour's set of unresponsive hosts differs from that in the stored status."""
-        written = (self._written or {}).get("detour")
+        written = (self._written or {}).get("detour", {})
         return _unresponsive_hosts(self.detour) != _unresponsive_hosts(written)
 
     @property
@@ -270,7 +272,7 @@ def _without_heartbeat(status: Mapping[str, Any]) -> dict[str, Any]:
     return {key: value for key, value in status.items() if key != "heartbeat"}
 
 
-def _unresponsive_hosts(detour: Any) -> dict[str, str]:
+def _unresponsive_hosts(detour: DetourFields) -> dict[str, str]:
     """Return the state of each unresponsive host in a status of the detour.
 
     Anyone may have edited the stored status, so a malformed one gives none.

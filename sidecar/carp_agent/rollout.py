@@ -6,12 +6,11 @@ caller passes in the time.
 """
 
 import math
-from collections.abc import Mapping
-from typing import Any
 
 from carp_agent.carpnode import CarpNode
 from carp_agent.configurator import Outcome
 from carp_common.backoff import Backoff
+from carp_common.status.sidecar import ConfigStatus
 
 Version = tuple[str, int]
 """The UID and the generation of a CarpNode."""
@@ -153,7 +152,7 @@ class Rollout:
     def _due(self) -> float:
         return max(self._retry.due, self._refused_retry.due)
 
-    def running_generation(self, config: Mapping[str, Any]) -> int:
+    def running_generation(self, config: ConfigStatus) -> int:
         """Return the generation of this CarpNode that the sidecar runs.
 
         ``config`` is the ``config`` section of the sidecar's status. The result is 0 if the

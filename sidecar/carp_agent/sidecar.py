@@ -22,6 +22,7 @@ from carp_common.control_requests import (
     StatusRequest,
     WatchRequest,
 )
+from carp_common.status.sidecar import ConfigStatus, SidecarStatus
 
 _ANSWER_S = 5.0
 """The timeout for a response of the sidecar."""
@@ -70,7 +71,7 @@ def reload(path: str, timeout_s: float = _RELOAD_S) -> tuple[list[str], list[str
     with ControlConnection(path) as control:
         response = control.ask(timeout_s, **ReloadRequest(command="reload"))
     _expect_ok(response)
-    config = response.get("result")
+    config: ConfigStatus | None = response.get("result")
     if not isinstance(config, dict):
         return [], []
     refused = [str(name) for name in config.get("refused") or ()]
@@ -118,7 +119,7 @@ class StatusFollower:
     def __init__(
         self,
         path: str,
-        report: Callable[[dict[str, Any] | None], None],
+        report: Callable[[SidecarStatus | None], None],
         complain: Callable[[str], None],
         *,
         start_grace_s: float = _START_GRACE_S,
@@ -213,8 +214,8 @@ class StatusFollower:
                 yield
 
 
-def _document_untrusted(response: dict[str, Any]) -> dict[str, Any]:
-    document = response.get("result")
+def _document_untrusted(response: dict[str, Any]) -> SidecarStatus:
+    document: SidecarStatus | None = response.get("result")
     if response.get("ok") is not True or not isinstance(document, dict):
         raise BadResponse(
             f"the sidecar refused to report its status: {str(response.get('error'))[:200]}"

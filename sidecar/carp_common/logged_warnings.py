@@ -11,6 +11,7 @@ import logging
 import re
 from typing import Any
 
+from carp_common.status.sidecar import WarningStatus
 from carp_common.times import write_time
 
 _MAX_WARNINGS = 8
@@ -25,10 +26,10 @@ class LoggedWarnings(logging.Handler):
 
     def __init__(self) -> None:
         super().__init__(logging.INFO)
-        self._kept: dict[str, tuple[float, dict[str, Any]]] = {}
+        self._kept: dict[str, tuple[float, WarningStatus]] = {}
         """The time and the entry of each warning, the oldest first. It is replaced as a whole."""
 
-    def entries(self) -> list[dict[str, Any]]:
+    def entries(self) -> list[WarningStatus]:
         """Return the warnings, the oldest first. Any thread may call this."""
         return [entry for _, entry in self._kept.values()]
 
@@ -52,7 +53,7 @@ class LoggedWarnings(logging.Handler):
         key = condition or _NUMBERS.sub("", message)
         if key in self._kept and abs(record.created - self._kept[key][0]) < _REPEAT_S:
             return
-        entry = {
+        entry: WarningStatus = {
             "message": message,
             "time": write_time(record.created),
             "group": fields.get("group", ""),

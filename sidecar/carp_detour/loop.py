@@ -33,7 +33,6 @@ import time
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 from carp_common.atomic_files import replace_file
 from carp_common.detour_view import (
@@ -52,6 +51,7 @@ from carp_common.inbox import Inbox, start_thread
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.logs import Log
 from carp_common.status.codes import Code
+from carp_common.status.detour import DetourFields
 from carp_common.times import write_time
 from carp_detour import STATUS_FILE
 from carp_detour.continuity import ProxyAbsence, deleted_hosts
@@ -306,10 +306,8 @@ class DetourLoop:
             self._applied[0].problem if self._applied else _NO_VIEW
         )
         is_probing = bool(self._applied and self._full_view and self._full_view.hosts)
-        status: dict[str, Any] = {
-            "active": not reason,
-            "probing": is_probing,
-        } | self._report.status()
+        status: DetourFields = {"active": not reason, "probing": is_probing}
+        status |= self._report.status()
         problems = [*self._problems.values(), self._prober.problem]
         for part in self._parts:
             status |= part.status()

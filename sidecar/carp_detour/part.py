@@ -1,8 +1,9 @@
 """The interface between the detour's main loop and its parts."""
 
-from typing import Any, Protocol
+from typing import Protocol
 
 from carp_common.detour_view import View
+from carp_common.status.detour import DetourFields
 from carp_detour.liveness.snapshot import HostSnapshot
 
 RENEW_S = 1.0
@@ -28,7 +29,7 @@ class Part(Protocol):
         This is called every ``RENEW_S`` once ``update`` has succeeded.
         """
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> DetourFields:
         """Return fields for ``status.detour`` of this node's CarpNode resource.
 
         Avoid values that change often, because each change costs a request to the API server.

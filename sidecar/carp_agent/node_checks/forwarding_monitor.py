@@ -6,7 +6,6 @@ import threading
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import replace
-from typing import Any
 
 from carp_agent.detour_status import DetourStatus
 from carp_agent.node_checks import kube_proxy
@@ -17,6 +16,7 @@ from carp_agent.reporter import Reporter
 from carp_agent.view_file import ViewFile
 from carp_common.detour_view import address_length
 from carp_common.logs import Log
+from carp_common.status.sidecar import GroupStatus
 
 _PERIOD_S = 0.5
 _PAUSE_FACTOR = 50
@@ -86,7 +86,7 @@ class ForwardingMonitor:
             self._on_change(faults)
 
     def _update(
-        self, groups: Any, backends: Backends, reported: Mapping[str, str], now: float
+        self, groups: list[GroupStatus], backends: Backends, reported: Mapping[str, str], now: float
     ) -> None:
         previous = self._groups
         self._groups = {}
@@ -106,7 +106,7 @@ class ForwardingMonitor:
                 frozenset[Backend]().union(*of_services),
                 facts if is_flushed else replace(facts, lacks_rules=False),
                 now,
-                nic=group["interface"],
+                nic=group["interface"] or "",
                 is_master=group["state"] == "MASTER",
             )
 

@@ -16,11 +16,12 @@ other nodes need to notice the same thing::
 """
 
 import math
-from collections.abc import Collection, Mapping
-from typing import Any, NamedTuple
+from collections.abc import Collection
+from typing import NamedTuple
 
 from carp_agent.kube.api_probe import PERIOD_S
 from carp_common.outdated import DEMOTION_NAME, SERVICE_CHECKS
+from carp_common.status.sidecar import GroupStatus
 
 _BACKUP_SILENCE_S = 7.0
 """A probe can need this long to find that the server cannot be reached."""
@@ -41,7 +42,7 @@ class Group(NamedTuple):
     checks_kube_proxy: bool = False
 
 
-def read_group_untrusted(entry: Mapping[str, Any]) -> Group:
+def read_group_untrusted(entry: GroupStatus) -> Group:
     """Read one group of the sidecar's status. Raises one of ``PARSE_ERRORS``."""
     return Group(
         name=entry["name"],

@@ -4,8 +4,7 @@ The demotion goes through the control socket, because a full disk may be its cau
 """
 
 import math
-from collections.abc import Collection, Mapping
-from typing import Any
+from collections.abc import Collection
 
 from carp_agent.kube.api_probe import ApiProbe
 from carp_agent.node_checks.outdated import (
@@ -15,6 +14,7 @@ from carp_agent.node_checks.outdated import (
     read_group_untrusted,
 )
 from carp_common.status.fields import PARSE_ERRORS
+from carp_common.status.sidecar import SidecarStatus
 
 _REVIEW_S = 0.5
 """How often the decision is reviewed while one of its delays may be running."""
@@ -34,7 +34,7 @@ class StepBack:
         self.lacks_api = ""
         """Why the API server has not answered for ``MASTER_SILENCE_S``, or ""."""
 
-    def receive_untrusted(self, document: Mapping[str, Any] | None) -> None:
+    def receive_untrusted(self, document: SidecarStatus | None) -> None:
         """Store a status of the sidecar, or None if it has exited. Ignore a malformed one."""
         try:
             self._groups = list(map(read_group_untrusted, document["groups"] if document else ()))

@@ -6,4 +6,6 @@ of the CRD, the writer and the reader all follow from that table, so they cannot
 Start reading at ``fields.py``. ``node.py`` has the status of a CarpNode, with its reports in
 ``group_report.py`` and ``detour_report.py``. The statuses that the operator writes are in
 ``carp_operator.api``.
+
+The agent fills these tables from two documents, which ``sidecar.py`` and ``detour.py`` declare.
 """

@@ -6,9 +6,9 @@ reports that, because it can happen on all nodes together.
 
 import time
 from ipaddress import ip_address
-from typing import Any
 
 from carp_common.detour_view import Rank, SkipReason, View
+from carp_common.status.detour import DetourFields
 from carp_detour.avoid.proxy_pods import ProxyReader
 from carp_detour.kernel.access import LINUX, Kernel
 from carp_detour.liveness.snapshot import HostSnapshot
@@ -54,7 +54,7 @@ class ProxyLag:
                 pod for pod in result.sought if now - self._sought_since.get(pod, now) >= _MAX_LAG_S
             )
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> DetourFields:
         """Name one pod that kube-proxy lacks."""
         if not self._overdue:
             return {}

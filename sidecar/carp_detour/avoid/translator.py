@@ -6,12 +6,12 @@ all hosts answer, the part has no rules in the kernel.
 
 import contextlib
 import time
-from typing import Any
 
 from carp_common.detour_view import Frontend, View
 from carp_common.kernel import conntrack
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.nft_decoding import read_elements
+from carp_common.status.detour import DetourFields
 from carp_detour.avoid import translation_rules as rules
 from carp_detour.avoid.proxy_pods import ProxyReader
 from carp_detour.avoid.translation import PROXY_LAG_S, Plan, Planner, Target, stale_flows
@@ -85,10 +85,10 @@ class Translator:
             self._delete_connections(stale_flows(self._applied.translated, self._view))
         self._applied = plan
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> DetourFields:
         """Return how many Services are translated, and which ones cannot be."""
         skipped = dict(self._applied.skipped).items()
-        status: dict[str, Any] = {
+        status: DetourFields = {
             "translatedServices": len({frontend.service for frontend in self._applied.translated}),
             "skippedServices": [{"name": name, "reason": reason.value} for name, reason in skipped],
         }

@@ -7,12 +7,12 @@ from collections.abc import Iterable, Mapping
 from functools import partial
 from ipaddress import ip_address
 from pathlib import Path
-from typing import Any
 
 from carp_common.detour_view import Subnet, View, address_length, packed
 from carp_common.egress import EgressReason
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.nft_decoding import read_elements
+from carp_common.status.detour import DetourFields
 from carp_common.status.egress_report import EGRESS_REPORTS
 from carp_detour.departure import is_replaced
 from carp_detour.egress import connections, rules
@@ -80,7 +80,7 @@ class EgressPart:
     def renew(self) -> None:
         """Do nothing, because the thread has its own timer."""
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> DetourFields:
         """Return the reports. A new pod is in them at once, which asks the operator for a block."""
         view, plans = self._inputs
         reports = []
@@ -88,12 +88,14 @@ class EgressPart:
             size = address_length(entry.address)
             if one := report(entry, plans[size], self._tables[size].seen):
                 reports.append(one._asdict())
-        fields = {
-            "egress": EGRESS_REPORTS.write(reports),
-            "ownAddresses": self._own_addresses if plans else [],
-            "problems": self._problems,
-        }
-        return {name: value for name, value in fields.items() if value}
+        status: DetourFields = {}
+        if reports:
+            status["egress"] = EGRESS_REPORTS.write(reports)
+        if plans and (own_addresses := self._own_addresses):
+            status["ownAddresses"] = own_addresses
+        if problems := self._problems:
+            status["problems"] = problems
+        return status
 
     def close(self, view: View | None) -> None:  # noqa: ARG002
         """Stop the thread, and remove the rules unless another pod will replace this one."""

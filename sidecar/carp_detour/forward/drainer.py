@@ -9,11 +9,11 @@ import threading
 import time
 from ipaddress import ip_address
 from pathlib import Path
-from typing import Any
 
 from carp_common.detour_view import View, packed
 from carp_common.kernel import segments
 from carp_common.kernel.netfilter import Netfilter
+from carp_common.status.detour import DetourFields
 from carp_detour.departure import is_replaced
 from carp_detour.forward import ring_rules
 from carp_detour.forward.draining_counter import DrainingCounter
@@ -59,7 +59,7 @@ class Drainer:
         self._shared_addresses = set[bytes]()
         """The addresses that several nodes serve, and of whose clients this node may get a share.
         """
-        self._status: dict[str, Any] = {}
+        self._status: DetourFields = {}
         self._warnings: list[str] = []
         self._warning_inputs: tuple[object, ...] = ()
         self._has_counted = False
@@ -82,9 +82,9 @@ class Drainer:
         """Wake the thread, which renews the rules."""
         self._worker.wake()
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> DetourFields:
         """Return the status from the thread's last run."""
-        return dict(self._status)
+        return self._status.copy()
 
     def close(self, view: View | None) -> None:
         """Stop the thread, and remove the rules unless another pod will replace this one.
@@ -122,7 +122,7 @@ class Drainer:
             for _ in self._kernel.address_changes():
                 self._worker.wake()
 
-    def _reconcile(self, view: View, snapshot: HostSnapshot, now: float) -> dict[str, Any]:
+    def _reconcile(self, view: View, snapshot: HostSnapshot, now: float) -> DetourFields:
         """Update the rules and the count of connections, and return the status."""
         self._plan(view, snapshot)
         addresses = self._kernel.local_addresses() if self._rings else []
@@ -135,7 +135,7 @@ class Drainer:
         self._has_counted = bool(self._services)
         problems = self._reconcile_tables(addresses, local_vips, now)
         rings = self.rings
-        status = {
+        status: DetourFields = {
             "olderConnections": self._counter.left,
             "hasAddresses": self._counter.has_addresses,
             "neighbors": [str(ip_address(ring.neighbor)) for ring in rings if ring.neighbor],
@@ -144,7 +144,9 @@ class Drainer:
         # The commands that move an address read only ``handoverWarnings``, so it repeats the
         # problems.
         warnings = problems + self._handover_warnings(view, snapshot, rings, local_vips)
-        return status | ({"handoverWarnings": warnings} if warnings else {})
+        if warnings:
+            status["handoverWarnings"] = warnings
+        return status
 
     def _handover_warnings(
         self, view: View, snapshot: HostSnapshot, rings: list[Ring], local_vips: frozenset[bytes]

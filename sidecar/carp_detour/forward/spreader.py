@@ -12,12 +12,12 @@ from collections import Counter, defaultdict
 from functools import cache, partial
 from ipaddress import ip_address
 from itertools import count
-from typing import Any
 
 from carp_common.detour_view import PROTOCOLS, Frontend, FrontendKey, View, address_length, packed
 from carp_common.kernel.ip_rules import Copier
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.slots import owners
+from carp_common.status.detour import DetourFields, NodeShare, SpreadStatus
 from carp_detour.forward import slot_rules as rules
 from carp_detour.forward.closed_connections import ClosedConnections, Share
 from carp_detour.forward.own_pods import OwnPodsFilter, OwnPodsTable
@@ -73,7 +73,7 @@ class Spreader:
         self._closed = ClosedConnections(kernel)
         self._renewed_at = math.inf
         self._assignments: dict[str, SlotAssignment] = {}
-        self._reports: list[dict[str, Any]] = []
+        self._reports: list[SpreadStatus] = []
 
     def update(self, view: View, verdicts: HostSnapshot) -> None:
         """Assign the slots of all spread addresses again, and write the rules that differ."""
@@ -146,12 +146,12 @@ class Spreader:
         )
         self._own_pods.reconcile(needed if self._view.is_followed else [])
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> DetourFields:
         """Return the slots of the addresses of which this node is master.
 
         Only the master reports an address, so that a new pod changes one CarpNode and not all.
         """
-        status: dict[str, Any] = {"spread": self._reports} if self._reports else {}
+        status: DetourFields = {"spread": self._reports} if self._reports else {}
         if self._closed.problem:
             status["problems"] = [self._closed.problem]
         return status
@@ -226,7 +226,7 @@ def _with_own_pods(view: View, keys: set[FrontendKey]) -> list[Frontend]:
     return [frontend for frontend in frontends if uses[frontend.key] == 1]
 
 
-def _reports(assignments: dict[str, SlotAssignment]) -> list[dict[str, Any]]:
+def _reports(assignments: dict[str, SlotAssignment]) -> list[SpreadStatus]:
     """Return the entries of the status. Addresses with the same assignment share one entry."""
     addresses_by_assignment: defaultdict[SlotAssignment, list[str]] = defaultdict(list)
     for address, assignment in sorted(assignments.items()):
@@ -234,17 +234,20 @@ def _reports(assignments: dict[str, SlotAssignment]) -> list[dict[str, Any]]:
     reports = []
     for assignment, addresses in list(addresses_by_assignment.items())[:_MAX_REPORTS]:
         slots = Counter(assignment.nodes[owner] for owner in assignment.tcp_owners)
-        nodes = [{"name": name, "slots": slots[name]} for name in assignment.nodes if slots[name]]
+        nodes = [
+            NodeShare(name=name, slots=slots[name]) for name in assignment.nodes if slots[name]
+        ]
         idle = [(name, ExclusionReason.NO_POD) for name in assignment.nodes if not slots[name]]
         nodes += [
-            {"name": name, "slots": 0, "reason": reason.value}
+            NodeShare(name=name, slots=0, reason=reason.value)
             for name, reason in (*idle, *assignment.left_out)
         ]
-        texts = {"problem": assignment.problem, "note": assignment.note}
-        reports.append(
-            {"addresses": addresses, "nodes": nodes}
-            | {name: text for name, text in texts.items() if text}
-        )
+        report = SpreadStatus(addresses=addresses, nodes=nodes)
+        if assignment.problem:
+            report["problem"] = assignment.problem
+        if assignment.note:
+            report["note"] = assignment.note
+        reports.append(report)
     return reports
 
 

@@ -3,8 +3,7 @@
 The status appears in the CarpNode resource of this node.
 """
 
-from typing import Any
-
+from carp_common.status.detour import DetourFields
 from carp_detour.liveness.snapshot import HostSnapshot, HostState
 
 _MESSAGES = {
@@ -64,13 +63,17 @@ class HostReport:
         }
         return messages
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> DetourFields:
         """Return the fields about hosts for ``status.detour`` of the CarpNode."""
         snapshot = self._snapshot
-        avoided = [
-            {"name": name, "state": snapshot.hosts[name].state.value, "since": since}
-            for name, since in self._avoided_since.items()
-        ]
-        unknown = sorted(snapshot.hosts_in(HostState.UNKNOWN, HostState.OUT_OF_REACH))
-        fields = {"avoidedHosts": avoided, "unknownHosts": unknown, "isolated": snapshot.isolated}
-        return {name: value for name, value in fields.items() if value}
+        status: DetourFields = {}
+        if self._avoided_since:
+            status["avoidedHosts"] = [
+                {"name": name, "state": snapshot.hosts[name].state.value, "since": since}
+                for name, since in self._avoided_since.items()
+            ]
+        if unknown := sorted(snapshot.hosts_in(HostState.UNKNOWN, HostState.OUT_OF_REACH)):
+            status["unknownHosts"] = unknown
+        if snapshot.isolated:
+            status["isolated"] = True
+        return status

@@ -10,11 +10,11 @@ import contextlib
 import math
 import time
 from collections.abc import Iterable
-from typing import Any
 
 from carp_common.detour_view import View, packed
 from carp_common.kernel import conntrack
 from carp_common.kernel.netfilter import Netfilter
+from carp_common.status.detour import DetourFields
 from carp_detour.avoid.translation import Target
 from carp_detour.avoid.translator import Translator, connections_to
 from carp_detour.kernel.access import LINUX, Kernel
@@ -106,7 +106,7 @@ class Resetter:
         self._rounds = [(at, connections) for at, connections in self._rounds if at > now]
         return due
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> DetourFields:
         """Return the errors of the last update."""
         return {"problems": self._problems}
 

@@ -8,7 +8,6 @@ came here. Where the sidecar has no list, the detour tickles the clients that it
 import contextlib
 import time
 from ipaddress import ip_address
-from typing import Any
 
 from carp_common.control_connection import Connection
 from carp_common.control_requests import (
@@ -16,6 +15,7 @@ from carp_common.control_requests import (
     WakeResult,
 )
 from carp_common.detour_view import View, packed
+from carp_common.status.detour import DetourFields
 from carp_detour.forward.drainer import Drainer
 from carp_detour.kernel.access import LINUX, Kernel
 from carp_detour.liveness.snapshot import HostSnapshot
@@ -56,7 +56,7 @@ class Waker:
         """Let the thread look at the ring again."""
         self._worker.wake()
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> DetourFields:
         """Return the error of the last round."""
         return {"problems": [self._problem]} if time.monotonic() < self._report_until else {}
 

@@ -14,8 +14,8 @@ __all__ = ["NO_PASSWORD", "GroupClients", "Host", "Role"]
 
 import asyncio
 from collections.abc import Callable, Collection, Sequence
-from typing import Any
 
+from carp_common.status.sidecar import RunningClientList
 from carp_protocol.election.hold import Turnout
 from carp_protocol.settings.config import GroupConfig
 from carp_sidecar.clients.audience import Subscriber
@@ -136,7 +136,7 @@ class GroupClients:
         member.audience.keep_only(())
         member.host.quota.tables.discard(member.table)
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> RunningClientList:
         """Return the fields for ``client_list`` in the group's status."""
         member = self._member
         source = self._phase if isinstance(self._phase, Master) else self._upstream

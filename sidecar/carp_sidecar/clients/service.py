@@ -12,10 +12,10 @@ from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from ipaddress import IPv4Address, IPv6Address
-from typing import Any
 
 from carp_common.logs import log_event
 from carp_common.status.codes import Code
+from carp_common.status.sidecar import ClientListStatus
 from carp_protocol.election.hold import Turnout
 from carp_protocol.settings.config import NEVER_BY_DEFAULT, GroupConfig
 from carp_sidecar.clients import sockets
@@ -145,10 +145,10 @@ class SilentClients:
                 covered |= packed
         return [address for address in addresses if address.packed in covered]
 
-    def status(self, config: GroupConfig) -> dict[str, Any]:
+    def status(self, config: GroupConfig) -> ClientListStatus:
         """Return the field ``client_list`` for the status of a group."""
         limit_s = config.silence_limit_s
-        status: dict[str, Any] = {
+        status: ClientListStatus = {
             "state": "Off",
             "reason": "",
             "connections": 0,
@@ -159,9 +159,11 @@ class SilentClients:
             "evicted": 0,
             "unprotected": [],
             "old_cipher": [],  # 0.5.0 had this field.
+            "reason_code": Code.OTHER,
+            "reset_after_s": None if math.isinf(limit_s) else limit_s,
         }
         if group := self._groups.get(config.name):
-            status |= group.status()
+            status = {**status, **group.status()}
             status["refused"] = sum(self._refused[address] for address in group.addresses)
             status["unprotected"] = self._unprotected(group, status["evicted"])
             if status["state"] == "Unshared" and self._server.problem:
@@ -179,9 +181,9 @@ class SilentClients:
             status["reason"] = self._tasks.problem or (
                 _NOT_STARTED if self.port else "probe_port is 0"
             )
-        lacks_peer = status["reason"] in (NO_BACKUP, NO_MASTER, _NOT_STARTED)
-        status["reason_code"] = Code.NO_PEER if lacks_peer else Code.OTHER
-        return status | {"reset_after_s": None if math.isinf(limit_s) else limit_s}
+        if status["reason"] in (NO_BACKUP, NO_MASTER, _NOT_STARTED):
+            status["reason_code"] = Code.NO_PEER
+        return status
 
     def _unprotected(self, group: GroupClients, evicted: int) -> list[str]:
         """Return what fails on this host even if the list is shared."""

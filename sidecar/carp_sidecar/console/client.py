@@ -25,6 +25,7 @@ from carp_common.control_requests import (
     WatchRequest,
 )
 from carp_common.output import json_text, printable
+from carp_common.status.sidecar import GroupStatus, SidecarStatus
 from carp_protocol.errors import CarpError
 from carp_protocol.reason import Reason
 from carp_sidecar.console import views
@@ -129,7 +130,7 @@ def _use_colour() -> bool:
 def status(arguments: Namespace) -> int:
     """Print the table of all groups, or one group in detail."""
     with Client(arguments.socket) as client:
-        document = client.request(**StatusRequest(command="status", group=arguments.group))
+        document = _status_of(client, arguments.group)
     if arguments.output == "json":
         _print_json(document)
     elif arguments.output == "name":
@@ -141,7 +142,7 @@ def status(arguments: Namespace) -> int:
     return 0
 
 
-def _print_overview(document: dict[str, Any], *, wide: bool) -> None:
+def _print_overview(document: SidecarStatus, *, wide: bool) -> None:
     """Print the table of the groups, followed by the notes that concern the whole host."""
     paint = views.paint_status if _use_colour() else None
     _print_formatted(*views.status_table(document, wide=wide, paint=paint))
@@ -191,7 +192,7 @@ def _demote(arguments: Namespace) -> int:
     return code
 
 
-def _groups_if_known(path: str) -> dict[str, dict[str, Any]]:
+def _groups_if_known(path: str) -> dict[str, GroupStatus]:
     """Return the status of all groups, or an empty dict if the request fails.
 
     The status only helps to explain a demotion, so an error must not make the command fail.
@@ -208,11 +209,7 @@ def reload(arguments: Namespace) -> int:
     """
     with Client(arguments.socket) as client:
         response = client.ask(_RELOAD_TIMEOUT_S, **ReloadRequest(command="reload"))
-        running = (
-            len(client.request(**StatusRequest(command="status"))["groups"])
-            if response.get("ok")
-            else 0
-        )
+        running = len(_status_of(client)["groups"]) if response.get("ok") else 0
     if arguments.output == "json":
         _print_json(response)
     problems = response.get("problems", [])
@@ -269,8 +266,8 @@ def handover(arguments: Namespace) -> int:
 
 
 def _wait_until_settled(
-    client: Client, group: str, before: dict[str, dict[str, Any]], masters: list[str]
-) -> dict[str, dict[str, Any]]:
+    client: Client, group: str, before: dict[str, GroupStatus], masters: list[str]
+) -> dict[str, GroupStatus]:
     """Return the groups' status when the handovers of all ``masters`` are over, or on timeout."""
     deadline = time.monotonic() + _HANDOVER_TIMEOUT_S
     while True:
@@ -283,21 +280,24 @@ def _wait_until_settled(
         time.sleep(_POLL_S)
 
 
-def _groups(client: Client, group: str) -> dict[str, dict[str, Any]]:
-    document = client.request(
-        **StatusRequest(command="status", group=None if group == "*" else group)
-    )
+def _status_of(client: Client, group: str | None = None) -> SidecarStatus:
+    document: SidecarStatus = client.request(**StatusRequest(command="status", group=group))
+    return document
+
+
+def _groups(client: Client, group: str) -> dict[str, GroupStatus]:
+    document = _status_of(client, None if group == "*" else group)
     return {entry["name"]: entry for entry in document["groups"]}
 
 
-def _is_settled(before: dict[str, Any], after: dict[str, Any]) -> bool:
+def _is_settled(before: GroupStatus, after: GroupStatus) -> bool:
     """Return whether the handover is over: this host knows the new master, or is master again."""
     if after["transitions"] == before["transitions"] or after["state"] == "HANDOVER":
         return False
     return after["state"] == "MASTER" or bool(after["master"])
 
 
-def _describe_handover(group: dict[str, Any]) -> str:
+def _describe_handover(group: GroupStatus) -> str:
     if group["state"] == "MASTER" and group["reason"] in (
         Reason.MASTER_DEMOTED.value,
         Reason.PREEMPTED_WORSE.value,
@@ -322,7 +322,7 @@ def _describe_handover(group: dict[str, Any]) -> str:
 def watch(arguments: Namespace) -> int:
     """Show changes until interrupted, as a live table on a terminal and otherwise as lines."""
     with Client(arguments.socket) as client:
-        document = client.request(**WatchRequest(command="watch"))
+        document: SidecarStatus = client.request(**WatchRequest(command="watch"))
         if arguments.output == "json":
             _print(json_text(document))
         elif sys.stdout.isatty():
@@ -337,7 +337,7 @@ def watch(arguments: Namespace) -> int:
                 )
 
 
-def _watch_live(client: Client, document: dict[str, Any], *, wide: bool) -> None:
+def _watch_live(client: Client, document: SidecarStatus, *, wide: bool) -> None:
     """Redraw the table in place at every change and every second."""
     changes: deque[str] = deque(maxlen=_SHOWN_CHANGES)
     drawn_lines = 0
@@ -352,7 +352,7 @@ def _watch_live(client: Client, document: dict[str, Any], *, wide: bool) -> None
         document = result_of(line)
 
 
-def _draw(document: dict[str, Any], changes: deque[str], drawn_lines: int, *, wide: bool) -> int:
+def _draw(document: SidecarStatus, changes: deque[str], drawn_lines: int, *, wide: bool) -> int:
     """Overwrite the last ``drawn_lines`` lines with the table, and return its height."""
     columns, rows = shutil.get_terminal_size()
     lines = views.status_table(

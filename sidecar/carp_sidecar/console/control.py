@@ -20,6 +20,7 @@ from typing import Any, Protocol, cast
 
 from carp_common.control_requests import FIELDS, ControlRequest, DemoteRequest, WakeResult
 from carp_common.logs import log_event
+from carp_common.status.sidecar import GroupStatus, SidecarStatus
 from carp_protocol.errors import CarpError
 from carp_protocol.rank import MAX_DEMOTION
 from carp_sidecar.runtime.permissions import CannotShare, give_to_group, share_folder
@@ -69,7 +70,7 @@ class StatusSource(Protocol):
     def group_names(self) -> list[str]:
         """Return the names of the running groups, in the order of the configuration."""
 
-    def status(self, names: Collection[str] | None = None) -> dict[str, Any]:
+    def status(self, names: Collection[str] | None = None) -> SidecarStatus:
         """Return the status document.
 
         If ``names`` lists groups, the result only has to contain the key ``groups``, with an entry
@@ -80,7 +81,7 @@ class StatusSource(Protocol):
 
 async def groups_in_steps(
     source: StatusSource, names: Sequence[str]
-) -> AsyncIterator[list[dict[str, Any]]]:
+) -> AsyncIterator[list[GroupStatus]]:
     """Yield the status entries of these groups in batches, letting the loop run in between."""
     for first in range(0, len(names), _GROUPS_AT_ONCE):
         yield source.status(names[first : first + _GROUPS_AT_ONCE])["groups"]

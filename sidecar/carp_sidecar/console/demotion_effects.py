@@ -9,16 +9,15 @@ states the condition under which the addresses move.
 """
 
 from collections.abc import Iterator, Mapping
-from typing import Any
 
+from carp_common.status.sidecar import GroupStatus
 from carp_protocol.election.rules import DEMOTED_ADVSKEW
 
-_Group = Mapping[str, Any]
 _MAX_LISTED_ADDRESSES = 3
 
 
 def demotion_effects(
-    named: str, before: Mapping[str, _Group], after: Mapping[str, _Group]
+    named: str, before: Mapping[str, GroupStatus], after: Mapping[str, GroupStatus]
 ) -> Iterator[str]:
     """Yield a line for each demoted group of which this host was the master.
 
@@ -33,7 +32,7 @@ def demotion_effects(
             yield f"{name}: {_effect(new)}"
 
 
-def _effect(group: _Group) -> str:
+def _effect(group: GroupStatus) -> str:
     addresses = _list_addresses(group)
     total = group["demotion"]["total"]
     master = group["master"]
@@ -60,7 +59,7 @@ def _effect(group: _Group) -> str:
     )
 
 
-def _list_addresses(group: _Group) -> str:
+def _list_addresses(group: GroupStatus) -> str:
     addresses = [entry["address"] for entry in group["addresses"]]
     shown = ", ".join(addresses[:_MAX_LISTED_ADDRESSES])
     more = len(addresses) - _MAX_LISTED_ADDRESSES

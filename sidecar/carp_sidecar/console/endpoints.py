@@ -15,6 +15,7 @@ from functools import partial
 from typing import Any, Protocol, TypeVar
 
 from carp_common.logs import log_event
+from carp_common.status.sidecar import GroupStatus, SidecarStatus
 from carp_common.webserver import HttpResponse, listen_when_possible
 from carp_protocol.errors import ConfigError, Problem
 from carp_protocol.settings.host_port import parse_host_port
@@ -174,7 +175,7 @@ class Endpoints:
     def _master(self, name: str) -> HttpResponse:
         """Respond with 200 if this host is the group's master and the kernel has its addresses."""
 
-        async def snapshot() -> tuple[bool, list[dict[str, Any]]]:
+        async def snapshot() -> tuple[bool, list[GroupStatus]]:
             # Waiting for the kernel also lets the loop run its timers first. If the process was
             # paused, those timers make it step down as master.
             kernel_answers = await self._daemon.catch_up(_SCRAPE_KERNEL_TIMEOUT_S)
@@ -186,7 +187,7 @@ class Endpoints:
         return _describe_master(groups[0], kernel_answers=kernel_answers)
 
     def _metrics(self, accept: str) -> HttpResponse:
-        async def snapshot() -> tuple[dict[str, Any], Measurements]:
+        async def snapshot() -> tuple[SidecarStatus, Measurements]:
             if not await self._daemon.catch_up(_SCRAPE_KERNEL_TIMEOUT_S):
                 log_event(
                     _log,
@@ -201,7 +202,7 @@ class Endpoints:
         body, content_type = in_slices(self._loop, render, status, measurements, accept)
         return HttpResponse(200, body, content_type)
 
-    async def _status(self) -> dict[str, Any]:
+    async def _status(self) -> SidecarStatus:
         """Return the status document, built in batches so that the loop stays responsive."""
         groups = [
             entry
@@ -226,7 +227,7 @@ class Endpoints:
             raise LoopHangs("the sidecar is stopping") from error
 
 
-def _readiness_problems(status: dict[str, Any]) -> list[str]:
+def _readiness_problems(status: SidecarStatus) -> list[str]:
     """Return why the daemon cannot do its work yet.
 
     A rejected configuration reload is not such a reason, because the old configuration keeps
@@ -239,7 +240,7 @@ def _readiness_problems(status: dict[str, Any]) -> list[str]:
     ]
 
 
-def _describe_master(group: dict[str, Any], *, kernel_answers: bool) -> HttpResponse:
+def _describe_master(group: GroupStatus, *, kernel_answers: bool) -> HttpResponse:
     """Return the response of /groups/NAME/master for the status entry of a group."""
     state = group["state"]
     master = group["master"]

@@ -3,7 +3,6 @@
 import platform
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
-from typing import Any
 
 from prometheus_client import CollectorRegistry, ProcessCollector
 from prometheus_client.exposition import choose_encoder
@@ -16,6 +15,7 @@ from prometheus_client.metrics_core import (
 )
 from prometheus_client.registry import Collector
 
+from carp_common.status.sidecar import GroupStatus, SidecarStatus
 from carp_protocol.effects import State
 from carp_sidecar.runtime.measurements import Measurements
 from carp_sidecar.runtime.old_names import OLD_METRICS
@@ -35,16 +35,16 @@ class _Family:
     kind: type[CounterMetricFamily | GaugeMetricFamily]
     name: str
     help_text: str
-    samples: Callable[[dict[str, Any]], _Samples]
+    samples: Callable[[GroupStatus], _Samples]
     labels: tuple[str, ...] = ()
 
 
-def _single(value_of: Callable[[dict[str, Any]], float]) -> Callable[[dict[str, Any]], _Samples]:
+def _single(value_of: Callable[[GroupStatus], float]) -> Callable[[GroupStatus], _Samples]:
     """Return a ``samples`` function for a metric that has no label except the group."""
     return lambda group: [((), value_of(group))]
 
 
-def _lacks_client_list(group: dict[str, Any]) -> bool:
+def _lacks_client_list(group: GroupStatus) -> bool:
     """Return whether a fault keeps this backup from copying the list of its master."""
     clients = group["client_list"]
     if group["state"] != State.BACKUP.value or not group["master"]:
@@ -212,7 +212,7 @@ _OLD_FAMILIES = tuple(
 class _StatusCollector(Collector):
     """Collects the metrics of one scrape from one status document."""
 
-    def __init__(self, status: dict[str, Any], measurements: Measurements) -> None:
+    def __init__(self, status: SidecarStatus, measurements: Measurements) -> None:
         self._status = status
         self._measurements = measurements
 
@@ -264,7 +264,7 @@ class _StatusCollector(Collector):
 
 
 def render(
-    status: dict[str, Any], measurements: Measurements, accept: str = ""
+    status: SidecarStatus, measurements: Measurements, accept: str = ""
 ) -> tuple[bytes, str]:
     """Return the body and the content type of /metrics, in a format that the client accepts."""
     registry = CollectorRegistry(auto_describe=False)

@@ -8,6 +8,17 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from carp_common.output import printable
+from carp_common.status.sidecar import (
+    AdvertCounts,
+    CheckStatus,
+    ClientListStatus,
+    DemotionStatus,
+    FenceStatus,
+    GroupStatus,
+    PeerStatus,
+    SidecarStatus,
+    VhidInUse,
+)
 from carp_protocol.settings.config import NEVER_BY_DEFAULT, GroupConfig, MacAddress
 from carp_sidecar.console.side_effects import side_effects
 from carp_sidecar.console.tables import format_duration, format_interval, format_table
@@ -34,8 +45,6 @@ _STATE_COLOURS = {
 _WARNING = "\x1b[33m"
 _RESET = "\x1b[0m"
 
-_Group = Mapping[str, Any]
-
 
 def paint_status(header: str, cell: str) -> str:
     """Return a cell of the status table with its colour codes."""
@@ -55,7 +64,7 @@ def _has_failing_checks(health: str) -> bool:
 
 
 def status_table(
-    status: Mapping[str, Any], *, wide: bool = False, paint: Callable[[str, str], str] | None = None
+    status: SidecarStatus, *, wide: bool = False, paint: Callable[[str, str], str] | None = None
 ) -> list[str]:
     """Return the table of ``carp-sidecar status``, with one row per group."""
     rows = []
@@ -87,12 +96,12 @@ def status_table(
     return format_table(_WIDE_HEADERS if wide else _HEADERS, rows, paint=paint)
 
 
-def vhid_list(users: Sequence[Mapping[str, Any]]) -> str:
+def vhid_list(users: Sequence[VhidInUse]) -> str:
     """Format the VHIDs in use, such as ``1 (VRRP, 192.0.2.1), 7 (CARP, 192.0.2.9)``."""
     return ", ".join(f"{user['vhid']} ({user['protocol']}, {user['source']})" for user in users)
 
 
-def vhids_of_others(status: Mapping[str, Any]) -> list[str]:
+def vhids_of_others(status: SidecarStatus) -> list[str]:
     """Return a line for each interface on which foreign routers send CARP or VRRP adverts."""
     return [
         f"VHIDs that others use on {name}: {vhid_list(users)}"
@@ -100,7 +109,7 @@ def vhids_of_others(status: Mapping[str, Any]) -> list[str]:
     ]
 
 
-def _fence_detail(fence: Mapping[str, str]) -> str:
+def _fence_detail(fence: FenceStatus) -> str:
     """Describe the fence, which is the mechanism that silences a master if its daemon hangs."""
     uses_nftables = current_fence_name(fence["active"]) == "Nftables"
     name = "nftables" if uses_nftables else "lifetime of the addresses"
@@ -108,7 +117,7 @@ def _fence_detail(fence: Mapping[str, str]) -> str:
     return f"{name} ({fence['wanted']}{reason})"
 
 
-def _clients_detail(clients: Mapping[str, Any]) -> str:
+def _clients_detail(clients: ClientListStatus) -> str:
     """Describe the list of TCP clients, which a new master needs to notify idle clients."""
     count = (
         "1 connection" if clients["connections"] == 1 else f"{clients['connections']} connections"
@@ -123,18 +132,20 @@ def _clients_detail(clients: Mapping[str, Any]) -> str:
     return f"no list: {clients['reason']}"
 
 
-def missing_client_lists(status: Mapping[str, Any]) -> list[str]:
+def missing_client_lists(status: SidecarStatus) -> list[str]:
     """Return a line for each reason why silent clients may not be woken."""
     names: dict[tuple[str, str], list[str]] = {}
     never_woken = []
     for group in status["groups"]:
         clients = group.get("client_list")
-        if clients and clients["state"] == "Missing" and group["master"]:
+        if not clients:
+            continue
+        if clients["state"] == "Missing" and group["master"]:
             missing = "No list of the clients of", clients["reason"]
             names.setdefault(missing, []).append(group["name"])
-        for reason in (clients or {}).get("unprotected", ()):
+        for reason in clients.get("unprotected", ()):
             names.setdefault(("Not protected in", reason), []).append(group["name"])
-        if clients and clients["reason"] == NEVER_BY_DEFAULT:
+        if clients["reason"] == NEVER_BY_DEFAULT:
             never_woken.append(group["name"])
     lines = [
         f"{heading} {', '.join(groups)}: {printable(reason)}"
@@ -152,26 +163,26 @@ def never_by_default(names: Sequence[str]) -> list[str]:
     return [line] if names else []
 
 
-def _addresses(group: _Group, *, wide: bool) -> str:
+def _addresses(group: GroupStatus, *, wide: bool) -> str:
     addresses = [entry["address"] for entry in group["addresses"]]
     if wide or len(addresses) <= 2:
         return ",".join(addresses)
     return f"{addresses[0]} +{len(addresses) - 1}"
 
 
-def _master(group: _Group, node: str) -> str | None:
+def _master(group: GroupStatus, node: str) -> str | None:
     master = group["master"]
     if not master:
         return None
     return node if master["local"] else str(master["source"])
 
 
-def _health(group: _Group) -> str:
+def _health(group: GroupStatus) -> str:
     checks = group["health_checks"]
     return f"{sum(check['passing'] is True for check in checks)}/{len(checks)}" if checks else ""
 
 
-def _notes(group: _Group) -> list[str]:
+def _notes(group: GroupStatus) -> list[str]:
     """Return short notes about what is unusual in a group, followed by the daemon's warnings."""
     notes = []
     if group["interface_state"] == "down":
@@ -204,19 +215,20 @@ def _notes(group: _Group) -> list[str]:
     return notes + list(group["warnings"])
 
 
-def _provisional(group: _Group) -> list[str]:
+def _provisional(group: GroupStatus) -> list[str]:
     """Return notes if the master is still provisional, or holds its resets.
 
     A host that found no other master at its start is provisional for some minutes. During that
     time, it yields to an established master even if its own priority is higher.
     """
-    notes = {"provisional_s": "provisional for another", "hold_s": "holds resets for up to"}
-    return [
-        f"{note} {format_duration(group[key])}" for key, note in notes.items() if group.get(key)
-    ]
+    notes = {
+        "provisional for another": group.get("provisional_s"),
+        "holds resets for up to": group.get("hold_s"),
+    }
+    return [f"{note} {format_duration(left_s)}" for note, left_s in notes.items() if left_s]
 
 
-def group_detail(status: Mapping[str, Any], group: _Group) -> list[str]:
+def group_detail(status: SidecarStatus, group: GroupStatus) -> list[str]:
     """Return the detailed description of one group, with one fact per line."""
     held = sum(entry["held"] for entry in group["addresses"])
     facts: list[tuple[str, object]] = [
@@ -235,7 +247,7 @@ def group_detail(status: Mapping[str, Any], group: _Group) -> list[str]:
         ),
         ("Demotion", _demotion_detail(group["demotion"])),
         ("Mode", f"{group['mode']}, an advert every {format_interval(group['interval_s'])}"),
-        *([("Detection", group["detection"])] if "detection" in group else []),
+        *([("Detection", group["detection"])] if group.get("detection") else []),
         ("MAC", group["virtual_mac"] or "interface"),
         ("Fence", _fence_detail(group["fence"])),
         ("Transitions", f"{group['transitions']}{_counts(group['transitions_by_reason'])}"),
@@ -274,11 +286,11 @@ def _section(title: str, headers: Sequence[str], rows: Sequence[Sequence[object]
     return [f"{title}:", *(f"  {line}" for line in format_table(headers, rows))] if rows else []
 
 
-def _address_rows(group: _Group) -> list[tuple[str, str]]:
+def _address_rows(group: GroupStatus) -> list[tuple[str, str]]:
     return [(entry["address"], "yes" if entry["held"] else "no") for entry in group["addresses"]]
 
 
-def _check_row(check: Mapping[str, Any]) -> tuple[str, str, str]:
+def _check_row(check: CheckStatus) -> tuple[str, str, str]:
     passing = {True: "yes", False: "no", None: "pending"}[check["passing"]]
     last_passed = check.get("last_passed", check["passing"])
     streak = f"{check['consecutive']} in a row"
@@ -287,7 +299,7 @@ def _check_row(check: Mapping[str, Any]) -> tuple[str, str, str]:
     return check["name"], f"{passing} ({streak})", check["message"]
 
 
-def _peer_row(peer: Mapping[str, Any]) -> tuple[object, ...]:
+def _peer_row(peer: PeerStatus) -> tuple[object, ...]:
     return (
         peer["source"],
         peer["id"] or "",
@@ -297,7 +309,7 @@ def _peer_row(peer: Mapping[str, Any]) -> tuple[object, ...]:
     )
 
 
-def _master_detail(group: _Group, node: str) -> str:
+def _master_detail(group: GroupStatus, node: str) -> str:
     master = group["master"]
     if not master:
         return "none heard"
@@ -318,13 +330,13 @@ def _takeover_detail(takeover_s: float | None) -> str:
     return "none yet" if takeover_s is None else f"last one took {format_interval(takeover_s)}"
 
 
-def _preemption(group: _Group) -> str:
+def _preemption(group: GroupStatus) -> str:
     if group.get("preemption_suspended"):
         return "suspended"
     return "on" if group["preemption"] else "off"
 
 
-def _demotion_detail(demotion: Mapping[str, Any]) -> str:
+def _demotion_detail(demotion: DemotionStatus) -> str:
     reasons = [
         f"{reason['name']} {'excludes' if reason['amount'] is None else reason['amount']}"
         for reason in demotion["reasons"]
@@ -333,7 +345,7 @@ def _demotion_detail(demotion: Mapping[str, Any]) -> str:
     return f"{total} ({', '.join(reasons)})" if reasons else total
 
 
-def _adverts_detail(adverts: Mapping[str, Any]) -> str:
+def _adverts_detail(adverts: AdvertCounts) -> str:
     rejected = adverts["rejected"]
     return (
         f"{adverts['sent']} sent, {adverts['received']} received, "

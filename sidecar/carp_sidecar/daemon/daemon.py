@@ -42,6 +42,7 @@ from typing import Any
 
 from carp_common.kernel.nft_encoding import extend_transaction
 from carp_common.logs import log_event
+from carp_common.status.sidecar import GroupStatus, SidecarStatus
 from carp_protocol.settings.config import GroupConfig, SidecarConfig
 from carp_sidecar import __version__
 from carp_sidecar.clients.service import SilentClients
@@ -442,21 +443,17 @@ class Daemon:
         """Return the names of all groups."""
         return list(self._runners)
 
-    def status(self, names: Collection[str] | None = None) -> dict[str, Any]:
+    def status(self, names: Collection[str] | None = None) -> SidecarStatus:
         """Return the status document. If ``names`` is not empty, it has only those groups."""
         now = self._loop.time()
         if names is None:
             runners = list(self._runners.values())
         else:
             runners = [self._runners[name] for name in names if name in self._runners]
-        groups = [
-            group_status(runner, self._netlink.snapshot, now, self._reloader.problems)
-            | {"client_list": self._clients.status(runner.config)}
-            for runner in runners
-        ]
+        groups = [self._group_status(runner, now) for runner in runners]
         if names:
             return {"groups": groups}
-        status = {
+        status: SidecarStatus = {
             "version": __version__,
             "node": self.node,
             "pid": os.getpid(),
@@ -480,6 +477,11 @@ class Daemon:
             "groups": groups,
         }
         return with_old_fields(status)
+
+    def _group_status(self, runner: GroupRunner, now: float) -> GroupStatus:
+        entry = group_status(runner, self._netlink.snapshot, now, self._reloader.problems)
+        entry["client_list"] = self._clients.status(runner.config)
+        return entry
 
     async def catch_up(self, timeout_s: float) -> bool:
         """Wait until pending kernel notifications are processed. Return False if netlink hangs."""

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any, cast
 
+from carp_common.status.sidecar import InterfaceStatus
 from carp_sidecar.daemon.group_index import GroupIndex
 from carp_sidecar.daemon.listeners import Listeners
 from carp_sidecar.daemon.status import interface_status, sorted_interfaces
@@ -51,9 +52,9 @@ class HostChanges:
         self._listens_everywhere = False
         self._index = GroupIndex(())
         self._own_addresses: frozenset[str] | None = None
-        self._interface_entries: dict[int, dict[str, Any]] = {}
+        self._interface_entries: dict[int, InterfaceStatus] = {}
         """The entries of the status document's ``interfaces``, by index."""
-        self._reported: list[dict[str, Any]] = []
+        self._reported: list[InterfaceStatus] = []
         self._report_timer: asyncio.TimerHandle | None = None
 
     def start(self, *, listens_everywhere: bool = False) -> None:
@@ -86,7 +87,7 @@ class HostChanges:
         self._index = concerns
         self._own_addresses = None
 
-    def interfaces(self) -> list[dict[str, Any]]:
+    def interfaces(self) -> list[InterfaceStatus]:
         """Return ``interfaces`` of the status document."""
         return sorted_interfaces(self._interface_entries.values())
 

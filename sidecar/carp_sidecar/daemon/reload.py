@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from carp_common.logs import log_event
+from carp_common.status.sidecar import ConfigStatus
 from carp_protocol.errors import ConfigError
 from carp_protocol.settings.agent import AgentConfigResult
 from carp_protocol.settings.config import SidecarConfig
@@ -82,7 +83,7 @@ class Reloader:
             reload.cancel()
         self._thread.shutdown(wait=False)
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> ConfigStatus:
         """Return ``config`` of the status document."""
         return {
             "path": self._path,

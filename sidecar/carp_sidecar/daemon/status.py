@@ -11,9 +11,19 @@ the kernel, and its ``plan`` lists the addresses to install.
 import math
 import time
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from carp_common.status.codes import Code
+from carp_common.status.sidecar import (
+    FenceStatus,
+    GroupStatus,
+    InterfaceState,
+    InterfaceStatus,
+    MasterStatus,
+    PeerStatus,
+    SightingStatus,
+    VhidInUse,
+)
 from carp_protocol.effects import State
 from carp_protocol.election.preemption import Suspension
 from carp_protocol.fitness import Fitness
@@ -36,19 +46,19 @@ That is one interval more than a master takes to time out.
 """
 
 
-def interfaces(snapshot: Links) -> list[dict[str, Any]]:
+def interfaces(snapshot: Links) -> list[InterfaceStatus]:
     """Return the entries of the interfaces on which a group could run."""
     return sorted_interfaces(
         entry for link in snapshot if (entry := interface_status(snapshot, link))
     )
 
 
-def sorted_interfaces(entries: Iterable[dict[str, Any]]) -> list[dict[str, Any]]:
+def sorted_interfaces(entries: Iterable[InterfaceStatus]) -> list[InterfaceStatus]:
     """Sort by name, but put interfaces without an address last, as the agent truncates the list."""
     return sorted(entries, key=lambda entry: (not entry["addresses"], entry["name"]))
 
 
-def interface_status(snapshot: Links, link: Link) -> dict[str, Any] | None:
+def interface_status(snapshot: Links, link: Link) -> InterfaceStatus | None:
     """Return the entry of one interface, or None if no group could run on it."""
     addresses = sorted(
         str(subnet)
@@ -76,7 +86,7 @@ def _is_physical_or_vlan(link: Link) -> bool:
 
 def vhids_in_use(
     opened: Iterable[Interface], snapshot: Links, now: float
-) -> dict[str, list[dict[str, Any]]]:
+) -> dict[str, list[VhidInUse]]:
     """Return, by interface name, the VHIDs that foreign VRRP or CARP routers advertise."""
     by_interface = {}
     for interface in opened:
@@ -89,7 +99,7 @@ def vhids_in_use(
 
 def group_status(
     runner: GroupRunner, snapshot: Links, now: float, problems: Sequence[str] = ()
-) -> dict[str, Any]:
+) -> GroupStatus:
     """Return the entry of one group in ``groups``.
 
     Whether an address is held comes from ``snapshot``, the kernel's actual state. ``problems`` are
@@ -162,20 +172,21 @@ def group_status(
         },
         "takeover_s": runner.ownership.took_s,
         "health_checks": runner.health.snapshot(),
-        "fence": fence_status(config, runner.fence_problem) | _fence_code(config, runner),
+        "fence": _fence_with_code(config, runner.fence_problem),
         "side_effects": _side_effects(runner),
         "warnings": [warning.message for warning in warnings],
         "warning_codes": [warning.code for warning in warnings],
     }
 
 
-def _fence_code(config: GroupConfig, runner: GroupRunner) -> dict[str, str]:
-    if config.fence is Fence.LIFETIME:
-        return {"code": Code.CONFIGURED}
-    return {"code": Code.OTHER} if runner.fence_problem or not config.may_be_fenced else {}
+def _fence_with_code(config: GroupConfig, fence_problem: str) -> FenceStatus:
+    fence = fence_status(config, fence_problem)
+    if fence["reason"]:
+        fence["code"] = Code.CONFIGURED if config.fence is Fence.LIFETIME else Code.OTHER
+    return fence
 
 
-def _interface_state(link: Link | None) -> str:
+def _interface_state(link: Link | None) -> InterfaceState:
     if not link:
         return "missing"
     return "up" if link.running else "down"
@@ -219,7 +230,7 @@ def _preemption_suspended(runner: GroupRunner, now: float) -> str:
     return cause if math.isinf(remaining_s) else f"{cause}; it resumes in {remaining_s:.0f} s"
 
 
-def fence_status(config: GroupConfig, fence_problem: str) -> dict[str, str]:
+def fence_status(config: GroupConfig, fence_problem: str) -> FenceStatus:
     """Return the field ``fence``: which mechanism silences this member if it hangs as master.
 
     Normally that is the nftables fence. The fallback is a short lifetime of the addresses: a daemon
@@ -242,7 +253,7 @@ def fence_status(config: GroupConfig, fence_problem: str) -> dict[str, str]:
     }
 
 
-def _master(runner: GroupRunner, now: float) -> dict[str, Any] | None:
+def _master(runner: GroupRunner, now: float) -> MasterStatus | None:
     engine = runner.engine
     if engine.state.holds_addresses:
         own = runner.sender.source
@@ -266,7 +277,7 @@ def _master(runner: GroupRunner, now: float) -> dict[str, Any] | None:
 
 def _master_entry(
     source: str, sender_id: int | None, advskew: int, demotion: int, age_s: float, *, local: bool
-) -> dict[str, Any]:
+) -> MasterStatus:
     hex_id = None if sender_id is None else f"{sender_id:016x}"
     return {
         "source": source,
@@ -278,7 +289,7 @@ def _master_entry(
     }
 
 
-def _peers(runner: GroupRunner, now: float) -> list[dict[str, Any]]:
+def _peers(runner: GroupRunner, now: float) -> list[PeerStatus]:
     if not runner.engine.strict:
         return []
     return [
@@ -306,7 +317,7 @@ def _masters_seen(runner: GroupRunner, now: float) -> int:
     return engine.state.holds_addresses + len(recent)
 
 
-def _sighting_entry(sighting: Sighting | None, now: float) -> dict[str, str] | None:
+def _sighting_entry(sighting: Sighting | None, now: float) -> SightingStatus | None:
     """Return the entry for a host that interferes with the group, if it was seen recently."""
     if sighting and sighting.is_recent(now):
         return {"host": sighting.host, "since": iso_time(sighting.since)}

@@ -11,6 +11,8 @@ from enum import StrEnum
 from ipaddress import IPv4Address
 from typing import Any, Self
 
+from carp_common.status.sidecar import VhidInUse
+
 _MAX_CLOCK_OFFSET_S = 1.0
 VIRTUAL_MACS = "00:00:5e:00:01:"
 """The prefix of all virtual MACs. The last byte is the VHID."""
@@ -58,7 +60,7 @@ class Report:
     """The IP addresses that advertise the VHID of the group, or a VRID of the same number."""
     received: dict[FrameKind, set[str]] = field(default_factory=dict)
     """For each kind of test frame, the MACs of the members from which it has arrived."""
-    vhids_in_use: list[dict[str, Any]] = field(default_factory=list)
+    vhids_in_use: list[VhidInUse] = field(default_factory=list)
     """Every VHID and VRID that is advertised on the network.
 
     This is not sent to the other members, because they receive the same adverts.

@@ -9,8 +9,9 @@ import os
 import random
 import ssl
 from collections.abc import Callable, Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
+from carp_common.status.sidecar import CheckStatus
 from carp_protocol.election.health import HealthStatus, Thresholds, health_demotions, health_fitness
 from carp_protocol.errors import BadPacket
 from carp_protocol.fitness import FAILING_DEMOTION, Fitness
@@ -131,7 +132,7 @@ class CheckState:
             )
         return changed
 
-    def snapshot(self) -> dict[str, Any]:
+    def snapshot(self) -> CheckStatus:
         """Return the check's entry in the status document."""
         return {
             "name": self.check.name,
@@ -212,7 +213,7 @@ class HealthChecker:
                 states.setdefault(check.name, state)
         return states
 
-    def snapshot(self) -> list[dict[str, Any]]:
+    def snapshot(self) -> list[CheckStatus]:
         """Return ``health_checks`` of the status document, in the order of the configuration."""
         return [state.snapshot() for state in self._states.values()]
 

@@ -10,8 +10,8 @@ cannot close the port for virtual IPs.
 
 import asyncio
 import contextlib
-from typing import Any
 
+from carp_common.status.sidecar import HostPortStatus
 from carp_sidecar.kernel.host_ports import HostPort, read_host_ports
 
 _POLL_S = 5.0
@@ -33,7 +33,7 @@ class HostPorts:
         if self._task:
             self._task.cancel()
 
-    def status(self) -> list[dict[str, Any]]:
+    def status(self) -> list[HostPortStatus]:
         """Return ``host_ports`` of the status document."""
         return [
             {"port": host_port.port, "protocol": host_port.protocol, "legacy": host_port.is_legacy}

@@ -15,9 +15,10 @@ A *member* is a host that has our group's key. This module does no IO and reads 
 import math
 from collections import defaultdict
 from collections.abc import Callable
-from typing import Any, Literal, NamedTuple
+from typing import Literal, NamedTuple
 
 from carp_common.frames import GROUP_IPV4, HOP_LIMIT, ReceivedAdvert
+from carp_common.status.sidecar import VhidInUse
 from carp_protocol.packets.header import BOW_OUT, HEADER_LENGTH, looks_like_vrrp_untrusted
 
 LISTEN_S = 1.5
@@ -57,7 +58,7 @@ class VhidUser(NamedTuple):
     packet: bytes
     """Its last advert. A group that starts later checks it to recognize its own members."""
 
-    def to_json(self) -> dict[str, Any]:
+    def to_json(self) -> VhidInUse:
         """Return the entry for ``vhids_in_use`` in the status document."""
         return {"vhid": self.vhid, "protocol": self.protocol, "source": self.source}
 

@@ -5,20 +5,19 @@ the current names. The *fence*, formerly the "gate", is the mechanism that silen
 daemon hangs.
 """
 
-from typing import Any
+from carp_common.status.sidecar import SidecarStatus
 
 FIRST_METRICS_ADDRESS = "127.0.0.1:9120"
 """The default of ``metrics_address`` in the first release."""
 
 # Each of these maps an old name to the current one.
 OLD_METRICS = {"carp_gated": "carp_fenced"}
-_OLD_FIELDS = {"gate": "fence"}
 _OLD_FENCES = {"Gate": "Nftables"}
 
 
-def with_old_fields(status: dict[str, Any]) -> dict[str, Any]:
+def with_old_fields(status: SidecarStatus) -> SidecarStatus:
     """Return the status document with a copy of each renamed field under its old name."""
-    return status | {old: status[current] for old, current in _OLD_FIELDS.items()}
+    return {**status, "gate": status["fence"]}
 
 
 def current_fence_name(active_fence: str) -> str:

@@ -9,6 +9,7 @@ import json
 import subprocess
 
 from carp_common.output import shell_quote
+from carp_common.status.sidecar import SidecarStatus
 from carp_operator.api.errors import OperatorError
 from carp_operator.cli.pod_exec import error_output, run_sidecar
 from carp_operator.cli.session import Session
@@ -57,9 +58,10 @@ class StaticSidecar:
         """Return the addresses of each group that this sidecar is master of."""
         process = self._run("status", "--output=json")
         try:
+            status: SidecarStatus = json.loads(process.stdout)
             return {
                 group["name"]: [entry["address"] for entry in group["addresses"]]
-                for group in json.loads(process.stdout)["groups"]
+                for group in status["groups"]
                 if group["state"] == "MASTER"
             }
         except (ValueError, KeyError, TypeError):

@@ -22,6 +22,7 @@ from carp_common.control_requests import (
     HandoverRequest,
     WatchRequest,
 )
+from carp_common.status.sidecar import SidecarStatus
 from carp_sidecar.console.client import Client, CommandFailed, result_of
 from carp_sidecar.demo.real.client import pinging
 from carp_sidecar.demo.real.host import Host
@@ -170,9 +171,9 @@ class _RealStage(Stage):
         """Record the state changes of a sidecar until it exits."""
         status = self.story.hosts[name]
         with contextlib.suppress(CommandFailed), sidecar:
-            for group in result_of(sidecar.ask(TIMEOUT_S, **WatchRequest(command="watch")))[
-                "groups"
-            ]:
+            response = sidecar.ask(TIMEOUT_S, **WatchRequest(command="watch"))
+            document: SidecarStatus = result_of(response)
+            for group in document["groups"]:
                 status.state = group["state"]
                 self.story.tell(name, f"{group['state']}: {describe_reason(group['reason'])}")
             while True:

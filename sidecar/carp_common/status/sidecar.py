@@ -1,0 +1,244 @@
+"""Declares the sidecar's status, which the agent, the commands and the metrics read.
+
+These types describe what this release writes. The manual explains the fields under "The control
+socket". Nothing checks the types at run time, so a reader in another process must expect malformed
+values, and uses ``get()`` for a field that an earlier release lacks.
+"""
+
+from collections.abc import Sequence
+from typing import Literal, NotRequired, TypedDict
+
+InterfaceState = Literal["up", "down", "missing"]
+
+
+class DemotionReason(TypedDict):
+    """One cause of a demotion. An ``amount`` of None excludes the member from the election."""
+
+    name: str
+    amount: int | None
+
+
+class DemotionStatus(TypedDict):
+    """A member's penalty in the election."""
+
+    total: int
+    excluded: bool
+    reasons: list[DemotionReason]
+
+
+class AddressStatus(TypedDict):
+    """A virtual IP, and whether the kernel has it."""
+
+    address: str
+    held: bool
+
+
+class MasterStatus(TypedDict):
+    """The master of a group, which is this host if ``local`` is true."""
+
+    source: str
+    id: str | None
+    advskew: int
+    demotion: int
+    advert_age_s: float
+    local: bool
+
+
+class PeerStatus(TypedDict):
+    """Another member of a Strict group."""
+
+    source: str
+    id: str
+    advskew: int
+    demotion: int
+    generation: int
+    seen_s_ago: float
+
+
+class SightingStatus(TypedDict):
+    """A host that has recently interfered with a group."""
+
+    host: str
+    since: str
+
+
+class AdvertCounts(TypedDict):
+    """The packet counters of a group. ``rejected`` has one for each reason."""
+
+    sent: int
+    received: int
+    rejected: dict[str, int]
+
+
+class CheckStatus(TypedDict):
+    """The result of a health check. ``passing`` is None until there is one."""
+
+    name: str
+    passing: bool | None
+    message: str
+    http_status: int
+    consecutive: int
+    last_passed: bool | None
+
+
+class FenceStatus(TypedDict):
+    """The mechanism that silences a master if it hangs."""
+
+    wanted: str
+    active: str
+    reason: str
+    code: NotRequired[str]
+
+
+class RunningClientList(TypedDict):
+    """The fields of ``ClientListStatus`` that a running list supplies."""
+
+    state: str
+    reason: str
+    connections: int
+    backups: list[str]
+    woken: int
+    unanswered: int
+    evicted: int
+
+
+class ClientListStatus(RunningClientList):
+    """The list of the clients that a new master has to wake."""
+
+    refused: int
+    unprotected: list[str]
+    old_cipher: list[str]
+    reason_code: str
+    reset_after_s: float | None
+
+
+class ConfirmedClientList(TypedDict, total=False):
+    """The agent's summary of a client list, without passing failures."""
+
+    state: str
+    reason: str
+
+
+class GroupStatus(TypedDict):
+    """The entry of one group."""
+
+    name: str
+    version: str
+    vhid: int
+    interface: str | None
+    interface_state: InterfaceState
+    source: str | None
+    id: str | None
+    state: str
+    since: str
+    since_s: float
+    reason: str
+    priority: int
+    advskew: int
+    mode: str
+    interval_s: float
+    detection: str
+    virtual_mac: str | None
+    preemption: bool
+    preemption_suspended: str
+    provisional_s: int
+    hold_s: int
+    flapping_s: int
+    parked: bool
+    fitness: str
+    demotion: DemotionStatus
+    addresses: list[AddressStatus]
+    master: MasterStatus | None
+    peers: list[PeerStatus]
+    transitions: int
+    transitions_by_reason: dict[str, int]
+    split_brains: int
+    address_conflicts: int
+    masters_seen: int
+    wrong_key: SightingStatus | None
+    other_owner: SightingStatus | None
+    adverts: AdvertCounts
+    takeover_s: float | None
+    health_checks: list[CheckStatus]
+    fence: FenceStatus
+    side_effects: list[str]
+    warnings: list[str]
+    warning_codes: list[str]
+    client_list: NotRequired[ClientListStatus]
+    confirmed_client_list: NotRequired[ConfirmedClientList]
+    """The sidecar does not send this field. The agent adds it to its own copy."""
+
+
+class ConfigStatus(TypedDict, total=False):
+    """The running configuration, and the errors in the newest one."""
+
+    path: str
+    generation: int
+    loaded: str
+    problems: list[str]
+    refused: Sequence[str]
+    notices: list[str]
+
+
+class FenceTableStatus(TypedDict):
+    """The nftables table that has the fences of all groups."""
+
+    table: str
+    problem: str
+    rebuilt: int
+
+
+class InterfaceStatus(TypedDict):
+    """An interface on which a group could run."""
+
+    name: str
+    state: InterfaceState
+    addresses: list[str]
+
+
+class VhidInUse(TypedDict):
+    """A VHID that a foreign VRRP or CARP router advertises."""
+
+    vhid: int
+    protocol: str
+    source: str
+
+
+class HostPortStatus(TypedDict):
+    """A hostPort of a pod. It is ``legacy`` if its rules are in iptables-legacy."""
+
+    port: int
+    protocol: str
+    legacy: bool
+
+
+class WarningStatus(TypedDict):
+    """A warning from the log (``carp_common/logged_warnings.py``)."""
+
+    message: str
+    time: str
+    group: str
+    lasting: bool
+    condition: str
+
+
+class SidecarStatus(TypedDict, total=False):
+    """The whole status. The daemon builds it in batches, most of which have only ``groups``."""
+
+    version: str
+    node: str
+    pid: int
+    started: str
+    config: ConfigStatus
+    fence: FenceTableStatus
+    gate: FenceTableStatus
+    """The former name of ``fence``."""
+    loop_lateness_s: float
+    memory_blocks: int
+    unreadable_kernel_messages: int
+    interfaces: list[InterfaceStatus]
+    vhids_in_use: dict[str, list[VhidInUse]]
+    host_ports: list[HostPortStatus]
+    logged_warnings: list[WarningStatus]
+    listening_s: float
+    groups: list[GroupStatus]
