@@ -7,9 +7,10 @@ IO.
 import json
 import re
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, cast
 
 from carp_agent.errors import BadResponse
+from carp_common.group_entry import GroupEntry
 
 PATH = "/apis/kubecarp.io/v1alpha1/carpnodes"
 
@@ -34,12 +35,12 @@ class CarpNode:
         return self.uid, self.generation
 
     @property
-    def groups(self) -> list[dict[str, Any]]:
+    def groups(self) -> list[GroupEntry]:
         """The entries of ``spec.groups`` that are JSON objects."""
         groups = self.spec.get("groups")
         if not isinstance(groups, list):
             return []
-        return [group for group in groups if isinstance(group, dict)]
+        return [cast(GroupEntry, group) for group in groups if isinstance(group, dict)]
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,6 +13,7 @@ from typing import Any
 
 from carp_agent.carpnode import CarpNode
 from carp_agent.errors import BadNode
+from carp_common.group_entry import GroupEntry
 from carp_protocol.settings.key_case import snake
 
 KeyName = tuple[str, str]
@@ -39,14 +40,17 @@ class Settings:
     ``kubectl carp timeline`` reads that log."""
 
 
-def _key_names_untrusted(group: dict[str, Any]) -> list[KeyName]:
+def _key_names_untrusted(group: GroupEntry) -> list[KeyName]:
     """Return the names of a group's keys, with the signing key first. Raises BadNode."""
     authentication = group.get("authentication")
     if not isinstance(authentication, dict):
         raise BadNode("the entry has no authentication")
     owner = authentication.get("owner")
-    accepted = authentication.get("accept", [])
-    names = [authentication.get("sign"), *(accepted if isinstance(accepted, list) else [None])]
+    accepted: object = authentication.get("accept", [])
+    names: list[Any] = [
+        authentication.get("sign"),
+        *(accepted if isinstance(accepted, list) else [None]),
+    ]
     if not isinstance(owner, str) or not all(isinstance(name, str) for name in names):
         raise BadNode("the entry does not name its keys")
     return [(owner, name) for name in names]
@@ -118,7 +122,7 @@ def _entries(content: bytes | None) -> dict[str, Any]:
 
 
 def _group_untrusted(
-    group: dict[str, Any], keys: Mapping[KeyName, str], node_ip: str
+    group: GroupEntry, keys: Mapping[KeyName, str], node_ip: str
 ) -> dict[str, Any]:
     """Convert one entry of ``spec.groups``. Raises BadNode."""
     names = _key_names_untrusted(group)

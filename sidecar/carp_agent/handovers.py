@@ -64,8 +64,8 @@ class Handovers:
             handover = group.get("handover")
             if not isinstance(handover, dict) or not isinstance(name, str) or name not in running:
                 continue
-            request_id = handover.get("id")
-            to = handover.get("to", "")
+            request_id: object = handover.get("id")
+            to: object = handover.get("to", "")
             if (
                 not isinstance(request_id, str)
                 or not isinstance(to, str)

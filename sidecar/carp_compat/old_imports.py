@@ -533,6 +533,7 @@ MOVED_NAMES = {
         "carry_on": "carp_operator.groups.decision:keep_running_version",
     },
     "carp_operator.groups.entries": {
+        "Entry": "carp_common.group_entry:GroupEntry",
         "is_stamped": "carp_operator.groups.entries:has_valid_version",
         "spelled_for": "carp_operator.groups.entries:entries_for_agent",
     },

@@ -21,6 +21,7 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Interface, IPv6Address, IPv6Interface, ip_interface
 from typing import Any, NamedTuple
 
+from carp_common.group_entry import GroupEntry
 from carp_common.status.detour_report import DetourReport, SpreadReport, read_detour_report
 from carp_common.status.fields import PARSE_ERRORS
 from carp_common.status.group_report import GroupReport, read_group_report
@@ -118,7 +119,7 @@ class CarpNode:
     generation: int = 0
     owner_uid: str = ""
     roll_call: int = 0
-    spec_groups: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
+    spec_groups: Mapping[str, GroupEntry] = field(default_factory=dict)
     """The entries of the spec, by the name of their group."""
     keys: SealedKeys = NO_KEYS
     public_key: str = ""

@@ -8,8 +8,9 @@ configuration in that form. ``carp_protocol.settings.table`` lists the old name 
 import contextlib
 import json
 from collections.abc import Collection, Iterator, Mapping
-from typing import Any
+from typing import Any, cast
 
+from carp_common.group_entry import GroupEntry
 from carp_protocol.settings.kinds import Table
 from carp_protocol.settings.table import GROUP, HEALTH_CHECK
 
@@ -125,16 +126,16 @@ def read_old_handover(text: str) -> tuple[str, str, str] | None:
         return None
 
 
-def upgrade_entry(entry: Json) -> dict[str, Any]:
+def upgrade_entry(entry: GroupEntry) -> GroupEntry:
     """Return the entry with the current field names.
 
     The entry's ``version`` digest is unchanged, because the entry still means the same.
     """
     upgraded, _ = _upgrade_fields(entry, GROUP, "")
-    return upgraded | {"addresses": list(map(without_prefix, entry["addresses"]))}
+    return cast(GroupEntry, upgraded) | {"addresses": list(map(without_prefix, entry["addresses"]))}
 
 
-def entry_for_first_agent(entry: Json) -> dict[str, Any] | None:
+def entry_for_first_agent(entry: GroupEntry) -> GroupEntry | None:
     """Return the entry in the form of the first release, or None if it needs a later release."""
     downgraded = dict(entry)
     for setting in GROUP.settings:
@@ -142,7 +143,7 @@ def entry_for_first_agent(entry: Json) -> dict[str, Any] | None:
             # The old fields are booleans.
             value_for_true = setting.old.translate(True)
             downgraded[setting.old.field] = downgraded.pop(setting.field) == value_for_true
-    return downgraded if _is_supported_by_first_agent(downgraded) else None
+    return cast(GroupEntry, downgraded) if _is_supported_by_first_agent(downgraded) else None
 
 
 def _is_supported_by_first_agent(value: object) -> bool:

@@ -8,8 +8,8 @@ module sees only the names of keys, which are numbered in the order of their cre
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import Any
 
+from carp_common.group_entry import GroupEntry
 from carp_operator.api.node import CarpNode
 from carp_operator.groups.world import key_number
 
@@ -70,7 +70,7 @@ def read_rotation(group: str, carp_nodes: Mapping[str, CarpNode]) -> Rotation | 
     return Rotation(signing=signing, phase=newest[1], nodes=tuple(entries), waiting=waiting)
 
 
-def _stage(entry: Mapping[str, Any]) -> tuple[int, Phase]:
+def _stage(entry: GroupEntry) -> tuple[int, Phase]:
     """Return the signing key's number and its phase. A later stage compares as greater."""
     authentication = entry["authentication"]
     signing = key_number(authentication["sign"])
@@ -80,7 +80,7 @@ def _stage(entry: Mapping[str, Any]) -> tuple[int, Phase]:
     return signing, Phase.ACCEPT if max(accepted) > signing else Phase.SEND
 
 
-def _runs_entry(carp_node: CarpNode, group: str, entry: Mapping[str, Any]) -> bool:
+def _runs_entry(carp_node: CarpNode, group: str, entry: GroupEntry) -> bool:
     report = carp_node.groups.get(group)
     return report is not None and report.version == entry.get("version")
 

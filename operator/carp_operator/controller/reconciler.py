@@ -26,9 +26,10 @@ import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from carp_common.backoff import Backoff
+from carp_common.group_entry import GroupEntry
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import NO_KEYS
 from carp_operator.api.reasons import EventReason
@@ -296,7 +297,7 @@ class Reconciler:
         current = cached.spec_groups if cached else {}
         planned = {entry["name"]: entry for entry in write.groups if entry["name"] not in names}
         # A write replaces the whole list, so omitting these groups would stop them on the node.
-        kept = {name: dict(entry) for name, entry in current.items() if name in names}
+        kept = {name: entry.copy() for name, entry in current.items() if name in names}
         groups = planned | kept
         is_unchanged = (
             cached is not None and groups == current and write.roll_call == cached.roll_call
@@ -379,7 +380,7 @@ class Reconciler:
         self._cache.put_answer(Kind.CARP_NODE, body, applied)
 
     async def _store_entries(
-        self, node: str, body: Json, current: Mapping[str, Mapping[str, Any]]
+        self, node: str, body: Json, current: Mapping[str, GroupEntry]
     ) -> Json:
         """Write a CarpNode with as many of its group entries as the API server accepts.
 

@@ -8,8 +8,8 @@ settings, and before an address moves to another group.
 
 from collections.abc import Collection, Iterable, Mapping
 from enum import IntEnum
-from typing import Any
 
+from carp_common.group_entry import GroupEntry
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import Interface
 from carp_operator.api.reasons import Reason
@@ -176,9 +176,7 @@ def _add_members(
     return members
 
 
-def substitute_members(
-    world: World, group: CarpGroup, held: Mapping[str, Mapping[str, Any]]
-) -> set[str]:
+def substitute_members(world: World, group: CarpGroup, held: Mapping[str, GroupEntry]) -> set[str]:
     """Return nodes to add to the running version of a refused group whose members are failing.
 
     Without them, the group would go offline with its last member. ``held`` contains the group's

@@ -7,15 +7,14 @@ members of that version are not chosen anew, so if they fail, further nodes are 
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
-from typing import Any
 
+from carp_common.group_entry import GroupEntry
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.reasons import Reason
 from carp_protocol.settings.config import Mode
 
 from .continuity import choose_members, substitute_members
 from .entries import (
-    Entry,
     demotion_of,
     entries_for,
     has_valid_version,
@@ -39,7 +38,7 @@ class Decision:
     """Why the newest version is refused, or None if it is accepted."""
     members: Mapping[str, Member]
     """The members by node, best rank first."""
-    entries: Mapping[str, Entry]
+    entries: Mapping[str, GroupEntry]
     """The desired entry of each member. Empty if the group runs nowhere."""
     ring: KeyRing | None
     """The desired keys, or None if the group needs none."""
@@ -124,7 +123,7 @@ def decide(
 
 
 def _known_ranks(
-    stored: Mapping[str, int], actual: Mapping[str, Mapping[str, Any]], before: Decision | None
+    stored: Mapping[str, int], actual: Mapping[str, GroupEntry], before: Decision | None
 ) -> dict[str, int]:
     """Return the current ranks of the group.
 
@@ -196,7 +195,7 @@ def _best_first(members: Mapping[str, Member]) -> dict[str, Member]:
     return dict(sorted(members.items(), key=lambda item: (item[1].advskew, item[0])))
 
 
-def _running_entries(world: World, group: CarpGroup) -> Mapping[str, Mapping[str, Any]]:
+def _running_entries(world: World, group: CarpGroup) -> Mapping[str, GroupEntry]:
     """Return the entries of the running version, for its members and for their substitutes."""
     actual = world.entries(group)
     if group.is_ours:
@@ -236,7 +235,7 @@ def _key_names_in_use(world: World, group: str) -> frozenset[str]:
     return frozenset(names)
 
 
-def _is_rolled_out(world: World, group: str, entries: Mapping[str, Entry]) -> bool:
+def _is_rolled_out(world: World, group: str, entries: Mapping[str, GroupEntry]) -> bool:
     """Return whether every member runs exactly its entry, and no other node runs the group."""
     reports = {
         name: carp_node.groups[group]

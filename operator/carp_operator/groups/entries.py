@@ -11,8 +11,8 @@ import json
 from collections.abc import Container, Mapping
 from dataclasses import replace
 from types import MappingProxyType
-from typing import Any
 
+from carp_common.group_entry import EntryAuthentication, EntryHandover, EntryPeers, GroupEntry
 from carp_operator.api.group import CarpGroup, HandoverRequest, format_time, read_addresses
 from carp_operator.api.names import (
     CORDON_DEMOTION,
@@ -35,11 +35,6 @@ _VERSION_LENGTH = 12
 _PER_MEMBER_FIELDS = ("advskew", "demotion", "peers")
 """The fields in which the entries of one group differ."""
 _DEFAULT_NODE_PORT_USAGE = NodePortUsage()
-
-_NOT_DIGESTED = frozenset({"version", "demotion", "handover"})
-"""The fields to remove from a stored entry before its common digest is computed again."""
-
-Entry = dict[str, Any]
 
 
 def refuse_invalid(group: CarpGroup) -> Refusal | None:
@@ -73,11 +68,11 @@ def entries_for(
     members: Mapping[str, Member],
     ring: KeyRing,
     nodes: Mapping[str, Node],
-    before: Mapping[str, Mapping[str, Any]] = MappingProxyType({}),
+    before: Mapping[str, GroupEntry] = MappingProxyType({}),
     node_ports: NodePortUsage = _DEFAULT_NODE_PORT_USAGE,
-) -> dict[str, Entry]:
+) -> dict[str, GroupEntry]:
     """Build the entry of each member, by node. ``before`` holds the current entries."""
-    authentication: Entry = {
+    authentication: EntryAuthentication = {
         "mode": group.mode.value,
         "secretName": key_ring_name(group.name),
         "owner": group.uid,
@@ -88,13 +83,13 @@ def entries_for(
     if ring.accept:
         authentication["accept"] = list(ring.accept)
     config = node_ports.complete(replace(group.config, vhid=vhid))
-    document = camel(group_to_document(config))
+    document: GroupEntry = camel(group_to_document(config))
     document["authentication"] = authentication
     common = _common_digest(document)
     peers = _peers_of(group, members, nodes, before) if group.peer_mode is PeerMode.UNICAST else {}
     entries = {}
     for name, member in members.items():
-        entry = document | {"advskew": member.advskew}
+        entry: GroupEntry = {**document, "advskew": member.advskew}
         if member.demotion:
             entry["demotion"] = member.demotion
         if peers.get(name):
@@ -134,7 +129,7 @@ def _peers_of(
     group: CarpGroup,
     members: Mapping[str, Member],
     nodes: Mapping[str, Node],
-    before: Mapping[str, Mapping[str, Any]],
+    before: Mapping[str, GroupEntry],
 ) -> dict[str, list[str]]:
     """Return the unicast peers of each member, which are the addresses of all other members."""
     sources = {
@@ -170,28 +165,25 @@ def source_address(group: CarpGroup, interface: Interface | None, node: Node | N
     return next(iter([*on_interface, *internal_ips]), "")
 
 
-def refresh_entry(
-    entry: Mapping[str, Any], demotion: int, owner: str, ring: KeyRing | None
-) -> Entry:
+def refresh_entry(entry: GroupEntry, demotion: int, owner: str, ring: KeyRing | None) -> GroupEntry:
     """Update an entry that keeps running because the group's newest version was refused.
 
     The configuration is unchanged, but a new demotion still applies, so that maintenance works.
     ``owner`` is the UID of the group, which an earlier release did not write. Keys that are no
     longer in ``ring`` are dropped.
     """
-    authentication = entry["authentication"] | {"owner": owner}
+    authentication: EntryAuthentication = {**entry["authentication"], "owner": owner}
     if ring and not ring.keys.keys() >= set(authentication.get("accept", ())):
         authentication["accept"] = [name for name in authentication["accept"] if name in ring.keys]
     entry = upgrade_entry(entry) | {"authentication": authentication}
     if entry.get("demotion", 0) == demotion:
         # We keep the stored version, because another release may have computed it differently.
-        return {key: value for key, value in entry.items() if key != "handover"}
+        entry.pop("handover", None)
+        return entry
     return _with_new_version(entry, demotion)
 
 
-def with_addresses(
-    entry: Mapping[str, Any], addresses: Container[object]
-) -> Mapping[str, Any] | None:
+def with_addresses(entry: GroupEntry, addresses: Container[object]) -> GroupEntry | None:
     """Remove all but ``addresses`` from a running entry. Return None if no address is left."""
     remaining = [
         text
@@ -203,17 +195,17 @@ def with_addresses(
     return _with_new_version(upgrade_entry(entry) | {"addresses": remaining}) if remaining else None
 
 
-def with_rank(entry: Entry, advskew: int) -> Entry:
+def with_rank(entry: GroupEntry, advskew: int) -> GroupEntry:
     """Return a running entry with another rank."""
     return _with_new_version(entry | {"advskew": advskew}, entry.get("demotion", 0))
 
 
 def with_members(
     group: CarpGroup,
-    held: Mapping[str, Mapping[str, Any]],
+    held: Mapping[str, GroupEntry],
     members: Mapping[str, Member],
     nodes: Mapping[str, Node],
-) -> dict[str, Mapping[str, Any]]:
+) -> dict[str, GroupEntry]:
     """Return the running entries ``held``, plus a copy for each new node in ``members``."""
     template = upgrade_entry(held[min(held)])
     entries = {
@@ -226,19 +218,22 @@ def with_members(
     if has_peers or (len(held) == 1 and group.peer_mode is PeerMode.UNICAST):
         for name, addresses in _peers_of(group, members, nodes, held).items():
             if addresses:
-                peers = {"mode": PeerMode.UNICAST.value, "addresses": addresses}
+                peers = EntryPeers(mode=PeerMode.UNICAST.value, addresses=addresses)
                 entries[name] = _with_new_version(upgrade_entry(entries[name]) | {"peers": peers})
     return entries
 
 
-def _with_new_version(entry: Mapping[str, Any], demotion: int = 0) -> Entry:
+def _with_new_version(entry: GroupEntry, demotion: int = 0) -> GroupEntry:
     """Return a stored entry with this demotion, without a handover, and with a new version."""
-    content = {key: value for key, value in entry.items() if key not in _NOT_DIGESTED}
-    demoted = {"demotion": demotion} if demotion else {}
+    content = entry.copy()
+    content.pop("version", None)
+    content.pop("demotion", None)
+    content.pop("handover", None)
+    demoted: GroupEntry = {"demotion": demotion} if demotion else {}
     return _with_version(content | demoted, _common_digest(content))
 
 
-def _common_digest(entry: Mapping[str, Any]) -> str:
+def _common_digest(entry: GroupEntry) -> str:
     """Return a digest of the fields that are the same for every member."""
     text = json.dumps(
         {key: value for key, value in entry.items() if key not in _PER_MEMBER_FIELDS},
@@ -248,31 +243,35 @@ def _common_digest(entry: Mapping[str, Any]) -> str:
     return hashlib.sha256(text.encode()).hexdigest()
 
 
-def _with_version(entry: Entry, common_digest: str) -> Entry:
+def _with_version(entry: GroupEntry, common_digest: str) -> GroupEntry:
     """Add the version, a digest of the common fields and of this member's own fields."""
     peers = (entry.get("peers") or {}).get("addresses")
     text = f"{common_digest} {entry.get('advskew')} {entry.get('demotion', 0)} {peers}"
     return entry | {"version": hashlib.sha256(text.encode()).hexdigest()[:_VERSION_LENGTH]}
 
 
-def has_valid_version(entry: Mapping[str, Any]) -> bool:
+def has_valid_version(entry: GroupEntry) -> bool:
     """Return whether the entry is unchanged since an operator of this release wrote it."""
     expected = _with_new_version(upgrade_entry(entry), entry.get("demotion", 0))
-    return bool(expected["version"] == entry.get("version"))
+    return expected["version"] == entry.get("version")
 
 
-def with_handover(entry: Entry, request: HandoverRequest, to: str) -> Entry:
+def with_handover(entry: GroupEntry, request: HandoverRequest, to: str) -> GroupEntry:
     """Add a handover request to an entry. ``to`` is the successor's address, or "" for any.
 
     The version is unchanged, because the configuration is the same.
     """
-    options = {name: value for name, value in (("to", to), ("force", request.force)) if value}
-    return entry | {
-        "handover": {"id": request.id, "requestedAt": format_time(request.at), **options}
-    }
+    handover = EntryHandover(id=request.id, requestedAt=format_time(request.at))
+    if to:
+        handover["to"] = to
+    if request.force:
+        handover["force"] = True
+    return entry | {"handover": handover}
 
 
-def entries_for_agent(node: CarpNode | None, entries: Mapping[str, Entry]) -> Mapping[str, Entry]:
+def entries_for_agent(
+    node: CarpNode | None, entries: Mapping[str, GroupEntry]
+) -> Mapping[str, GroupEntry]:
     """Convert a node's entries to the format that its agent can read.
 
     If a group needs a newer agent, its stored entry stays unchanged until the node is upgraded.
@@ -283,4 +282,4 @@ def entries_for_agent(node: CarpNode | None, entries: Mapping[str, Entry]) -> Ma
         name: entry_for_first_agent(entry) or node.spec_groups.get(name)
         for name, entry in entries.items()
     }
-    return {name: dict(entry) for name, entry in converted.items() if entry}
+    return {name: entry.copy() for name, entry in converted.items() if entry}

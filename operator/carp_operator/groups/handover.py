@@ -7,10 +7,11 @@ responded, another node has become master, or the request has expired.
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from carp_common.group_entry import GroupEntry
 from carp_operator.api.group import HANDOVER_TTL_S, HandoverRequest
 from carp_protocol.settings.config import Mode
 
-from .entries import Entry, source_address, with_handover
+from .entries import source_address, with_handover
 from .events import Event, handover_events
 from .history import GroupHistory
 from .status import StatusInput
@@ -21,7 +22,7 @@ class HandoverPlan:
     """What to write for a handover request."""
 
     events: Sequence[Event] = ()
-    entry: Entry | None = None
+    entry: GroupEntry | None = None
     """The master's entry with the request, or None if there is nothing to forward."""
     expires_in_s: float | None = None
 

@@ -15,8 +15,8 @@ therefore continues where it stopped.
 import hashlib
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
-from typing import Any
 
+from carp_common.group_entry import GroupEntry
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.names import key_ring_name
 from carp_operator.api.reasons import Reason
@@ -174,7 +174,7 @@ class NodeKeys:
         return hashlib.sha256(" ".join(parts).encode()).hexdigest()[:16] if self.keys else ""
 
 
-def keys_for(world: World, node: str, entries: Iterable[Mapping[str, Any]]) -> NodeKeys:
+def keys_for(world: World, node: str, entries: Iterable[GroupEntry]) -> NodeKeys:
     """Return the keys that a node needs to run ``entries``, the groups in its CarpNode.
 
     The result is empty until the node has reported a public key.

@@ -6,11 +6,11 @@ network. An interface or a report that is missing for a while changes nothing, b
 daemon on the node knows its interfaces better than the operator's cache does.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Address, IPv6Address
-from typing import Any
 
+from carp_common.group_entry import GroupEntry
 from carp_operator.api.group import CarpGroup, read_addresses
 from carp_operator.api.node import Interface
 from carp_operator.api.reasons import Reason
@@ -126,7 +126,7 @@ def _evaluate(group: CarpGroup, world: World, name: str) -> Interface | _Ineligi
     return _Ineligible(_NOT_REPORTING)
 
 
-def runs_here(group: CarpGroup, entry: Mapping[str, Any] | None) -> bool:
+def runs_here(group: CarpGroup, entry: GroupEntry | None) -> bool:
     """Return whether a CarpNode's entry for the group is on the network in the group's spec.
 
     If the spec cannot be read, the result is True for every existing entry.

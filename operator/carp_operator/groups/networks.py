@@ -4,11 +4,11 @@ The networks matter because a VHID has to be unique on each network, but not acr
 """
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address
-from typing import Any
 
+from carp_common.group_entry import GroupEntry
 from carp_operator.api.group import CarpGroup, read_addresses
 from carp_operator.api.node import Interface
 from carp_protocol.settings.config import PeerMode
@@ -66,7 +66,7 @@ def why_node_address_is_needed(group: CarpGroup) -> str:
     return ""
 
 
-def placement_of_entry(entry: Mapping[str, Any]) -> Placement:
+def placement_of_entry(entry: GroupEntry) -> Placement:
     """Return the placement of a group as it is configured in a CarpNode."""
     subnets = tuple((entry.get("network") or {}).get("subnets") or ())
     return Placement(

@@ -23,6 +23,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
+from carp_common.group_entry import GroupEntry
 from carp_operator.api.group import CarpGroup, format_time, read_addresses
 from carp_protocol.settings.config import Mode
 
@@ -30,7 +31,7 @@ from .allocation import Claim, CurrentAllocation, allocate, vhid_candidates
 from .avoided_hosts import avoidance_events, find_avoided
 from .continuity import refuse_placement, working_nodes
 from .decision import Decision, decide, follow_leaders, keep_running_version
-from .entries import Entry, entries_for_agent, refuse_invalid
+from .entries import entries_for_agent, refuse_invalid
 from .events import Event, key_events, spec_events, transition_events, warning_events
 from .handover import plan_handover
 from .history import History
@@ -54,7 +55,7 @@ class CarpNodeWrite:
     name: str
     owner_uid: str
     """The UID of the Node, which owns the CarpNode."""
-    groups: tuple[Entry, ...]
+    groups: tuple[GroupEntry, ...]
     roll_call: int = 0
     """A counter that the operator raises to make the node send a fresh report."""
 

@@ -10,12 +10,12 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from carp_common.group_entry import GroupEntry
 from carp_operator.api.group import CarpGroup
 
 from .allocation import Claim
 from .continuity import desired_member_count
 from .decision import Decision
-from .entries import Entry
 from .membership import Membership
 from .world import Changes, Refusal, World
 
@@ -34,7 +34,7 @@ class CachedGroup:
     outcome: int | Refusal | None = None
     """The group's VHID, or why it gets none. None until the first allocation."""
     decision: Decision | None = None
-    entries: dict[str, Entry] = field(default_factory=dict)
+    entries: dict[str, GroupEntry] = field(default_factory=dict)
     """The desired entry of each member: the entry from ``decision``, plus any requested
     handover."""
     status: Mapping[str, Any] | None = None
@@ -59,7 +59,7 @@ class PlannerCache:
 
     def __init__(self) -> None:
         self.groups: dict[str, CachedGroup] = {}
-        self.entries: defaultdict[str, dict[str, Entry]] = defaultdict(dict)
+        self.entries: defaultdict[str, dict[str, GroupEntry]] = defaultdict(dict)
         """The desired entries, by node and then by group."""
         self.written: set[str] = set()
         """The CarpNodes that the last plan wrote. Those writes may have failed."""
@@ -68,7 +68,7 @@ class PlannerCache:
         self.links_down: dict[str, frozenset[str]] = {}
         """The interfaces of each node that were down at the last plan."""
 
-    def set_entries(self, name: str, entries: Mapping[str, Entry]) -> None:
+    def set_entries(self, name: str, entries: Mapping[str, GroupEntry]) -> None:
         """Replace the desired entries of a group, which are given by node."""
         cached = self.groups[name]
         for node in cached.entries.keys() - entries.keys():

@@ -9,6 +9,7 @@ from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
+from carp_common.group_entry import GroupEntry
 from carp_operator.api.conditions import Condition, find_condition
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.group_status import GROUP_STATUS, REPORTED_FIELDS
@@ -74,9 +75,9 @@ class StatusInput:
         return self.decision.members
 
     @property
-    def running(self) -> Mapping[str, Any]:
+    def running(self) -> GroupEntry:
         """The entry of any one member. Empty if the group runs nowhere."""
-        return next(iter(self.decision.entries.values()), {})
+        return next(iter(self.decision.entries.values()), GroupEntry())
 
 
 class _Problem(NamedTuple):
@@ -442,7 +443,7 @@ def _may_be_transient(inputs: StatusInput, refusal: Refusal) -> bool:
     )
 
 
-def _runs(inputs: StatusInput, name: str, entry: Mapping[str, Any]) -> bool:
+def _runs(inputs: StatusInput, name: str, entry: GroupEntry) -> bool:
     report = inputs.reports.get(name)
     return report is not None and report.version == entry["version"]
 
@@ -676,7 +677,7 @@ def _forbidden_checks(inputs: StatusInput) -> Iterator[_Problem]:
             )
 
 
-def _has_check(entry: Mapping[str, Any], name: str) -> bool:
+def _has_check(entry: GroupEntry, name: str) -> bool:
     return any(check["name"] == name for check in entry.get("healthChecks") or ())
 
 

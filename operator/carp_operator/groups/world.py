@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from carp_common.group_entry import GroupEntry
 from carp_operator.api.control_plane import ControlPlane
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import CarpNode, Interface, Node
@@ -122,7 +123,7 @@ class World:
     node_ports: NodePortUsage = field(default_factory=NodePortUsage)
     """Derived from ``services``, once for all groups."""
 
-    def entry(self, group: CarpGroup, node: str) -> Mapping[str, Any] | None:
+    def entry(self, group: CarpGroup, node: str) -> GroupEntry | None:
         """Return the group's entry in the CarpNode of this node, or None if there is none.
 
         An entry that is left over from a deleted group of the same name is ignored.
@@ -131,7 +132,7 @@ class World:
         entry = carp_node.spec_groups.get(group.name) if carp_node else None
         return entry if entry is not None and self._owns_entries(group) else None
 
-    def entries(self, group: CarpGroup) -> dict[str, Mapping[str, Any]]:
+    def entries(self, group: CarpGroup) -> dict[str, GroupEntry]:
         """Return the group's entries on all existing nodes, by node."""
         if not self._owns_entries(group):
             return {}

@@ -22,6 +22,7 @@ from typing import Any, NamedTuple
 
 from carp_agent.carpnode import CarpNode
 from carp_agent.node_checks.backends import Backend
+from carp_common.group_entry import GroupEntry
 from carp_common.outdated import DEMOTION
 
 _STAY_DELAY_S = 1.0
@@ -176,7 +177,7 @@ def with_demotions(node: CarpNode, faulty: Container[str]) -> CarpNode:
     return node if groups == node.groups else replace(node, spec=node.spec | {"groups": groups})
 
 
-def _demoted(group: dict[str, Any]) -> dict[str, Any]:
+def _demoted(group: GroupEntry) -> GroupEntry:
     # A cordon and maintenance must still order the members if all have a fault. The full sum would
     # exceed the largest demotion, which is 254.
     standing = group.get("demotion")

@@ -17,11 +17,12 @@ import contextlib
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from carp_agent.carpnode import CarpNode
 from carp_agent.node_checks.backends import Backends
 from carp_agent.node_checks.kube_proxy import NodePortLimit
+from carp_common.group_entry import EntryCheck, GroupEntry
 from carp_common.outdated import ENDPOINT_CHECK, ENDPOINT_CHECK_PERIOD, SERVICE_CHECK_DEMOTION
 from carp_common.status.fields import PARSE_ERRORS
 
@@ -36,7 +37,7 @@ class PodCheck(NamedTuple):
     virtual_ips: frozenset[str]
 
 
-Changes = Mapping[PodCheck, Mapping[str, Any]]
+Changes = Mapping[PodCheck, EntryCheck]
 """The fields to replace in each check that needs a change."""
 
 
@@ -59,7 +60,7 @@ def pod_checks(node: CarpNode) -> frozenset[PodCheck]:
     return frozenset(filter(None, map(_pod_check, node.groups)))
 
 
-def virtual_ips(group: Mapping[str, Any]) -> frozenset[str]:
+def virtual_ips(group: GroupEntry) -> frozenset[str]:
     """Return the addresses in the entry of a group, or none if the entry is malformed."""
     try:
         return frozenset(str(ip_interface(text).ip) for text in group["addresses"])
@@ -67,7 +68,7 @@ def virtual_ips(group: Mapping[str, Any]) -> frozenset[str]:
         return frozenset()
 
 
-def _pod_check(group: Mapping[str, Any]) -> PodCheck | None:
+def _pod_check(group: GroupEntry) -> PodCheck | None:
     # The sidecar reports a malformed entry.
     with contextlib.suppress(*PARSE_ERRORS):
         (check,) = (check for check in group["healthChecks"] if check["name"] == ENDPOINT_CHECK)
@@ -78,7 +79,7 @@ def _pod_check(group: Mapping[str, Any]) -> PodCheck | None:
     return None
 
 
-def change_for(check: PodCheck, facts: Facts) -> dict[str, Any]:
+def change_for(check: PodCheck, facts: Facts) -> EntryCheck:
     """Return the fields of the check to replace. In case of doubt, there are none."""
     listeners = facts.listeners.get(check.port, ())
     if any(address == check.host or address.is_unspecified for address in listeners):
@@ -92,7 +93,7 @@ def change_for(check: PodCheck, facts: Facts) -> dict[str, Any]:
     return _change_by_pods(check, limit, facts)
 
 
-def _change_by_pods(check: PodCheck, limit: NodePortLimit, facts: Facts) -> dict[str, Any]:
+def _change_by_pods(check: PodCheck, limit: NodePortLimit, facts: Facts) -> EntryCheck:
     backends = facts.backends()
     if check.virtual_ips.isdisjoint(backends):
         return {}
@@ -110,12 +111,12 @@ def with_changes(node: CarpNode, changes: Changes) -> CarpNode:
     return replace(node, spec=node.spec | {"groups": groups})
 
 
-def _changed(group: dict[str, Any], changes: Changes) -> dict[str, Any]:
+def _changed(group: GroupEntry, changes: Changes) -> GroupEntry:
     pod_check = _pod_check(group)
     if pod_check is None or pod_check not in changes:
         return group
-    checks = [
+    checks: list[EntryCheck] = [
         {**check, **changes[pod_check]} if check["name"] == ENDPOINT_CHECK else check
         for check in group["healthChecks"]
     ]
-    return group | {"healthChecks": checks}
+    return {**group, "healthChecks": checks}

@@ -219,6 +219,6 @@ def _describe_progress(
             raise OperatorError(f"{before.name}: {master} refuses: {report.handover_refusal}")
         return f"{master} has bowed out, and no other member reports that it has the addresses"
     entry = node.spec_groups.get(before.name, {}) if node else {}
-    if (entry.get("handover") or {}).get("id") == request_id:
+    if (handover := entry.get("handover")) and handover.get("id") == request_id:
         return f"the agent on {master} has not answered; does its pod run?"
     return "the operator has not passed it on; does it run?"

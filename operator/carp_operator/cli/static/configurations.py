@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from ipaddress import IPv4Network, IPv6Network
 from typing import Any
 
+from carp_common.group_entry import GroupEntry
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import CarpNode, Node, read_carp_node, read_node
 from carp_operator.api.reasons import ConditionType, Reason
@@ -216,9 +217,7 @@ def _hint(group: CarpGroup, reason: str) -> str:
     return ""
 
 
-def _make_document(
-    node: str, entries: Iterable[Mapping[str, Any]], settings: StaticSettings
-) -> Json:
+def _make_document(node: str, entries: Iterable[GroupEntry], settings: StaticSettings) -> Json:
     return {
         "node": node,
         "state_dir": settings.state_dir,
@@ -228,11 +227,11 @@ def _make_document(
     }
 
 
-def _make_group(entry: Mapping[str, Any], settings: StaticSettings) -> Json:
+def _make_group(entry: GroupEntry, settings: StaticSettings) -> Json:
     """Translate a group's entry in a CarpNode into the format of a configuration file."""
     planned = entry["authentication"]
     # The dialect is the variant of classic CARP in Compatible mode.
-    authentication = {key: planned[key] for key in ("mode", "dialect") if key in planned}
+    authentication: Json = {key: planned[key] for key in ("mode", "dialect") if key in planned}
     authentication["key_file"] = settings.key_of(entry["name"])
     fields = {key: value for key, value in entry.items() if key not in _CLUSTER_ONLY_FIELDS}
     translated: Json = snake(fields)
