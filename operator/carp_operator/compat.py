@@ -21,6 +21,7 @@ from typing import Any
 from aiohttp import ClientError, ClientResponse, ClientSession, ClientTimeout
 from yarl import URL
 
+from carp_common.json_types import Json
 from carp_operator.api.names import FIELD_MANAGER
 from carp_operator.controller.cache import Kind
 from carp_operator.groups import planner_cache
@@ -30,7 +31,6 @@ from carp_operator.kube.api import (
     PAGE_SIZE,
     Api,
     ApiError,
-    Json,
     retry_after_s_untrusted,
     status_error_untrusted,
 )

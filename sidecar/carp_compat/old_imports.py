@@ -443,6 +443,7 @@ MOVED_NAMES = {
         "MAX_LISTED_MEMBERS": "carp_operator.api.group_status:MAX_LISTED_MEMBERS",
     },
     "carp_operator.api.old_spellings": {
+        "Json": "carp_common.json_types:Json",
         "entry_of_today": "carp_operator.api.old_spellings:upgrade_entry",
         "spec_of_today": "carp_operator.api.old_spellings:upgrade_spec",
     },
@@ -488,6 +489,7 @@ MOVED_NAMES = {
         "see_group": "carp_operator.cli.snapshot:read_group_snapshot",
     },
     "carp_operator.cli.stuck_pods": {
+        "Json": "carp_common.json_types:Json",
         "Obstacle": "carp_operator.cli.stuck_pods:PodProblem",
         "find_obstacles": "carp_operator.cli.stuck_pods:find_pod_problems",
     },

@@ -16,6 +16,7 @@ from carp_agent.carpnode import parse_event_untrusted, parse_list_untrusted
 from carp_agent.document import KeyName, Settings, render_untrusted
 from carp_agent.errors import BadResponse
 from carp_agent.key_pair import open_untrusted
+from carp_common.json_types import Json
 from carp_operator.api.errors import BadObject, OperatorError
 from carp_operator.api.group import read_group
 from carp_operator.api.node import read_carp_node, read_node
@@ -37,7 +38,6 @@ from lab.kube.sealing import PRIVATE_KEY, seal_keys
 from unit.operator import fake_cluster as fake
 
 ROOT = Path(__file__).resolve().parents[2]
-Json = dict[str, Any]
 
 NAME = "a"
 HOSTILE: tuple[Any, ...] = (

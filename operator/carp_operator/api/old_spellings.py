@@ -14,8 +14,6 @@ from carp_common.group_entry import GroupEntry
 from carp_protocol.settings.kinds import Table
 from carp_protocol.settings.table import GROUP, HEALTH_CHECK
 
-Json = Mapping[str, Any]
-
 _STORED_DEFAULTS = {"period": "10s", "timeout": "1s", "initialDelay": "0s"}
 """The defaults that the API server stored in every health check under the second release's
 schema."""
@@ -37,7 +35,9 @@ def without_prefix(address: object) -> str:
     return str(address).partition("/")[0]
 
 
-def upgrade_spec(spec: Json, metadata: Json) -> tuple[dict[str, Any], list[str]]:
+def upgrade_spec(
+    spec: Mapping[str, Any], metadata: Mapping[str, Any]
+) -> tuple[dict[str, Any], list[str]]:
     """Return a CarpGroup's spec with the current field names, and a notice about each old one."""
     upgraded, notices = _upgrade_fields(spec, GROUP, "spec")
     written = list(spec.get("addresses") or ())
@@ -61,7 +61,7 @@ def upgrade_spec(spec: Json, metadata: Json) -> tuple[dict[str, Any], list[str]]
 
 
 def _upgrade_fields(
-    fields: Json, table: Table, path: str, filled_in: Collection[str] = ()
+    fields: Mapping[str, Any], table: Table, path: str, filled_in: Collection[str] = ()
 ) -> tuple[dict[str, Any], list[str]]:
     """Replace the old fields of one object, and return it with a notice about each.
 
@@ -83,7 +83,7 @@ def _upgrade_fields(
     return upgraded, notices
 
 
-def _defaulted_fields(check: Json, metadata: Json) -> set[str]:
+def _defaulted_fields(check: Mapping[str, Any], metadata: Mapping[str, Any]) -> set[str]:
     """Return the fields of a health check that hold a default which the user did not write."""
     defaults = {field for field, default in _STORED_DEFAULTS.items() if check.get(field) == default}
     if applied := set(_applied_fields(check["name"], metadata)):
@@ -96,7 +96,7 @@ def _defaulted_fields(check: Json, metadata: Json) -> set[str]:
     return set()
 
 
-def _applied_fields(name: str, metadata: Json) -> Iterator[str]:
+def _applied_fields(name: str, metadata: Mapping[str, Any]) -> Iterator[str]:
     """Yield the fields that the named health check has in the user's manifest.
 
     They are known only after a server-side apply or a ``kubectl apply``.

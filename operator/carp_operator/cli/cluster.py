@@ -14,6 +14,7 @@ from collections.abc import Iterable, Mapping
 from functools import cached_property
 from typing import Any, Protocol
 
+from carp_common.json_types import Json
 from carp_operator.api.control_plane import parse_endpoint, read_cluster_info
 from carp_operator.api.errors import OperatorError
 from carp_operator.api.group import format_time, parse_time
@@ -44,8 +45,6 @@ from .stuck_pods import (
     read_workload,
 )
 from .text import unknown
-
-Json = dict[str, Any]
 
 DEFAULT_NAMESPACE = "kubecarp-system"
 _FIELD_MANAGER = "kubectl-carp"

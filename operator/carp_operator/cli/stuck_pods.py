@@ -10,8 +10,6 @@ from typing import Any
 
 from .text import listed
 
-Json = Mapping[str, Any]
-
 PART_OF_KUBECARP = "app.kubernetes.io/part-of=kubecarp"
 _COMPONENT = "app.kubernetes.io/component"
 _STARTING = ("", "ContainerCreating", "PodInitializing")
@@ -45,7 +43,7 @@ class PodProblem:
     sentence: str
 
 
-def read_workload(body: Json) -> Workload:
+def read_workload(body: Mapping[str, Any]) -> Workload:
     """Parse a Deployment or a DaemonSet.
 
     The items of a list do not name their kind, so we try the fields of both kinds. Each field
@@ -64,7 +62,7 @@ def read_workload(body: Json) -> Workload:
 
 
 def find_pod_problems(
-    workload: Workload, pods: Iterable[Json], refusals: Sequence[tuple[str, str]]
+    workload: Workload, pods: Iterable[Mapping[str, Any]], refusals: Sequence[tuple[str, str]]
 ) -> Iterator[PodProblem]:
     """Yield the problems of a workload. ``pods`` may include those of other workloads.
 
@@ -82,12 +80,12 @@ def find_pod_problems(
     yield from _container_problems(workload, own_pods)
 
 
-def is_node_pod(pod: Json) -> bool:
+def is_node_pod(pod: Mapping[str, Any]) -> bool:
     """Return whether the pod belongs to the DaemonSet, which the first release labelled "node"."""
     return _component(pod) in ("agent", "node")
 
 
-def _component(body: Json) -> str:
+def _component(body: Mapping[str, Any]) -> str:
     return str((body["metadata"].get("labels") or {}).get(_COMPONENT, ""))
 
 
@@ -107,19 +105,21 @@ def _explain_failed_create(workload: Workload, note: str) -> str:
     return f"Pod Security refuses its pods; run `{label}`, and then `{restart}`"
 
 
-def _unschedulable_message(pod: Json) -> str | None:
+def _unschedulable_message(pod: Mapping[str, Any]) -> str | None:
     for condition in pod["status"].get("conditions") or ():
         if condition.get("reason") == "Unschedulable":
             return str(condition.get("message") or "")
     return None
 
 
-def _container_problems(workload: Workload, pods: Iterable[Json]) -> Iterator[PodProblem]:
+def _container_problems(
+    workload: Workload, pods: Iterable[Mapping[str, Any]]
+) -> Iterator[PodProblem]:
     """Yield one problem for each reason for which containers wait.
 
     One cause usually stops the pods on all nodes, so the first container serves as the example.
     """
-    waiting: dict[str, list[tuple[Json, Json]]] = {}
+    waiting: dict[str, list[tuple[Mapping[str, Any], Mapping[str, Any]]]] = {}
     for pod in pods:
         for container in pod["status"].get("containerStatuses") or ():
             reason = _waiting_state(container).get("reason", "")
@@ -132,11 +132,13 @@ def _container_problems(workload: Workload, pods: Iterable[Json]) -> Iterator[Po
         yield PodProblem(workload, code, _explain_waiting(code, nodes, pod, container))
 
 
-def _waiting_state(container: Json) -> Json:
+def _waiting_state(container: Mapping[str, Any]) -> Mapping[str, Any]:
     return (container.get("state") or {}).get("waiting") or {}
 
 
-def _explain_waiting(code: str, nodes: str, pod: Json, container: Json) -> str:
+def _explain_waiting(
+    code: str, nodes: str, pod: Mapping[str, Any], container: Mapping[str, Any]
+) -> str:
     kubectl = f"kubectl -n {pod['metadata']['namespace']}"
     name = pod["metadata"]["name"]
     if code == "NoImage":

@@ -9,10 +9,11 @@ import socket
 from http import HTTPStatus
 from ipaddress import IPv4Address, IPv6Address
 
+from carp_common.json_types import Json
 from carp_operator.api.control_plane import ControlPlane, read_cluster_info
 from carp_operator.api.group import read_addresses
 from carp_operator.kube import paths
-from carp_operator.kube.api import Api, ApiError, Json
+from carp_operator.kube.api import Api, ApiError
 
 _RESOLVE_S = 2.0
 """The timeout of a DNS lookup.

@@ -30,6 +30,7 @@ from typing import TypeVar
 
 from carp_common.backoff import Backoff
 from carp_common.group_entry import GroupEntry
+from carp_common.json_types import Json
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import NO_KEYS
 from carp_operator.api.reasons import EventReason
@@ -38,7 +39,7 @@ from carp_operator.groups.keys import keys_for
 from carp_operator.groups.planner import CarpNodeWrite, Plan, Planner
 from carp_operator.groups.world import Changes, KeyRing
 from carp_operator.kube import paths
-from carp_operator.kube.api import Api, ApiError, Json
+from carp_operator.kube.api import Api, ApiError
 from carp_operator.kube.bodies import (
     carp_node_body,
     egress_status_patch,

@@ -21,11 +21,12 @@ from typing import Any
 import kopf
 from yarl import URL
 
+from carp_common.json_types import Json
 from carp_operator.api.errors import OperatorError
 from carp_operator.api.names import CONTROLLER, GROUP, VERSION
 from carp_operator.groups.world import Changes
 from carp_operator.kube import paths
-from carp_operator.kube.api import Api, ApiError, Json, Listing
+from carp_operator.kube.api import Api, ApiError, Listing
 from carp_operator.kube.async_api import with_retries
 from carp_operator.kube.session import open_session
 

@@ -29,13 +29,12 @@ from kubernetes.utils.keepalive import tcp_keepalive_socket_options
 from urllib3.util.ssl_ import create_urllib3_context
 
 import kubernetes
+from carp_common.json_types import Json
 from carp_operator.api.errors import OperatorError
 from carp_operator.api.names import FIELD_MANAGER
 from carp_protocol.errors import ConfigError
 
 from .kubeconfig import load_kubeconfig
-
-Json = dict[str, Any]
 
 _TIMEOUT_S = (5.0, 30.0)
 """The connect timeout and the read timeout of an ordinary request."""

@@ -12,7 +12,9 @@ from concurrent.futures import Executor, ThreadPoolExecutor
 from functools import partial
 from typing import TypeVar
 
-from .api import PAGE_SIZE, Api, ApiError, Json
+from carp_common.json_types import Json
+
+from .api import PAGE_SIZE, Api, ApiError
 
 _DEADLINE_S = 10.0
 _THREADS = 32

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from carp_common.egress import GRANT_CONDITION
+from carp_common.json_types import Json
 from carp_common.times import write_time
 from carp_operator.api.conditions import storable_text
 from carp_operator.api.group import CarpGroup
@@ -44,8 +45,6 @@ from carp_operator.services.spread_conditions import SpreadWrite
 from carp_operator.services.unserved_conditions import UnservedWrite
 
 _API_VERSION = f"{GROUP}/{VERSION}"
-
-Json = dict[str, Any]
 
 
 def _object(kind: str, metadata: Json, **parts: Json) -> Json:

@@ -14,11 +14,12 @@ from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
 
+from carp_common.json_types import Json
 from carp_common.times import write_time
 from carp_operator.api.names import LEASE_NAME, MARKS_PODS_ANNOTATION
 
 from . import paths
-from .api import Api, ApiError, Json
+from .api import Api, ApiError
 
 DURATION_S = 15
 """How long the other replicas wait after a leader has vanished without releasing the Lease."""

@@ -18,7 +18,9 @@ from aiohttp import (
 )
 from yarl import URL
 
-from .api import Api, Json, make_tls_context
+from carp_common.json_types import Json
+
+from .api import Api, make_tls_context
 from .racing_connector import RacingConnector
 
 

@@ -18,6 +18,7 @@ import time
 from collections.abc import AsyncIterator
 from typing import NamedTuple
 
+from carp_common.json_types import Json
 from carp_operator.api.group import format_time
 from carp_operator.api.pod import (
     MARK_REASON,
@@ -29,7 +30,7 @@ from carp_operator.api.pod import (
     read_unready_services,
 )
 from carp_operator.kube import paths
-from carp_operator.kube.api import Api, ApiError, Json
+from carp_operator.kube.api import Api, ApiError
 from carp_operator.kube.async_api import AsyncApi, open_async_api
 from carp_operator.kube.bodies import event_body
 from carp_operator.marks.pods import choose_pods, pods_marked_event

@@ -9,13 +9,11 @@ moves no address.
 
 from collections import Counter
 from collections.abc import Collection, Mapping
-from typing import Any
 
+from carp_common.json_types import Json
 from carp_common.outdated import ENDPOINT_CHECK_PERIOD, SERVICE_CHECK_DEMOTION
 from carp_operator.api.names import ENDPOINT_CHECK, KUBE_PROXY_CHECK
 from carp_operator.api.node import CarpNode, Node
-
-Json = dict[str, Any]
 
 _RESTART_S = 30
 """How long kube-proxy may be down before a check fails."""

@@ -21,6 +21,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from carp_common.json_types import Json
 from carp_operator.api.group import CarpGroup, format_time
 from carp_operator.api.names import LOAD_BALANCER_CLASS, SERVICES_ANNOTATION
 from carp_operator.api.reasons import ServiceReason
@@ -44,8 +45,6 @@ from .spread_requests import SpreadRequests
 from .statuses import ServiceWrite, release_write, status_write
 from .subnets import Subnets
 from .unserved_conditions import UnservedWrite, plan_unserved
-
-Json = dict[str, Any]
 
 _MAX_REMEMBERED_SERVICES = 4096
 """The number of deleted Services whose addresses the operator remembers."""

@@ -7,16 +7,15 @@ a restore from a backup.
 
 from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
+from carp_common.json_types import Json
 from carp_operator.api.conditions import storable_text
 from carp_operator.api.names import ASSIGNED_CONDITION
 from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import Service, last_addresses_text
 
 from .addresses import Address, AddressProblem, Assignment
-
-Json = dict[str, Any]
 
 _HARMLESS_WARNINGS = (
     ServiceReason.NOT_SHARED,

@@ -9,7 +9,7 @@ import re
 from datetime import datetime
 from typing import Any
 
-Json = dict[str, Any]
+from carp_common.json_types import Json
 
 _TYPES: dict[str, tuple[type, ...]] = {
     "string": (str,),

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Any
 
-Json = dict[str, Any]
+from carp_common.json_types import Json
 
 
 @dataclass(frozen=True, slots=True)

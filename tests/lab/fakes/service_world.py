@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
+from carp_common.json_types import Json
 from carp_operator.api.names import ASSIGNED_CONDITION, LAST_ADDRESSES_ANNOTATION
 from carp_operator.controller.cache import Kind
 from carp_operator.kube.bodies import (
@@ -20,8 +21,6 @@ from carp_operator.kube.bodies import (
 from carp_operator.services.backoff import StatusWrite
 from carp_operator.services.planner import GroupWrite, ServicePlan, ServicePlanner
 from lab.fakes.world import Cluster
-
-Json = dict[str, Any]
 
 _ROUNDS = 10
 """More than any change takes to settle."""

@@ -14,6 +14,7 @@ from typing import Any
 from carp_agent.carpnode import CarpNode
 from carp_agent.document import KeyName, Settings, render_untrusted
 from carp_agent.errors import BadNode
+from carp_common.json_types import Json
 from carp_operator.api.group import format_time
 from carp_operator.api.group_schema import group_crd
 from carp_operator.api.names import KEY_RING_TYPE, key_ring_name
@@ -29,7 +30,6 @@ from carp_protocol.settings.config import GroupConfig, Mode, SidecarConfig
 from carp_protocol.settings.reader import read_document
 from lab.fakes.admission import admit
 
-Json = dict[str, Any]
 Lost = Callable[[Kind, str], bool]
 """Whether the write of an object is lost."""
 

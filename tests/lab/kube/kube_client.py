@@ -10,9 +10,8 @@ from collections.abc import Callable, Mapping
 from typing import Any
 from urllib.parse import quote, urlencode
 
+from carp_common.json_types import Json
 from lab.hosts.namespace import LabError, wait_until
-
-Json = dict[str, Any]
 
 PATCHES = {
     "apply": "application/apply-patch+yaml",

@@ -7,14 +7,13 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import redirect_stderr, redirect_stdout
 from typing import Any
 
+from carp_common.json_types import Json
 from carp_operator.api.errors import OperatorError
 from carp_operator.api.group import format_time
 from carp_operator.cli.cluster import Cluster
 from carp_operator.cli.main import main
 from carp_operator.cli.session import Session
 from carp_operator.kube import paths
-
-Json = dict[str, Any]
 
 NOW = 1_772_366_400.0
 """2026-03-01T12:00:00Z."""

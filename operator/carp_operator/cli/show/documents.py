@@ -6,10 +6,10 @@ manual's reference of commands describes them.
 
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict
-from typing import Any
 
 import yaml
 
+from carp_common.json_types import Json
 from carp_common.output import json_text
 from carp_operator.api.node import Node
 from carp_operator.cli.findings import ClusterStatus, Finding, Level, worst
@@ -18,8 +18,6 @@ from carp_operator.groups.shares import SpreadStatus
 
 from .egress import ServiceEgress
 from .protections import Protection, Protections, State, find_protections
-
-Json = dict[str, Any]
 
 _LEVELS = {Level.NOTE: "Note", Level.LOOK: "Attention", Level.DOWN: "Down"}
 

@@ -13,6 +13,7 @@ from ipaddress import IPv4Network, IPv6Network
 from typing import Any
 
 from carp_common.group_entry import GroupEntry
+from carp_common.json_types import Json
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import CarpNode, Node, read_carp_node, read_node
 from carp_operator.api.reasons import ConditionType, Reason
@@ -29,7 +30,6 @@ from carp_protocol.settings.writer import snake
 from .manifests import Manifest
 from .node_list import NodeAddress, StaticNode
 
-Json = dict[str, Any]
 _Subnets = Sequence[IPv4Network | IPv6Network]
 
 _CLUSTER_ONLY_FIELDS = frozenset({"authentication", "handover", "version"})

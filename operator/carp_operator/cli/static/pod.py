@@ -6,11 +6,9 @@ chart's pod to Kubernetes.
 """
 
 from dataclasses import dataclass
-from typing import Any
 
+from carp_common.json_types import Json
 from carp_protocol.settings.host_port import parse_host_port
-
-Json = dict[str, Any]
 
 CONFIG_FOLDER = "/etc/kubecarp"
 MANIFEST_FOLDER = "/etc/kubernetes/manifests"

@@ -2,18 +2,17 @@
 
 import re
 from collections.abc import Iterator
-from typing import Any
 
 import pytest
 import yaml
 
+from carp_common.json_types import Json
 from carp_operator.api import crds
 from carp_operator.api.crds import crds_yaml
 from carp_operator.api.reasons import ConditionType, EventReason, Reason
 from carp_operator.api.schema import DURATION
 from lab.fakes.admission import Refused, admit
 
-Json = dict[str, Any]
 CRDS = {crd["spec"]["names"]["kind"]: crd for crd in crds.CRDS}
 
 

@@ -7,12 +7,11 @@ from typing import Any
 
 import pytest
 
+from carp_common.json_types import Json
 from carp_operator.controller.cache import Cache, Kind
 from carp_operator.groups.world import Changes, KeyRing
 from carp_operator.kube.bodies import ring_body
 from lab.fakes.pieces import group
-
-Json = dict[str, Any]
 
 
 def body(name: str, version: int = 1, *, uid: str = "", **more: Any) -> Json:

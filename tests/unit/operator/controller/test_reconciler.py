@@ -5,10 +5,11 @@ import contextlib
 import time
 from collections.abc import Callable
 from functools import partial
-from typing import Any, cast
+from typing import cast
 
 import pytest
 
+from carp_common.json_types import Json
 from carp_operator.controller import reconciler as reconciler_module
 from carp_operator.controller.cache import Cache, Kind
 from carp_operator.controller.reconciler import Reconciler
@@ -20,7 +21,6 @@ from lab.fakes.manifests import carp_group
 from lab.kube.groups import INTERFACES
 from lab.kube.objects import node
 
-Json = dict[str, Any]
 DEADLINE_S = 30.0
 
 

@@ -1,14 +1,11 @@
 """A requested handover is forwarded to the master once, and expires."""
 
-from typing import Any
-
 import pytest
 
+from carp_common.json_types import Json
 from carp_operator.api.group import HANDOVER_TTL_S, format_time
 from carp_operator.controller.cache import Kind
 from lab.fakes.world import NODES, Cluster
-
-Json = dict[str, Any]
 
 
 @pytest.fixture

@@ -2,7 +2,6 @@
 
 import itertools
 import json
-from typing import Any
 
 import pytest
 
@@ -11,7 +10,6 @@ from carp_operator.groups.masters import SUCCESSOR_TIMEOUT_S
 from carp_operator.groups.silent_agents import SILENCE_S
 from lab.fakes.world import KEY, NODES, Cluster
 
-Json = dict[str, Any]
 SELECT = {"matchLabels": {"edge": "yes"}}
 
 

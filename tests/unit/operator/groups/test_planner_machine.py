@@ -4,16 +4,14 @@
 """
 
 import random
-from typing import Any
 
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
+from carp_common.json_types import Json
 from carp_operator.controller.cache import Kind
 from lab.fakes.world import Cluster
-
-Json = dict[str, Any]
 
 GROUPS = st.sampled_from(["w", "x", "y", "z"])
 NODES = st.sampled_from(["a", "b", "c", "d"])

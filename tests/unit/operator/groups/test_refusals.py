@@ -1,13 +1,10 @@
 """A refused change leaves the running version in place, even if the operator restarts meanwhile."""
 
-from typing import Any
-
 import pytest
 
+from carp_common.json_types import Json
 from carp_operator.controller.cache import Kind
 from lab.fakes.world import Cluster
-
-Json = dict[str, Any]
 
 
 @pytest.fixture

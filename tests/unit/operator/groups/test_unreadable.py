@@ -5,10 +5,9 @@ from typing import Any
 
 import pytest
 
+from carp_common.json_types import Json
 from carp_operator.controller.cache import Kind
 from lab.fakes.world import Cluster
-
-Json = dict[str, Any]
 
 
 @pytest.fixture
