@@ -7,6 +7,7 @@ if a later status of the sidecar still shows it.
 
 import math
 
+from carp_common.debouncer import Debouncer
 from carp_common.status.codes import Code, code_of
 from carp_common.status.fields import PARSE_ERRORS
 from carp_common.status.group_report import ClientListState
@@ -21,29 +22,27 @@ class ClientLists:
 
     def __init__(self) -> None:
         self._confirmed: dict[str, ConfirmedClientList] = {}
-        self._due: dict[str, float] = {}
-        """When the failure of each group will have lasted long enough."""
+        self._failures = Debouncer()
 
     def confirm(self, document: SidecarStatus, now: float) -> float:
         """Add ``confirmed_client_list`` to each group. Return when to poll again."""
         confirmed = {}
-        due = {}
+        failures = self._failures.next_round()
         try:
             for group in document["groups"]:
                 if not group.get("client_list"):  # Releases before 0.4.0 have no list.
                     continue
                 name = group["name"]
                 report = _condense(group["client_list"])
-                if report["state"] in (ClientListState.FAILING, ClientListState.ALONE):
-                    due[name] = self._due.get(name, now + _CONFIRM_S)
-                    if now < due[name]:
-                        report = self._confirmed.get(name, {})
+                fails = report["state"] in (ClientListState.FAILING, ClientListState.ALONE)
+                if fails and not failures.has_lasted(name, _CONFIRM_S, now):
+                    report = self._confirmed.get(name, {})
                 confirmed[name] = group["confirmed_client_list"] = report
         except PARSE_ERRORS:
             return math.inf  # The code that builds the status reports the malformed document.
         self._confirmed = confirmed
-        self._due = due
-        return min((at for at in due.values() if at > now), default=math.inf)
+        self._failures = failures
+        return failures.next_at(now) or math.inf
 
 
 def _condense(status: ClientListStatus) -> ConfirmedClientList:

@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Any
 
+from carp_common.debouncer import Debouncer
 from carp_common.egress import GRANT_CONDITION, Block, EgressReason, Grant
 from carp_operator.api.conditions import storable_text
 from carp_operator.api.group import CarpGroup, format_time
@@ -57,17 +58,19 @@ class EgressPlanner:
     """Remembers its timers and the last grants. A restart forgets both."""
 
     def __init__(self) -> None:
-        self.deadlines: dict[Hashable, float] = {}
-        """When each wait of the last plan ends."""
-        self._earlier: dict[Hashable, float] = {}
+        self._waits = Debouncer()
         self._granted: dict[str, Service] = {}
         """Each Service with the grant that was last planned for it."""
         self._can_grow = False
 
+    @property
+    def deadlines(self) -> dict[Hashable, float]:
+        """When each wait of the last plan ends."""
+        return self._waits.deadlines
+
     def plan(self, world: World, running: _Running, now: float) -> list[EgressWrite]:
         """Return the writes. ``running`` maps each address to the group that runs with it."""
-        self._earlier = self.deadlines
-        self.deadlines = {}
+        self._waits = self._waits.next_round()
         services = sorted(
             (self._recall(one) for one in world.services.values() if one.egress.is_used),
             key=lambda service: (service.created, service.key),
@@ -127,7 +130,7 @@ class EgressPlanner:
             for block in stored
             if reports.unlisted
             or block.node in reports.with_pods
-            or self._waits((service.key, block), _KEEP_BLOCK_S, now)
+            or not self._waits.has_lasted((service.key, block), _KEEP_BLOCK_S, now)
         ]
         waiting = sorted(reports.waiting - {block.node for block in kept})
         added = [owners.assign(service.addresses, node) for node in waiting]
@@ -158,7 +161,9 @@ class EgressPlanner:
         grants = [one.egress.grant for one in world.services.values() if one.egress.grant]
         gone = sorted({address for grant in grants for address in grant.inside} - reported.keys())
         kept = [
-            address for address in gone if self._waits(("inside", address), _KEEP_INSIDE_S, now)
+            address
+            for address in gone
+            if not self._waits.has_lasted(("inside", address), _KEEP_INSIDE_S, now)
         ]
         return tuple(sorted([*reported, *kept][:_MAX_INSIDE]))
 
@@ -180,7 +185,7 @@ class EgressPlanner:
             is_new = before.get("reason") != outcome.reason
             is_transient = outcome.reason in _TRANSIENT and not outcome.has_lasted
             may_pass = was_sound and is_new and is_transient
-            if may_pass and self._waits(service.key, _DEBOUNCE_S, now):
+            if may_pass and not self._waits.has_lasted(service.key, _DEBOUNCE_S, now):
                 condition = dict(before)
         if grant:
             fields = {"reason": "Accepted", "message": grant.encode()}
@@ -188,11 +193,6 @@ class EgressPlanner:
         if (condition or {}, grant_condition or {}) == (before, grant_before):
             return None
         return EgressWrite(service, condition, grant_condition)
-
-    def _waits(self, key: Hashable, wait_s: float, now: float) -> bool:
-        """Start or continue a wait, and return whether it lasts. A plan that omits it ends it."""
-        self.deadlines[key] = self._earlier.get(key, now + wait_s)
-        return now < self.deadlines[key]
 
 
 def _all_pass_further_blocks(world: World) -> bool:

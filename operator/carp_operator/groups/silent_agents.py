@@ -9,6 +9,7 @@ server, and none should lose its share of the clients for that. Only ``kubectl c
 
 from collections.abc import Mapping
 
+from carp_common.debouncer import Debouncer
 from carp_operator.api.node import CarpNode
 
 SILENCE_S = 20.0
@@ -21,8 +22,8 @@ class SilentAgents:
     """Remembers since when each node has owed a confirmation."""
 
     def __init__(self) -> None:
-        self._due: dict[tuple[str, int], float] = {}
-        """When the confirmation is overdue, by node and the generation that it last confirmed."""
+        self._owing = Debouncer()
+        """Its conditions are a node and the generation that the node last confirmed."""
         self.nodes = frozenset[str]()
 
     def update(self, carp_nodes: Mapping[str, CarpNode], now: float) -> frozenset[str]:
@@ -33,12 +34,16 @@ class SilentAgents:
             if node.sidecar_running and not node.problems
             if 0 < node.observed_generation < node.generation
         )
-        self._due = {key: self._due.get(key, now + SILENCE_S) for key in owing}
+        self._owing = self._owing.next_round()
         before = self.nodes
-        self.nodes = frozenset(name for (name, _), due in self._due.items() if due <= now)
+        self.nodes = frozenset(
+            name
+            for name, generation in owing
+            if self._owing.has_lasted((name, generation), SILENCE_S, now)
+        )
         return self.nodes ^ before
 
     def again_in_s(self, now: float) -> float | None:
         """Return the delay until ``update`` may find a change, or None."""
-        waits_s = (due - now if due > now else _REVIEW_S for due in self._due.values())
+        waits_s = (due - now if due > now else _REVIEW_S for due in self._owing.deadlines.values())
         return min(waits_s, default=None)

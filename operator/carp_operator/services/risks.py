@@ -3,6 +3,7 @@
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 
+from carp_common.debouncer import Debouncer
 from carp_common.status.group_report import GroupReport
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.service import Service
@@ -20,8 +21,7 @@ class ServiceRisks:
     """Remembers since when each warning has lasted."""
 
     def __init__(self) -> None:
-        self._due: dict[tuple[str, str, str], float] = {}
-        """When each warning will have lasted long enough, by node, group and message."""
+        self._warnings = Debouncer()
 
     def find(
         self, world: World, running: Mapping[Address, CarpGroup], now: float
@@ -38,7 +38,8 @@ class ServiceRisks:
 
     def again_in_s(self, now: float) -> float | None:
         """Return the delay until the next warning has lasted long enough, or None."""
-        return min((due - now for due in self._due.values() if due > now), default=None)
+        due = self._warnings.next_at(now)
+        return None if due is None else due - now
 
     def _lasting_by_group(
         self, world: World, groups: Iterable[CarpGroup], now: float
@@ -63,10 +64,10 @@ class ServiceRisks:
             if (master := group.status.master.node if group.status.master else "")
             if (cause := unheard_members(group.status.raw).get(master))
         ]
-        self._due = {key: self._due.get(key, now + _DEBOUNCE_S) for key in keys}
+        self._warnings = self._warnings.next_round()
         messages = defaultdict(list)
-        for (node, group, message), due in self._due.items():
-            if due <= now:
+        for node, group, message in dict.fromkeys(keys):
+            if self._warnings.has_lasted((node, group, message), _DEBOUNCE_S, now):
                 for name in [group] if group else world.carp_nodes[node].spec_groups:
                     messages[name].append(f"{node}: {message}")
         return {

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from carp_common.debouncer import Debouncer
 from carp_operator.api.conditions import storable_text
 from carp_operator.api.group import CarpGroup, format_time
 from carp_operator.api.names import (
@@ -45,8 +46,7 @@ class SpreadConditions:
     """Plans the conditions, and delays failures that may be only a handover in progress."""
 
     def __init__(self) -> None:
-        self._held_until: dict[str, float] = {}
-        """For each Service whose new condition is being delayed, when the delay ends."""
+        self._delayed = Debouncer()
 
     def plan(
         self,
@@ -61,8 +61,7 @@ class SpreadConditions:
         ``wishes`` says which addresses should be spread. ``running`` maps each address to the group
         that runs with it.
         """
-        held_until = self._held_until
-        self._held_until = {}
+        self._delayed = self._delayed.next_round()
         writes = []
         for service in services:
             before = service.spread_condition
@@ -72,18 +71,17 @@ class SpreadConditions:
                     writes.append(SpreadWrite(service, None))
                 continue
             condition = _condition(spread, before, now)
-            until = held_until.get(service.key, now + _DEBOUNCE_S)
             if condition.items() <= before.items():
                 continue
-            if now < until and _may_be_transient(spread, before):
-                self._held_until[service.key] = until
-            else:
+            is_certain = not _may_be_transient(spread, before)
+            if is_certain or self._delayed.has_lasted(service.key, _DEBOUNCE_S, now):
+                self._delayed.forget(service.key)
                 writes.append(SpreadWrite(service, condition))
         return writes
 
     def again_in_s(self, now: float) -> float | None:
         """Return the delay until a postponed write is due, or None if there is none."""
-        return min(self._held_until.values()) - now if self._held_until else None
+        return min((due - now for due in self._delayed.deadlines.values()), default=None)
 
 
 def _evaluate(

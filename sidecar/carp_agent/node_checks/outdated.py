@@ -15,11 +15,11 @@ other nodes need to notice the same thing::
     |------------ 15 s: the master steps back       |------------ 20 s: backups step forward
 """
 
-import math
 from collections.abc import Collection
 from typing import NamedTuple
 
 from carp_agent.kube.api_probe import PERIOD_S
+from carp_common.debouncer import Debouncer
 from carp_common.outdated import DEMOTION_NAME, SERVICE_CHECKS
 from carp_common.status.sidecar import GroupStatus
 
@@ -58,7 +58,7 @@ class OutdatedGroups:
 
     def __init__(self) -> None:
         self._of_services = set[str]()
-        self._unwritten_since: dict[str, float] = {}
+        self._unwritten = Debouncer()
         self._outdated_at: dict[str, float] = {}
 
     def decide(
@@ -87,7 +87,10 @@ class OutdatedGroups:
         }
         if is_deleted:
             unwritten = self._of_services.union(unwritten)
-        self._unwritten_since = {name: self._unwritten_since.get(name, now) for name in unwritten}
+        self._unwritten = self._unwritten.next_round()
+        long_unwritten = {
+            name for name in unwritten if self._unwritten.has_lasted(name, _MASTER_UNWRITTEN_S, now)
+        }
         outdated_before = self._outdated_at
         self._outdated_at = {}
         demoted = set()
@@ -100,9 +103,9 @@ class OutdatedGroups:
                 wait_s = 0.0 if group.is_master else _BACKUP_RECOVERY_S
                 steps_back = not is_current or now - outdated_at < wait_s
             else:
-                unwritten_s = now - self._unwritten_since.get(name, math.inf)
-                needs_api = name in self._of_services
-                steps_back = _has_waited(group, silent_s if needs_api else 0.0, unwritten_s)
+                limit_s = MASTER_SILENCE_S if group.is_master else _BACKUP_SILENCE_S
+                lacks_api = name in self._of_services and silent_s >= limit_s
+                steps_back = lacks_api or name in (long_unwritten if group.is_master else unwritten)
             if steps_back:
                 demoted.add(name)
         return frozenset(demoted)
@@ -111,9 +114,3 @@ class OutdatedGroups:
         if service_addresses:
             return any(address in service_addresses for address in group.addresses)
         return group.checks_kube_proxy or group.name in self._of_services
-
-
-def _has_waited(group: Group, silent_s: float, unwritten_s: float) -> bool:
-    if group.is_master:
-        return silent_s >= MASTER_SILENCE_S or unwritten_s >= _MASTER_UNWRITTEN_S
-    return silent_s >= _BACKUP_SILENCE_S or unwritten_s >= 0
