@@ -28,6 +28,7 @@ lists the parts that do the rest.
 
 import math
 from collections.abc import Callable, Sequence
+from ipaddress import IPv4Address, IPv6Address
 from operator import attrgetter
 from typing import Any
 
@@ -56,9 +57,10 @@ from carp_protocol.election.member import Member
 from carp_protocol.election.overlap import Overlap
 from carp_protocol.election.preemption import PreemptionHoldOff
 from carp_protocol.election.readiness import ReadinessExchange
-from carp_protocol.election.rules import Demotions, is_valid_transition, next_state
+from carp_protocol.election.rules import Demotions, is_valid_transition, next_state, own_rank
 from carp_protocol.election.schedule import TakeoverSchedule
 from carp_protocol.election.search import MasterSearch
+from carp_protocol.election.sync_group import UNABLE_DEMOTION
 from carp_protocol.election.timing import HANDOVER_LIMIT_S, PARKED_S
 from carp_protocol.election.verification import Verifier
 from carp_protocol.errors import BadPacket
@@ -106,6 +108,8 @@ class Engine:
     The engine never blocks and is not thread-safe. ``now`` is always a reading of a monotonic clock
     in seconds. ``random_bits(n)`` returns n random bits, and should come from the operating system
     except in tests.
+
+    Change the engine only through its methods, and treat its attributes as read-only.
     """
 
     config: GroupConfig = _kept_in("_member", "config")
@@ -120,7 +124,7 @@ class Engine:
     restraint: PreemptionHoldOff = hold_off
     """Another name for ``hold_off``, which earlier releases used."""
     hold: ResetHold = _kept_in("_member", "hold")
-    """Tell it when this master has contact with its network. ``hold_ends_at`` has its result."""
+    """The state of this master's hold. ``hold_ends_at`` has its result."""
     strict: StrictCodec | None = _kept_in("_member", "strict")
     """The codec of a Strict group, which also knows the peers. None in Compatible mode."""
     rival: MasterSeen | None = _kept_in("_overlap", "rival")
@@ -131,9 +135,15 @@ class Engine:
     """The IP addresses from which this member sends. They break ties in Compatible mode."""
 
     def __init__(
-        self, config: GroupConfig, identity: Identity, random_bits: Callable[[int], int]
+        self,
+        config: GroupConfig,
+        identity: Identity,
+        random_bits: Callable[[int], int],
+        *,
+        now: float = 0.0,
     ) -> None:
         self._member = Member(config, identity, random_bits)
+        self._member.since = now
         self._advertiser = Advertiser(self._member)
         self._overlap = Overlap(self._member, self._advertiser)
         self._schedule = TakeoverSchedule(self._member)
@@ -191,7 +201,7 @@ class Engine:
         member = self._member
         if member.state is State.INIT:
             return
-        self._step_down_if_stalled(now)
+        self.step_down_if_stalled(now)
         try:
             # Unicast peers may be behind a router, so the TTL of their adverts proves nothing.
             is_multicast = not member.config.peers.addresses
@@ -240,7 +250,7 @@ class Engine:
         """
         if self._member.state is State.MASTER and self._advertiser.is_stalled(now):
             self._advertiser.send_bow_out(now, 0)
-            self._step_down_if_stalled(now)
+            self.step_down_if_stalled(now)
 
     def is_signed_untrusted(self, data: bytes, source: str, destination: str) -> bool:
         """Return whether the packet was signed with one of the group's keys.
@@ -304,6 +314,18 @@ class Engine:
         if self._member.sends_claim:
             self._member.claim.client_seen(now)
 
+    def note_contact(self, since: float) -> None:
+        """Note that other hosts have reached this master since then, so it is not cut off."""
+        self._member.hold.note_contact(since)
+
+    def allow_hold(self, is_possible: bool) -> None:
+        """Set whether this host can drop resets, without which there is no hold."""
+        self._member.hold.is_possible = is_possible
+
+    def end_hold(self) -> None:
+        """Stop holding, because the former master has given its connections up."""
+        self._member.hold.end()
+
     def hold_ends_at(self, now: float) -> float | None:
         """Return until when this master must not reset connections that it does not know.
 
@@ -312,7 +334,7 @@ class Engine:
         return self._member.hold_ends_at(now)
 
     def expire_hold(self, now: float) -> None:
-        """Forget a hold that is over. Call this after a change to ``hold``."""
+        """Forget a hold that is over. Call this after ``allow_hold`` and ``note_contact``."""
         self._member.expire_hold(now)
 
     @property
@@ -366,6 +388,38 @@ class Engine:
         if member.strict:
             member.packets.append(member.strict.question(member.rank, now))
 
+    def sign_solicitation(self, now: float) -> bytes:
+        """As a Strict member, return a solicitation that the caller sends on another path."""
+        assert self._member.strict
+        return self._member.strict.question(self._member.rank, now)
+
+    def object_to(self, address: IPv4Address | IPv6Address | None) -> None:
+        """Say in each Strict packet that this virtual IP is the host's own. None withdraws that."""
+        if self._member.strict:
+            self._member.strict.own_address = address
+
+    def sign_objection(self, now: float) -> bytes:
+        """Return a solicitation of a Strict member that objects, and so is out of the election."""
+        assert self._member.strict
+        return self._member.strict.question(self._objector_rank, now)
+
+    def answer_with_objection(self, data: bytes, origin: Origin, now: float) -> list[bytes]:
+        """Return the replies of an objecting Strict member to a packet. Raises BadPacket.
+
+        The reply to a challenge proves that the objection is not a replay. A member that is
+        starting gets a challenge, from which it learns of the objection before it takes over.
+        """
+        strict = self._member.strict
+        assert strict
+        message = strict.receive_untrusted(data, origin, now)
+        replies = []
+        if message.challenge:
+            replies += strict.reply(self._objector_rank, message, None, now)
+        # Without a ``peer_id``, a solicitation is for all members, as when its sender starts.
+        if message.kind is Kind.SOLICIT and not message.peer_id:
+            replies += strict.challenge(self._objector_rank, message, now)
+        return replies
+
     def yield_to(self, owner: str, now: float) -> None:
         """Step down for the host with the MAC ``owner``, for as long as a parking can last.
 
@@ -389,20 +443,35 @@ class Engine:
 
         A master that has been paused for too long steps down instead.
         """
-        self._step_down_if_stalled(now)
+        self.step_down_if_stalled(now)
         if self._member.state is State.MASTER:
             self._member.effects.append(TakeAddresses())
 
-    def lease_ends_at(self, now: float) -> float | None:
-        """Return when the fence blocks the addresses, unless this member advertises first.
+    def step_down_if_stalled(self, now: float) -> None:
+        """Step down if this master has not advertised for too long to simply continue."""
+        if self._advertiser.is_stalled(now):
+            silent_s = now - self._advertiser.advertised_at
+            self._absence.interrupt(now)
+            self.was_asked = False
+            self._change_state(Reason.STALLED, now)
+            pause = f"this host sent no advert for {silent_s:.1f} s, which is too long to continue"
+            self._member.effects.append(ReportProblem(f"{pause}; {PAUSE_CAUSES}"))
 
-        The result is None if the member does not have the addresses, or has just stepped down
-        because it was paused.
+    @property
+    def lease_deadline(self) -> float | None:
+        """When the fence blocks the addresses, unless this member advertises first.
+
+        None if the member does not have the addresses. Call ``step_down_if_stalled`` before you
+        renew a lease, because the process may have been paused.
         """
-        self._step_down_if_stalled(now)
         if not self._member.state.holds_addresses:
             return None
         return self._advertiser.advertised_at + self._member.timing.lease_s(self._member.state)
+
+    def lease_ends_at(self, now: float) -> float | None:
+        """Call ``step_down_if_stalled`` and return ``lease_deadline``, as earlier releases did."""
+        self.step_down_if_stalled(now)
+        return self.lease_deadline
 
     def call_backups(self, now: float) -> None:
         """As a Strict master, ask which backups could take over.
@@ -426,7 +495,7 @@ class Engine:
         leave, but be demoted by this amount. Then only members that would take over from the
         demoted master prepare.
         """
-        self._step_down_if_stalled(now)
+        self.step_down_if_stalled(now)
         self._readiness.start(now, successor_id, demotion)
 
     def prepared(self, *, ready: bool) -> None:
@@ -439,7 +508,7 @@ class Engine:
         Returns False if this member is not master. The member takes the addresses back from a
         successor that is less able to serve. With ``force``, it waits for 30 s before it does so.
         """
-        self._step_down_if_stalled(now)
+        self.step_down_if_stalled(now)
         if self._member.state is not State.MASTER:
             return False
         self._member.hold_off.hand_over(now, force=force)
@@ -460,6 +529,26 @@ class Engine:
         """Set whether any group of the sync group has a hook, so that none returns alone."""
         self._member.is_synced_with_hook = has_hook
 
+    def share_flapping(self, until: float) -> None:
+        """Count this group as flapping until then, because a group of its sync group is."""
+        self._member.hold_off.note_flapping(until)
+
+    def follow_first_group(self, *, is_elsewhere: bool) -> None:
+        """Set whether another host has the first group of the sync group."""
+        self._member.hold_off.follow_first_group(is_elsewhere=is_elsewhere)
+
+    def await_mac(self, until: float) -> None:
+        """Give the master until then to change its MAC, before this member preempts it."""
+        self._member.hold_off.await_mac(until)
+
+    def forgive_refusal(self) -> None:
+        """End the back-off that ``addresses_failed`` has begun."""
+        self._member.hold_off.forgive_refusal()
+
+    def resume_preemption(self) -> None:
+        """Preempt as configured again after a handover, a refusal or an overload."""
+        self._member.hold_off.lift()
+
     def set_doubt(self, doubt: int, now: float) -> None:
         """Set by how much this member may turn out to be demoted after an interruption.
 
@@ -473,6 +562,20 @@ class Engine:
         hold_off.waits_for_checks = doubt > 0
         if self._member.state is State.BACKUP:
             self._follower.reconsider(now)
+
+    def use_sources(self, sources: Sequence[str]) -> None:
+        """Set the IP addresses from which this member sends."""
+        self._overlap.sources = sources
+
+    def use_mac(self, mac: bytes) -> None:
+        """Put the MAC that this host has on the clients' network into its Strict packets."""
+        if self._member.strict:
+            self._member.strict.mac = mac
+
+    def use_generation(self, generation: int) -> None:
+        """Put the version number of the configuration into this member's Strict packets."""
+        if self._member.strict:
+            self._member.strict.generation = generation
 
     def use_sender_id(self, sender_id: int) -> None:
         """Continue under another sender ID, which the other members verify like a new member."""
@@ -491,7 +594,7 @@ class Engine:
         that leaves because it is ``UNREACHABLE`` is only interrupted, as by a lost carrier.
         """
         member = self._member
-        self._step_down_if_stalled(now)
+        self.step_down_if_stalled(now)
         member.expire_hold(now)
         could_be_master = member.may_be_master
         if member.demotions.set(name, amount, fitness):
@@ -506,7 +609,7 @@ class Engine:
 
         The VHID, the interface and the mode cannot be changed this way.
         """
-        self._step_down_if_stalled(now)
+        self.step_down_if_stalled(now)
         self._member.expire_hold(now)
         could_be_master = self._member.may_be_master
         self._member.reconfigure(config, now)
@@ -517,7 +620,7 @@ class Engine:
 
         A master first hands the addresses over. ``closed`` becomes true when the member has left.
         """
-        self._step_down_if_stalled(now)
+        self.step_down_if_stalled(now)
         self._is_closing = True
         if self._member.state is State.MASTER:
             self._bow_out(Reason.CLOSED, now, successor_id)
@@ -528,7 +631,7 @@ class Engine:
         """Run all timers that are due. ``now`` must not be earlier than ``next_timer()``."""
         # Several timers may be due, and one step may cancel or set the timers of later steps. Each
         # timer is therefore read only just before its step.
-        self._step_down_if_stalled(now)
+        self.step_down_if_stalled(now)
         if self._was_paused(now):
             self._schedule.note_pause(now)
         if self._member.state is State.BACKUP:
@@ -597,6 +700,10 @@ class Engine:
         """Whether the member has left the election after ``close()``."""
         return self._is_closing and self._member.state is State.INIT
 
+    @property
+    def _objector_rank(self) -> Rank:
+        return own_rank(self._member.config, UNABLE_DEMOTION, 0)
+
     def _receive_advert(self, message: Message, origin: Origin, now: float) -> None:
         member = self._member
         self._search.found_master()
@@ -630,16 +737,6 @@ class Engine:
             member.packets.append(member.strict.question(member.rank, now, message))
         self._absence.give_way(now)
         self._change_state(Reason.BETTER_MASTER, now)
-
-    def _step_down_if_stalled(self, now: float) -> None:
-        """Step down if this master has not advertised for too long to simply continue."""
-        if self._advertiser.is_stalled(now):
-            silent_s = now - self._advertiser.advertised_at
-            self._absence.interrupt(now)
-            self.was_asked = False
-            self._change_state(Reason.STALLED, now)
-            pause = f"this host sent no advert for {silent_s:.1f} s, which is too long to continue"
-            self._member.effects.append(ReportProblem(f"{pause}; {PAUSE_CAUSES}"))
 
     def _rejoin(self, now: float) -> None:
         """Search for the master after a lost carrier, or listen for it."""

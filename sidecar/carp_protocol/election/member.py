@@ -1,4 +1,33 @@
-"""What all parts of an engine share: the member's state, its rank, and its pending output."""
+"""What all parts of an engine share: the member's state, its rank, and its pending output.
+
+Who may write what
+==================
+
+The *caller*, such as the daemon, changes an engine only through the methods of ``Engine``. It may
+read the attributes of the engine and of the objects in them, such as ``engine.hold.began_at``. The
+attributes have setters only for programs that were written for earlier releases.
+
+Each *part* of the engine writes its own fields, and calls the methods of other parts. All parts may
+read the whole ``Member``, but each field has few writers:
+
+    field                                    written by
+    state, reason, since                     Engine._change_state
+    config, demotions, is_fitness_ranked,    the method of Engine that receives the new value
+      is_synced_with_hook
+    rank, timing, may_be_master,             update_derived_settings, which has to follow each
+      uses_detector, unprobeable_sources       change of their inputs
+    master                                   Follower
+    returned_at                              Absence, through note_return
+    claim, hold, hold_off, provisional,      their own methods, which any part may call; only
+      codec, strict                            Engine passes settings from the caller into them
+    effects, packets                         any part appends, and only Engine removes
+
+A *query* changes nothing, even if it takes the time, so a request for the status cannot affect an
+election. Queries are all properties, and methods such as ``decision`` and ``hold_ends_at``. What
+the passing of time changes is done by *inputs*, such as ``handle_timer``, ``step_down_if_stalled``
+and ``expire_hold``. Signing a packet is an input too, because it can advance the replay counter.
+``Engine.lease_ends_at`` combines an input with a query, and remains only for earlier callers.
+"""
 
 import math
 from collections import deque

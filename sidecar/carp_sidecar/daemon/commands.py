@@ -102,7 +102,7 @@ class Commands:
         """Undo ``demote`` and ``resign``. Return an error message if that could not be saved."""
         for runner in self._select(group):
             self._store.state.demotions.pop(runner.config.name, None)
-            runner.engine.hold_off.lift()
+            runner.engine.resume_preemption()
             runner.demote(MANUAL, 0)
             runner.demote(RESIGNED, 0)
             # The user may have just repaired a sysctl, and the kernel does not notify us.

@@ -170,9 +170,9 @@ class SyncGroups:
         for runner in runners:
             runner.engine.count_fitness(are_all_strict)
             runner.engine.share_hook(has_hook)
-            runner.engine.hold_off.note_flapping(flapping_until)
+            runner.engine.share_flapping(flapping_until)
             is_elsewhere = runner is not runners[0] and not states[0].is_master
-            runner.engine.hold_off.follow_first_group(is_elsewhere=is_elsewhere)
+            runner.engine.follow_first_group(is_elsewhere=is_elsewhere)
         amounts = sync_group.shared_demotions(states, interval_s, now)
         _apply_demotions(runners, amounts, shared_fitness(states))
         doubt = sum(runner.doubt for runner in runners)

@@ -95,7 +95,7 @@ class DirectPath:
         if engine.master or has_heard_rival or engine.state is State.INIT or not engine.strict:
             return
         if self._has_advert_link or self._is_multicast:
-            question = engine.strict.question(engine.rank, self._group.now())
+            question = engine.sign_solicitation(self._group.now())
             self._send_frame(question, str(self._group.config.addresses[0]), self._master_mac)
 
     def look_for_rivals(self) -> None:
@@ -111,7 +111,7 @@ class DirectPath:
         if not (was_deaf or engine.hold_ends_at(now)):
             return
         if self._has_advert_link or self._is_multicast:
-            question = engine.strict.question(engine.rank, now)
+            question = engine.sign_solicitation(now)
             members = [peer.source for peer in engine.strict.peers.values() if peer.knows_hold]
             for source in members[:_MAX_PEERS]:
                 self._send_one(question, source, self._master_mac)

@@ -39,9 +39,9 @@ class HoldKeeper:
         """Call this after each input to the election, and before the addresses are added."""
         group = self._group
         engine = group.engine
-        engine.hold.is_possible = not group.services.fence.problem
+        engine.allow_hold(not group.services.fence.problem)
         if self.ends_at is not None and group.services.turnout(group.config.name).has_given_up:
-            engine.hold.end()
+            engine.end_hold()
         if engine.hold.lacks_contact and group.ownership.state is AddressState.HELD:
             self._look_for_contact(now)
         else:
@@ -117,7 +117,7 @@ class HoldKeeper:
         group = self._group
         hold = group.engine.hold
         if (since := group.services.turnout(group.config.name).contact_since) is not None:
-            hold.note_contact(since)
+            group.engine.note_contact(since)
         interface = self._sender.interface
         if not (interface and group.wanted):
             return
@@ -132,4 +132,4 @@ class HoldKeeper:
         polled_at, last_count = self._last_poll
         self._last_poll = now, count
         if count > last_count:
-            hold.note_contact(polled_at)
+            group.engine.note_contact(polled_at)

@@ -54,7 +54,8 @@ class Lease:
         """
         group = self._group
         now = group.now()
-        ends_at = group.engine.lease_ends_at(now)
+        group.engine.step_down_if_stalled(now)
+        ends_at = group.engine.lease_deadline
         if ends_at in (None, self._renewed_until):
             return
         self._renewed_until = ends_at
@@ -73,8 +74,8 @@ class Lease:
         group = self._group
         if not group.engine.state.holds_addresses or now < self._next_renewal_at:
             return ()
-        # The master's advert was late, so the engine has just stepped down.
-        if group.engine.lease_ends_at(now) is None:
+        group.engine.step_down_if_stalled(now)
+        if group.engine.lease_deadline is None:
             group.process()
             return ()
         if group.ownership.is_silent or group.engine.state is State.HANDOVER or not group.plan:

@@ -17,11 +17,8 @@ Two kinds of packets carry the objection: *solicitations*, which ask whether the
 import contextlib
 from ipaddress import IPv4Address, IPv6Address
 
-from carp_protocol.election.rules import own_rank
-from carp_protocol.election.sync_group import UNABLE_DEMOTION
 from carp_protocol.errors import BadPacket
-from carp_protocol.packets.messages import Kind, Origin
-from carp_protocol.rank import Rank
+from carp_protocol.packets.messages import Origin
 from carp_sidecar.group.desired import OwnAddress
 from carp_sidecar.group.sender import Sender
 from carp_sidecar.group.state import GroupState
@@ -46,14 +43,14 @@ class OwnAddressGuard:
         """The virtual IPs that other members have as their own address."""
         self._group = group
         self._sender = wire
-        self._strict = group.engine.strict
+        self._engine = group.engine
         self._own_address: OwnAddress | None = None
 
     def make(self, own: OwnAddress | None) -> None:
         """Make an objection for the address ``own``, or withdraw the objection if that is None."""
-        if own == self._own_address or not self._strict:
+        if own == self._own_address or not self._engine.strict:
             return
-        self._strict.own_address = own.address if own else None
+        self._engine.object_to(own.address if own else None)
         # If we were objecting, tell the others of the change at once. Otherwise they would keep the
         # old objection until it expires.
         self.repeat()
@@ -71,39 +68,25 @@ class OwnAddressGuard:
 
     def repeat(self) -> None:
         """Send the objection again, if this member has one."""
-        if self._own_address and self._strict:
-            self._sender.send([self._strict.question(self._rank(), self._group.now())])
+        if self._own_address:
+            self._sender.send([self._engine.sign_objection(self._group.now())])
 
     def receive_packet(self, payload: bytes, origin: Origin) -> None:
-        """Reply to another member's packet while this member objects.
-
-        If the other member challenges us, our reply proves that the objection is not a replay. If
-        it is starting, we send it a challenge of our own. That packet carries the objection, so the
-        member learns of it before taking over.
-        """
-        if not (self._own_address and self._strict):
+        """Reply to another member's packet while this member objects."""
+        if not self._own_address:
             return
-        now = self._group.now()
         with contextlib.suppress(BadPacket):
-            # This verifies the signature and decodes the packet, or raises BadPacket.
-            message = self._strict.receive_untrusted(payload, origin, now)
-            if message.challenge:
-                self._sender.send(self._strict.reply(self._rank(), message, None, now))
-            # Without a ``peer_id``, a solicitation is for all members, as when its sender starts.
-            if message.kind is Kind.SOLICIT and not message.peer_id:
-                self._sender.send(self._strict.challenge(self._rank(), message, now))
+            if replies := self._engine.answer_with_objection(payload, origin, self._group.now()):
+                self._sender.send(replies)
 
     def review(self) -> bool:
         """Update ``taken``, and return whether it has changed."""
-        if not self._strict or not (self._strict.objections or self.taken):
+        strict = self._engine.strict
+        if not strict or not (strict.objections or self.taken):
             return False
         previous = self.taken
         oldest = self._group.now() - _OBJECTION_LIFETIME_S
         self.taken = frozenset(
-            address for address, seen_at in self._strict.objections.values() if seen_at > oldest
+            address for address, seen_at in strict.objections.values() if seen_at > oldest
         )
         return self.taken != previous
-
-    def _rank(self) -> Rank:
-        # This member cannot serve, so it reports the highest demotion (penalty in the election).
-        return own_rank(self._group.config, UNABLE_DEMOTION, 0)

@@ -409,7 +409,7 @@ class Placement:
         """Let the member preempt again, unless some program removes its device again and again."""
         earlier, latest = self._device_lost_at
         if earlier + _REPEATED_LOSS_S < latest:
-            self._group.engine.hold_off.forgive_refusal()
+            self._group.engine.forgive_refusal()
 
     # ---- choosing the MAC, if mac_address is Auto ------------------------------------------------
 
@@ -478,7 +478,7 @@ class Placement:
         if result.fallback_reason == UNVERIFIED:
             # The master may still change its MAC. This member must see the change before it
             # preempts.
-            group.engine.hold_off.await_mac(group.now() + _MAC_SWITCH_S)
+            group.engine.await_mac(group.now() + _MAC_SWITCH_S)
         choice.current = result
         self.reconcile()
 

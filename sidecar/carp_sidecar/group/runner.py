@@ -90,8 +90,7 @@ class GroupRunner:
         self._now = services.loop.time
         self._synced_identity = identity.for_synced_group(config.name)
         own = self._synced_identity if config.sync_group else identity.for_group(config.name)
-        self.engine = Engine(config, own, secrets.randbits)
-        self.engine.since = self._now()
+        self.engine = Engine(config, own, secrets.randbits, now=self._now())
         for name, amount in demotions.items():
             self.engine.set_demotion(name, amount, self.engine.since)
         self.ownership = Ownership(self.engine)
@@ -225,7 +224,7 @@ class GroupRunner:
         self._last_sync_state = ()
         if not config.sync_group:
             self.engine.set_demotion(SHARED_DEMOTION_NAME, 0, self._now())
-            self.engine.hold_off.follow_first_group(is_elsewhere=False)
+            self.engine.follow_first_group(is_elsewhere=False)
             self._sync_group_doubt = 0
         self.health.update(config.health_checks)
         self._apply_health()
@@ -243,8 +242,7 @@ class GroupRunner:
 
     def use_generation(self, generation: int) -> None:
         """Put the configuration's version number into adverts, so that peers can compare it."""
-        if self.engine.strict:
-            self.engine.strict.generation = generation
+        self.engine.use_generation(generation)
 
     @contained
     def demote(self, name: str, amount: int | None, fitness: Fitness = Fitness.ABLE) -> None:
@@ -536,7 +534,7 @@ class GroupRunner:
     @contained
     def share_contact(self) -> None:
         """Handle the news from the sync group that this host was not cut off at its takeover."""
-        self.engine.hold.note_contact(self.engine.since)
+        self.engine.note_contact(self.engine.since)
         self._process()
 
     def _count_clients(self) -> None:

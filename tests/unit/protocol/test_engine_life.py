@@ -82,6 +82,7 @@ def test_a_stalled_master_steps_down_before_it_sends_anything(mode: Mode) -> Non
         "handover": lambda member: member.engine.handover(member.now),
         "close": lambda member: member.engine.close(member.now),
         "lost": lambda member: member.engine.addresses_lost(member.now),
+        "check": lambda member: member.engine.step_down_if_stalled(member.now),
         "lease": lambda member: member.engine.lease_ends_at(member.now),
     }
     for name, give in inputs.items():

@@ -1,0 +1,71 @@
+"""Checks the rules at the head of ``election/member.py``, which say who may change an engine."""
+
+import ast
+import hmac
+import io
+import pickle
+import re
+from pathlib import Path
+
+import pytest
+
+from carp_protocol.election.engine import Engine
+from carp_protocol.settings.config import Mode
+from simulation.members import Member
+
+SOURCES = Path(__file__).parents[3] / "sidecar"
+QUERIES = ("decision", "damping_pause_s", "has_open_offer", "hold_ends_at", "provisional_s", "would_yield")
+QUERIES_OF_PARTS = ("items", "values", "fitness_of", "describe", "lower", "peer_at")
+
+
+def snapshot(engine):
+    """Return the whole state of an engine as bytes."""
+    output = io.BytesIO()
+    pickler = pickle.Pickler(output)
+    pickler.dispatch_table = {hmac.HMAC: lambda signer: (bytes, (signer.digest(),))}
+    pickler.dump(engine)
+    return output.getvalue()
+
+
+def changes_from_outside(source):
+    """Return the assignments to an engine or its parts, and the calls on its parts that are not known as queries."""
+    nodes = list(ast.walk(ast.parse(source)))
+    aliases = [
+        re.escape(ast.unparse(node.targets[0]))
+        for node in nodes
+        if isinstance(node, ast.Assign) and re.fullmatch(r"[\w.]*engine\.\w+", ast.unparse(node.value))
+    ]
+    part = "|".join([r"[\w.\[\]]*engine\.\w+", *aliases])
+    stores = [ast.unparse(node) for node in nodes if isinstance(getattr(node, "ctx", None), ast.Store)]
+    calls = [ast.unparse(node.func) for node in nodes if isinstance(node, ast.Call)]
+    return [name for name in stores if re.match(rf".*engine\.|({part})[.\[]", name)] + [
+        name for name in calls if re.match(rf"({part})\.", name) and name.split(".")[-1] not in QUERIES_OF_PARTS
+    ]
+
+
+@pytest.mark.parametrize(
+    "source", ["self.engine.since = 0", "group.engine.hold_off.lift()", "hold = engine.hold; hold.is_possible = True"]
+)
+def test_a_change_from_outside_is_found(source):
+    assert changes_from_outside(source)
+
+
+def test_the_daemon_changes_the_engine_only_through_its_methods():
+    paths = [*SOURCES.glob("carp_sidecar/**/*.py"), SOURCES / "carp_protocol/election/ownership.py"]
+    users = {path: source for path in paths if "engine." in (source := path.read_text())}
+    assert [(path.name, change) for path, source in users.items() for change in changes_from_outside(source)] == []
+
+
+@pytest.mark.parametrize("mode", Mode)
+@pytest.mark.parametrize("pause_s", [0, 100])
+def test_a_query_changes_nothing(mode, pause_s):
+    master = Member.make(mode=mode).become_master()
+    engine = master.engine
+    before = snapshot(engine)
+    for name in QUERIES:
+        getattr(engine, name)(master.now + pause_s)
+    for name, attribute in vars(Engine).items():
+        if isinstance(attribute, property):
+            getattr(engine, name)
+    engine.next_timer()
+    assert snapshot(engine) == before
