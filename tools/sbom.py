@@ -11,9 +11,9 @@ import re
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 from urllib.parse import quote
 
+from carp_common.json_types import Json
 from carp_sidecar import __version__
 from tools.image import ROOT
 from tools.image_root import ImageRoot
@@ -21,8 +21,6 @@ from tools.image_root import ImageRoot
 INSTALLED = "install ok installed"
 MAX_LICENSE_NAME = 60
 """A longer License field contains the text of the license instead of its name."""
-
-Json = dict[str, Any]
 
 
 def bill_of_materials(root: Path, lock: str) -> Json:
