@@ -20,6 +20,7 @@ from carp_agent.errors import BadResponse, SidecarGone, SidecarRefused
 from carp_agent.sealed_keys import KeyChain
 from carp_common.status.sidecar import ConfigStatus
 from carp_common.times import read_time
+from carp_protocol.errors import group_place
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +63,7 @@ class Configurator:
         document, refused = render_untrusted(node, keys, self._settings)
         if refused:
             keep_entries(document, refused, old_content)
-        problems = tuple(f"group[{name}]: {reason}" for name, reason in refused.items())
+        problems = tuple(f"{group_place(name)}: {reason}" for name, reason in refused.items())
         new_content = encode(document)
         has_changed = new_content != old_content
         if has_changed:

@@ -2,6 +2,8 @@
 
 from dataclasses import dataclass
 
+_GROUP_PREFIX = "group["
+
 
 class CarpError(Exception):
     """The base class of all exceptions that this package raises on purpose."""
@@ -29,6 +31,21 @@ class Problem:
 
     def __str__(self) -> str:
         return f"{self.place}: {self.message}" if self.place else self.message
+
+
+def group_place(name_or_index: object) -> str:
+    """Return the place of a group. In the agent's configuration, groups go by their names."""
+    return f"{_GROUP_PREFIX}{name_or_index}]"
+
+
+def group_of_problem(problem: str) -> str | None:
+    """Return the group in the place of a formatted ``Problem``, or None if it has none.
+
+    Statuses carry problems as ``place: message``, so other releases rely on the form of the place.
+    """
+    if not problem.startswith(_GROUP_PREFIX):
+        return None
+    return problem.removeprefix(_GROUP_PREFIX).partition("]")[0]
 
 
 class ConfigError(CarpError):

@@ -27,6 +27,7 @@ from carp_common.status.fields import PARSE_ERRORS
 from carp_common.status.group_report import GroupReport, read_group_report
 from carp_common.status.node import NODE_STATUS
 from carp_common.status.reader import Reader
+from carp_protocol.errors import group_of_problem
 
 from .errors import BadObject
 from .group import parse_time
@@ -188,7 +189,7 @@ class CarpNode:
         The error can be in the group's own entry, or in the configuration as a whole.
         """
         for problem in self.problems:
-            if problem.startswith(f"group[{group}]") or not problem.startswith("group["):
+            if group_of_problem(problem) in (group, None):
                 return problem
         return ""
 

@@ -29,6 +29,7 @@ from carp_operator.api.service import Service
 from carp_operator.groups.avoided_hosts import find_avoided
 from carp_operator.groups.masters import find_masters
 from carp_operator.groups.node_warnings import NodeWarning, warnings_of
+from carp_protocol.errors import group_of_problem
 
 from .pending_services import NO_POOL, is_unclaimed
 from .snapshot import GroupSnapshot, MemberSnapshot, Snapshot
@@ -522,8 +523,8 @@ def _member_nodes(groups: Iterable[GroupSnapshot], snapshot: Snapshot) -> dict[s
 
 def _concerns(problem: str, groups: Iterable[str]) -> bool:
     """Whether a node's problem concerns the whole node or one of ``groups`` (all, if empty)."""
-    prefixes = tuple(f"group[{name}]" for name in groups)
-    return not prefixes or problem.startswith(prefixes) or not problem.startswith("group[")
+    names = tuple(groups)
+    return not names or group_of_problem(problem) in (*names, None)
 
 
 def _node_findings(

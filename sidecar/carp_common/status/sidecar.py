@@ -10,6 +10,9 @@ from typing import Literal, NotRequired, TypedDict
 
 InterfaceState = Literal["up", "down", "missing"]
 
+MASTER_WITHOUT_ADDRESS = "the master has no address of its own"
+"""Why there is no client list in a VLAN without host addresses. That is a choice and no fault."""
+
 
 class DemotionReason(TypedDict):
     """One cause of a demotion. An ``amount`` of None excludes the member from the election."""

@@ -21,7 +21,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-from carp_protocol.errors import Problem
+from carp_protocol.errors import Problem, group_place
 from carp_protocol.settings.config import Exec, GroupConfig, SidecarConfig
 from carp_protocol.settings.document import Fields, Problems, is_name
 from carp_protocol.settings.reader import LoadKey, find_clashes, read_group, read_settings
@@ -117,7 +117,7 @@ def _read_entry(
 ) -> GroupConfig:
     """Read one group, leaving out unreadable health checks and programs that may not run."""
     name = table.get("name") if isinstance(table, Mapping) else None
-    place = f"group[{name if is_name(name) else index}]"
+    place = group_place(name if is_name(name) else index)
     group = read_group(Fields(table, place, problems), load_key)
     # ``read_group`` fills in placeholders for what it cannot read, such as a check of TCP port 1,
     # and those must not run. The checks count as one dispensable setting, so the group runs without
@@ -184,4 +184,4 @@ def _resolve_clashes(
         del accepted[name]
         refused[name] = running_by_name.get(name)
         effect = _effect_of_refusal(refused[name])
-        problems.add(f"group[{name}].{field}", f"{message}; the group {effect}")
+        problems.add(f"{group_place(name)}.{field}", f"{message}; the group {effect}")

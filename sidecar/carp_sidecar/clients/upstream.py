@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Sequence
 
+from carp_common.status.sidecar import MASTER_WITHOUT_ADDRESS
 from carp_sidecar.clients.follower import Subscription
 from carp_sidecar.clients.member import Member, Role
 from carp_sidecar.clients.stream import Kind, Message
@@ -73,7 +74,7 @@ class Upstream:
             lacks_address = self.master and not self._member.endpoint(home_at(self.master))
             return (
                 "Missing",
-                "the master has no address of its own" if lacks_address else NO_MASTER,
+                MASTER_WITHOUT_ADDRESS if lacks_address else NO_MASTER,
             )
         if self.subscription.problem:
             return "Missing", self.subscription.problem

@@ -15,14 +15,12 @@ from prometheus_client.metrics_core import (
 )
 from prometheus_client.registry import Collector
 
-from carp_common.status.sidecar import GroupStatus, SidecarStatus
+from carp_common.status.sidecar import MASTER_WITHOUT_ADDRESS, GroupStatus, SidecarStatus
 from carp_protocol.effects import State
 from carp_sidecar.runtime.measurements import Measurements
 from carp_sidecar.runtime.old_names import OLD_METRICS
 
 _Samples = Iterable[tuple[tuple[str, ...], float]]
-_WITHOUT_ADDRESS = "the master has no address of its own"
-"""Why there is no client list in a VLAN without host addresses. That is a choice and no fault."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +49,7 @@ def _lacks_client_list(group: GroupStatus) -> bool:
         return False
     if clients["state"] == "Off":
         return bool(clients.get("unprotected"))
-    return bool(clients["state"] == "Missing" and clients["reason"] != _WITHOUT_ADDRESS)
+    return bool(clients["state"] == "Missing" and clients["reason"] != MASTER_WITHOUT_ADDRESS)
 
 
 _FAMILIES = (

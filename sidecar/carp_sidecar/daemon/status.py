@@ -26,6 +26,7 @@ from carp_common.status.sidecar import (
 )
 from carp_protocol.effects import State
 from carp_protocol.election.preemption import Suspension
+from carp_protocol.errors import group_of_problem
 from carp_protocol.fitness import Fitness
 from carp_protocol.interop import rank_warnings
 from carp_protocol.packets.messages import MasterSeen
@@ -113,9 +114,7 @@ def group_status(
     in_state_s = max(0.0, now - engine.since)
     held = held_addresses(snapshot, runner.plan) if runner.plan else frozenset()
     suspended = _preemption_suspended(runner, now)
-    # Each problem is a message that begins with a location in the configuration file. If the agent
-    # wrote that file, the location contains the group's name.
-    own_problems = [problem for problem in problems if problem.startswith(f"group[{config.name}]")]
+    own_problems = [problem for problem in problems if group_of_problem(problem) == config.name]
     warnings = _warnings(runner, held, now)
     warnings += [_Warning(problem, Code.REFUSED_ENTRY) for problem in own_problems]
     return {

@@ -1,9 +1,12 @@
 """The operator reads the codes of a report, and recognises only the messages of releases that have none."""
 
+from pathlib import Path
+
 import pytest
 
 from carp_operator.api.node import read_carp_node
 from carp_operator.groups.node_warnings import warnings_of
+from carp_protocol.errors import Problem, group_of_problem, group_place
 
 
 def risks(group=(), detour=()):
@@ -32,3 +35,30 @@ def test_the_codes_of_the_fence_and_the_detour_count():
     assert risks(detour={"reason": "it is away", "reasonCode": "NotRunning"}) == [True]
     assert risks(detour={"reason": "carp-detour hangs or does not run"}) == [True]
     assert risks(detour={"reason": "kube-proxy uses IPVS", "reasonCode": "Other"}) == []
+
+
+@pytest.mark.parametrize(
+    "writer, words",
+    [
+        ("carp_sidecar/daemon/status.py", "priority 0:"),
+        ("carp_sidecar/daemon/status.py", "as configured"),
+        ("carp_sidecar/daemon/status.py", "answers from the MAC of the interface"),
+        ("carp_sidecar/daemon/status.py", "this host is recovering"),
+        ("carp_sidecar/daemon/status.py", "the master cannot serve"),
+        ("carp_sidecar/clients/master.py", "no backup has the list"),
+        ("carp_sidecar/clients/upstream.py", "no master is known"),
+        ("carp_sidecar/clients/service.py", "it has not started yet"),
+        ("carp_agent/detour_status.py", "carp-detour hangs"),
+        ("carp_detour/kernel/proxy.py", "this node has no rules of kube-proxy"),
+        ("carp_detour/kernel/proxy.py", "Cilium runs without kube-proxy"),
+    ],
+)
+def test_the_messages_that_0_6_0_recognizes_by_their_first_words_still_begin_so(writer, words):
+    assert f'"{words}' in (Path(__file__).parents[3] / "sidecar" / writer).read_text()
+
+
+def test_a_problem_names_its_group_in_the_form_that_all_releases_read():
+    problem = str(Problem(f"{group_place('web')}.addresses[0]", "is taken"))
+    assert problem == "group[web].addresses[0]: is taken"
+    assert group_of_problem(problem) == "web"
+    assert group_of_problem("probe_port: is used by group[web]") is None
