@@ -55,7 +55,7 @@ from carp_common.status.detour import DetourFields
 from carp_common.times import write_time
 from carp_detour import STATUS_FILE
 from carp_detour.continuity import ProxyAbsence, deleted_hosts
-from carp_detour.kernel.proxy import check_proxy
+from carp_detour.kernel.proxy import REASON_CODES, check_proxy
 from carp_detour.kernel.uplink import own_subnets
 from carp_detour.liveness.hosts import RESET_AFTER_S
 from carp_detour.liveness.prober import HostProber
@@ -314,7 +314,7 @@ class DetourLoop:
             problems += status.pop("problems", ())
         if reason:
             status["reason"] = reason
-            status["reasonCode"] = Code.OTHER
+            status["reasonCode"] = REASON_CODES.get(reason, Code.OTHER)
         if self._without_rules:
             status[WITHOUT_RULES] = self._without_rules
         if any(problems):

@@ -8,14 +8,11 @@ never see the virtual IP. The packets of a program on the node itself always pas
 from collections.abc import Collection
 from enum import Enum, auto
 
+from carp_common.status.codes import Code
 from carp_operator.api.node import DetourReport
 from carp_operator.api.service import Service
 
 from .snapshot import Snapshot
-
-# These reasons of a detour have no code of their own, so we recognize them by their first words.
-_CILIUM_ALONE = "Cilium runs without kube-proxy"
-_IPVS = "kube-proxy uses IPVS"
 
 
 class ServiceProxy(Enum):
@@ -31,11 +28,11 @@ class ServiceProxy(Enum):
 
 def find_proxy(detours: Collection[DetourReport]) -> ServiceProxy:
     """Return the proxy of the cluster. Cilium counts even if only one node runs it."""
-    if any(detour.reason.startswith(_CILIUM_ALONE) for detour in detours):
+    if any(detour.code == Code.CILIUM_ALONE for detour in detours):
         return ServiceProxy.CILIUM
     if any(detour.cilium for detour in detours):
         return ServiceProxy.EITHER
-    if any(is_active(detour) or detour.reason.startswith(_IPVS) for detour in detours):
+    if any(is_active(detour) or detour.code == Code.IPVS for detour in detours):
         return ServiceProxy.KUBE_PROXY
     return ServiceProxy.UNKNOWN
 

@@ -18,6 +18,10 @@ class Code(StrEnum):
     """The client list lacks another member, which reports the cause itself."""
     NOT_RUNNING = "NotRunning"
     """The detour hangs or has exited."""
+    IPVS = "Ipvs"
+    """The detour is off, because kube-proxy uses IPVS."""
+    CILIUM_ALONE = "CiliumAlone"
+    """The detour is off, because Cilium has replaced kube-proxy."""
 
 
 _OLD_BEGINNINGS = {
@@ -33,12 +37,24 @@ _OLD_BEGINNINGS = {
     "carp-detour hangs": Code.NOT_RUNNING,
 }
 """How the messages of the releases up to 0.6.0 begin, which have no codes. Never add to this."""
+_OLD_PROXY_BEGINNINGS = {
+    "kube-proxy uses IPVS": Code.IPVS,
+    "Cilium runs without kube-proxy": Code.CILIUM_ALONE,
+}
+"""How the reasons of a detour begin that 0.7.0 reports as ``OTHER``."""
 
 
 def code_of(message: str, reported: str | None) -> str:
     """Return the code that was reported with a message, or else translate an old message."""
     old = (code for start, code in _OLD_BEGINNINGS.items() if message.startswith(start))
     return reported or next(old, Code.OTHER)
+
+
+def detour_code_of(reason: str, reported: str | None) -> str:
+    """Return the code that a detour reported with its reason, or else translate an old reason."""
+    code = code_of(reason, reported)
+    old = (new for start, new in _OLD_PROXY_BEGINNINGS.items() if reason.startswith(start))
+    return next(old, code) if code == Code.OTHER else code
 
 
 def lacks_processor_time(message: str, condition: str) -> bool:

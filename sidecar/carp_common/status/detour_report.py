@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from .codes import Code, code_of
+from .codes import Code, detour_code_of
 from .egress_report import EGRESS_REPORTS, EgressReport, read_egress_reports
 from .fields import (
     ADDRESS,
@@ -169,9 +169,14 @@ class DetourReport:
     """Empty while no Service has egress, and for a node of release 0.5.0."""
 
     @property
+    def code(self) -> str:
+        """The code of ``reason``, whichever release has reported it."""
+        return detour_code_of(self.reason, self.reason_code)
+
+    @property
     def hangs(self) -> bool:
         """Whether the detour is off because its process hangs or has exited."""
-        return code_of(self.reason, self.reason_code) == Code.NOT_RUNNING
+        return self.code == Code.NOT_RUNNING
 
 
 def _by_name(entries: _Entries, key: str, default: str = "") -> dict[str, str]:

@@ -15,8 +15,16 @@ from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.netlink import attributes
 from carp_common.kernel.nft_decoding import text
 from carp_common.kernel.nft_encoding import IPV4, IPV6, Table
+from carp_common.status.codes import Code
 
 _NEEDED = "the detour needs kube-proxy in the mode nftables or iptables"
+_IPVS = (
+    f"kube-proxy uses IPVS on this node; {_NEEDED}. "
+    "After a change of the mode, delete the device kube-ipvs0"
+)
+_CILIUM_ALONE = f"Cilium runs without kube-proxy on this node; {_NEEDED}"
+REASON_CODES = {_IPVS: Code.IPVS, _CILIUM_ALONE: Code.CILIUM_ALONE}
+"""The reasons of ``check_proxy`` that have a code of their own in the status."""
 _FAMILIES = {4: IPV4, 16: IPV6}
 _SERVICES_CHAIN = "KUBE-SERVICES"
 _SERVICES_NAME = b"KUBE-SERVICES\0"
@@ -46,15 +54,14 @@ def check_proxy(
     has_table = any(netfilter.finds(Table(one, "kube-proxy").find()) for one in families.values())
     # IPVS mode also creates the chain KUBE-SERVICES, so IPVS has to be ruled out first.
     if not has_table and _has_device("kube-ipvs0"):
-        leftover = "After a change of the mode, delete the device kube-ipvs0"
-        return ProxyState(f"kube-proxy uses IPVS on this node; {_NEEDED}. {leftover}")
+        return ProxyState(_IPVS)
     states = {length: _has_rules(netfilter, family) for length, family in families.items()}
     if any(states.values()):
         flushed = {length for length in address_lengths if states[length] is False}
         deleted = {one for one in address_lengths if one in own_lengths and not states[one]}
         return ProxyState(without_rules=tuple(sorted(flushed | deleted)))
     if runs_cilium():
-        return ProxyState(f"Cilium runs without kube-proxy on this node; {_NEEDED}", (*families,))
+        return ProxyState(_CILIUM_ALONE, (*families,))
     return ProxyState(f"this node has no rules of kube-proxy; {_NEEDED}", (*families,))
 
 

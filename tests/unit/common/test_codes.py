@@ -4,7 +4,9 @@ from pathlib import Path
 
 import pytest
 
+from carp_common.status.detour_report import DetourReport
 from carp_operator.api.node import read_carp_node
+from carp_operator.cli.service_proxy import ServiceProxy, find_proxy
 from carp_operator.groups.node_warnings import warnings_of
 from carp_protocol.errors import Problem, group_of_problem, group_place
 
@@ -62,3 +64,18 @@ def test_a_problem_names_its_group_in_the_form_that_all_releases_read():
     assert problem == "group[web].addresses[0]: is taken"
     assert group_of_problem(problem) == "web"
     assert group_of_problem("probe_port: is used by group[web]") is None
+
+
+@pytest.mark.parametrize(
+    "reason, code, proxy",
+    [
+        ("in other words", "CiliumAlone", ServiceProxy.CILIUM),
+        ("in other words", "Ipvs", ServiceProxy.KUBE_PROXY),
+        ("in other words", "Other", ServiceProxy.UNKNOWN),
+        ("Cilium runs without kube-proxy on this node", "Other", ServiceProxy.CILIUM),
+        ("kube-proxy uses IPVS on this node", "", ServiceProxy.KUBE_PROXY),
+        ("kube-proxy uses IPVS on this node", "OfALaterRelease", ServiceProxy.UNKNOWN),
+    ],
+)
+def test_the_code_of_a_detour_shows_the_proxy(reason, code, proxy):
+    assert find_proxy([DetourReport(reported=True, reason=reason, reason_code=code)]) is proxy
