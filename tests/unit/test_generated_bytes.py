@@ -36,9 +36,9 @@ ADDRESSES = packed("192.0.2.10"), packed("2001:db8::10")
 DIGESTS = {
     "fence, queries": "2b48e55b85a78779",
     "fence, removal": "b8c62e318f8c3aa5",
-    "client list": "3ea5cd6e58c62ef6",
+    "client list": "839ef18a742d085b",
     "portmap": "9c7b21e5171a1e04",
-    "ring": "48222aaf1c9c948a",
+    "ring": "26058425c458f7c2",
     "slots": "7347a4ba2926107e",
     "slots, by address": "732c99cd1966e945",
 }

@@ -129,6 +129,8 @@ def build(
     messages += _address_set(table, address_length, "known-losses", ring.known_losses)
     for lease in (LEASES[address_length], AWAITING[address_length]):
         messages += lease.create() + lease.grant([address_length])
+    # nft: meta l4proto != icmp ip saddr != 192.0.0.8 accept
+    messages.append(table.rule("called", probe_rules.is_no_probe(version), ip.ACCEPT))
     # nft: meta protocol != @lease accept
     messages.append(table.rule("called", LEASES[address_length].holds(inverted=True), ip.ACCEPT))
     messages += probe_rules.answer_probes(

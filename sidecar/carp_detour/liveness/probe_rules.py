@@ -105,6 +105,8 @@ def send_probes(
     sources = sorted(sources)
     yield table.set("stuck", ip.ETHER_TYPE, flags=nft.TIMEOUT | nft.DYNAMIC, size=16)
     yield from map(table.flush_chain, ("replied", "rehearsing", "calling"))
+    # nft: meta l4proto != icmp ip saddr != 192.0.0.8 accept
+    yield table.rule("calling", is_no_probe(ip.VERSIONS[address_length]), ip.ACCEPT)
     yield from _firewall_test_rules(table)
     yield from _sending_rules(table, own, sources)
     yield from _receiving_rules(table, address_length, sources)
@@ -151,8 +153,6 @@ def _sending_rules(table: nft.Table, own: bytes, sources: Iterable[bytes]) -> It
     # If probes had to queue behind the traffic of a saturated link, a living host would seem dead.
     set_high_priority = ip.constant(_HIGH_PRIORITY) + ip.set_meta(ip.META_PRIORITY)
 
-    # nft: meta l4proto != icmp accept
-    yield table.rule("calling", _is_no_icmp(version), ip.ACCEPT)
     # nft: icmp type echo-request @th,192,32 RING_PROBE ip saddr @own
     #      meta priority set 0:7 accept
     yield table.rule(
@@ -219,8 +219,6 @@ def answer_probes(
     acknowledge = _write(_TYPE_AT, PROBE_ACK)
 
     yield from _tcp_probe_rules(table, version)
-    # nft: meta l4proto != icmp accept
-    yield table.rule("called", _is_no_icmp(version), ip.ACCEPT)
     # nft: icmp type echo-request ip ttl 255 ip daddr @own @th,192,32 RING_PROBE
     #      ether saddr @half-open @th,128,32 set MISSES_ACKS
     yield table.rule(
@@ -297,8 +295,10 @@ def _tcp_probe_rules(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
     yield table.rule("tcp-probe", ip.DROP)
 
 
-def _is_no_icmp(version: ip.Version) -> bytes:
-    return nft.match(nft.meta(nft.META_L4PROTO), bytes([version.icmp]), nft.NOT_EQUAL)
+def is_no_probe(version: ip.Version) -> bytes:
+    """Match ordinary traffic without a lookup in a set, so that it leaves a chain cheaply."""
+    is_no_icmp = nft.match(nft.meta(nft.META_L4PROTO), bytes([version.icmp]), nft.NOT_EQUAL)
+    return is_no_icmp + nft.match(version.source(), FOREIGN[version.address.size], nft.NOT_EQUAL)
 
 
 def _has(offset: int, data: bytes) -> bytes:

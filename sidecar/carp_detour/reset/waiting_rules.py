@@ -76,7 +76,7 @@ def build(size: int, addresses: Iterable[bytes]) -> list[bytes]:
         table.flush_set("watched"),
     ]
     messages += table.elements("watched", [nft.element(address) for address in sorted(addresses)])
-    messages.append(table.chain("client"))
+    messages += map(table.chain, ("client", "doomed-client"))
 
     is_from_client = _IS_TCP + version.destination() + nft.lookup("watched")
     is_unknown = ip.is_new() + is_from_client + ip.has_tcp_flags(ip.SYN, any_of_them=False)
@@ -114,7 +114,7 @@ def build(size: int, addresses: Iterable[bytes]) -> list[bytes]:
             ip.constant(priorities.DEAD_POD_PRIORITY) + ip.set_meta(ip.META_PRIORITY),
         )
     )
-    return [*messages, *_client_rules(table, size)]
+    return [*messages, *_client_rules(table, size), *_doomed_rules(table, size)]
 
 
 def _sets(table: nft.Table, address_length: int) -> Iterator[bytes]:
@@ -133,20 +133,27 @@ def _sets(table: nft.Table, address_length: int) -> Iterator[bytes]:
 def _client_rules(table: nft.Table, address_length: int) -> Iterator[bytes]:
     rule = partial(table.rule, "client", _IS_TCP)
     client = ip.VERSIONS[address_length].connection()
-    # A client may reuse its port for a new connection to a living pod.
-    # nft: tcp flags syn delete @doomed { CLIENT }
-    yield rule(ip.has_tcp_flags(ip.SYN), client, ip.delete_from_set("doomed"))
     # nft: tcp flags psh REMEMBER(10m)
     yield rule(ip.has_tcp_flags(ip.PSH), _remember(address_length, REMEMBER_S))
     is_closing = ip.has_tcp_flags(ip.FIN | ip.RST) + client + nft.lookup(WAITING)
     # nft: tcp flags fin,rst CLIENT @unanswered REMEMBER(700ms)
     yield rule(is_closing, _remember(address_length, _CLOSED_S))
-    is_doomed = LEASES[address_length].holds() + client + nft.lookup("doomed")
-    # nft: meta protocol @resetting CLIENT @doomed update @ended { CLIENT timeout 5s }
-    yield rule(is_doomed, client, ip.add_to_set(ENDED, LEASE_S))
+    # nft: CLIENT @doomed goto doomed-client
+    yield rule(client, nft.lookup("doomed"), nft.goto("doomed-client"))
+
+
+def _doomed_rules(table: nft.Table, address_length: int) -> Iterator[bytes]:
+    rule = partial(table.rule, "doomed-client", _IS_TCP)
+    client = ip.VERSIONS[address_length].connection()
+    has_lease = LEASES[address_length].holds()
+    # A client may reuse its port for a new connection to a living pod.
+    # nft: tcp flags syn delete @doomed { CLIENT } accept
+    yield rule(ip.has_tcp_flags(ip.SYN), client, ip.delete_from_set("doomed"), ip.ACCEPT)
+    # nft: meta protocol @resetting update @ended { CLIENT timeout 5s }
+    yield rule(has_lease, client, ip.add_to_set(ENDED, LEASE_S))
     # This is a separate rule, so that it also runs if the set is full.
-    # nft: meta protocol @resetting CLIENT @doomed reject with tcp reset
-    yield rule(is_doomed, ip.RESET)
+    # nft: meta l4proto tcp meta protocol @resetting reject with tcp reset
+    yield rule(has_lease, ip.RESET)
 
 
 def _remember(address_length: int, lasts_s: float) -> bytes:

@@ -29,7 +29,7 @@ REPORTED_BYTES = {4: 20 + 16, 16: 40 + 16}
 They cover the IP header, and the TCP header up to its flags.
 """
 
-_REVISION = b"2"
+_REVISION = b"3"
 """Change this with the rules, so that the table of another version is replaced."""
 _REPEAT_S = 10
 _CLOSING_S = 1
@@ -112,6 +112,9 @@ class Rules:
         is_from_outside = ip.arrives_on(ip.LOOPBACK_INDEX, nft.NOT_EQUAL)
         # nft: meta l4proto tcp ip daddr @addresses4 iif != "lo" goto client4
         yield table.rule("received", is_tcp, is_to_virtual, is_from_outside, nft.goto(chain))
+        is_midway = ip.has_tcp_flags(ip.SYN | ip.FIN | ip.RST, any_of_them=False)
+        # nft: tcp flags ! fin,syn,rst CLIENT @reported4 accept
+        yield table.rule(chain, is_tcp, is_midway, client, nft.lookup(reported), ip.ACCEPT)
         # A SYN begins a new connection, which may reuse the port of one that was just reported.
         # nft: tcp flags syn delete @reported4 { CLIENT } tcp flags ! ack accept
         forget = ip.delete_from_set(reported)
@@ -123,10 +126,9 @@ class Rules:
         # nft:     update @reported4 { CLIENT timeout 1s } accept
         yield table.rule(chain, is_tcp, is_end, report, client, note_end, ip.ACCEPT)
         # If the set is full, ``add`` fails and the packet is not reported.
-        # nft: CLIENT != @reported4 add @reported4 { CLIENT timeout 10s } log group 9112 snaplen 36
-        is_due = client + nft.lookup(reported, inverted=True)
+        # nft: add @reported4 { CLIENT timeout 10s } log group 9112 snaplen 36
         note_report = ip.add_to_set(reported, _REPEAT_S, restart=False)
-        yield table.rule(chain, is_tcp, is_due, client, note_report, report)
+        yield table.rule(chain, is_tcp, client, note_report, report)
 
         is_from_virtual = version.source() + nft.lookup(virtual)
         # Do not report the reset that refuses a SYN. It has the sequence number 0.

@@ -404,6 +404,12 @@ def _output(table: nft.Table) -> Iterator[bytes]:
 def _resets(table: nft.Table) -> Iterator[bytes]:
     """Apply the lease and the hold to the resets of this host and of its containers."""
     yield table.base_chain("resets", nft.POST_ROUTING, priorities.HELD_RESETS)
+    # Nearly all traffic of the host leaves the chain by these two rules.
+    is_no_reset = ip.has_tcp_flags(ip.RST, any_of_them=False)
+    # tcp flags ! rst accept
+    yield table.rule("resets", ip.is_protocol(PROTOCOL_NUMBERS["TCP"]), is_no_reset, ip.ACCEPT)
+    # meta l4proto udp accept
+    yield table.rule("resets", ip.is_protocol(PROTOCOL_NUMBERS["UDP"]), ip.ACCEPT)
     for version in ip.VERSIONS.values():
         from_group = version.matches() + version.source() + _to_group(version)
         # tcp flags rst tcp flags ! ack ip saddr vmap @groups4
@@ -454,18 +460,7 @@ def _input(table: nft.Table, closed: Sequence[bytes]) -> Iterator[bytes]:
     Packets that kube-proxy has redirected to a pod do not reach this hook.
     """
     yield table.base_chain("local", nft.LOCAL_IN, priorities.CLOSED_HOST_PORTS)
-    # If this host connects to a Service at one of its own addresses, that address is also the
-    # source, and the replies arrive here.
-    # ct direction reply accept
-    yield table.rule("local", ip.is_reply(), ip.ACCEPT)
-    # So do the tickles for such a client, which connection tracking does not see.
-    is_own = nft.match(nft.meta(nft.META_IIFNAME), _LOOPBACK_NAME)
-    is_tickle = ip.has_priority(priorities.TICKLE_PRIORITY)
-    # iifname "lo" meta priority ca7b:0 accept
-    yield table.rule("local", is_own, is_tickle, ip.ACCEPT)
-    for protocol in (ip.IPV4.icmp, ip.IPV6.icmp):
-        # meta l4proto icmp accept
-        yield table.rule("local", ip.is_protocol(protocol), ip.ACCEPT)
+    yield table.chain("closed")
     for version in ip.VERSIONS.values():
         name = f"closed{version.number}"
         yield table.set(name, version.address)
@@ -473,12 +468,24 @@ def _input(table: nft.Table, closed: Sequence[bytes]) -> Iterator[bytes]:
             name, [nft.element(address) for address in version.select(closed)]
         )
         is_closed = version.matches() + version.destination() + nft.lookup(name)
-        # ip daddr @closed4 meta l4proto tcp counter reject with tcp reset
-        yield table.rule(
-            "local", is_closed, ip.is_protocol(PROTOCOL_NUMBERS["TCP"]), _reject(_TCP_RESET)
-        )
-        # ip daddr @closed4 counter reject
-        yield table.rule("local", is_closed, _reject(_ICMPX_UNREACHABLE))
+        # ip daddr @closed4 goto closed
+        yield table.rule("local", is_closed, nft.goto("closed"))
+    # If this host connects to a Service at one of its own addresses, that address is also the
+    # source, and the replies arrive here.
+    # ct direction reply accept
+    yield table.rule("closed", ip.is_reply(), ip.ACCEPT)
+    # So do the tickles for such a client, which connection tracking does not see.
+    is_own = nft.match(nft.meta(nft.META_IIFNAME), _LOOPBACK_NAME)
+    is_tickle = ip.has_priority(priorities.TICKLE_PRIORITY)
+    # iifname "lo" meta priority ca7b:0 accept
+    yield table.rule("closed", is_own, is_tickle, ip.ACCEPT)
+    for protocol in (ip.IPV4.icmp, ip.IPV6.icmp):
+        # meta l4proto icmp accept
+        yield table.rule("closed", ip.is_protocol(protocol), ip.ACCEPT)
+    # meta l4proto tcp counter reject with tcp reset
+    yield table.rule("closed", ip.is_protocol(PROTOCOL_NUMBERS["TCP"]), _reject(_TCP_RESET))
+    # counter reject
+    yield table.rule("closed", _reject(_ICMPX_UNREACHABLE))
 
 
 def _node_ports(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterator[bytes]:
