@@ -3,6 +3,7 @@
 import asyncio
 import errno
 import math
+import socket
 import struct
 from collections import deque
 from ipaddress import ip_address
@@ -107,6 +108,8 @@ class StreamEnd:
         self.transport = self
         self.other = None
         self._unsent = deque()
+        self._unread = b""
+        self._low_water = 1
         self._is_closed = False
         self._heard_at = loop.time()
         loop.kernel.clock.after(RETRANSMIT_S, self._keep_alive)
@@ -121,10 +124,20 @@ class StreamEnd:
     def get_write_buffer_size(self):
         return sum(map(len, self._unsent))
 
+    def get_extra_info(self, _name):
+        return self
+
+    def setsockopt(self, _level, option, value):
+        assert option == socket.SO_RCVLOWAT
+        self._low_water = value
+        self.loop.call_soon(self._receive, b"")
+
     def is_closing(self):
         return self._is_closed or self.loop.is_closed()
 
     def abort(self):
+        self._low_water = 1
+        self._receive(b"")
         self._is_closed = True
         self.loop.call_soon(self.reader.feed_eof)
 
@@ -135,8 +148,10 @@ class StreamEnd:
             self.other.loop.call_soon(self.other._receive, self._unsent.popleft())
 
     def _receive(self, data):
-        if not self._is_closed:
-            self.reader.feed_data(data)
+        self._unread += data
+        if len(self._unread) >= self._low_water and not self._is_closed:
+            self.reader.feed_data(self._unread)
+            self._unread = b""
 
     def _keep_alive(self):
         if self.is_closing():

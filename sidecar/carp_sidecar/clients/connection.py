@@ -6,6 +6,7 @@ defines the wire format.
 """
 
 import asyncio
+import math
 import os
 import socket
 import sys
@@ -32,6 +33,10 @@ _MAX_UNSENT_BYTES = 4 << 20
 A backup that falls further behind loses its connection, and gets the whole list again.
 """
 _READ_AHEAD = 1 << 14
+_GATHER_S = 0.1
+"""How long a backup may leave changes of the list in its socket, to read many of them at once."""
+REPLY_S = 1.0
+"""For this time after a message of its own, it expects replies and reads each frame at once."""
 _KNOWS_NOISE = b"Noiz"
 """Ends the nonce of every member after 0.4.0, which had another cipher."""
 
@@ -71,6 +76,8 @@ class Connection:
         self.handshakes = Tasks("a handshake with a master")
         self._reader = reader
         self._writer = writer
+        self._written_at = -math.inf
+        self._gathering: asyncio.TimerHandle | None = None
 
     @classmethod
     async def over(cls, connected: socket.socket, *, is_master: bool) -> "Connection":
@@ -81,6 +88,8 @@ class Connection:
         connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 1000 * _TIMEOUT_S)
         connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         reader, writer = await asyncio.open_connection(sock=connected, limit=_READ_AHEAD)
+        # asyncio allocates 256 KiB for each read, for which malloc would map and unmap memory.
+        writer.transport.max_size = _READ_AHEAD  # type: ignore[attr-defined]
         return cls(reader, writer, is_master=is_master)
 
     async def greet(self) -> None:
@@ -114,10 +123,33 @@ class Connection:
         header = stream.parse_header_untrusted(await self._reader.readexactly(stream.HEADER_SIZE))
         return header, await self._reader.readexactly(header.size)
 
+    def gather(self) -> None:
+        """Let the next frames wait in the kernel for a moment, because each wake-up is costly.
+
+        They are safe there if the master dies. A takeover sends a message, which ends the wait.
+        """
+        loop = asyncio.get_running_loop()
+        if not self._gathering and loop.time() > self._written_at + REPLY_S:
+            self._gathering = loop.call_later(_GATHER_S, self._stop_gathering)
+            self._wake_at(_READ_AHEAD)
+
+    def _stop_gathering(self) -> None:
+        if self._gathering:
+            self._gathering.cancel()
+            self._gathering = None
+            self._wake_at(1)
+
+    def _wake_at(self, unread_bytes: int) -> None:
+        if not self._writer.is_closing():
+            sock = self._writer.get_extra_info("socket")
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, unread_bytes)
+
     def write(self, data: bytes) -> None:
         """Queue bytes for sending. Abort the connection if the peer has fallen too far behind."""
         if self._writer.is_closing():
             return
+        self._written_at = asyncio.get_running_loop().time()
+        self._stop_gathering()
         self._writer.write(data)
         if self._writer.transport.get_write_buffer_size() > _MAX_UNSENT_BYTES:
             self.abort()

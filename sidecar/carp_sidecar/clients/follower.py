@@ -56,6 +56,8 @@ class Subscription:
         self.request = request
         """The ``SUBSCRIBE`` message."""
         self.receive = receive
+        self.is_urgent = True
+        """Whether a takeover needs the whole list at once, because it wakes the clients at once."""
         self.channel: Channel | None = None
         self.problem = ""
         """A message that describes the last failure.
@@ -135,11 +137,14 @@ class _MasterConnection:
         self._by_channel: dict[int, Subscription] = {}
         self._leaving: dict[int, Channel] = {}
         """The channels whose ``UNSUBSCRIBE`` waits for the end of the handshake."""
+        self._urgent: set[Subscription] = set()
         self._last_channel = 0
         self._backoff = Backoff(_FIRST_PAUSE_S, _LONGEST_PAUSE_S)
 
     def add(self, subscription: Subscription) -> None:
         self.subscriptions[subscription] = None
+        if subscription.is_urgent:
+            self._urgent.add(subscription)
         if subscription.channel or not self._connection:
             return
         self._last_channel += 1
@@ -151,6 +156,7 @@ class _MasterConnection:
 
     def remove(self, subscription: Subscription) -> None:
         del self.subscriptions[subscription]
+        self._urgent.discard(subscription)
         subscription.send(Message(Kind.UNSUBSCRIBE))
         if subscription.channel and subscription.channel.has_waiting_messages:
             self._leaving[subscription.channel.number] = subscription.channel
@@ -213,6 +219,8 @@ class _MasterConnection:
             )
             self._close_channel(subscription)
         elif message := subscription.channel.open_untrusted(sealed):
+            if message.kind is Kind.RECORDS and not self._urgent:
+                subscription.channel.connection.gather()
             self._backoff.reset()
             subscription.problem = ""
             subscription.receive(message)

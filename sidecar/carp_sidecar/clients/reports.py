@@ -167,6 +167,8 @@ class Reports:
         self._is_closing = False
         self._socket: socket.socket | None = None
         self._socket_group = 0
+        self._buffer = memoryview(bytearray(2 * _BATCH_BYTES))
+        """A new buffer for each read would make the heap grow and shrink each time."""
         self._read_limit = TokenBucket(_BATCHES_PER_S, burst=_BATCHES_PER_S)
 
     def watch(self, addresses: frozenset[bytes], log_group: int) -> None:
@@ -262,9 +264,10 @@ class Reports:
             self._loop.call_later(4 / _BATCHES_PER_S, self._tasks.call, self._resume)
             return
         try:
-            datagram = source.recv(2 * _BATCH_BYTES)
+            size = source.recv_into(self._buffer)
         except OSError:
             return
+        datagram = self._buffer[:size].tobytes()
         if self._half_closed:
             batch = parse_batch_untrusted(datagram)
             # The new connection must not inherit the home of the one that has ended.

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Sequence
 
 from carp_common.status.sidecar import MASTER_WITHOUT_ADDRESS
+from carp_sidecar.clients.connection import REPLY_S
 from carp_sidecar.clients.follower import Subscription
 from carp_sidecar.clients.member import Member, Role
 from carp_sidecar.clients.stream import Kind, Message
@@ -41,6 +42,7 @@ class Upstream:
         elif self.subscription.request != request:
             self.subscription.request = request
             self.subscription.send(request)
+        self.subscription.is_urgent = member.limit_s < REPLY_S
         member.host.subscribe(self.subscription)
 
     def unsubscribe(self) -> None:

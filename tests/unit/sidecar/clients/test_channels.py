@@ -376,3 +376,29 @@ async def test_too_many_strangers_displace_the_oldest_strangers_but_no_backup(li
                 assert stranger.recv(1) == b""
             with pytest.raises(BlockingIOError):  # Fifteen strangers and the second backup are just allowed.
                 strangers[5].recv(1, socket.MSG_DONTWAIT)
+
+
+async def test_a_backup_lets_frames_gather_until_they_are_many_or_it_sends_a_message(monkeypatch):
+    monkeypatch.setattr("carp_sidecar.clients.connection._GATHER_S", 3600)
+    monkeypatch.setattr("carp_sidecar.clients.connection.REPLY_S", 3600)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        backup = await Connection.over(socket.create_connection(listener.getsockname()), is_master=False)
+        master = listener.accept()[0]
+
+    async def send(*bodies):
+        master.sendall(b"".join(stream.encode_frame(1, 1, body) for body in bodies))
+        for body in bodies:
+            assert (await backup.read())[1] == body
+
+    with master:
+        backup.gather()
+        await result_of(send(*[bytes(8192 - stream.HEADER_SIZE)] * 2))
+        reading = asyncio.create_task(send(b"a change"))
+        await asyncio.sleep(0.02)
+        assert not reading.done()
+        backup.write(b"a takeover")
+        await asyncio.wait_for(reading, 60)
+        backup.gather()
+        await result_of(send(b"the reply"))
+        backup.abort()
+        await asyncio.sleep(0)
