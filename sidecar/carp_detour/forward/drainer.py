@@ -129,11 +129,15 @@ class Drainer:
         local_vips = self._services.intersection(address for _, address in addresses)
         # The rules are written before the count, because clients are waiting and a count can take
         # long. Until it has finished, this node keeps its previous claims.
+        claimed = None
+        problems: list[str] = []
         if self._has_counted:
-            self._reconcile_tables(addresses, local_vips, now)
+            claimed = self._counter.in_use
+            problems = self._reconcile_tables(addresses, local_vips, now)
         self._counter.refresh(self._services, local_vips, self._shared_addresses)
         self._has_counted = bool(self._services)
-        problems = self._reconcile_tables(addresses, local_vips, now)
+        if problems or self._counter.in_use != claimed:
+            problems = self._reconcile_tables(addresses, local_vips, now)
         rings = self.rings
         status: DetourFields = {
             "olderConnections": self._counter.left,

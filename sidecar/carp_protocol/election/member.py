@@ -176,6 +176,8 @@ class Member:
 
     def hold_ends_at(self, now: float) -> float | None:
         """Return when this master's hold ends (``hold.py``), or None if it does not hold."""
+        if self.hold.began_at is None:  # Each advert asks several times, so this has to be cheap.
+            return None
         ends_at = self.hold.ends_at(self.config.hold_s, can_serve=self.can_serve)
         return ends_at if ends_at is not None and now < ends_at else None
 

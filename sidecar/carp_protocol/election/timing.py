@@ -58,10 +58,10 @@ lost ones still arrives in time.
 """
 _MAX_SKEW_S = 0.25
 """In Strict mode, the worst advskew adds an interval to the dead time, but no more than this."""
-_PHASES = 8
+_PHASES = 3
 """The adverts of a host's groups are spread over this many points in the interval.
 
-Each point wakes the process once.
+Each point wakes the master and all its backups once, but shortens the wait for a missing advert.
 """
 _GOLDEN_RATIO = 0.618034
 """Multiples of this number, modulo 1, are evenly spread for any set of VHIDs."""
@@ -128,7 +128,7 @@ class Timing:
         """Return when a master sends its next advert.
 
         A Strict master moves towards the ``phase`` of its group by sending early, never late. If a
-        host with eight groups dies, the first of their adverts is then overdue after an eighth of
+        host with many groups dies, the first of their adverts is then overdue after a third of
         the interval instead of a whole one. The backups use that finding for all groups of the host
         (``effects.MasterDead``).
         """

@@ -71,7 +71,7 @@ def test_a_master_moves_to_the_phase_of_its_group_and_is_never_late(interval_s: 
 def test_a_host_with_eight_groups_is_never_silent_for_long(vhids: range) -> None:
     moments = sorted(timing_of(replace(config(STRICT, 1, 0), vhid=vhid)).phase for vhid in vhids)
     gaps = [(after - before) % 1 for before, after in pairwise([*moments, moments[0]])]
-    assert sum(gap * gap for gap in gaps) / 2 < 0.09, (
+    assert sum(gap * gap for gap in gaps) / 2 == pytest.approx(1 / 6), (
         "mean time from the death of the host to the first advert that is missing"
     )
 
@@ -132,6 +132,6 @@ def test_each_level_of_fitness_has_its_own_window_of_turns(demotion: int, fitnes
     assert delay_s == pytest.approx(steps * 0.0005)
 
 
-def test_consecutive_groups_advertise_at_different_eighths_of_the_interval() -> None:
+def test_consecutive_groups_advertise_at_different_thirds_of_the_interval() -> None:
     phases = [timing_of(replace(config(STRICT, 1, 0), vhid=vhid)).phase for vhid in range(1, 7)]
-    assert [8 * phase for phase in phases] == [4, 1, 6, 3, 0, 5]
+    assert [3 * phase for phase in phases] == [1, 0, 2, 1, 0, 2]
