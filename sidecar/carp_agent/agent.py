@@ -55,6 +55,7 @@ from carp_agent.node_checks.kube_proxy import KubeProxyDetector
 from carp_agent.node_checks.local_pods import with_changes
 from carp_agent.node_checks.local_pods_monitor import LocalPodsMonitor
 from carp_agent.node_checks.step_back import StepBack
+from carp_agent.pod_hints import PodHints
 from carp_agent.readiness import Readiness
 from carp_agent.reporter import Report, Reporter
 from carp_agent.rollout import Rollout
@@ -133,6 +134,7 @@ class Agent:
         # healthy. So they get their own ApiHealth, which logs no outages.
         connect = partial(Connection, options.server, ApiHealth(None), _USER_AGENT)
         sidecar_folder = str(Path(options.config).parent)
+        self._pod_hints = PodHints(options.control_socket)
         self._view_file = ViewFile(
             options.detour_folder,
             settings.node,
@@ -143,6 +145,7 @@ class Agent:
             sidecar_folder=sidecar_folder,
             on_change=partial(self._inbox.put, "view"),
             server=options.server,
+            on_local_pods=self._pod_hints.follow,
         )
         self._detour_status = DetourStatus(
             options.detour_folder,
@@ -239,6 +242,7 @@ class Agent:
         self._departure.withdraw()  # Remove the answer that a previous agent container wrote.
         if self._options.detour_folder:
             self._view_file.start()
+            start_thread("pod hints", self._pod_hints.run, self._inbox, self._log)
             start_thread("detour", self._detour_status.run, self._inbox, self._log)
             start_thread("forwarding", self._forwarding.run, self._inbox, self._log)
         else:
@@ -265,6 +269,7 @@ class Agent:
             self._api_probe,
             self._forwarding,
             self._local_pods,
+            self._pod_hints,
         ):
             component.end()
         self._log.info("stopped; the sidecar is not affected")

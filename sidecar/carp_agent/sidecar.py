@@ -1,14 +1,14 @@
 """The agent's client for the control socket of the sidecar.
 
-It sends the commands ``reload``, ``handover`` and ``outdated``, and keeps a connection open to
-follow the sidecar's status. After each event it requests the whole status, so it does not need to
-interpret events. The manual describes the protocol under "The control socket".
+It sends the agent's commands, and keeps a connection open to follow the sidecar's status. After
+each event it requests the whole status, so it does not need to interpret events. The manual
+describes the protocol under "The control socket".
 """
 
 import math
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 from carp_agent.client_lists import ClientLists
@@ -17,6 +17,7 @@ from carp_agent.poll_schedule import PollSchedule, RateLimiter
 from carp_common.control_connection import Connection
 from carp_common.control_requests import (
     HandoverRequest,
+    LocalPodsRequest,
     OutdatedRequest,
     ReloadRequest,
     StatusRequest,
@@ -97,6 +98,19 @@ def set_outdated(path: str, groups: Iterable[str]) -> None:
     request = OutdatedRequest(command="outdated", groups=sorted(groups))
     with ControlConnection(path) as control:
         _expect_ok(control.ask(_ANSWER_S, **request))
+
+
+def send_local_pods(control: ControlConnection, pods: Mapping[str, bool]) -> None:
+    """Say whether each of these addresses has a ready pod on this node.
+
+    Raises SidecarRefused, SidecarGone or BadResponse.
+    """
+    request = LocalPodsRequest(
+        command="local-pods",
+        addresses=[address for address, has_pod in pods.items() if has_pod],
+        without=[address for address, has_pod in pods.items() if not has_pod],
+    )
+    _expect_ok(control.ask(_ANSWER_S, **request))
 
 
 def _expect_ok(response: dict[str, Any]) -> None:

@@ -25,7 +25,7 @@ from carp_agent.egress import egress_entries, group_addresses_untrusted, node_ne
 from carp_agent.egress_addresses import store_egress_addresses
 from carp_agent.kube.kubeapi import Connection, Server
 from carp_agent.kube.resource_cache import ResourceCache
-from carp_agent.node_checks.backends import Backend, Backends, backends_of
+from carp_agent.node_checks.backends import Backend, Backends, backends_of, local_pods_of
 from carp_agent.node_checks.forwarding import network_problem_untrusted
 from carp_agent.services import (
     Address,
@@ -89,6 +89,7 @@ class _Rendered(NamedTuple):
     lines: bytes
     without_pods: tuple[str, ...]
     backends: Backends
+    local_pods: frozenset[tuple[str, bool]]
 
 
 class ViewFile:
@@ -115,7 +116,9 @@ class ViewFile:
         sidecar_folder: str = "",
         on_change: Callable[[ViewStatus], None] = lambda _: None,
         server: Server | None = None,
+        on_local_pods: Callable[[dict[str, bool]], None] = lambda _: None,
     ) -> None:
+        self._on_local_pods = on_local_pods
         self._on_change = on_change
         self._server = server
         """The agent's way to the API, which gets the addresses of the API servers."""
@@ -230,6 +233,7 @@ class ViewFile:
             self._write_until(ended)
         except Exception:
             self.backends = {}
+            self._on_local_pods({})
             self._remove()
             raise
 
@@ -261,6 +265,8 @@ class ViewFile:
             if lines is not None:
                 self.backends = {} if problem else self._all_backends()
             self._report(problem)
+            is_current = lines is not None and self._has_api and not self._status.outdated
+            self._on_local_pods(self._local_pods() if is_current else {})
             # The pause gathers a burst of changes into one version of the file.
             if not ended.wait(_PAUSE_S):
                 self._wait_for_change()
@@ -293,6 +299,11 @@ class ViewFile:
             for address, pods in rendered.backends.items():
                 merged[address] = merged[address] | pods if address in merged else pods
         return merged
+
+    def _local_pods(self) -> dict[str, bool]:
+        """Return whether each address has a pod here, unless its Services or ports differ."""
+        pairs = {pair for rendered in self._rendered.values() for pair in rendered.local_pods}
+        return {address: has for address, has in pairs if (address, not has) not in pairs}
 
     def _report(self, problem: str) -> None:
         # A stale view may lack pods that have started since, so it blames no Service.
@@ -462,4 +473,5 @@ class ViewFile:
             b"".join(map(encode_frontend, resolved)),
             without_pods(service, resolved),
             backends_of(resolved, self._node, self._node_by_address),
+            local_pods_of(resolved, self._node),
         )

@@ -83,6 +83,15 @@ class OutdatedRequest(TypedDict):
     groups: list[str]
 
 
+class LocalPodsRequest(TypedDict):
+    """Says which virtual IPs have a ready pod on this node, until the client disconnects."""
+
+    command: Literal["local-pods"]
+    addresses: list[str]
+    without: NotRequired[list[str]]
+    """The virtual IPs that have none."""
+
+
 ControlRequest = (
     StatusRequest
     | WatchRequest
@@ -93,6 +102,7 @@ ControlRequest = (
     | ResignRequest
     | WakeRequest
     | OutdatedRequest
+    | LocalPodsRequest
 )
 
 FIELDS: dict[str, set[str]] = {

@@ -44,3 +44,20 @@ def backends_of(
             if pod.rank is best_rank
         )
     return {address: frozenset(pods) for address, pods in found.items()}
+
+
+def local_pods_of(frontends: Iterable[Frontend], node: str) -> frozenset[tuple[str, bool]]:
+    """Return each virtual IP with the policy ``Local``, and whether it has a ready pod on ``node``.
+
+    An address appears with both answers if its ports differ.
+    """
+    return frozenset(
+        (
+            str(ip_address(frontend.address)),
+            any(
+                pod.host == node and pod.rank is not Rank.TERMINATING for pod in frontend.endpoints
+            ),
+        )
+        for frontend in frontends
+        if frontend.external and frontend.policy_local
+    )

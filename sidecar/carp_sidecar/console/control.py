@@ -23,6 +23,7 @@ from carp_common.logs import log_event
 from carp_common.status.sidecar import GroupStatus, SidecarStatus
 from carp_protocol.errors import CarpError
 from carp_protocol.rank import MAX_DEMOTION
+from carp_sidecar.health_checks.pod_checks import LocalPods
 from carp_sidecar.runtime.permissions import CannotShare, give_to_group, share_folder
 
 DEFAULT_DEMOTION = 128
@@ -146,6 +147,7 @@ class Request:
     force: bool = False
     addresses: _Addresses = ()
     groups: frozenset[str] = frozenset()
+    without: _Addresses = ()
 
 
 def parse_request_untrusted(line: bytes) -> Request:
@@ -183,6 +185,10 @@ def _validate(request: ControlRequest) -> Request:
             return Request("wake", addresses=_addresses(request.get("addresses")))
         case "outdated":
             return Request("outdated", groups=_groups(request.get("groups")))
+        case "local-pods":
+            addresses = _addresses(request.get("addresses"))
+            without = _addresses(request.get("without", []), "without")
+            return Request("local-pods", addresses=addresses, without=without)
         case _:
             return Request(request["command"], group)
 
@@ -225,20 +231,20 @@ def _groups(names: list[str] | None) -> frozenset[str]:
     return frozenset(names)
 
 
-def _addresses(texts: list[str] | None) -> _Addresses:
+def _addresses(texts: list[str] | None, name: str = "addresses") -> _Addresses:
     if not isinstance(texts, list) or len(texts) > _MAX_ADDRESSES:
         raise BadRequest(
-            f"addresses is {_quote(texts)}; it must be a list of at most {_MAX_ADDRESSES} addresses"
+            f"{name} is {_quote(texts)}; it must be a list of at most {_MAX_ADDRESSES} addresses"
         )
-    return tuple(_address(text) for text in texts)
+    return tuple(_address(name, text) for text in texts)
 
 
-def _address(text: object) -> IPv4Address | IPv6Address:
+def _address(name: str, text: object) -> IPv4Address | IPv6Address:
     if isinstance(text, str):
         with contextlib.suppress(ValueError):
             return ip_address(text)
     raise BadRequest(
-        f'addresses contains {_quote(text)}; write an IP address without a prefix, as "10.0.0.5"'
+        f'{name} contains {_quote(text)}; write an IP address without a prefix, as "10.0.0.5"'
     )
 
 
@@ -260,6 +266,7 @@ class ControlSocket:
     ``group`` is a Unix group that may connect in addition to the socket's owner. Requests wait
     until ``ready`` is set, so that none of them misses a CARP group that is still starting.
     ``wake`` begins to wake the clients of addresses, and returns those for which it does.
+    ``expect_pods`` gets each ``local-pods``, and an empty mapping when its sender has disconnected.
     """
 
     def __init__(
@@ -270,8 +277,11 @@ class ControlSocket:
         group: int | None = None,
         ready: asyncio.Event | None = None,
         wake: Callable[[_Addresses], _Addresses] = lambda _: (),
+        expect_pods: Callable[[LocalPods], None] = lambda _: None,
     ) -> None:
         self._wake = wake
+        self._expect_pods = expect_pods
+        self._pod_reporter: asyncio.StreamWriter | None = None
         self._ready = ready
         self._path = Path(path)
         self._daemon = daemon
@@ -351,6 +361,8 @@ class ControlSocket:
         except asyncio.CancelledError:
             pass  # ``close`` cancelled us, which asyncio's stream code would log as an error.
         finally:
+            if writer is self._pod_reporter:
+                self._expect_pods({})
             self._watchers.discard(writer)
             del self._clients[task]
             if writer.transport.get_write_buffer_size():
@@ -422,6 +434,11 @@ class ControlSocket:
                 case "wake":
                     covered = [str(address) for address in self._wake(request.addresses)]
                     return {"ok": True, "result": WakeResult(addresses=covered)}
+                case "local-pods":
+                    self._pod_reporter = writer
+                    with_pod = dict.fromkeys(request.addresses, True)
+                    self._expect_pods(with_pod | dict.fromkeys(request.without, False))
+                    error_message = None
                 case "reload":
                     return await self._reload()
                 case _:

@@ -64,6 +64,7 @@ from carp_sidecar.fencing.fence import Fence
 from carp_sidecar.group.runner import GroupRunner
 from carp_sidecar.guardian.link import GuardianLink
 from carp_sidecar.health_checks.monitor import ENDPOINT_CHECK
+from carp_sidecar.health_checks.pod_checks import PodChecks
 from carp_sidecar.host.calico import DecoyInterface
 from carp_sidecar.host.host_ports import HostPorts
 from carp_sidecar.host.host_services import HostServices
@@ -172,12 +173,14 @@ class Daemon:
         """An interface that keeps Calico from mistaking a virtual IP for the node's address."""
         self._arp_sysctls = ArpSysctls(self._netlink.snapshot)
         self._responders = {config.probe_port: Responder(self._loop, config.probe_port)}
+        self._pod_checks = PodChecks()
         self._control = ControlSocket(
             config.control_socket,
             self,
             group=agent_group,
             ready=self._has_started,
             wake=self._clients.wake,
+            expect_pods=self._pod_checks.expect,
         )
         self._endpoints = {
             address: Endpoints(address, self, self._measurements)
@@ -224,6 +227,7 @@ class Daemon:
             identity_changed=self._identity_changed,
             sync=self._sync_groups.changed,
             servers=ServerInspector(self._responders.keys),
+            pod_checks=self._pod_checks,
         )
 
     # ---- start, stop and periodic work -----------------------------------------------------------

@@ -119,6 +119,8 @@ class GroupRunner:
             self.breaker.around(self._reporter.health),
             self._health_changed,
             phase=_phase_of_checks(config),
+            pod_checks=services.pod_checks,
+            addresses=lambda: group.config.addresses,
         )
         self.lowest_address = _lowest_address(config)
         """Orders the groups of a sync group in the same way on all hosts."""

@@ -8,9 +8,10 @@ import math
 import os
 import random
 import ssl
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
+from carp_common.outdated import SERVICE_CHECK_DEMOTION
 from carp_common.status.sidecar import CheckStatus
 from carp_protocol.election.health import HealthStatus, Thresholds, health_demotions, health_fitness
 from carp_protocol.errors import BadPacket
@@ -18,6 +19,7 @@ from carp_protocol.fitness import FAILING_DEMOTION, Fitness
 from carp_protocol.settings.config import Exec, HealthCheck, HttpGet, LinkUp, Ping, TcpSocket
 from carp_sidecar.health_checks.http import StatusParser, request, server_name
 from carp_sidecar.health_checks.ping import ping
+from carp_sidecar.health_checks.pod_checks import RESTING_PERIOD_S, Address, PodCheck, PodChecks
 from carp_sidecar.health_checks.resolver import look_up
 from carp_sidecar.health_checks.tcp import connect, exchange, exchange_tls
 from carp_sidecar.kernel.links import Links
@@ -26,6 +28,9 @@ from carp_sidecar.runtime.subprocesses import run_program
 
 ENDPOINT_CHECK = "endpoint"
 """The operator's check for a local pod. It asks a port of kube-proxy that only its Service has."""
+_POD_CHECK = ENDPOINT_CHECK, SERVICE_CHECK_DEMOTION
+"""Its name and demotion. A user's own CarpGroup may have a check of the same name."""
+_NO_POD_STATUS = 503
 _START_SPREAD_S = 0.1
 """The first attempts are spread over this time, so that the checks of many groups do not run in one
 burst.
@@ -155,18 +160,23 @@ class HealthChecker:
         *,
         spread: Callable[[], float] = random.random,
         phase: float | None = None,
+        pod_checks: PodChecks | None = None,
+        addresses: Callable[[], Iterable[Address]] = tuple,
     ) -> None:
         """``on_standing`` is called when ``standings`` or ``doubt`` may have changed.
 
         ``spread`` returns a random number between 0 and 1, which delays a check's first attempt.
         With a ``phase`` from 0 to 1, ``ENDPOINT_CHECK`` runs at that point of its period. Groups
         with the same phase then wake the process once, which costs far less processor time.
+        ``pod_checks`` lets that check rest, by what it knows of the group's ``addresses``.
         """
         self._links = links
         self._on_change = on_change
         self._on_status_change = on_standing
         self._spread = spread
         self._phase = phase
+        self._pod_checks = pod_checks or PodChecks()
+        self._addresses = addresses
         self._grace_ends_at = math.inf
         self._states: dict[str, CheckState] = {}
         self._tasks: dict[str, asyncio.Task[None]] = {}
@@ -284,6 +294,17 @@ class HealthChecker:
             await asyncio.wait(tasks)
 
     async def _run(self, state: CheckState) -> None:
+        asks_for_pod = (state.check.name, state.check.demotion) == _POD_CHECK
+        if self._phase is None or not asks_for_pod:
+            await self._repeat(state, None)
+            return
+        pod_check = PodCheck(state.wake.set, self._addresses, self._phase)
+        try:
+            await self._repeat(state, pod_check)
+        finally:
+            self._pod_checks.forget(pod_check)
+
+    async def _repeat(self, state: CheckState, pod_check: PodCheck | None) -> None:
         check = state.check
         loop = asyncio.get_running_loop()
         await asyncio.sleep(
@@ -294,9 +315,10 @@ class HealthChecker:
             state.wake.clear()
             # Skip the runs that a pause has taken, or all checks would run together from now on.
             due += max(0.0, loop.time() - due) // check.period_s * check.period_s
-            passed, message, http_status, was_refused, timed_out = await _attempt(
-                check, self._links
-            )
+            if pod_check:
+                self._pod_checks.began(pod_check)
+            attempt = await _attempt(check, self._links)
+            passed, message, http_status, was_refused, timed_out = attempt
             _log.debug("health check %s: passed=%s, %s", check.name, passed, message)
             was_outdated = state.is_outdated
             has_grace = state.recheck_pauses_s and loop.time() < self._grace_ends_at
@@ -313,7 +335,9 @@ class HealthChecker:
                 self._on_change(check.name, passed, message)
             if state.standing is not before or state.is_outdated != was_outdated:
                 self._on_status_change()
-            due = max(self._next_due(check, min(due, loop.time())), loop.time())
+            if pod_check:
+                self._pod_checks.answered(pod_check, _settled_answer(state, attempt))
+            due = max(self._next_due(check, pod_check, min(due, loop.time())), loop.time())
             if state.thresholds.is_recovering:
                 due = min(due, state.thresholds.recovered_at)
             timer = loop.call_at(due, state.wake.set)
@@ -322,12 +346,24 @@ class HealthChecker:
             finally:
                 timer.cancel()
 
-    def _next_due(self, check: HealthCheck, last_due: float) -> float:
+    def _next_due(self, check: HealthCheck, pod_check: PodCheck | None, last_due: float) -> float:
         """Return when a check runs again, which is at most one period after ``last_due``."""
         if self._phase is None or check.name != ENDPOINT_CHECK:
             return last_due + check.period_s
-        periods = math.floor(last_due / check.period_s - self._phase + _ROUNDING_MARGIN)
-        return (periods + 1 + self._phase) * check.period_s
+        period_s = check.period_s
+        if pod_check and self._pod_checks.may_rest(pod_check):
+            period_s = max(period_s, RESTING_PERIOD_S)
+        periods = math.floor(last_due / period_s - self._phase + _ROUNDING_MARGIN)
+        return (periods + 1 + self._phase) * period_s
+
+
+def _settled_answer(state: CheckState, attempt: _Attempt) -> bool | None:
+    """Return whether kube-proxy has a local pod, or None if that is not the check's status yet."""
+    if attempt.passed and state.thresholds.passing and not state.is_outdated:
+        return True
+    if attempt.http_status == _NO_POD_STATUS and state.thresholds.passing is False:
+        return False
+    return None
 
 
 def _report_crash(task: asyncio.Task[None]) -> None:

@@ -1,6 +1,6 @@
 """Opens the TCP connections of health checks, and exchanges one request and response.
 
-A node checks each Service with the policy ``Local`` twice a second. So plain TCP uses a bare
+A node may check each Service with the policy ``Local`` twice a second. So plain TCP uses a bare
 socket, which costs half as much processor time as a stream of asyncio.
 """
 

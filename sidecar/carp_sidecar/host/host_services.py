@@ -9,6 +9,7 @@ from carp_protocol.election.hold import Turnout
 from carp_protocol.settings.config import GroupConfig
 from carp_sidecar.fencing.fence import Fence
 from carp_sidecar.guardian.link import GuardianLink
+from carp_sidecar.health_checks.pod_checks import PodChecks
 from carp_sidecar.host.interface import Interface
 from carp_sidecar.host.state_file import StateStore
 from carp_sidecar.kernel.arp_sysctls import ArpSysctls
@@ -67,3 +68,4 @@ class HostServices:
     forwarded: ForwardedConnections = field(default_factory=ForwardedConnections)
     rival_reported: Callable[[GroupConfig], None] = lambda _group: None
     """Reports to the hooks that a backup hears a second master of the group."""
+    pod_checks: PodChecks = field(default_factory=PodChecks)

@@ -55,6 +55,7 @@ class FakeSidecar:
         self.socket_path = folder / "control.sock"
         self.config = folder / "sidecar.json"
         self.starts = 0
+        self.local_pods = []
         self.daemon: _Daemon
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: threading.Thread | None = None
@@ -79,7 +80,7 @@ class FakeSidecar:
     async def _main(self, ready: threading.Event) -> None:
         self._loop = asyncio.get_running_loop()
         self._ended = asyncio.Event()
-        self._control = ControlSocket(self.socket_path, self.daemon)
+        self._control = ControlSocket(self.socket_path, self.daemon, expect_pods=self.local_pods.append)
         await self._control.open()
         ready.set()
         await self._ended.wait()

@@ -40,6 +40,7 @@ class Api:
         self.nodes = []
         self.groups = []
         self.news = []
+        self.hints = []
 
     def request(self, method, url):
         if error := self.error:
@@ -76,7 +77,16 @@ def api(tmp_path, monkeypatch):
         monkeypatch.setattr(module, name, 0.01)
     monkeypatch.setattr(view_file, "REWRITE_S", 0.05)
     api, others = Api(), set(threading.enumerate())
-    writer = view_file.ViewFile(str(tmp_path), "a", lambda: api, LOG, cluster_ips=False, on_change=api.news.append)
+    writer = view_file.ViewFile(
+        str(tmp_path),
+        "a",
+        lambda: api,
+        LOG,
+        cluster_ips=False,
+        on_change=api.news.append,
+        on_local_pods=api.hints.append,
+    )
+    api.writer = writer
     writer.follow(frozenset(["lan-1"]))
     writer.start()
     wait_for(tmp_path, api.address)
@@ -98,6 +108,24 @@ def test_the_view_outlasts_an_outage_and_catches_up(api, tmp_path):
     wait_for(tmp_path, "192.0.2.1")  # It is written again and again, or the detour would stop trusting it.
     api.address, api.error = "192.0.2.2", None
     wait_for(tmp_path, "192.0.2.2")
+
+
+def test_the_hints_about_local_pods_leave_out_what_is_in_doubt(api):
+    ending = {"conditions": {"ready": False, "serving": True, "terminating": True}}
+    pods = {
+        "here": ("192.0.2.2", endpoint("10.0.0.2", "a")),
+        "elsewhere": ("192.0.2.3", endpoint("10.0.0.3", "b")),
+        "ending": ("192.0.2.4", endpoint("10.0.0.4", "a", **ending)),
+        "shared-here": ("192.0.2.5", endpoint("10.0.0.5", "a")),
+        "shared-elsewhere": ("192.0.2.5", endpoint("10.0.0.6", "b")),
+    }
+    local = {"externalTrafficPolicy": "Local", "clusterIPs": ["10.96.0.8"]}
+    api.slices = [endpoint_slice(name, pod) for name, (_, pod) in pods.items()]
+    api.others = [service(name, address, **local) for name, (address, _) in pods.items()]
+    expected = {"192.0.2.2": True, "192.0.2.3": False, "192.0.2.4": False}
+    wait_until(lambda: api.hints[-1:] == [expected], 10, "the hints are complete")
+    api.writer.follow_api(is_answered=False)
+    wait_until(lambda: api.hints[-1] == {}, 10, "the hints end without the API server")
 
 
 def test_a_spread_address_gets_a_heartbeat_that_outlasts_an_outage(api, tmp_path):

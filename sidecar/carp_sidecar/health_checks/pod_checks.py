@@ -1,0 +1,99 @@
+"""Lets the checks for local pods run seldom while nothing changes.
+
+Each Service with the traffic policy ``Local`` has a check that asks kube-proxy whether this node
+has one of its pods. Only that answer counts. But the agent watches the same pods, and tells us what
+to expect. A check that gets the expected answer *rests*, until one of these things happens:
+
+* The agent expects something else, or no longer knows.
+* ``RESTING_PERIOD_S`` has passed. This covers an agent that hangs or misses a change.
+* kube-proxy itself is in doubt. To notice that, one passing check of each phase never rests. If
+  this *sentinel* is slow or gets another answer, all checks of its phase run at once.
+"""
+
+import asyncio
+from collections.abc import Callable, Iterable, Mapping
+from ipaddress import IPv4Address, IPv6Address
+from typing import NamedTuple
+
+RESTING_PERIOD_S = 4.0
+_SLOW_S = 0.1
+_STAGGER_S = 0.25
+"""The phases react to a report within this time. All at once would delay the adverts."""
+
+Address = IPv4Address | IPv6Address
+LocalPods = Mapping[Address, bool]
+"""Whether each virtual IP has a ready pod on this node, as far as the agent knows."""
+
+
+class PodCheck(NamedTuple):
+    """The check of one group."""
+
+    run_now: Callable[[], None]
+    addresses: Callable[[], Iterable[Address]]
+    phase: float
+    """The point in its period at which it runs, from 0 to 1."""
+
+
+class PodChecks:
+    """Decides for all groups of a daemon which checks may rest."""
+
+    def __init__(self) -> None:
+        self._pods: LocalPods = {}
+        self._agreeing: dict[PodCheck, bool] = {}
+        """The checks whose last answer was the expected one, with that answer."""
+        self._sentinels: dict[float, PodCheck] = {}
+        self._slow_timers: dict[PodCheck, asyncio.TimerHandle] = {}
+
+    def expect(self, pods: LocalPods) -> None:
+        """Replace the agent's report. Without an agent, it is empty."""
+        self._pods = pods
+        for check, has_pod in self._agreeing.items():
+            if self._expected(check) is not has_pod:
+                asyncio.get_running_loop().call_later(check.phase * _STAGGER_S, check.run_now)
+
+    def began(self, check: PodCheck) -> None:
+        """Note that a check is asking kube-proxy."""
+        if self._is_sentinel(check):
+            self._cancel_timer(check)
+            timer = asyncio.get_running_loop().call_later(_SLOW_S, self.forget, check)
+            self._slow_timers[check] = timer
+        else:
+            self._agreeing.pop(check, None)
+
+    def answered(self, check: PodCheck, has_pod: bool | None) -> None:
+        """Note the answer of kube-proxy. None stands for any result that needs watching."""
+        self._cancel_timer(check)
+        is_expected = has_pod is self._expected(check)
+        if not (has_pod and is_expected):
+            self.forget(check)
+        if has_pod is None or not is_expected:
+            return
+        self._agreeing[check] = has_pod
+        if has_pod:
+            self._sentinels.setdefault(check.phase, check)
+
+    def may_rest(self, check: PodCheck) -> bool:
+        """Return whether the next run of a check can wait for ``RESTING_PERIOD_S``."""
+        return check in self._agreeing and not self._is_sentinel(check)
+
+    def forget(self, check: PodCheck) -> None:
+        """Stop relying on a check. If it was a sentinel, the others run and one replaces it."""
+        self._cancel_timer(check)
+        self._agreeing.pop(check, None)
+        if not self._is_sentinel(check):
+            return
+        del self._sentinels[check.phase]
+        for other in self._agreeing:
+            if other.phase == check.phase:
+                other.run_now()
+
+    def _is_sentinel(self, check: PodCheck) -> bool:
+        return self._sentinels.get(check.phase) is check
+
+    def _expected(self, check: PodCheck) -> bool | None:
+        expectations = {self._pods.get(address) for address in check.addresses()}
+        return expectations.pop() if len(expectations) == 1 else None
+
+    def _cancel_timer(self, check: PodCheck) -> None:
+        if timer := self._slow_timers.pop(check, None):
+            timer.cancel()
