@@ -191,7 +191,7 @@ bench-detour: $(VENV)/.all programs ## measure the detour with 1000 Services and
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.detour_slots
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.detour_egress
 
-bench-costs: $(VENV)/.all programs cluster-programs ## measure what an idle daemon costs on hosts, and an idle pod beside 0.6.0 and MetalLB (half an hour; ARGS="--parts hosts" or "--parts pods")
+bench-costs: $(VENV)/.all programs cluster-programs ## measure what idling and traffic cost, beside the last release, keepalived and MetalLB (an hour; ARGS="--parts hosts pods traffic idle deaths full", or some of them)
 	@$(PROVIDE)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.load $(ARGS)
 

@@ -17,15 +17,16 @@ from bench import results
 from bench.cluster_contenders import Kubecarp, MetalLB
 from bench.machine import machine
 from lab.clusters.image import released_image
+from lab.clusters.pod_network import PodNetwork
 from lab.clusters.processor_time import containers_of, memory_mb, used_s
 from lab.clusters.real_cluster import READY_S, RealCluster
 from lab.hosts.namespace import wait_until
-from lab.released import unpack
+from lab.programs import own_clock
+from lab.released import LAST_VERSION, RELEASES, unpack
 from lab.traffic.web_server import ask
 from tools.programs import build
 
-RELEASED = "7fb5c9c3"
-CONTENDERS = ("kubecarp", "0.6.0", "MetalLB")
+CONTENDERS = ("kubecarp", LAST_VERSION, "MetalLB")
 CASES = ((20, "Cluster"), (20, "Local"), (100, "Local"))
 """The number of Services, and their traffic policy. With ``Local``, each Service has a group of its own."""
 SETTLE_S = 20.0
@@ -45,6 +46,10 @@ class Released(Kubecarp):
     def install(self, cluster):
         cluster.install(chart=self._tree / "charts/kubecarp")
         self.add_pool(cluster)
+
+
+class _WithOwnClocks(PodNetwork):
+    launcher = own_clock.COMMAND
 
 
 def serve(cluster, contender, count, policy):
@@ -94,11 +99,13 @@ def cluster_of(name):
     """Yield a cluster in which this contender and the web servers run, and the contender."""
     with tempfile.TemporaryDirectory(prefix="kubecarp-bench-") as folder:
         contender = {"kubecarp": Kubecarp, "MetalLB": MetalLB}.get(
-            name, lambda: Released(unpack(RELEASED, Path(folder)))
+            name, lambda: Released(unpack(RELEASES[-1], Path(folder)))
         )()
         contender.pool = _POOL
         build(*contender.programs)
-        with contextlib.closing(RealCluster(packages=False, images=contender.images())) as cluster:
+        with contextlib.closing(
+            RealCluster(packages=False, images=contender.images(), network=_WithOwnClocks())
+        ) as cluster:
             contender.prepare(cluster)
             yield cluster, contender
 

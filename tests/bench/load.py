@@ -1,6 +1,6 @@
 """Measures the CPU, memory and packets of an idle sidecar, by number of groups, interval and members.
 
-``make bench-costs`` does this, and then measures the pods of a cluster (``idle_pods``).
+``make bench-costs`` does this, and then runs ``idle_pods``, ``data_path`` and ``side_by_side``.
 
 Writes build/bench/costs.md and .json. Knows no faults; what a host's death costs is for ``outages``.
 """
@@ -9,6 +9,7 @@ import argparse
 import hmac
 import os
 import sys
+import tempfile
 import time
 from collections.abc import Iterator
 from functools import partial
@@ -16,12 +17,20 @@ from pathlib import Path
 from statistics import median
 from typing import Any, NamedTuple
 
-from bench import idle_pods, results
+from bench import data_path, idle_pods, results, side_by_side
 from bench.machine import machine
 from lab.hosts.namespace import LabError, become_root, wait_until
 from lab.hosts.network import Host, Lab
 from lab.hosts.sidecar import Sidecar, group
+from lab.released import RELEASES, unpack
 
+BESIDE_RELEASE = {
+    "traffic": data_path.run,
+    "idle": side_by_side.idle,
+    "deaths": side_by_side.deaths,
+    "full": side_by_side.full,
+}
+"""The parts that get the sources of the last release."""
 SETTLE_S, WATCH_S = 3.0, 20.0
 READY_S = 120.0
 RANK_STEP = 16
@@ -181,7 +190,8 @@ def table(document: dict[str, Any]) -> str:
 def main() -> int:
     """0 when every cell was measured in peace."""
     parser = argparse.ArgumentParser(prog="make bench-costs", description=__doc__)
-    parser.add_argument("--parts", nargs="+", choices=("hosts", "pods"), default=("hosts", "pods"))
+    parts = ("hosts", "pods", *BESIDE_RELEASE)
+    parser.add_argument("--parts", nargs="+", choices=parts, default=parts)
     parser.add_argument("--contenders", nargs="+", choices=idle_pods.CONTENDERS, default=idle_pods.CONTENDERS)
     parser.add_argument("--quick", action="store_true", help="of hosts, only pairs at the default interval")
     asked = parser.parse_args()
@@ -190,6 +200,10 @@ def main() -> int:
     code = measure_hosts(cells) if "hosts" in asked.parts else 0
     if "pods" in asked.parts:
         idle_pods.run(asked.contenders)
+    for name, run in BESIDE_RELEASE.items():
+        if name in asked.parts:
+            with tempfile.TemporaryDirectory(prefix="kubecarp-bench-") as folder:
+                run(unpack(RELEASES[-1], Path(folder)) / "sidecar")
     return code
 
 

@@ -1,0 +1,122 @@
+"""Compares idling and the outage after a death with the last release, and runs the sidecars on full nodes.
+
+These are the parts ``idle``, ``deaths`` and ``full`` of ``make bench-costs``. Both releases run at the same time,
+because the speed of a virtual machine drifts. Writes build/bench/side-by-side.json.
+"""
+
+import contextlib
+import math
+import os
+import random
+import re
+import time
+from pathlib import Path
+from statistics import median
+
+from bench import results
+from bench.local_services import LocalServices
+from bench.web_sites import Hosts, debian_program
+from lab.clusters.processor_time import used_s
+from lab.hosts.sidecar import SOURCES, VIP4
+from lab.released import LAST_VERSION
+from lab.traffic.prober import Prober
+
+_IDLE = {
+    "sidecar and detour, 20 Services with Local": (LocalServices, 20),
+    "sidecar and detour, 100 Services with Local": (LocalServices, 100),
+    "a plain host, 50 groups": (Hosts, 50),
+}
+_SETTLE_S = 12.0
+_WATCH_S = 30.0
+_NEW_MASTER_S = 6.0
+"""A new master needs this time to reach its usual schedule of adverts."""
+_DEATHS = 30
+_FULL_S = 600
+_REQUESTS = {"sidecar": 100, "detour": 25}
+"""The chart's requests, in millicores."""
+
+
+@contextlib.contextmanager
+def _both(kind, groups, released):
+    with kind(released, groups) as old, kind(SOURCES, groups) as new:
+        yield {LAST_VERSION: old, "kubecarp": new}
+
+
+def _report(title, figures):
+    print(f"{title}: {figures}", flush=True)
+    results.save("side-by-side", results.load("side-by-side") | {title: figures})
+
+
+def idle(released):
+    """Measure the millicores that each host uses without traffic."""
+    for title, (kind, groups) in _IDLE.items():
+        with _both(kind, groups, released) as sites:
+            for site in sites.values():
+                site.prepare()
+            time.sleep(_SETTLE_S)
+            before = {name: used_s(site.programs) for name, site in sites.items()}
+            time.sleep(_WATCH_S)
+            used = {name: (used_s(site.programs) - before[name]) / len(site.sidecars) for name, site in sites.items()}
+        millicores = {name: round(one_s / _WATCH_S * 1000) for name, one_s in used.items()}
+        _report(f"idle, {title}", millicores | {"ratio": round(used["kubecarp"] / used[LAST_VERSION], 2)})
+
+
+def deaths(released):
+    """Cut a master off again and again, and measure the outage that pings see."""
+    for groups in (1, 20):
+        with _both(LocalServices, groups, released) as sites:
+            outages = {name: [] for name in sites}
+            for _ in range(_DEATHS):
+                time.sleep(_NEW_MASTER_S)
+                for name in random.sample(list(sites), len(sites)):
+                    outages[name].append(_outage_ms(sites[name].lab))
+                for site in sites.values():
+                    site.lab.heal(site.lab["a"])
+                for site in sites.values():
+                    site.prepare()
+        figures = {name: {"median": round(median(ms)), "longest": round(max(ms))} for name, ms in outages.items()}
+        _report(f"ms after a death, {groups} groups", figures)
+
+
+def _outage_ms(lab):
+    with Prober(lab.client, VIP4, every_ms=4.0) as prober:
+        prober.wait_answering()
+        time.sleep(0.2 * random.random())  # The death comes at any moment between two adverts.
+        lab.cut(lab["a"])
+        time.sleep(0.5)
+        prober.wait_answering()
+        return prober.stop().longest_ms
+
+
+def _request(pid, millicores):
+    """Give the session of a process at most the weight that the kubelet would give its container."""
+    nice = math.ceil(math.log(1000 / millicores, 1.25))
+    Path(f"/proc/{pid}/autogroup").write_text(str(nice))
+
+
+def full(_released):
+    """Count the changes of state while other programs use all processors, and 1000 clients a second connect."""
+    with LocalServices(SOURCES, 20) as site:
+        lab = site.lab
+        for pid in site.programs:
+            is_sidecar = pid in [sidecar.pid for sidecar in site.sidecars]
+            _request(pid, _REQUESTS["sidecar" if is_sidecar else "detour"])
+        # Each has a session with the weight of a whole core, as have nginx and wrk.
+        for _ in os.sched_getaffinity(0):
+            lab.client.namespace.start(["sh", "-c", "while :; do :; done"], Path(os.devnull))
+        before = site.transitions()
+        script = lab.directory / "pace.lua"
+        script.write_text("function delay() return math.random(60, 120) end\n")
+        flags = ["-t1", "-c100", f"-d{_FULL_S}s", f"-s{script}", "-HConnection: close", f"http://{VIP4}/"]
+        log = lab.directory / "wrk.log"
+        wrk = lab.client.namespace.start([*debian_program("usr/bin/wrk"), *flags], log)
+        for _ in range(_FULL_S // 10):
+            time.sleep(10)
+            site.play_agents()
+        wrk.wait(30)
+        figures = {
+            "changes of state": site.transitions() - before,
+            "connections a second": float(re.search(r"Requests/sec:\s+(\S+)", log.read_text())[1]),
+            "errors": re.findall(r"Socket errors: (.*)", log.read_text()),
+        }
+    _report("full nodes", figures)

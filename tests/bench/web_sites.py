@@ -1,0 +1,173 @@
+"""Networks in which nginx serves an address, for the benchmark of the data path.
+
+nginx and its client wrk share one core. The kernel charges the work for a packet to the process that sends it, so
+their processor time includes the path through the switch and all nodes.
+"""
+
+import contextlib
+import os
+import re
+import resource
+import sysconfig
+import time
+from pathlib import Path
+from typing import NamedTuple
+
+from lab.clusters.processor_time import used_s
+from lab.hosts.detour_setups import Service, Setup
+from lab.hosts.namespace import LabError, wait_until
+from lab.hosts.network import Lab
+from lab.hosts.peers import Keepalived
+from lab.hosts.sidecar import VIP4, Sidecar, group
+from lab.machines import debian_programs
+
+_NGINX = """daemon off; master_process off; pid {folder}/pid; error_log stderr;
+events {{ worker_connections 900; }}
+http {{
+    access_log off; keepalive_requests 9999999; {temporary}
+    server {{ listen 80 backlog=999; location / {{ return 200 "hello"; }} }}
+}}"""
+_TEMPORARY = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
+_SECONDS = {"us": 1e-6, "ms": 1e-3, "s": 1.0}
+_AFTERMATH_S = 0.25
+"""Our programs finish their work for a run, or for a new view, within this time."""
+_READY_S = 120
+
+
+class Run(NamedTuple):
+    """One second of wrk."""
+
+    requests: int
+    latency_s: float
+    path_s: float
+    """The processor time of wrk, nginx and the kernel."""
+    programs_s: float
+    """The processor time of the programs that keep the address on all hosts, beyond their idling."""
+
+
+def debian_program(program):
+    """Return the command for nginx or wrk, by its path in Debian's package."""
+    root = debian_programs.unpacked("nginx", "wrk")
+    libraries = root / "usr/lib" / sysconfig.get_config_var("MULTIARCH")
+    return ["env", f"LD_LIBRARY_PATH={libraries}", str(root / program)]
+
+
+def _on_one_core(program):
+    return ["taskset", "-c", str(max(os.sched_getaffinity(0))), *debian_program(program)]
+
+
+class Site(contextlib.ExitStack):
+    """Three hosts and a client. Host a has the virtual IP, and is also on the way to ``other_address``."""
+
+    def __init__(self):
+        super().__init__()
+        self.lab = self.enter_context(Lab.simple(3))
+        self.other_address = self.lab["a"].address()
+        self.sidecars = []
+        self.programs = []
+        self.idle_share = 0.0
+        """The share of a core that ``programs`` use without traffic."""
+        self._servers = []
+
+    def serve(self, namespace):
+        """Start nginx there."""
+        folder = self.lab.directory / f"nginx-{len(self._servers)}"
+        folder.mkdir()
+        temporary = " ".join(f"{kind}_temp_path {folder};" for kind in _TEMPORARY)
+        config = folder / "nginx.conf"
+        config.write_text(_NGINX.format(folder=folder, temporary=temporary))
+        command = [*_on_one_core("usr/sbin/nginx"), "-e", "stderr", "-c", str(config)]
+        self._servers.append(namespace.start(command, folder / "log").pid)
+
+    def elect(self, sources, count, **fields):
+        """Start the sidecars of a release with ``count`` groups, whose master is a."""
+        for rank, name in enumerate("abc"):
+            groups = [
+                group(f"g{number}", 1 + number, addresses=[f"10.77.0.{100 + number}"], advskew=16 * rank, **fields)
+                for number in range(count)
+            ]
+            sidecar = Sidecar(self.lab, self.lab[name], groups).start(under=["env", f"PYTHONPATH={sources}"])
+            self.sidecars.append(sidecar)
+            self.programs.append(sidecar.pid)
+            wait_until(self._is_settled, _READY_S, "a is the master of all groups", 0.2)
+
+    def _is_settled(self):
+        states = [{one["state"] for one in sidecar.status()["groups"]} for sidecar in self.sidecars]
+        return states == [{"MASTER"}, {"BACKUP"}, {"BACKUP"}][: len(states)]
+
+    def transitions(self):
+        """Return how often any member has changed its state."""
+        groups = [one for sidecar in self.sidecars for one in sidecar.status()["groups"]]
+        return sum(sum(one["transitions_by_reason"].values()) for one in groups)
+
+    def prepare(self):
+        """Make sure that the next run takes the intended path."""
+        if not self._is_settled():
+            raise LabError("an address has moved; measure on a quiet machine")
+
+    def load(self, address, flags):
+        """Run wrk for one second."""
+        self.prepare()
+        time.sleep(_AFTERMATH_S)
+        path_s, programs_s = self._used_s()
+        command = [*_on_one_core("usr/bin/wrk"), "-t1", "-d1s", "--latency", *flags, f"http://{address}/"]
+        output = self.lab.client.namespace.run("setsid", "-w", *command)
+        time.sleep(_AFTERMATH_S)
+        later_path_s, later_programs_s = self._used_s()
+        requests = int(re.search(r"(\d+) requests in", output)[1])
+        if "errors" in output or not requests:
+            raise LabError(f"requests have failed:\n{output}")
+        latency, unit = re.search(r"50%\s+([\d.]+)(\w+)", output).groups()
+        return Run(requests, float(latency) * _SECONDS[unit], later_path_s - path_s, later_programs_s - programs_s)
+
+    def _used_s(self):
+        clients = resource.getrusage(resource.RUSAGE_CHILDREN)
+        path_s = clients.ru_utime + clients.ru_stime + used_s(self._servers)
+        return path_s, used_s(self.programs) - self.idle_share * time.monotonic()
+
+
+class Hosts(Site):
+    """nginx runs on the master. Without ``sources``, keepalived keeps the address."""
+
+    def __init__(self, sources: Path | None = None, groups=1):
+        super().__init__()
+        self.serve(self.lab["a"].namespace)
+        if sources:
+            self.elect(sources, groups)
+            return
+        for rank, host in enumerate(self.lab.members()):
+            peer = Keepalived(host, self.lab.directory, VIP4, priority=100 - rank)
+            peer.start()
+            peer.wait_state("BACKUP" if rank else "MASTER")
+            self.programs.append(peer.vrrp_pid)
+
+
+class _WebService(Service):
+    def __init__(self, site, policy, sources):
+        self._site = site
+        super().__init__(site.lab, Setup(3, policy), bool(sources), (), sources)
+
+    def _listen(self, pod, name):
+        self._site.serve(pod)
+
+
+class Nodes(Site):
+    """Each node translates to its own pod. Without ``sources``, the address is static."""
+
+    def __init__(self, sources: Path | None = None, groups=1, policy="Local"):
+        super().__init__()
+        self._service = service = self.enter_context(_WebService(self, policy, sources))
+        self.other_address = service.pod_address("a")
+        self.lab.client.namespace.ip(f"route add {self.other_address} via {self.lab['a'].address()}")
+        if not sources:
+            service.give_address("a")
+            return
+        self.elect(sources, groups, host_ports="Closed")
+        service.master = "a"
+        service.wait_ready()
+        self.programs += [detour.process.pid for detour in service.detours.values()]
+
+    def prepare(self):
+        super().prepare()
+        if self._service.has_detour:
+            self._service.show_all()  # The detour stops trusting a view that is not written again.
