@@ -75,6 +75,7 @@ class Agent:
         self.seen: dict[str, Json] = {}
         """Whatever else it says, by group."""
         self.detour: Json = {}
+        self._configs: dict[str, SidecarConfig] = {}
 
     @property
     def carp_node(self) -> Json | None:
@@ -92,7 +93,7 @@ class Agent:
             document, refused = render_untrusted(
                 node, keys, Settings(self.name, metrics_address="127.0.0.1:10112", probe_port=9112)
             )
-            config = read_document(document, load_key=lambda _path: b"")
+            config = self._read(document)
         except BadNode as error:
             self.problems = [str(error)]
             return
@@ -103,6 +104,13 @@ class Agent:
             return
         self.generation = node.generation
         self._run(node, config, keys)
+
+    def _read(self, document: Json) -> SidecarConfig:
+        """Most rounds change nothing, and reading the same document again would be most of their time."""
+        text = repr(document)
+        if text not in self._configs:
+            self._configs = {text: read_document(document, load_key=lambda _path: b"")}
+        return self._configs[text]
 
     def _run(self, node: CarpNode, config: SidecarConfig, keys: Mapping[KeyName, str]) -> None:
         assert len(config.groups) == len(node.groups)
@@ -148,7 +156,8 @@ class Agent:
             status["hostPorts"] = self.host_ports
         if self.problems:
             status["problems"] = list(self.problems)
-        self.cluster.write_status(Kind.CARP_NODE, self.name, status)
+        if status != self.carp_node.get("status"):
+            self.cluster.write_status(Kind.CARP_NODE, self.name, status)
 
     def _group(self, name: str) -> Json:
         entry, state = self.running[name], self.states[name]
