@@ -2,18 +2,20 @@
 
 import gc
 import os
+import re
 import signal
 import subprocess
 import sys
+import threading
 from pathlib import Path
-from unittest.mock import patch
+from unittest.mock import ANY, DEFAULT, patch
 
 import pytest
 
 from carp_agent import __version__, cli
-from carp_agent.agent import Agent
+from carp_agent.agent import Agent, Options
 from carp_agent.cli import build_parser, main
-from carp_agent.document import render_untrusted
+from carp_agent.document import Settings, render_untrusted
 from carp_protocol.settings import config
 from carp_protocol.settings.reader import read_document
 
@@ -183,3 +185,80 @@ def test_the_old_option_namespace_is_accepted_and_reported(monkeypatch, capfd):
         == 0
     )
     assert "--namespace is old and has no effect" in capfd.readouterr().out
+
+
+def test_the_help_is_the_reviewed_text(capsys):
+    """If you change the help on purpose, write the output of `carp-agent run --help` to the file."""
+
+    def words(text):  # Python 3.13 no longer repeats the placeholder after a short option.
+        return re.sub(r"(-\w) [A-Z]+,", r"\1,", text).split()
+
+    with pytest.raises(SystemExit):
+        main(["run", "--help"])
+    assert words(capsys.readouterr().out) == words(Path(__file__).with_name("run_help.txt").read_text())
+
+
+def test_every_flag_reaches_the_options(monkeypatch):
+    monkeypatch.setattr(cli, "Server", lambda url, **files: (url, files))
+    flags = """--node a --node-ip 10.0.0.1 -c file -s /socket --gone-after 86400 --kube-proxy-port 65535 --server url
+        --sidecar-metrics-address :1 --sidecar-probe-port 2 --detour-folder folder --detour-cluster-ips
+        --detour-always-probe --daemon-set carp/agent"""
+    assert options(*flags.split(), *FILES) == Options(
+        ("url", {"token_file": "t", "ca_file": "c"}),
+        Settings("a", metrics_address=":1", probe_port=2, node_ip="10.0.0.1", control_socket="/socket"),
+        config="file",
+        control_socket="/socket",
+        gone_after_s=86400,
+        detour_folder="folder",
+        detour_cluster_ips=True,
+        detour_always_probe=True,
+        daemon_set="carp/agent",
+        kube_proxy_port=65535,
+    )
+
+
+@pytest.mark.parametrize("node_ip", ["", "10.0.0.1"])
+def test_without_flags_the_agent_uses_its_service_account_and_no_optional_part(monkeypatch, node_ip):
+    monkeypatch.setattr(cli, "Server", lambda url, **files: (url, files))
+    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "api.test")
+    if node_ip:
+        monkeypatch.setenv("NODE_IP", node_ip)
+    account = "/var/run/secrets/kubernetes.io/serviceaccount"
+    assert options("--node", "a") == Options(
+        ("https://api.test:443", {"token_file": f"{account}/token", "ca_file": f"{account}/ca.crt"}),
+        Settings("a", metrics_address="127.0.0.1:10112", probe_port=9112, node_ip=node_ip),
+        config="/var/lib/kubecarp/agent/sidecar.json",
+        control_socket=config.DEFAULT_CONTROL_SOCKET,
+        gone_after_s=30,
+    )
+
+
+@pytest.mark.parametrize(
+    "flag, message",
+    [
+        ("--detour-cluster-ips", "--detour-cluster-ips has no effect alone; give --detour-folder too"),
+        ("--detour-always-probe", "--detour-always-probe has no effect alone; give --detour-folder too"),
+        ("--daemon-set=agent", "'agent' does not name a DaemonSet; give --daemon-set as NAMESPACE/NAME"),
+        ("--node=A", "'A' is not the name of a node; give --node, or NODE_NAME in the environment"),
+    ],
+)
+def test_a_flag_that_cannot_work_gets_a_remedy(capsys, flag, message):
+    assert main(["run", "--node=a", flag]) == 2
+    assert capsys.readouterr().err == f"carp-agent: {message}\n"
+
+
+def test_the_command_serves_the_endpoints_and_both_signals_stop_the_agent():
+    parts = dict.fromkeys(["Agent", "Endpoints", "Log", "gc"], DEFAULT)
+    with patch.multiple(cli, **parts) as mocks, patch("signal.signal") as install:
+        agent, log = mocks["Agent"].return_value, mocks["Log"].return_value
+        assert main(["run", "--node=a", "--server=https://api.test"]) is agent.run.return_value
+    mocks["Log"].assert_called_once_with("info")
+    mocks["Agent"].assert_called_once_with(ANY, log)
+    mocks["Endpoints"].assert_called_once_with("127.0.0.1:10113", agent.stats, log)
+    agent.serve.assert_called_once_with(mocks["Endpoints"].return_value)
+    handlers = dict(one.args for one in install.call_args_list)
+    for number in (signal.SIGTERM, signal.SIGINT):
+        stopped = threading.Event()
+        agent.stop = stopped.set
+        handlers[number](number, None)
+        assert stopped.wait(10)

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from carp_agent import __version__
 from carp_agent.endpoints import Endpoints, Stats, handle_request
 from carp_agent.errors import UsageError
 from carp_agent.kube.kubeapi import ApiHealth
@@ -98,3 +99,39 @@ def test_an_address_that_is_taken_is_tried_again(stats: Stats, log: Log, tmp_pat
 def test_an_invalid_address_is_rejected(address: str, stats: Stats, log: Log) -> None:
     with pytest.raises(UsageError, match="is not HOST:PORT"):
         Endpoints(address, stats, log)
+
+
+def test_readyz_says_what_the_pod_waits_for_and_a_stopping_pod_needs_no_sidecar(stats):
+    assert handle_request("/readyz", stats, 0) == (503, "the sidecar does not answer\n")
+    stats.is_stopping = True
+    assert handle_request("/readyz", stats, 0) == (200, "ok\n")
+    stats.waits_for = "the detour has not started"
+    assert handle_request("/readyz", stats, 0) == (503, "the detour has not started\n")
+
+
+def test_the_page_of_metrics_of_a_busy_node(stats):
+    stats.contact.note("get", 200)
+    stats.lacks_api = "no route"
+    stats.detour = {
+        "active": True,
+        "outdatedProxy": "it lacks a pod",
+        "unknownHosts": ["c", "d"],
+        "translatedServices": 3,
+        "olderConnections": 4,
+        "avoidedHosts": [{"name": "b", "state": "Dead", "since": "1970-01-01T00:01:00Z"}],
+        "spread": [{"addresses": ["192.0.2.1"], "nodes": [{"name": "a", "slots": 128}]}],
+        "egress": [
+            {"address": "192.0.2.1", "reason": "Translated", "portsUsedPercent": 40},
+            {"address": "192.0.2.2", "reason": "Translated"},
+            {"address": "192.0.2.3"},
+        ],
+    }
+    expected = Path(__file__).with_name("metrics.txt").read_text().replace("VERSION", __version__)
+    assert handle_request("/metrics", stats, stats.contact.last + 1.2344) == (200, expected)
+
+
+def test_a_detour_with_a_problem_is_not_active_and_what_it_omits_is_zero(stats):
+    stats.detour = {"active": True, "problems": ["no rules"]}
+    samples = [line for line in handle_request("/metrics", stats, 0)[1].splitlines() if not line.startswith("#")]
+    assert "carp_agent_detour_active 0.0" in samples
+    assert [line.partition("{")[0] for line in samples if not line.endswith(" 0.0")] == ["carp_agent_build_info"]

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 
 from carp_agent.errors import BadResponse
 from carp_agent.report import StatusInput, build_untrusted
+from carp_common.outdated import DEMOTION_NAME
 from carp_operator.api.node import read_carp_node
 from unit.fake_daemon import group_status, status_document
 
@@ -266,3 +267,37 @@ def test_the_operator_learns_of_terminating_pods_and_of_a_fault_that_outlasts_th
     report = read_carp_node({"metadata": {"name": "a"}, "status": status}).groups["intranet"]
     assert (report.terminating_pods_serve, report.forwarding_fault) == (True, "why")
     assert only(build(None, status))["forwardingFault"] == "why"
+
+
+@pytest.mark.parametrize(
+    "unwritten, total, names", [(["intranet"], 110, ["manual", DEMOTION_NAME]), ([], 10, ["manual"])]
+)
+def test_a_step_back_is_reported_for_a_full_disk_but_not_for_an_outage_that_is_over(unwritten, total, names):
+    reasons = [{"name": "manual", "amount": 10}, {"name": DEMOTION_NAME, "amount": 100}]
+    group = group_status(demotion={"total": 110, "excluded": False, "reasons": reasons})
+    demotion = only(build(status_document(group), unwritten=unwritten))["demotion"]
+    assert (demotion["total"], [reason["name"] for reason in demotion["reasons"]]) == (total, names)
+
+
+@pytest.mark.parametrize("source, shown", [("0.0.0.0", "abc"), ("::", "abc"), ("10.0.0.1", "10.0.0.1")])
+def test_a_member_without_an_address_is_known_by_its_id(source, shown):
+    assert only(build(status_document(group_status(source=source, id="abc"))))["source"] == shown
+
+
+def test_the_public_key_the_warnings_and_a_handover_are_reported_without_a_sidecar():
+    before = build(status_document(group_status()), public_key="key")
+    warning = {"message": "careful", "time": TIME}
+    status = build(None, before, handovers={"intranet": {"id": "1"}}, logged_warnings=[warning])
+    assert (status["agent"]["publicKey"], only(status)["handover"]) == ("key", {"id": "1"})
+    assert status["loggedWarnings"] == [warning | {"program": "agent"}]
+
+
+@pytest.mark.parametrize("room, kept", [(8, 4), (7, 3), (4, 2), (2, 1), (0, 0)])
+def test_messages_are_left_out_when_their_room_is_used_up(monkeypatch, room, kept):
+    monkeypatch.setattr("carp_agent.report._MESSAGES_BYTES", room)
+    group = group_status(
+        fence={"active": False, "reason": "é"},
+        confirmed_client_list={"state": "Failing", "reason": "é"},
+        health_checks=[{"name": name, "passing": False, "message": "é"} for name in "ab"],
+    )
+    assert str(build(status_document(group))).count("é") == kept
