@@ -1,0 +1,304 @@
+"""Each finding of ``kubectl carp status`` with its level, its code and its whole message, and the headline."""
+
+from dataclasses import replace
+
+import pytest
+
+from carp_operator.api.node import read_carp_node, read_node
+from carp_operator.api.pool import read_pool
+from carp_operator.api.reasons import PoolReason
+from carp_operator.api.service import read_service
+from carp_operator.cli.findings import evaluate
+from carp_operator.cli.snapshot import EventSnapshot, OperatorLease, Snapshot, read_group_snapshot
+from carp_operator.cli.stuck_pods import PodProblem, Workload
+from unit.operator.fake_cluster import NODES, NOW, ago, carp_node, entry, group, members, node, report, service
+
+WELL, GROUP, NODE = "1 group, all is well", "1 group, it needs attention", "1 group, 1 node in trouble"
+CHECK_HOST = "check the host and its network"
+
+
+def snapshot(*bodies, **fields):
+    """A healthy cluster with the group web, in which these objects are replaced or added."""
+    everything = [web(), *map(node, NODES), *map(carp_node, NODES), *bodies]
+
+    def read(kind, reader):
+        return {body["metadata"]["name"]: reader(body) for body in everything if body["kind"] == kind}
+
+    return Snapshot(
+        groups=tuple(read("CarpGroup", read_group_snapshot).values()),
+        nodes=read("Node", read_node),
+        carp_nodes=read("CarpNode", read_carp_node),
+        services=tuple(read("Service", read_service).values()),
+        pools=tuple(read("CarpPool", read_pool).values()),
+        **fields,
+    )
+
+
+def lines(status):
+    found = (f"{subject} {one.level.name} {one.word}: {one.sentence}" for subject, one in status.by_urgency())
+    return [status.headline, *found]
+
+
+def said(*bodies, names=(), **fields):
+    return lines(evaluate(snapshot(*bodies, **fields), NOW, names))
+
+
+def web(**fields):
+    return group("web", *members(), **fields)
+
+
+def reporting(name="node-a", **status):
+    body = carp_node(name)
+    body["status"] |= status
+    return body
+
+
+def avoiding(state, *hosts, **detour):
+    return reporting(
+        detour={"avoidedHosts": [{"name": name, "state": state, "since": ago(5)} for name in hosts]} | detour
+    )
+
+
+def with_condition(body, kind, reason):
+    body["status"]["conditions"].append({"type": kind, "status": "False", "reason": reason, "message": "why"})
+    return body
+
+
+@pytest.mark.parametrize(
+    "conditions, findings",
+    [
+        ("Accepted False Invalid, Programmed False NotAccepted", ["LOOK Invalid: Accepted"]),
+        ("Accepted False Invalid, Ready False NoMaster", ["DOWN NoMaster: Ready", "LOOK Invalid: Accepted"]),
+        ("SplitBrain True SeveralMasters, Ready False SeveralMasters", ["DOWN SplitBrain: SplitBrain"]),
+        ("Ready Unknown NoReadyNode", ["LOOK NoReadyNode: Ready"]),
+        ("Ready False NoMaster, Unserved True NoMaster", ["DOWN NoMaster: Ready"]),
+        ("Unserved True NoLocalPod", ["DOWN NoLocalPod: Unserved"]),
+        ("Programmed False Refused", ["LOOK Refused: Programmed"]),
+        ("Programmed False Pending, Degraded True NoBackup", ["LOOK NoBackup: Degraded", "NOTE Pending: Programmed"]),
+    ],
+)
+def test_each_cause_in_the_conditions_gives_one_finding(conditions, findings):
+    given = {kind: (status, reason, kind) for kind, status, reason in map(str.split, conditions.split(","))}
+    assert said(web(conditions=given)) == [GROUP, *(f"web {one}" for one in findings)]
+
+
+def test_a_refused_group_that_runs_nowhere_is_down():
+    conditions = {"Accepted": ("False", "Invalid", "why"), "Programmed": ("False", "NotAccepted", "")}
+    assert said(group("web", conditions=conditions)) == [GROUP, "web DOWN Invalid: why"]
+
+
+def test_groups_that_the_operator_has_not_seen_are_sorted_by_urgency():
+    bodies = web(metadata={"generation": 2}), group("zoo") | {"status": {}}, group("app", *members())
+    status = evaluate(snapshot(*bodies), NOW)
+    assert [one.name for one in status.groups] == ["zoo", "web", "app"]
+    assert lines(status) == [
+        "3 groups, 2 need attention",
+        "web LOOK NotSeen: the operator has not looked at its newest version yet; does it run?",
+        "zoo DOWN NotSeen: the operator has not looked at it yet; does it run?",
+    ]
+
+
+@pytest.mark.parametrize("master, before", [("node-a", "still says node-a"), ("", "names no master yet")])
+def test_a_master_that_the_status_has_missed_for_ten_seconds_is_shown(master, before):
+    def after(seconds):
+        newer = carp_node("node-b", report("web", "Master", since=seconds))
+        return evaluate(snapshot(group("web", *members(master)), newer), NOW)
+
+    assert after(9).groups[0].master == master
+    (shown,) = after(10).groups
+    assert (shown.master, shown.since, shown.successor) == ("node-b", ago(10), "")
+    assert lines(after(10))[1] == (
+        f"web LOOK OperatorLate: node-b reports that it has the addresses, for 10s, and the status {before}: "
+        "the operator does not keep up; does it run?"
+    )
+
+
+def test_a_group_without_a_ready_node_is_down_whatever_its_status_says():
+    status = evaluate(snapshot(*(node(name, ready=False) for name in NODES)), NOW)
+    cause = "Kubernetes says that the node is not ready"
+    remedy = "check that it has power, that its kubelet runs, and that it reaches the API server"
+    effect = "so its addresses are probably offline; node-a had them last"
+    assert lines(status) == [
+        f"{GROUP}, 3 nodes in trouble",
+        *(f"{name} LOOK NotReady: {cause}; {remedy}" for name in NODES),
+        f"web DOWN NoReadyNode: Kubernetes calls none of its nodes ready, {effect}",
+    ]
+    (shown,) = status.groups
+    assert ({(one.ready, one.message) for one in shown.members}, shown.successor) == ({(False, cause)}, "")
+
+
+@pytest.mark.parametrize(
+    "state, off, avoids, resets",
+    [
+        ("Silent", "", ", so new connections avoid its pods", ""),
+        ("Dead", "", ", so new connections avoid its pods", ", and its clients are reset as resetAfter says"),
+        ("Dead", "no kube-proxy", "", ""),
+    ],
+)
+def test_a_host_that_does_not_answer_is_no_ready_member(state, off, avoids, resets):
+    mark = EventSnapshot(time=ago(5), reason="Marked", note="two pods", warning=True, about="node-b")
+    marks = (mark, replace(mark, time=ago(6), note="too old"), replace(mark, about="node-c", note="another"))
+    status = evaluate(snapshot(avoiding(state, "node-b", reason=off), marks=marks), NOW)
+    assert lines(status)[1:] == [
+        f"node-b LOOK Avoided: it stopped answering node-a 5s ago{avoids}{resets}; {CHECK_HOST}",
+        f"web LOOK Avoided: node-b does not answer pings; {CHECK_HOST}",
+        "node-b NOTE Marked: two pods",
+    ]
+    (shown,) = status.groups
+    member = shown.member("node-b")
+    assert (member.state, member.since, member.message) == (state, "", f"it does not answer pings{resets}")
+    assert (shown.ready_count, shown.successor) == (2, "node-c")
+
+
+def test_a_drained_host_that_does_not_answer_concerns_only_a_group_without_another_backup():
+    drained = node("node-b", maintenance=True)
+    assert said(drained, avoiding("Dead", "node-b"))[0] == NODE
+    both = said(drained, avoiding("Dead", "node-b", "node-c"))
+    assert f"web LOOK Avoided: node-b and node-c do not answer pings; {CHECK_HOST}" in both
+
+
+OF_A_NODE = {
+    "LOOK SidecarNotRunning: the sidecar does not run; look at the node's pod": (
+        NODE,
+        carp_node("node-a", running=False),
+    ),
+    "LOOK OutdatedView: its view of the Services is old, because it lags": (NODE, reporting(outdatedView="it lags")),
+    "LOOK Problem: full disk": (NODE, reporting(problems=["full disk"])),
+    "LOOK NotReporting: no agent has reported, but 1 group should run; look at the node's pod": (
+        NODE,
+        carp_node("node-a", entries=(entry("web"),), reported=False),
+    ),
+    "NOTE Maintenance: it takes no addresses while another member can": (WELL, node("node-a", maintenance=True)),
+    "NOTE Cordoned: it hands over what it has, except groups with onCordon: Keep": (
+        WELL,
+        node("node-a", cordoned=True),
+    ),
+    "LOOK OutdatedProxy: why": (NODE, reporting(detour={"outdatedProxy": "why"})),
+    "NOTE DetourProblem: why": ("1 group, the detour has a problem", reporting(detour={"problems": ["why"]})),
+    "NOTE Warning: why (affects 10.0.0.5 of web)": (
+        "1 group, a node has a warning",
+        carp_node("node-a", report("web", warnings=["why"])),
+    ),
+    "NOTE ClientsWouldHang: waiting clients could hang after a failover: why (affects 10.0.0.5 of web)": (
+        "1 group, waiting clients could hang after a failover",
+        carp_node("node-a", report("web", clientList={"state": "Failing", "reason": "why"})),
+    ),
+}
+
+
+@pytest.mark.parametrize("finding", OF_A_NODE, ids=lambda text: text.partition(":")[0])
+def test_the_finding_of_a_node_shows_also_for_its_group_alone(finding):
+    headline, body = OF_A_NODE[finding]
+    assert said(body) == said(body, names=["web"]) == [headline, f"node-a {finding}"]
+
+
+@pytest.mark.parametrize("hosts, named", [("bx", "node-b"), ("cb", "node-b and node-c"), ("bcd", "node-b and 2 more")])
+def test_ready_nodes_that_answer_no_ping_are_named(hosts, named):
+    unknown = reporting(detour={"unknownHosts": [f"node-{letter}" for letter in hosts]})
+    assert said(node("node-d"), unknown)[1:] == [
+        f"node-a NOTE NoPing: its pings to {named} get no answer; allow them between the nodes"
+    ]
+
+
+def test_a_host_that_is_back_gets_a_note_while_rules_avoid_it():
+    note = "it answers again, but new connections still avoid its pods until Kubernetes has dropped the former ones"
+    assert said(avoiding("Returning", "node-b")) == [WELL, f"node-b NOTE Avoided: {note}"]
+    assert said(avoiding("Returning", "node-b", reason="off")) == [WELL]
+
+
+def test_a_logged_warning_shows_for_a_quarter_of_an_hour_and_only_with_its_group():
+    logged = [
+        {"program": "sidecar", "message": "why", "time": ago(age_s), "group": name}
+        for age_s, name in ((900, ""), (5, ""), (6, "web"), (7, "other"))
+    ]
+    body = reporting(loggedWarnings=logged, groups=[report("other", warnings=["of another group"])])
+    assert said(body, names=["web"])[1:] == [
+        "node-a NOTE Logged: 5s ago, its sidecar logged: why",
+        "node-a NOTE Logged: 6s ago, its sidecar logged about web: why",
+    ]
+    assert said(body)[1::3] == [
+        "node-a NOTE Warning: of another group",
+        "node-a NOTE Logged: 7s ago, its sidecar logged about other: why",
+    ]
+
+
+def test_one_cause_on_several_nodes_or_services_is_named_once():
+    off = [reporting(name, detour={"reason": reason}) for name, reason in zip(NODES, "xxy", strict=True)]
+    reasons = {"one": "Filtered", "two": "Filtered", "harmless": "OneNode"}
+    services = [with_condition(service(name, "10.0.0.5"), "kubecarp.io/Spread", why) for name, why in reasons.items()]
+    assert said(*off, *services) == [
+        "1 group, 2 Services are not spread",
+        "node-a NOTE DetourOff: x (also on node-b)",
+        "node-c NOTE DetourOff: y",
+        "default/one NOTE NotSpread: one node serves it alone: why (also default/two)",
+    ]
+    assert said(services[0]) == [
+        "1 group, 1 Service is not spread",
+        "default/one NOTE NotSpread: one node serves it alone: why",
+    ]
+
+
+@pytest.mark.parametrize(
+    "names, headline",
+    [
+        ("a", "1 group, 1 Service waits for an address, 1 Service needs attention"),
+        ("ab", "1 group, 2 Services wait for an address, 2 Services need attention"),
+    ],
+)
+def test_services_that_do_not_get_what_they_ask_for_are_counted(names, headline):
+    def egress(name, reason):
+        return with_condition(service(name, "10.0.0.5"), "kubecarp.io/Egress", reason)
+
+    bodies = [service(name, waiting="full") for name in names] + [egress(2 * name, "Pending") for name in names]
+    assert said(egress("idle", "NoPods"), *bodies) == [
+        headline,
+        *(f"default/{name} LOOK PoolExhausted: full" for name in names),
+        *(f"default/{2 * name} LOOK Pending: egress: why" for name in names),
+        "default/idle NOTE NoPods: egress: why",
+    ]
+
+
+@pytest.mark.parametrize(
+    "reason, finding",
+    [
+        ("", "LOOK NotSeen: the operator has not looked at it yet; does it run, and with loadBalancer.enabled=true?"),
+        ("Invalid", "LOOK Invalid: why"),
+        (PoolReason.REVERSED, f"NOTE {PoolReason.REVERSED}: why"),
+    ],
+)
+def test_a_pool_that_does_not_serve_is_named_unless_a_group_was_asked_for(reason, finding):
+    pool = {
+        "kind": "CarpPool",
+        "metadata": {"name": "lan"},
+        "spec": {"addresses": ["10.0.0.9"]},
+        "status": {"conditions": []},
+    }
+    if reason:
+        with_condition(pool, "Ready", reason)
+    assert said(pool) == ["1 group, 1 pool in trouble", f"pool lan {finding}"]
+    assert said(pool, names=["web"]) == [WELL]
+
+
+def test_the_operator_is_silent_after_twenty_seconds_and_gone_after_ten():
+    def after(seconds, **fields):
+        return said(operator=OperatorLease(holder="x", renewed=NOW - seconds), **fields)[1:]
+
+    assert after(19) == after(9, uninstalled=True) == []
+    remedy = "what is shown may be old. Failover does not need it; look at its pod"
+    assert after(20) == [f"operator LOOK OperatorSilent: the operator has been silent for 20s: {remedy}"]
+    remedy = "so the groups show their last status; install the chart again, or delete them"
+    assert after(10, uninstalled=True) == [f"operator LOOK Uninstalled: it is gone with the agents, {remedy}"]
+
+
+@pytest.mark.parametrize("ready, headline, level", [(0, ", pods of kubecarp do not start", "LOOK"), (1, "", "NOTE")])
+def test_pods_that_do_not_start_need_attention_if_none_is_ready(ready, headline, level):
+    workload = Workload(name="agent", namespace="carp", component="agent", wanted=3, made=3, ready=ready)
+    problems = tuple(PodProblem(workload, word, "why") for word in "AB")
+    status = evaluate(Snapshot(groups=(), nodes=None, obstacles=problems), NOW)
+    assert lines(status) == [f"no CarpGroups{headline}", f"agent {level} A: why", f"agent {level} B: why"]
+    assert status.hidden == {"nodes"}
+
+
+def test_nodes_without_a_report_are_listed_but_are_no_fault():
+    status = evaluate(snapshot(node("new"), carp_node("node-c", reported=False)), NOW)
+    assert (status.unreported, status.hidden, lines(status)) == (("new", "node-c"), set(), [WELL])
