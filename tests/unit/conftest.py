@@ -1,6 +1,7 @@
 """Keeps the machine out of the unit tests: its user's files, its systemd, its interfaces and its clock."""
 
 import asyncio
+import functools
 import os
 import sysconfig
 from pathlib import Path
@@ -57,11 +58,15 @@ def fake_root(tmp_path_factory, monkeypatch):
     temporary = tmp_path_factory.getbasetemp()
     real = (temporary, "/proc", Path(__file__).parents[2], sysconfig.get_path("stdlib"), sysconfig.get_path("purelib"))
 
+    @functools.cache  # argparse alone asks hundreds of times for the same few translations.
+    def resolve(path):
+        is_real = temporary.is_relative_to(path) or any(Path(path).is_relative_to(folder) for folder in real)
+        return path if is_real or not Path(path).is_absolute() else f"{root}{path}"
+
     def redirected(function):
         def call(path, *arguments, **options):
-            if isinstance(path, str | Path) and Path(path).is_absolute():
-                is_real = temporary.is_relative_to(path) or any(Path(path).is_relative_to(folder) for folder in real)
-                path = path if is_real else f"{root}{path}"
+            if isinstance(path, str | Path):
+                path = resolve(path)
             return function(path, *arguments, **options)
 
         return call

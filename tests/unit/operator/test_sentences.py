@@ -9,6 +9,7 @@ import pytest
 from carp_operator.api.reasons import Reason
 from carp_operator.controller.cache import Kind
 from carp_operator.groups.masters import SUCCESSOR_TIMEOUT_S
+from lab.fakes.prebuilt import prebuilt
 from lab.fakes.world import NODES, Cluster
 
 RANKED = [{"node": "a", "priority": 255}, {"node": "b", "priority": 200}, {"node": "c", "priority": 100}]
@@ -435,6 +436,7 @@ CASES = {
 
 
 @pytest.fixture
+@prebuilt
 def cluster() -> Cluster:
     """web with VHID 3 and db with VHID 2 on three nodes; there are three VHIDs."""
     cluster = Cluster(last_vhid=3)

@@ -8,6 +8,7 @@ from carp_operator.api.group import HandoverRequest
 from carp_operator.api.node import read_carp_node
 from carp_operator.controller.cache import Kind
 from lab.fakes.pieces import group
+from lab.fakes.prebuilt import prebuilt
 from lab.fakes.world import Cluster
 
 
@@ -55,6 +56,7 @@ def test_missing_addresses_in_the_report_of_a_first_agent(state, missing):
 
 
 @pytest.fixture
+@prebuilt
 def cluster():
     """The agent of node a is of the first release."""
     cluster = Cluster()

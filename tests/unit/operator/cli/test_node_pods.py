@@ -15,6 +15,7 @@ from carp_operator.cli.snapshot import Snapshot, read_group_snapshot, read_opera
 from carp_operator.cli.stuck_pods import PodProblem, Workload
 from carp_operator.controller.cache import Kind
 from carp_sidecar.runtime.lateness import LatenessWatch
+from lab.fakes.prebuilt import prebuilt
 from lab.fakes.service_world import ServiceWorld
 
 
@@ -42,6 +43,7 @@ def status(cluster, body, change=lambda _: None, **more):
 
 
 @pytest.fixture
+@prebuilt
 def cluster():
     made = ServiceWorld()
     for name in "bc":

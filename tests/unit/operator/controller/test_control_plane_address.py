@@ -10,6 +10,7 @@ from carp_operator.controller.cache import Cache, Kind
 from carp_operator.controller.watch import refresh_api_servers
 from carp_operator.kube import paths
 from carp_operator.kube.api import ApiError
+from lab.fakes.prebuilt import prebuilt
 from lab.fakes.service_world import ServiceWorld
 
 ADDRESS = "10.77.0.200"
@@ -21,6 +22,7 @@ ASKS = {"kubecarp.io/addresses": ADDRESS}
 
 
 @pytest.fixture
+@prebuilt
 def cluster():
     made = ServiceWorld()
     made.pool("lan", ADDRESS)

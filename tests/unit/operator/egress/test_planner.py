@@ -18,6 +18,7 @@ from carp_operator.controller.cache import Kind
 from carp_operator.egress import blocks
 from carp_operator.kube import paths
 from carp_operator.metrics import Metrics
+from lab.fakes.prebuilt import prebuilt
 from lab.fakes.service_world import ServiceWorld
 from unit.operator.fake_cluster import FakeApi, run
 
@@ -26,6 +27,7 @@ TRANSLATED = "Translated", f"its pods connect from {ADDRESS} on 2 nodes"
 
 
 @pytest.fixture
+@prebuilt
 def cluster():
     """The master is a, and the pods on b and c are translated."""
     made = ServiceWorld()

@@ -1,6 +1,7 @@
 """A cluster in memory with one Service, and what ``kubectl carp`` says about it."""
 
 from carp_operator.controller.cache import Kind
+from lab.fakes.prebuilt import prebuilt
 from lab.fakes.service_world import ServiceWorld
 from unit.operator.fake_cluster import FakeApi, run
 
@@ -9,6 +10,7 @@ LOCAL = {"externalTrafficPolicy": "Local", "healthCheckNodePort": 30000}
 UNSERVED = "kubecarp.io/Unserved"
 
 
+@prebuilt
 def serving(**spec):
     """The master is a."""
     world = ServiceWorld()

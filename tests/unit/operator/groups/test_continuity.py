@@ -4,6 +4,7 @@ import pytest
 
 from carp_operator.api.names import EXCLUDE_LABEL, GROUP_LABEL, MANAGED_BY, POOL_LABEL
 from carp_operator.controller.cache import Kind
+from lab.fakes.prebuilt import prebuilt
 from lab.fakes.service_world import ServiceWorld
 from lab.fakes.world import Cluster
 
@@ -13,6 +14,7 @@ NO_INTERFACE = {"interface": {"name": "etho"}}
 LOCAL = {"externalTrafficPolicy": "Local", "healthCheckNodePort": 30001}
 
 
+@prebuilt
 def start(names="s", **options):
     cluster = ServiceWorld(**options)
     cluster.pool("lan", RANGE)

@@ -11,12 +11,14 @@ from carp_operator.groups.events import Event, transition_events
 from carp_protocol.effects import State
 from carp_protocol.election.rules import TRANSITIONS
 from lab.fakes.pieces import group, report
+from lab.fakes.prebuilt import prebuilt
 from lab.fakes.world import KEY, Cluster
 
 RANKED = [{"node": "a", "priority": 255}, {"node": "b", "priority": 200}, {"node": "c", "priority": 100}]
 
 
 @pytest.fixture
+@prebuilt
 def cluster() -> Cluster:
     """web on three nodes, a is master; a minute later, with nothing told yet."""
     cluster = Cluster()

@@ -4,6 +4,7 @@ import pytest
 
 from carp_operator.controller.cache import Kind
 from lab.fakes.manifests import condition
+from lab.fakes.prebuilt import prebuilt
 from lab.fakes.service_world import ServiceWorld
 from lab.fakes.world import Cluster
 
@@ -21,6 +22,7 @@ def rollout_state(cluster, name="web", kind=Kind.GROUP):
 
 
 @pytest.fixture
+@prebuilt
 def cluster():
     made = Cluster()
     made.apply_group("web", "10.77.0.100")

@@ -5,10 +5,12 @@ import pytest
 from carp_common.json_types import Json
 from carp_operator.api.group import HANDOVER_TTL_S, format_time
 from carp_operator.controller.cache import Kind
+from lab.fakes.prebuilt import prebuilt
 from lab.fakes.world import NODES, Cluster
 
 
 @pytest.fixture
+@prebuilt
 def cluster() -> Cluster:
     """Three nodes that run the group web."""
     cluster = Cluster()

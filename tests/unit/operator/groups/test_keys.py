@@ -13,6 +13,7 @@ from carp_operator.controller.cache import Kind
 from carp_operator.groups.keys import next_ring, source_key
 from carp_operator.groups.world import KeyRing, Refusal
 from lab.fakes.pieces import group
+from lab.fakes.prebuilt import prebuilt
 from lab.fakes.world import KEY, NODES, Cluster
 
 ONE, TWO, THREE = b"1" * 64, b"2" * 64, b"3" * 64
@@ -247,6 +248,7 @@ def pairs(cluster: Cluster, name: str = "web") -> Iterator[tuple[str, str]]:
                 yield one, other
 
 
+@prebuilt
 def running() -> Cluster:
     cluster = Cluster()
     cluster.apply_group("web")

@@ -3,12 +3,14 @@
 import pytest
 
 from carp_operator.controller.cache import Kind
+from lab.fakes.prebuilt import prebuilt
 from lab.fakes.world import NODES, Cluster
 
 SELECT = {"matchLabels": {"edge": "yes"}}
 
 
 @pytest.fixture
+@prebuilt
 def cluster() -> Cluster:
     """Three nodes that run the group web."""
     cluster = Cluster()

@@ -9,6 +9,7 @@ from carp_operator.api.service import read_service
 from carp_operator.groups.node_ports import NodePortUsage
 from carp_protocol.settings.ports import parse_port_range, parse_service_ports
 from carp_protocol.settings.table import MAX_SERVICE_PORTS
+from lab.fakes.prebuilt import prebuilt
 from lab.fakes.service_world import ServiceWorld
 from unit.operator.groups.served_cluster import carp, words
 
@@ -16,6 +17,7 @@ FIRST, SECOND = "10.77.0.200", "10.77.0.201"
 PRIVATE = {"loadBalancerSourceRanges": ["192.0.2.0/24"], "ports": [{"port": 80, "nodePort": 30080}]}
 
 
+@prebuilt
 def with_pool(**group):
     world = ServiceWorld()
     world.pool("lan", f"{FIRST}-{SECOND}", group=group)

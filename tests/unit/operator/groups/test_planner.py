@@ -8,12 +8,14 @@ import pytest
 from carp_operator.controller.cache import Kind
 from carp_operator.groups.masters import SUCCESSOR_TIMEOUT_S
 from carp_operator.groups.silent_agents import SILENCE_S
+from lab.fakes.prebuilt import prebuilt
 from lab.fakes.world import KEY, NODES, Cluster
 
 SELECT = {"matchLabels": {"edge": "yes"}}
 
 
 @pytest.fixture
+@prebuilt
 def cluster() -> Cluster:
     """Three nodes that run the group web."""
     cluster = Cluster()

@@ -4,10 +4,12 @@ import pytest
 
 from carp_common.json_types import Json
 from carp_operator.controller.cache import Kind
+from lab.fakes.prebuilt import prebuilt
 from lab.fakes.world import Cluster
 
 
 @pytest.fixture
+@prebuilt
 def cluster() -> Cluster:
     """Three nodes that run the group web."""
     cluster = Cluster()
@@ -34,8 +36,12 @@ REFUSED: dict[str, tuple[Json, str]] = {
 
 
 @pytest.fixture
-def crowded(cluster: Cluster) -> Cluster:
+@prebuilt
+def crowded() -> Cluster:
     """web, db and two Secrets that are of no use."""
+    cluster = Cluster()
+    cluster.apply_group("web")
+    cluster.settle()
     cluster.apply_group("db", "10.77.0.101")
     cluster.apply_secret("empty")
     cluster.apply_secret("bad", key="secret")

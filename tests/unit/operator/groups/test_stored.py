@@ -3,6 +3,7 @@
 import pytest
 
 from carp_operator.controller.cache import Kind
+from lab.fakes.prebuilt import prebuilt
 from lab.fakes.world import Cluster
 
 
@@ -12,6 +13,7 @@ def relist(cluster: Cluster) -> None:
 
 
 @pytest.fixture
+@prebuilt
 def cluster() -> Cluster:
     """An API server that does not know the field fence of entries nor the field successor of a status."""
     cluster = Cluster()

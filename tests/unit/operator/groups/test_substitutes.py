@@ -3,6 +3,7 @@
 import pytest
 
 from carp_operator.controller.cache import Kind
+from lab.fakes.prebuilt import prebuilt
 from lab.fakes.service_world import ServiceWorld
 from lab.fakes.world import Cluster
 
@@ -10,6 +11,7 @@ REFUSED = {"vhid": 9}
 """The VHID of a running group cannot change."""
 
 
+@prebuilt
 def refused_group(nodes="ab", **spec):
     cluster = Cluster(nodes)
     cluster.apply_group("web", **spec)

@@ -8,10 +8,12 @@ import pytest
 from carp_operator.api.names import LAST_ADDRESSES_ANNOTATION, SPREAD_ANNOTATION, SPREAD_CONDITION
 from carp_operator.controller.cache import Kind
 from carp_operator.controller.node_labels import NodeLabels
+from lab.fakes.prebuilt import prebuilt
 from lab.fakes.service_world import ServiceWorld
 
 
 @pytest.fixture
+@prebuilt
 def cluster():
     made = ServiceWorld()
     made.pool("lan", "10.77.0.200-10.77.0.210")

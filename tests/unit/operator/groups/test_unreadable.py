@@ -7,10 +7,12 @@ import pytest
 
 from carp_common.json_types import Json
 from carp_operator.controller.cache import Kind
+from lab.fakes.prebuilt import prebuilt
 from lab.fakes.world import Cluster
 
 
 @pytest.fixture
+@prebuilt
 def cluster() -> Cluster:
     """Three nodes that run the group web with 10.77.0.100."""
     cluster = Cluster()

@@ -8,6 +8,7 @@ import pytest
 from carp_operator.api.old_spellings import entry_for_first_agent
 from carp_operator.controller.cache import Kind
 from carp_operator.groups.entries import has_valid_version
+from lab.fakes.prebuilt import prebuilt
 from lab.fakes.service_world import ServiceWorld
 
 ADDRESS, ETH1 = "198.51.100.10", {"name": "eth1"}
@@ -15,6 +16,7 @@ NETWORK = {"subnets": ["198.51.100.8/29"], "routes": ["default via 198.51.100.9"
 
 
 @pytest.fixture
+@prebuilt
 def world():
     world = ServiceWorld(nodes=("a", "b"))
     for agent in world.agents.values():

@@ -4,6 +4,7 @@ import pytest
 
 from carp_operator.api.names import SERVICES_ANNOTATION
 from carp_operator.controller.cache import Kind
+from lab.fakes.prebuilt import prebuilt
 from lab.fakes.service_world import ServiceWorld
 
 FIRST, SECOND, THIRD = "10.77.0.101", "10.77.0.102", "10.77.0.103"
@@ -11,6 +12,7 @@ SHARE = {"kubecarp.io/share": "dns"}
 
 
 @pytest.fixture
+@prebuilt
 def cluster():
     made = ServiceWorld()
     made.pool("lan", "10.77.0.101-10.77.0.140")

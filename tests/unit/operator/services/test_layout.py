@@ -6,6 +6,7 @@ import pytest
 
 from carp_operator.api.names import POOL_LABEL
 from carp_operator.controller.cache import Kind
+from lab.fakes.prebuilt import prebuilt
 from lab.fakes.service_world import ServiceWorld
 
 DUAL_STACK = {"ipFamilies": ["IPv4", "IPv6"], "ipFamilyPolicy": "RequireDualStack"}
@@ -33,6 +34,7 @@ def add_network(cluster, pattern):
     cluster.rest()
 
 
+@prebuilt
 def cluster_with(*names, pool=None, **options):
     cluster = ServiceWorld(**options)
     cluster.pool("lan", "10.77.0.101-10.77.0.200", **pool or {})

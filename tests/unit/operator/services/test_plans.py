@@ -6,10 +6,12 @@ import pytest
 
 from carp_operator.api.names import EXCLUDE_LABEL, POOL_LABEL
 from carp_operator.controller.cache import Kind
+from lab.fakes.prebuilt import prebuilt
 from lab.fakes.service_world import ServiceWorld
 
 
 @pytest.fixture
+@prebuilt
 def cluster() -> ServiceWorld:
     """Three nodes and a pool."""
     made = ServiceWorld()

@@ -14,11 +14,13 @@ from carp_operator.api.names import (
     SPREAD_LABEL,
 )
 from carp_operator.controller.cache import Kind
+from lab.fakes.prebuilt import prebuilt
 from lab.fakes.service_world import ServiceWorld
 
 ADDRESS = "10.77.0.200"
 
 
+@prebuilt
 def spreading(**group) -> ServiceWorld:
     cluster = ServiceWorld()
     cluster.pool("lan", ADDRESS, spread="Nodes", group=group)

@@ -6,6 +6,7 @@ import pytest
 
 from carp_operator.api.names import SHARE_ANNOTATION, SPREAD_ANNOTATION, SPREAD_CONDITION
 from carp_operator.controller.cache import Kind
+from lab.fakes.prebuilt import prebuilt
 from lab.fakes.service_world import ServiceWorld
 from unit.operator.fake_cluster import FakeApi, run
 
@@ -15,6 +16,7 @@ NO_POD = {"healthChecks": [{"name": "endpoint", "passing": False}], "demotion": 
 
 
 @pytest.fixture
+@prebuilt
 def cluster():
     """The master is a, and all three nodes serve."""
     made = ServiceWorld()
