@@ -18,7 +18,7 @@ from tools.mutate.scope import DECIDING_CODE, THEIR_TESTS
 from tools.mutate.trials import Result, Trials
 
 _NOT_COPIED = shutil.ignore_patterns(".*", "build", "dist")
-_PYTEST_OPTIONS = ("-qq", "--tb=no", "--timeout=180", "-m", "not slow and not acceptance")
+_PYTEST_OPTIONS = ("-qq", "--tb=no", "--timeout=180")
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -31,6 +31,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--seed", type=int, default=0, help="chooses the breaks (default: %(default)s)")
     add("--seconds", type=float, default=10, help="of tests for each break (default: %(default)s)")
     add("--survivors", action="store_true", help="try only the survivors of the last run again")
+    add("--slow", action="store_true", help="also use the tests of `make test-slow`")
     add("--output", type=Path, default="build/mutate", help="default: %(default)s")
     options = parser.parse_args()
     if options.count < 1 or options.seconds <= 0:
@@ -101,8 +102,9 @@ def main() -> int:
                 chosen = sample(breaks, options.count, options.seed)
             print(f"Trying {len(chosen)} of {len(breaks)} possible breaks.", flush=True)
             paths = sorted({one.path for one in breaks})
+            marks = "not acceptance" if options.slow else "not slow and not acceptance"
             status = pytest.main(
-                [*_PYTEST_OPTIONS, f"--basetemp={folder}/tests", *options.tests],
+                [*_PYTEST_OPTIONS, "-m", marks, f"--basetemp={folder}/tests", *options.tests],
                 [Trials(chosen, paths, options.seconds, cache, report)],
             )
     print_summary(breaks, results)

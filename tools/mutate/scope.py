@@ -1,8 +1,9 @@
 """The code that ``make mutate`` breaks by default, and the quick tests that it runs.
 
-The list has the code that decides about addresses, holds, hooks, slots and ports. It leaves out
-modules that only encode requests for the kernel, which the tests in ``tests/netns`` check, and
-modules that only read settings or describe a state to the user.
+The list has the code that decides about addresses, holds, hooks, slots and ports, and the code that
+finds and reports faults. It leaves out the modules of the sidecar and the detour that only encode
+requests for the kernel, which the tests in ``tests/netns`` check, and those that only read settings
+or format output.
 """
 
 from pathlib import Path
@@ -29,16 +30,12 @@ DECIDING_CODE = (
     *map(str, sorted(Path("sidecar/carp_sidecar/daemon").glob("*_wait.py"))),
     "sidecar/carp_sidecar/fencing/fence.py",
     "sidecar/carp_sidecar/kernel/address_plan.py",
-    *_within("sidecar/carp_agent", "handovers node_checks/outdated node_checks/step_back"),
     # Who may read the client list, and when it ends a hold
     *_within("sidecar/carp_sidecar/clients", "connection new_master noise roll_call"),
     "sidecar/carp_sidecar/clients/group.py:configure,close,subscribed,from_backup,_from_backup",
     "sidecar/carp_sidecar/clients/server.py:_accept,_serve,_Session",
     # Which group and which Service get an address, and on which nodes
-    *_within(
-        "operator/carp_operator/groups",
-        "allocation continuity decision handover membership node_ports ranks spread_nodes",
-    ),
+    "operator/carp_operator/groups",
     *_within(
         "operator/carp_operator/services",
         "addresses allocator control_plane exchanges feasibility groups inventory ownership pools "
@@ -49,6 +46,10 @@ DECIDING_CODE = (
     # The ports of egress
     *_within("operator/carp_operator/egress", "blocks planner"),
     *_within("sidecar/carp_detour/egress", "outdated part plan port_meter ports proofs"),
+    # What a node finds out and reports, and what the plugin concludes
+    "sidecar/carp_agent",
+    "sidecar/carp_sidecar/health_checks",
+    *_within("operator/carp_operator/cli", "findings node_pods snapshot"),
 )
 THEIR_TESTS = (
     "tests/unit/protocol",
@@ -56,16 +57,13 @@ THEIR_TESTS = (
     "tests/unit/sidecar/daemon",
     "tests/unit/sidecar/fencing",
     "tests/unit/sidecar/group",
+    "tests/unit/sidecar/health_checks",
     "tests/unit/sidecar/host",
     "tests/unit/sidecar/kernel",
     "tests/unit/detour",
-    "tests/unit/agent/node_checks/test_outdated.py",
-    "tests/unit/agent/test_handovers.py",
-    "tests/unit/operator/test_sentences.py",
-    "tests/unit/operator/controller/test_control_plane_address.py",
-    "tests/unit/operator/egress",
-    "tests/unit/operator/groups",
-    "tests/unit/operator/services",
+    "tests/unit/agent",
+    "tests/unit/operator",
+    "tests/unit/test_old_members.py",
     "tests/virtual",
     "tests/simulation",
 )
