@@ -16,6 +16,7 @@ from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
 from lab.machines.machine import NEW as NEW_MACHINE
+from lab.sampling import mark_the_rest_slow
 from tools.programs import CONTROL_PLANE, NO_TRAEFIK, PROGRAMS, find, provide_traefik
 
 # Deadlines and the check for slow generators look at the wall clock, so a busy machine would fail them.
@@ -123,6 +124,12 @@ def pytest_collection():
     finally:
         gc.freeze()
         gc.enable()
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Apply the mark ``sampled``, before pytest selects tests by their marks."""
+    mark_the_rest_slow(items)
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

@@ -27,6 +27,7 @@ def run(script):
     return done.stdout.strip()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "statement",
     [
@@ -40,10 +41,12 @@ def test_each_form_of_an_import_finds_a_moved_module(statement):
     assert run(f"{statement}; print(found.__module__)") == "carp_sidecar.host.state_file"
 
 
+@pytest.mark.slow
 def test_a_module_that_has_become_a_folder_exports_what_it_did():
     assert run("from carp_sidecar.daemon import *; print(Daemon.__name__)") == "Daemon"
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "module, kept, moved",
     [
@@ -132,6 +135,7 @@ def test_the_old_log_writes_at_once_and_leaves_no_thread(tmp_path):
     assert set(threading.enumerate()) <= others
 
 
+@pytest.mark.slow
 def test_the_programs_use_no_old_name():
     old = {*MOVED_MODULES, *(f"{module}.{name}" for module, names in MOVED_NAMES.items() for name in names)}
     used = set()

@@ -45,6 +45,7 @@ def advert(rank, master_for_s=1.0):
     return Message(Kind.ADVERT, Trust.FRESH, rank, 1.0, master_for_s)
 
 
+@pytest.mark.slow
 def test_an_adapter_is_loaded_only_when_an_old_member_is_used():
     script = f"""
 import importlib, sys

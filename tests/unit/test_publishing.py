@@ -56,6 +56,7 @@ def fork(tmp_path_factory):
     return folder
 
 
+@pytest.mark.slow
 def test_the_image_file_and_both_commands_for_static_pods_name_the_published_image(fork):
     assert python(fork, "-c", "import tools.image; print(tools.image.KUBECARP)") == f"{PUBLISHED}:{__version__}\n"
     program = "from carp_operator.scripts import kubectl_carp; kubectl_carp()"

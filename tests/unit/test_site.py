@@ -18,6 +18,7 @@ def render(page):
     return text, markdown.markdown(text, extensions=SITE["markdown_extensions"])
 
 
+@pytest.mark.sampled(5)
 @pytest.mark.parametrize("page", PAGES)
 def test_steps_keep_their_numbers(page):
     text, html = render(page)
@@ -26,6 +27,7 @@ def test_steps_keep_their_numbers(page):
     assert shown == [int(number) for number in re.findall(r"^(\d+)\. ", text, re.MULTILINE)]
 
 
+@pytest.mark.sampled(5)
 @pytest.mark.parametrize("page", PAGES)
 def test_code_blocks_are_shown_as_blocks(page):
     text, html = render(page)

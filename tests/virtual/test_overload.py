@@ -45,6 +45,7 @@ def test_a_pause_delays_no_move_that_has_another_reason(world, fault):
     world.until(lambda: a.has(VIP4), 1.5)
 
 
+@pytest.mark.slow
 def test_a_member_that_can_carry_the_load_gets_the_address_and_keeps_it(world):
     *_, c = start_overloaded(world, 3)
     c.programs.clear()
@@ -52,6 +53,7 @@ def test_a_member_that_can_carry_the_load_gets_the_address_and_keeps_it(world):
     assert moves_within(world, 20) == []
 
 
+@pytest.mark.slow
 def test_members_that_time_out_again_stop_preempting_one_that_can_carry_the_load(world):
     *_, c = start_overloaded(world, 3, preemption={"enabled": True})
     c.programs.clear()

@@ -162,6 +162,7 @@ MORE_SEEDS = [
 ]
 
 
+@pytest.mark.sampled(4)  # one for each property
 @pytest.mark.parametrize("seed", [*range(QUICK_SEEDS), *MORE_SEEDS])
 def test_the_address_moves_only_for_a_reason(world, seed):
     property_of(seed)(world)

@@ -18,6 +18,7 @@ def costs_of(cell, number=0):
     return costs
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("cell", CELLS, ids=lambda cell: cell.name)
 def test_clients_fare_no_worse_than_with_a_release(cell):
     assert RECORDED

@@ -29,6 +29,7 @@ def test_a_shell_reads_a_quoted_argument_unchanged(word):
     assert subprocess.check_output(["bash", "-c", f"printf %s {shell_quote(word)}"]) == os.fsencode(word)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("encoding", ["ascii", "utf-8"])
 def test_check_escapes_an_unknown_key_and_the_name_of_its_file(tmp_path, encoding):
     path = tmp_path / TEXT
@@ -38,12 +39,14 @@ def test_check_escapes_an_unknown_key_and_the_name_of_its_file(tmp_path, encodin
     assert summary.startswith("1 problem in")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("words", [["-f", TEXT], ["-f", "x", TEXT]], ids=["failure", "usage"])
 def test_kubectl_carp_escapes_its_errors(words):
     lines = lines_of("-c", "from carp_operator.cli.main import main; main()", "render", *words, encoding="ascii")
     assert r"\x9b2J\u202e" in "".join(lines)
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("program", [SIDECAR, OPERATOR, AGENT], ids=["sidecar", "operator", "agent"])
 @pytest.mark.parametrize("text", [TEXT, "caf\xe9 \U0001f511"], ids=["controls", "letters"])
 def test_a_json_log_keeps_the_text(program, text):

@@ -137,6 +137,7 @@ def test_a_pipe_without_an_end_is_refused(monkeypatch, command, silence_s, cause
         writer.kill()
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(
     "piece, times, cause",
     [

@@ -25,6 +25,7 @@ main(["run"])
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("code", [pytest.param(0, marks=pytest.mark.slow), 1])
 def test_a_stuck_thread_holds_up_neither_the_exit_code_nor_the_last_line(code):
     command = [sys.executable, "-c", WITH_A_STUCK_THREAD, str(code)]

@@ -32,6 +32,7 @@ def test_one_of_two_masters_stays_also_if_one_sends_no_claim():
     assert {survivors(pair) for pair in combinations(ranks([None, *CLAIMS]), 2)} == {1}
 
 
+@pytest.mark.slow
 def test_one_of_three_masters_with_claims_stays():
     assert {survivors(three) for three in combinations(ranks(CLAIMS), 3)} == {1}
 

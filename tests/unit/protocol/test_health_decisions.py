@@ -96,6 +96,7 @@ def moves(seed: int, duration_s: int, *, probation: bool = True) -> int:
     return moved
 
 
+@pytest.mark.slow
 def test_a_check_that_fails_at_random_everywhere_moves_the_address_a_few_times_and_not_for_ever() -> None:
     assert max(moves(seed, 3600) for seed in range(20)) <= 15
     assert min(moves(seed, 3600, probation=False) for seed in range(20)) > 200, "without the rule"

@@ -94,6 +94,7 @@ def test_no_packet_raises(data):
     assert next(search_untrusted(compatible(), data, origin_of(9)), "") == ""
 
 
+@pytest.mark.slow
 def test_the_search_has_an_end_however_many_subnets_a_group_has():
     config = compatible(" ".join(f"10.1.{number}.1" for number in range(32)))
     assert len(list(search_untrusted(config, Header(1, 0, 1, 0, 5).encode(), origin_of(9)))) < 2100

@@ -63,6 +63,7 @@ PROVISIONAL = st.none() | st.integers(0, 300)
 CLAIMS = st.none() | st.builds(Claim, st.integers(-(2**31), 2**31 - 1), st.booleans())
 
 
+@pytest.mark.slow
 @given(
     st.builds(
         Extension,

@@ -433,6 +433,7 @@ def test_completion_is_a_script_the_shell_understands(shell: str) -> None:
         assert (done.returncode, done.stderr) == (0, "")
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(
     "words, expected",
     [
@@ -532,6 +533,7 @@ def imported_by(script: str) -> set[str]:
     return set(done.stdout.split())
 
 
+@pytest.mark.slow
 def test_the_path_to_run_imports_nothing_heavy(tmp_path: Path) -> None:
     """The guardian keeps what is imported when it forks.
 

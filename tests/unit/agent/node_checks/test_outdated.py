@@ -69,6 +69,7 @@ class Group:
                 self.moves.append(self.now)
 
 
+@pytest.mark.sampled(10)
 @pytest.mark.parametrize("seed", range(40))
 def test_a_common_outage_of_any_length_moves_nothing(seed):
     group = Group(seed)

@@ -138,6 +138,7 @@ def test_a_draining_block_serves_until_its_successor_is_proven():
     assert [list(translation.usable(proven)) for proven in ([], [old], [old, new])] == [[], [old], [new]]
 
 
+@pytest.mark.slow
 def test_no_range_fills_up_while_a_node_grows_to_150_connections_a_second():
     """Each port stays taken for 120 s, and the operator needs 10 s to add blocks."""
     spare = [Ports(first, first + 1023) for first in (*range(57344, 65536, 1024), *range(5120, 29696, 1024))]

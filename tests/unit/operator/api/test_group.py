@@ -184,6 +184,7 @@ def test_a_handover_without_a_time_is_none(text: str) -> None:
     assert handover(text) is None
 
 
+@pytest.mark.slow
 @given(st.text())
 def test_no_annotation_stops_the_operator(text: str) -> None:
     assert isinstance(handover(text, text), HandoverRequest | None)

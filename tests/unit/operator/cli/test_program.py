@@ -126,6 +126,7 @@ def test_an_unknown_command_exits_with_2() -> None:
     assert "No such command 'stats'" in err
 
 
+@pytest.mark.slow
 def test_a_missing_kubeconfig_is_one_message() -> None:
     kubeconfig = ROOT / "tests" / "unit" / "operator" / "nowhere"
     done = program("status", "--kubeconfig", str(kubeconfig))
@@ -175,6 +176,7 @@ def test_an_internal_error_has_a_traceback_only_on_request(monkeypatch: pytest.M
         run(api, "status")
 
 
+@pytest.mark.slow
 def test_a_closed_pipe_is_no_error() -> None:
     command = (
         f"'{sys.executable}' -c 'import sys; from carp_operator.cli.main import main; "
@@ -198,6 +200,7 @@ def test_kubectl_completes_commands_options_and_choices() -> None:
     assert completed("maintenance", "node-a", "o") == ["on", "off", ":4"]
 
 
+@pytest.mark.slow
 def test_the_single_file_writes_the_program_that_kubectl_asks(tmp_path: Path) -> None:
     plugin, asked = tmp_path / "kubectl-carp", tmp_path / "kubectl_complete-carp"
     plugin.write_text(

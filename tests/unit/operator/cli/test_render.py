@@ -246,6 +246,7 @@ def test_the_static_pod_is_the_node_pod_without_an_agent(kitchen: Kitchen) -> No
     assert container["command"] == ["carp-sidecar", "run"]
 
 
+@pytest.mark.slow
 def test_nothing_of_a_cluster_is_loaded(kitchen: Kitchen) -> None:
     program = (
         "import sys\nfrom carp_operator.cli.main import main\ncode = main(sys.argv[1:])\n"

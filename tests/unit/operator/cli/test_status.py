@@ -445,6 +445,7 @@ def on_terminal(*argv: str, **environment: str) -> tuple[int, str]:
     return process.wait(10), drawn.decode().replace("\r\n", "\n")
 
 
+@pytest.mark.slow
 def test_a_terminal_gets_colour_and_wrapped_messages_but_whole_tables() -> None:
     code, drawn = on_terminal("status")
     assert code == 0
@@ -454,6 +455,7 @@ def test_a_terminal_gets_colour_and_wrapped_messages_but_whole_tables() -> None:
     assert "\nweb   nobody has it, and this is a long sentence that wraps\n      at words\n" in plain
 
 
+@pytest.mark.slow
 def test_no_colour_when_it_is_not_wanted() -> None:
     assert "\x1b[1;31m" not in on_terminal("status", NO_COLOR="1")[1]
     assert "\x1b" not in on_terminal("status", TERM="dumb")[1]

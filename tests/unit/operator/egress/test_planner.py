@@ -127,6 +127,7 @@ def test_nodes_without_a_detour_keep_their_blocks_and_end_the_condition_after_10
     assert grant(cluster) == before
 
 
+@pytest.mark.slow
 def test_blocks_in_use_never_move_or_collide_at_a_shared_address(cluster):
     annotate(cluster, name="mail", ports=[{"port": 25}])
     cluster.rest()
@@ -145,6 +146,7 @@ def test_blocks_in_use_never_move_or_collide_at_a_shared_address(cluster):
         assert len(owned) == len(dict(owned)) == len({port for _, port in owned})
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("lost", ["status", "conditions", GRANT_CONDITION, ASSIGNED_CONDITION])
 def test_nodes_get_the_same_blocks_after_the_status_was_lost(cluster, lost):
     report(cluster, web={"a": "Pending", "b": "Translated", "c": "Translated"})

@@ -272,6 +272,7 @@ def cluster(draw: st.DrawFn) -> list[Claim]:
     return claims
 
 
+@pytest.mark.slow
 @given(cluster(), st.randoms(use_true_random=False))
 def test_allocation_is_consistent_for_arbitrary_groups(claims: list[Claim], dice: random.Random) -> None:
     outcome = run(*claims)

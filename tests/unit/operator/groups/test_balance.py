@@ -51,6 +51,7 @@ def test_thirty_groups_are_balanced_over_three_nodes() -> None:
     assert shares(cluster) == [10, 10, 10]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("state", [{"cordoned": True}, {"maintenance": True}, {"ready": False}], ids=str)
 def test_a_node_that_is_away_for_a_while_keeps_its_share(state: dict[str, Any]) -> None:
     """Ranks are for good. Until the node is back, the second best of its groups serve, and they are spread too."""
@@ -61,6 +62,7 @@ def test_a_node_that_is_away_for_a_while_keeps_its_share(state: dict[str, Any]) 
     assert shares(cluster) == [10, 10, 10]
 
 
+@pytest.mark.slow
 def test_groups_created_before_the_agents_report_are_balanced() -> None:
     """Somebody applies the chart and the groups together, and the agents report one after the other."""
     cluster = Cluster(checked=False)
@@ -84,6 +86,7 @@ def test_nodes_without_an_agent_have_no_share() -> None:
     assert shares(cluster)[5] >= 9
 
 
+@pytest.mark.slow
 def test_a_machine_that_replaces_another_takes_its_ranks() -> None:
     """A cluster whose machines are replaced one by one, as at every upgrade with Cluster API, stays balanced."""
     cluster = Cluster(checked=False)

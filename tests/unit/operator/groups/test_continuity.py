@@ -56,6 +56,7 @@ def test_a_typing_error_in_a_pool_takes_no_service_offline(typo, said):
     assert (pool_says(cluster)[0], cluster.said("new")[0]) == ("Serving", "Assigned")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "failure", [{"ready": False}, {"cordoned": True}, {"maintenance": True}, {"labels": {EXCLUDE_LABEL: ""}}], ids=str
 )
@@ -201,6 +202,7 @@ def test_a_group_that_is_deleted_after_its_pool_is_made_again(how):
     assert how != "at once" or cluster.status("lan-1")["vhid"] == vhid
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("name", ["mine", "lan-2"])
 @pytest.mark.parametrize("mark", [{GROUP_LABEL: "lan-1"}, {}], ids=["of today", "of 09c477a"])
 def test_a_copy_of_a_generated_group_belongs_to_its_author(name, mark):

@@ -132,6 +132,7 @@ class History:
             assert name in before or not self.could_serve(address), f"{address} has no working member"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_no_desired_address_loses_its_last_working_member(seed, monkeypatch):
     monkeypatch.setattr(continuity, "_SERVICE_GROUP_MEMBERS", 2)  # So four nodes are more than a group takes.

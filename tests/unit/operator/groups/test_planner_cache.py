@@ -140,11 +140,13 @@ def check_plans(seeds, lost_field=None):
         Scenario(seed, lost_field).run()
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_dropping_the_cache_changes_no_plan(seed):
     check_plans([seed])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("field", [field.name for field in dataclasses.fields(GroupHistory)])
 def test_dropping_a_field_of_the_history_with_the_cache_changes_a_plan(field):
     """So each field belongs into the history, and the test above would notice it in the cache."""

@@ -66,6 +66,7 @@ def timed(cluster: Cluster, happens: Callable[[], object]) -> tuple[float, Plan]
     return spent_ms, plan
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("what", LIMITS_MS)
 def test_a_plan_stays_within_its_processor_time(
     costs: dict[str, float], what: str, record_property: Callable[[str, object], None]

@@ -5,6 +5,7 @@
 
 import random
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
@@ -230,5 +231,5 @@ def _lasting(entry: Json) -> Json:
     return {key: value for key, value in entry.items() if key not in {"version", "demotion"}}
 
 
-TestOperators = Operators.TestCase
+TestOperators = pytest.mark.slow(Operators.TestCase)
 TestOperators.settings = settings(max_examples=settings().max_examples // 2, stateful_step_count=30)

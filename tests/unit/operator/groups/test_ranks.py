@@ -17,6 +17,7 @@ def distances(ranks: dict[str, int]) -> list[int]:
     return [b - a for a, b in itertools.pairwise(places)]
 
 
+@pytest.mark.slow
 @given(NAMES, st.dictionaries(st.integers(0, 400).map("node-{}".format), st.integers(0, 255), max_size=64))
 def test_ranks_are_distinct_and_follow_the_priorities(nodes: set[str], wished: dict[str, int]) -> None:
     priorities = {

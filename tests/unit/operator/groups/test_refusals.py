@@ -49,6 +49,7 @@ def crowded() -> Cluster:
     return cluster
 
 
+@pytest.mark.sampled(9)
 @pytest.mark.parametrize("title", REFUSED)
 @pytest.mark.parametrize("restart", [False, True], ids=["", "and the operator is another one"])
 def test_a_refused_change_keeps_the_previous_version_running(crowded: Cluster, title: str, restart: bool) -> None:
@@ -78,6 +79,7 @@ def test_a_refused_change_keeps_the_previous_version_running(crowded: Cluster, t
     assert crowded.entries("web") == before, "taking it back is no change at all"
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("title", REFUSED)
 def test_maintenance_reaches_the_running_version_of_a_refused_group(crowded: Cluster, title: str) -> None:
     spec, _ = REFUSED[title]
@@ -176,6 +178,7 @@ def test_a_secret_that_replaces_a_key_ring_is_not_overwritten(cluster: Cluster) 
     assert cluster.plan().rings == ()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("restart", [False, True])
 @pytest.mark.parametrize("refused_spec", [{"syncGroup": "gateway"}, {}])
 def test_a_refused_group_follows_the_ranks_of_the_sync_group_in_which_it_runs(cluster, refused_spec, restart):

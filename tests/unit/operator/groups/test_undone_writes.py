@@ -57,6 +57,7 @@ def warnings(cluster):
     return [note for _, note in cluster.told if "keeps undoing" in note]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "undo, part",
     [

@@ -35,6 +35,7 @@ def store(cluster: Cluster, kind: Kind, name: str, *, restart: bool, **parts: An
     cluster.reconcile()
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("restart", [True, False], ids=["a new operator", "a running one"])
 @pytest.mark.parametrize(
     "spec, said",

@@ -384,6 +384,7 @@ def test_an_address_of_two_pools_belongs_to_the_older() -> None:
     assert sorted(chain(*addresses(found).values())) == ["10.77.0.201"]
 
 
+@pytest.mark.slow
 @given(st.data())
 def test_no_service_loses_its_address_and_none_is_assigned_twice(data: st.DataObject) -> None:
     """Whatever Services come and go, and however the pool changes."""

@@ -40,6 +40,7 @@ def as_stored_by_0_2_0(cluster):
 # ---- shared addresses -----------------------------------------------------------------------------------------
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("request_", [{}, {"loadBalancerIP": FIRST}], ids=["automatic", "requested"])
 @pytest.mark.parametrize("order", [("tcp", "udp"), ("udp", "tcp")], ids="-".join)
 @pytest.mark.parametrize(
@@ -204,6 +205,7 @@ def test_services_exchange_their_addresses(cluster, after):
     }
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("writes", range(5))
 def test_no_third_service_gets_an_address_if_the_operator_dies_in_an_exchange(cluster, writes):
     ask(cluster, older=THIRD, blue=FIRST, green=SECOND)

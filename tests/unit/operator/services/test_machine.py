@@ -226,6 +226,7 @@ class Services(RuleBasedStateMachine):
         )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("percent", [8, pytest.param(50, marks=pytest.mark.acceptance)])
 @pytest.mark.timeout(3600)
 def test_no_address_is_doubled_lost_or_changed(percent: int) -> None:

@@ -49,6 +49,7 @@ def restored(backup):
     return cluster
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("order", list(permutations(KINDS)), ids="-".join)
 def test_each_restored_service_gets_its_former_address(original, order):
     backup = original.backup(*order)
@@ -65,6 +66,7 @@ def test_each_restored_service_gets_its_former_address(original, order):
     assert all(cluster.serving(address) for addresses in expected.values() for address in addresses)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", range(3))
 def test_a_backup_without_groups_is_enough_for_addresses_of_pools(original, seed):
     backup = original.backup(Kind.SERVICE, Kind.POOL)

@@ -32,6 +32,7 @@ def check(tmp_path, capsys, monkeypatch):
     return run
 
 
+@pytest.mark.sampled(6)
 @pytest.mark.parametrize("action", ["http_get = { port = 80,", "tcp_socket = { port = 80,", "ping = {"])
 @pytest.mark.parametrize("host", ["http://127.0.0.1", "127.0.0.1:8080", "db:5432", "[::1]:80", "[::1]", "db/healthz"])
 def test_a_host_with_a_scheme_port_or_path_gets_a_note_and_no_error(check, action, host):
@@ -89,6 +90,7 @@ def test_a_typing_error_is_still_guessed(check):
     assert "did you mean 'advert_interface'?" in check(GROUP + 'advert_interfce = "eth1"')
 
 
+@pytest.mark.sampled(8)
 @pytest.mark.parametrize("name", KEEPALIVED_NAMES)
 def test_the_setting_that_replaces_a_name_of_keepalived_is_valid(check, name):
     assert KEEPALIVED_NAMES[name] in check(f"{GROUP}{name} = 1")

@@ -111,6 +111,7 @@ async def test_messages_of_a_backup_that_leaves_during_the_handshake_arrive_in_o
     assert link.heard == [Kind.SUBSCRIBE, Kind.HELD, Kind.UNSUBSCRIBE]
 
 
+@pytest.mark.slow
 async def test_the_handshakes_of_255_groups_take_one_step_in_each_iteration_of_the_loop(link, monkeypatch):
     iteration = 0
     steps = Counter()

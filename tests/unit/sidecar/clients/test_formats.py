@@ -168,6 +168,7 @@ def test_a_bad_reset_after_is_explained_and_stops_no_group_of_an_agent(value):
     assert group.silence_limit_s == 3.0
 
 
+@pytest.mark.slow
 def test_outgoing_connections_whose_server_has_closed_leave_master_and_backup():
     master, backup = Table(Quota()), Table(Quota())
     master.observe([(b"waits", NUMBERS)])

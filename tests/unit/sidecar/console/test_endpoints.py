@@ -225,6 +225,7 @@ def test_bad_addresses_are_problems_of_the_configuration(text: str) -> None:
         read_document({"metrics_address": text}, load_key=lambda _path: b"")
 
 
+@pytest.mark.slow
 def test_everything_is_loaded_before_the_first_election() -> None:
     """An import takes the GIL from the event loop. That once made a new master with adverts every 10 ms step down."""
     libraries = ("http.server", "prometheus_client")

@@ -436,6 +436,7 @@ def test_debian_gives_the_master_the_address_of_another_stanza():
 # ---- properties -----------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @QUICK
 @given(advskew=st.integers(0, 254))
 def test_a_backup_and_the_nodes_never_tie_with_freebsd(advskew):
@@ -571,6 +572,7 @@ def test_wrong_arguments_of_import_give_an_error_message(words, message, folder,
     assert not out
 
 
+@pytest.mark.slow
 def test_the_daemon_does_not_load_the_import():
     script = "import sys, carp_sidecar.cli, carp_sidecar.daemon.process; print(*sys.modules)"
     environment = os.environ | {"PYTHONPATH": str(ROOT / "sidecar")}

@@ -102,6 +102,7 @@ def test_a_second_configuration_replaces_the_log_handler() -> None:
     assert stream.getvalue().count("once") == 1
 
 
+@pytest.mark.slow
 def test_a_full_log_pipe_blocks_no_caller() -> None:
     read_end, write_end = os.pipe()
     # After a failure, the reader has to close first, or closing the full pipe would hang.
