@@ -28,6 +28,7 @@ PARTS = {
     "ApiProbe": {"error": "", "cut_off_since": math.inf},
     "ForwardingMonitor": {},
     "LocalPodsMonitor": {"changes": {}},
+    "PodHints": {},
     "Departure": {},
     "ConntrackTable": {},
     "Configurator": {"key_chain": SimpleNamespace(public_key="public")},
@@ -131,8 +132,18 @@ def test_each_option_reaches_the_parts_that_need_it(make, tmp_path):
     log, view, connection = pod.log, pod.ViewFile.return_value, pod.Connection.return_value
     connect, folder = pod.ViewFile.call_args.args[2], {"sidecar_folder": str(tmp_path)}
     assert pod.ViewFile.call_args == call(
-        "detour", "a", connect, log, cluster_ips=True, always_probe=True, on_change=ANY, server="server", **folder
+        "detour",
+        "a",
+        connect,
+        log,
+        cluster_ips=True,
+        always_probe=True,
+        on_change=ANY,
+        on_local_pods=pod.PodHints.return_value.follow,
+        server="server",
+        **folder,
     )
+    assert pod.PodHints.call_args == call("control")
     assert pod.Departure.call_args == call("detour", "d/s", connect, log, **folder)
     assert pod.Configurator.call_args == call(pod.options.settings, pod.options.config, "control")
     assert pod.Watcher.call_args == call(connection, "a", pod.agent, log)
@@ -161,7 +172,10 @@ def test_the_watches_of_the_view_do_not_count_towards_the_health_of_the_api_serv
     [
         ({}, {}),
         ({"kube_proxy_port": 7}, {"kube-proxy": "KubeProxyDetector"}),
-        ({"detour_folder": "detour"}, {"detour": "DetourStatus", "forwarding": "ForwardingMonitor"}),
+        (
+            {"detour_folder": "detour"},
+            {"pod hints": "PodHints", "detour": "DetourStatus", "forwarding": "ForwardingMonitor"},
+        ),
     ],
 )
 def test_the_options_decide_which_threads_run_and_a_crash_ends_them_all(make, options, optional):

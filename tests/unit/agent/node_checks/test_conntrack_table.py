@@ -1,6 +1,7 @@
 """A conntrack table that is nearly full is a warning for as long as it lasts."""
 
 from types import SimpleNamespace
+from unittest.mock import Mock, call
 
 from carp_agent.node_checks.conntrack_table import ConntrackTable
 
@@ -16,3 +17,17 @@ def test_the_warning_begins_at_95_percent_and_ends_below_90(tmp_path):
         table.review()
         assert logged == expected, count
         logged.clear()
+
+
+def test_the_warning_has_a_remedy_and_shares_its_condition_with_the_line_that_ends_it(tmp_path):
+    log = Mock()
+    table = ConntrackTable(log, tmp_path)
+    (tmp_path / "nf_conntrack_max").write_text("1000\n")
+    for count in ("1000", "unreadable"):
+        (tmp_path / "nf_conntrack_count").write_text(count)
+        table.review()
+    fault = "the conntrack table is nearly at its limit of 1000 entries, beyond which new connections fail"
+    assert log.mock_calls == [
+        call.warning(f"{fault}; raise conntrack.maxPerCore of kube-proxy, or find the flood", condition="conntrack"),
+        call.info("the conntrack table has room again", condition="conntrack"),
+    ]

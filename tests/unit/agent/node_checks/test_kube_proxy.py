@@ -3,6 +3,7 @@
 import socket
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from unittest.mock import patch
 
 import pytest
 
@@ -33,3 +34,18 @@ def test_kube_proxy_is_found(host):
         assert (is_down(port), writes_rules(port)) == (False, True)
         server.shutdown()
     assert is_down(port)
+
+
+@pytest.mark.parametrize(
+    "errors, expected",
+    [
+        ([TimeoutError], False),
+        ([OSError], False),
+        ([ConnectionRefusedError, OSError], True),
+        ([ConnectionRefusedError, TimeoutError], False),
+    ],
+)
+def test_only_a_refusal_shows_that_kube_proxy_is_down_and_a_node_may_lack_ipv6(errors, expected):
+    with patch("socket.create_connection", side_effect=errors) as connect:
+        assert is_down(7) is expected
+    connect.assert_any_call(("127.0.0.1", 7), 2)
