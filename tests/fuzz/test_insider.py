@@ -54,6 +54,7 @@ def open_challenge_of(member: Member) -> int:
     return strict._challenge if strict else 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", Mode)
 @given(data=st.data())
 def test_the_engine_survives_signed_nonsense(mode: Mode, data: st.DataObject) -> None:

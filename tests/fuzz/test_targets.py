@@ -41,6 +41,7 @@ def test_the_corpus_passes(name: str) -> None:
         TARGETS[name].run(data)
 
 
+@pytest.mark.sampled(4)
 @NAMES
 @settings(max_examples=25)
 @given(data=st.data())

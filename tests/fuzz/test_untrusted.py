@@ -130,6 +130,7 @@ def test_the_parser_survives_random_http_status_lines(line: bytes) -> None:
 SAID = {mode: list(genuine(mode)) for mode in Mode}
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("mode", Mode)
 @given(data=st.data())
 def test_engines_survive_mutated_packets(mode: Mode, data: st.DataObject) -> None:

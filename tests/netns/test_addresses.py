@@ -192,6 +192,7 @@ def test_the_kernel_falls_silent_when_every_process_was_killed(lab: Lab, fence: 
         wait_until(lambda: not host.held_addresses(), 15, "the addresses expire")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("virtual_mac", [True, False], ids=["virtual-mac", "physical-mac"])
 def test_a_clean_stop_leaves_nothing(lab: Lab, virtual_mac: bool) -> None:
     host = lab["a"]

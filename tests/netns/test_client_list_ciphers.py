@@ -10,6 +10,7 @@ from lab.hosts.sidecar import ENVIRONMENT, STEADY, Sidecar, group, wait_master
 pytestmark = pytest.mark.needs("netns", "nft")
 
 
+@pytest.mark.slow
 def test_a_backup_sends_nothing_after_an_old_greeting(lab):
     """The master's list is off, and the test answers at its port with a greeting that has lost the marker."""
     wait_master(Sidecar(lab, lab["a"], [group(reset_after="Never", **STEADY)]).start())

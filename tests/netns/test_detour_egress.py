@@ -327,6 +327,7 @@ def test_a_udp_flow_loses_an_address_that_was_taken_away_while_no_detour_ran(nod
     exchange(kept)
 
 
+@pytest.mark.slow
 def test_a_busy_udp_flow_follows_each_change_of_the_rules(nodes, lab):
     nodes.elect()
     busy = BusyFlows(nodes, "b")
@@ -381,6 +382,7 @@ def test_a_running_ping_gets_the_address_and_loses_it_again(nodes, lab):
     wait_until(lambda: sources() == nodes.own("b"), 30, "the pings lose the address", 0.1)
 
 
+@pytest.mark.slow
 def test_an_unanswered_attempt_and_a_server_behind_a_service_get_the_address(nodes, lab):
     nodes.elect()
     nodes.admit_only_the_address()
@@ -693,6 +695,7 @@ def reboot(nodes, name):
     return sidecar
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_forced", [False, pytest.param(True, marks=acceptance)])
 def test_a_rebooted_node_takes_the_address_only_with_its_rules_and_resets_nothing_without(nodes, lab, is_forced):
     switch_on(nodes, preemption={"enabled": True})

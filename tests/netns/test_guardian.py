@@ -175,6 +175,7 @@ def test_the_addresses_are_handed_over_once_whichever_process_is_told_to_stop(
     assert second.group()["transitions_by_reason"]["master-bowed-out"] == 1
 
 
+@pytest.mark.slow
 def test_nothing_is_left_of_a_killed_sidecar_whose_groups_have_no_device_of_their_own(lab: Lab) -> None:
     """The guardian has nothing to set down for the first group, and must still set down the device of the second and
     remove the fence.

@@ -17,6 +17,7 @@ def test_connections_of_the_master_to_a_service_survive_a_handover(lab, virtual_
     survive_a_handover(lab, virtual_mac=virtual_mac)
 
 
+@pytest.mark.slow
 def test_the_source_follows_the_addresses_of_the_node_and_the_settings_of_the_group(lab):
     node = start_node(lab, "a", virtual_mac=False)
     host = node.host
@@ -55,6 +56,7 @@ def answers_arp(client):
     return "lladdr" in client.run("ip", "neighbor", "show", VIP4)
 
 
+@pytest.mark.slow
 def test_the_next_sidecar_removes_the_routes_of_one_that_was_killed_with_its_guardian(lab):
     node = start_node(lab, "a", virtual_mac=False)
     wait_sources(node.host, node.host.address(4), node.host.address(6))
