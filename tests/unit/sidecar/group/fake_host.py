@@ -16,6 +16,7 @@ from carp_protocol.packets.counter import Identity
 from carp_protocol.settings.config import Authentication, GroupConfig, MacAddress, Mode
 from carp_sidecar.group.runner import GroupRunner
 from carp_sidecar.guardian.supervisor import Cleanup
+from carp_sidecar.health_checks.pod_checks import PodChecks
 from carp_sidecar.host.host_services import HostServices
 from carp_sidecar.kernel.arp_sysctls import ArpSysctls
 from carp_sidecar.kernel.links import Address, Link, Links
@@ -102,6 +103,7 @@ class Host:
             master_heard=lambda *_: None,
             forwarded=SimpleNamespace(may_exist=lambda: False),
             turnout=lambda _: Turnout(),
+            pod_checks=PodChecks(),
             identity_changed=lambda *_, **__: None,
             servers=SimpleNamespace(obstacle=lambda *_, **__: ""),
         )
