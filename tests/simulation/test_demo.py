@@ -66,6 +66,7 @@ def test_every_step_passes_and_the_result_is_called_simulated() -> None:
     assert all(len(line) <= 80 for line in lines[: 1 + len(SCENES)])
 
 
+@pytest.mark.slow
 def test_a_step_that_costs_too_much_is_slow_and_one_with_the_wrong_master_fails() -> None:
     wall = WallClock()
     stage = SimulatedStage(wall.read, wall.pause)

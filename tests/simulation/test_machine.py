@@ -6,6 +6,7 @@ Times are virtual. ``--hypothesis-profile=fuzz`` looks for hours where the defau
 import random
 from typing import Any
 
+import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
 
@@ -263,5 +264,5 @@ class CompatibleCluster(Cluster):
     mode = Mode.COMPATIBLE
 
 
-TestStrictCluster = Cluster.TestCase
-TestCompatibleCluster = CompatibleCluster.TestCase
+TestStrictCluster = pytest.mark.slow(Cluster.TestCase)
+TestCompatibleCluster = pytest.mark.slow(CompatibleCluster.TestCase)

@@ -339,6 +339,7 @@ def test_a_large_group_that_starts_at_once_sends_few_packets(seed: int) -> None:
         )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", FEW_SEEDS)
 def test_an_unverified_successor_causes_few_packets(seed: int) -> None:
     """Each of the others asks it once, or twice where the answer takes long, although it hears the answers to all

@@ -119,6 +119,7 @@ def test_the_clients_of_a_master_that_reboots_before_it_is_missed_are_reset(worl
     assert (world.masters(), [one.reset_at < math.inf for one in connections]) == ("a", [True] * 3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 @SETUPS
 def test_no_client_hangs_after_faults_that_overlap(world, count, preempts, seed):

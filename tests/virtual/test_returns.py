@@ -170,6 +170,7 @@ def test_a_shorter_interval_is_not_reported_as_a_pause(world):
     assert "sent no advert" not in a.log()
 
 
+@pytest.mark.slow
 def test_a_flapping_master_does_not_come_back_by_preemption(world):
     a, _ = world.start_group(2, preemption={"enabled": True})
     world.run(35)

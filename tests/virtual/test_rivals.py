@@ -1,8 +1,11 @@
 """A backup tells its client list of a second master."""
 
+import pytest
+
 from virtual.system import NoClients
 
 
+@pytest.mark.slow
 def test_the_client_list_learns_of_a_second_master_although_an_earlier_split_has_exhausted_the_log(world, monkeypatch):
     heard_of = []
     monkeypatch.setattr(NoClients, "review", lambda _self, _name, heard="": heard_of.append(heard))

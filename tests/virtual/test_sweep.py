@@ -31,6 +31,7 @@ def test_clients_fare_no_worse_than_with_a_release(cell):
         assert comparison.result != "worse", f"against {release}: {comparison.describe()}"
 
 
+@pytest.mark.slow
 def test_a_play_is_repeatable_and_shows_a_slower_failover(monkeypatch):
     cell = Cell("virtual", "hosts", frozenset(), Step("death"))
     usual = costs_of(cell)
