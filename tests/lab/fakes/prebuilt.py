@@ -17,7 +17,7 @@ class _Pickler(pickle.Pickler):
 
 
 def prebuilt(build):
-    """Decorate a function whose result depends only on the ``repr`` of its arguments."""
+    """Decorate a function whose result depends only on the ``repr`` of its arguments, and whose log no test reads."""
     stored = {}
 
     @functools.wraps(build)

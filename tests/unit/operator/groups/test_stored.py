@@ -3,7 +3,6 @@
 import pytest
 
 from carp_operator.controller.cache import Kind
-from lab.fakes.prebuilt import prebuilt
 from lab.fakes.world import Cluster
 
 
@@ -13,7 +12,6 @@ def relist(cluster: Cluster) -> None:
 
 
 @pytest.fixture
-@prebuilt
 def cluster() -> Cluster:
     """An API server that does not know the field fence of entries nor the field successor of a status."""
     cluster = Cluster()
