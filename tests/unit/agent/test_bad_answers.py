@@ -6,6 +6,8 @@ from unittest.mock import MagicMock, Mock
 import pytest
 
 from carp_agent import sidecar
+from carp_agent.carpnode import CarpNode
+from carp_agent.document import Settings, render_untrusted
 from carp_agent.errors import ApiError, SidecarRefused
 from carp_agent.kube.watcher import Watcher
 
@@ -67,7 +69,7 @@ def test_a_refusal_of_the_sidecar_has_its_most_detailed_reason(ask, answer, prob
     ask.return_value = answer
     with pytest.raises(SidecarRefused) as refused:
         sidecar.handover("socket", "web", "10.0.0.2", force=True)
-    assert refused.value.problems == problems
+    assert (refused.value.problems, str(refused.value)) == (problems, "; ".join(problems))
     ask.assert_called_once_with(5, command="handover", group="web", to="10.0.0.2", force=True)
 
 
@@ -75,3 +77,13 @@ def test_a_reload_returns_the_groups_that_were_refused(ask):
     ask.return_value = {"ok": True, "result": {"refused": ["web"], "problems": ["why"]}}
     assert sidecar.reload("socket") == (["web"], ["why"])
     ask.assert_called_once_with(35, command="reload")
+
+
+def render(**entry):
+    node = CarpNode("a", "uid", 1, {"groups": [{"name": "web"} | entry]}, {})
+    return render_untrusted(node, {}, Settings("a", metrics_address="", probe_port=0))
+
+
+def test_an_entry_without_its_keys_is_refused_with_the_reason():
+    assert render()[1] == {"web": "the entry has no authentication"}
+    assert render(authentication={"owner": "uid"})[1] == {"web": "the entry does not name its keys"}

@@ -163,3 +163,11 @@ def test_field_names_survive_a_round_trip_between_the_cases(document: object) ->
 )
 def test_field_names_convert_between_camel_case_and_snake_case(kubernetes: str, file: str) -> None:
     assert (snake({kubernetes: 1}), camel({file: 1})) == ({file: 1}, {kubernetes: 1})
+
+
+@pytest.mark.parametrize("node_ip, host", [("10.0.0.1", "10.0.0.1"), ("", "$(NODE_IP)")])
+def test_a_health_check_gets_the_address_of_the_node(node_ip, host):
+    group = {"authentication": {"owner": "uid", "sign": "key"}, "healthChecks": [{"ping": {"host": "$(NODE_IP)"}}]}
+    settings = Settings("a", metrics_address="", probe_port=0, node_ip=node_ip)
+    document, _ = render_untrusted(CarpNode("a", "uid", 1, {"groups": [group]}, {}), {("uid", "key"): "x"}, settings)
+    assert document["group"][0]["health_checks"] == [{"ping": {"host": host}}]

@@ -614,3 +614,90 @@ def test_changes_of_the_master_are_counted(cluster: Cluster) -> None:
     cluster.restart()
     cluster.settle()
     assert cluster.status("web")["transitions"] == 2
+
+
+def test_the_whole_status_of_a_healthy_group(cluster):
+    spec(advertisementInterval="2s")(cluster)
+    status = dict(cluster.status("web"))
+    since = cluster.agents["a"].states["web"]["since"]
+    assert {(one["observedGeneration"], bool(one["lastTransitionTime"])) for one in status.pop("conditions")} == {
+        (2, True)
+    }
+    assert [(one["node"], one["priority"], one["advskew"], one["interface"]) for one in status.pop("members")] == [
+        ("a", 255, 0, "eth0"),
+        ("b", 200, 55, "eth0"),
+        ("c", 100, 155, "eth0"),
+    ]
+    assert status == {
+        "observedGeneration": 2,
+        "vhid": cluster.entries("web")["a"]["vhid"],
+        "addresses": ["10.77.0.100"],
+        "advertisementInterval": "2s",
+        "interval": "2s",
+        "master": {"node": "a", "since": since, "interface": "eth0"},
+        "successor": "b",
+        "next": "b",
+        "transitions": 1,
+        "memberCount": 3,
+        "readyCount": 3,
+        "summary": {"addresses": "10.77.0.100", "members": "3/3"},
+    }
+
+
+def why_not_ready(cluster, node):
+    return next((one["reason"], one.get("message")) for one in cluster.status("web")["members"] if one["node"] == node)
+
+
+def test_an_agent_that_ignores_a_change_is_named_after_twenty_seconds(cluster):
+    cluster.agents["b"].reporting = False
+    spec(macAddress="Interface")(cluster)
+    cluster.now += 19
+    assert (cluster.reconcile().again_in_s, cluster.status("web")["readyCount"]) == (1, 3)
+    cluster.now += 1
+    assert cluster.reconcile().again_in_s == 5
+    remedy = "read its log, and check that the node reaches the API server"
+    assert why_not_ready(cluster, "b") == ("NotReporting", f"its agent does not react to changes; {remedy}")
+
+
+def test_an_agent_that_has_not_reported_since_a_reboot_is_named(cluster):
+    cluster.add_node("b", since=cluster.time)
+    cluster.settle()
+    cluster.now += 60
+    cluster.agents["b"].reporting = False
+    cluster.add_node("b", since=cluster.time)
+    cluster.settle()
+    remedy = "check that kube-proxy and the kubecarp pod run there"
+    assert why_not_ready(cluster, "b") == (
+        "NotReporting",
+        f"its agent has not reported since the node came back; {remedy}",
+    )
+
+
+def test_a_former_master_that_answers_no_roll_call_is_named(cluster):
+    cluster.agents["a"].reporting = cluster.agents["a"].up = False
+    for seconds in (1, 2, 6):
+        cluster.now += seconds
+        cluster.settle()
+    remedy = "check that the host runs and reaches the API server, then read its agent's log"
+    assert why_not_ready(cluster, "a") == (
+        "Silent",
+        f"it was master until b took over, and has stopped responding; {remedy}",
+    )
+
+
+def test_host_ports_that_cannot_be_closed_are_named(cluster):
+    cluster.agents["b"].host_ports = [{"port": port, "protocol": "TCP", "legacy": True} for port in (443, 80)]
+    spec(hostPorts="Closed")(cluster)
+    assert cluster.condition("web", "Degraded")[2] == (
+        "hostPorts such as 80/TCP stay open on b, where portmap uses iptables-legacy, and can answer in place of a "
+        "Service; switch to iptables-nft there, or exclude the addresses with conditionsV4 and conditionsV6 of "
+        "portmap, and reboot"
+    )
+
+
+def test_a_rollout_waits_for_a_former_member_to_leave(cluster):
+    for name in "ab":
+        cluster.add_node(name, labels={"edge": "yes"})
+    cluster.agents["c"].reporting = False
+    spec(nodeSelector={"matchLabels": {"edge": "yes"}})(cluster)
+    assert cluster.condition("web", "Reconciling") == ("True", "Pending", "waiting for c to leave the group")

@@ -8,7 +8,8 @@ from carp_operator.api.node import read_carp_node, read_node
 from carp_operator.api.pool import read_pool
 from carp_operator.api.reasons import PoolReason
 from carp_operator.api.service import read_service
-from carp_operator.cli.findings import evaluate
+from carp_operator.cli.findings import egress_findings, evaluate
+from carp_operator.cli.node_pods import NodePod
 from carp_operator.cli.snapshot import EventSnapshot, OperatorLease, Snapshot, read_group_snapshot
 from carp_operator.cli.stuck_pods import PodProblem, Workload
 from unit.operator.fake_cluster import NODES, NOW, ago, carp_node, entry, group, members, node, report, service
@@ -302,3 +303,24 @@ def test_pods_that_do_not_start_need_attention_if_none_is_ready(ready, headline,
 def test_nodes_without_a_report_are_listed_but_are_no_fault():
     status = evaluate(snapshot(node("new"), carp_node("node-c", reported=False)), NOW)
     assert (status.unreported, status.hidden, lines(status)) == (("new", "node-c"), set(), [WELL])
+
+
+@pytest.mark.parametrize("reason, cause", [("Pending", "the pool is full"), ("NoSelector", "why")])
+def test_egress_that_only_waits_for_an_address_says_why_there_is_none(reason, cause):
+    body = with_condition(service("web", waiting="the pool is full"), "kubecarp.io/Egress", reason)
+    assert [one.sentence for one in egress_findings(read_service(body))] == [f"egress: {cause}"]
+
+
+def test_a_pod_that_is_replaced_gives_notes_and_one_whose_agent_stays_unready_a_warning():
+    away = members(node_b={"ready": False, "reason": "SidecarNotRunning"})
+    degraded = group("web", *away, conditions={"Degraded": ("True", "MemberNotReady", "why")})
+    assert said(degraded, carp_node("node-b", running=False), node_pods={"node-b": NodePod("pod", "carp", NOW)}) == [
+        WELL,
+        "node-b NOTE Updating: its pod of kubecarp is being replaced",
+        "web NOTE Updating: the pod of kubecarp on node-b is being replaced",
+    ]
+    fault = "its agent is not ready: it does not reach the API server, or its pod fails"
+    assert said(node_pods={"node-b": NodePod("pod", "carp", agent_overdue_at=0)}) == [
+        NODE,
+        f"node-b LOOK NotReporting: {fault}; `kubectl -n carp logs pod -c agent` says why",
+    ]

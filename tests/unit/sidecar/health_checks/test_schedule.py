@@ -1,6 +1,7 @@
 """When a health check runs, and which of its results count after an interruption of the host."""
 
 import asyncio
+from dataclasses import replace
 from unittest.mock import Mock
 
 import pytest
@@ -86,3 +87,32 @@ async def test_a_check_gets_some_quick_retries_after_an_interruption_and_fewer_o
     await asyncio.sleep(5)
     assert target.times[1:] == [1, 1.1, 1.3, 1.7, 2.5, 4.1][:attempts]
     assert (checker.snapshot()[0]["message"], checker.doubt(0)) == ("no route", 0)
+
+
+async def test_a_check_that_failed_under_the_short_grace_is_repeated_when_the_whole_grace_returns(target):
+    checker = target.watch()
+    await asyncio.sleep(1)
+    target.error = OSError()
+    checker.recheck()
+    checker.shorten_grace(asyncio.get_running_loop().time())
+    await asyncio.sleep(1)
+    target.error = None
+    checker.restore_grace()
+    await asyncio.sleep(1)
+    assert target.times[-2:] == [1.7, 2]
+
+
+async def test_a_renamed_check_keeps_its_result_and_another_one_has_none(target):
+    checker = target.watch()
+    await asyncio.sleep(1)
+    ((check, _),) = checker.standings()
+    checker.update([replace(check, name="renamed"), replace(check, name="other", action=Ping(host="other"))])
+    assert [status.name for _, status in checker.standings()] == ["PASSING", "UNKNOWN"]
+
+
+async def test_the_former_query_doubts_a_check_until_it_has_passed_again(target):
+    checker = target.watch()
+    await asyncio.sleep(1)
+    assert checker.has_recovered(0)
+    checker.recheck()
+    assert not checker.has_recovered(0)
