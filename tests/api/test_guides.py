@@ -8,7 +8,7 @@ from lab.documentation import code_blocks
 from lab.hosts.namespace import become_root
 from lab.kube.control_plane import ControlPlane
 from lab.kube.groups import GROUP, INTERFACES, wait_ready
-from lab.kube.services import SERVICE, addresses_of, assigned, carp_pool, service
+from lab.kube.services import POOL, SERVICE, addresses_of, assigned, carp_pool, service
 from lab.kube.stub_agents import StubAgents
 from tools import programs
 
@@ -47,11 +47,13 @@ def test_a_single_control_plane_node_serves_a_service_and_reports_no_backup(oper
 
 def test_a_service_gets_an_address_of_each_family_and_then_the_chosen_ones(agents, control_plane, api):
     ask_for_both, choose = code_blocks("docs/how-to/ipv6.md", "For Services")
+    api.create(carp_pool("lan", "10.77.0.200-10.77.0.209", spread="TCP"))
     api.create(service())
     paste(control_plane, ask_for_both)
+    assert api.get(POOL, "lan")["spec"]["spread"] == "TCP"
     api.wait(SERVICE, "web", lambda body: len(addresses_of(body)) == 2, "has two addresses", namespace="default")
     paste(control_plane, choose)
-    chosen = ["10.77.0.210", "fd77::210"]
+    chosen = ["10.77.0.205", "fd77::205"]
     api.wait(SERVICE, "web", lambda body: addresses_of(body) == chosen, "has the chosen ones", namespace="default")
 
     only_ipv6 = service("six")

@@ -5,6 +5,7 @@ others are installed from their own manifests as these are: MetalLB's is a file 
 Only the names of images are ours.
 """
 
+import json
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
@@ -183,12 +184,15 @@ class MetalLB(Contender):
                     _with_image(body, "metallb-controller", "controller", "--webhook-mode=disabled")
                 case "DaemonSet", "speaker":
                     _with_image(body, "metallb-speaker", "speaker")
-        _apply(cluster, bodies)
+        _apply(cluster, self._tuned(bodies))
         ready = lambda one: one["status"]["readyReplicas"] == 1  # noqa: E731
         cluster.api.wait(
             "apps/v1/Deployment", "controller", ready, "is ready", namespace=self.namespace, timeout_s=READY_S
         )
         _apply(cluster, [self.resource("IPAddressPool", addresses=[self.pool]), self.resource("L2Advertisement")])
+
+    def _tuned(self, bodies: list[Json]) -> list[Json]:
+        return bodies
 
     def resource(self, kind: str, name: str = "web", **spec: Any) -> Json:
         """One of MetalLB's own objects."""
@@ -200,6 +204,43 @@ class MetalLB(Contender):
         }
 
 
+_FAST_MEMBERLIST = {
+    "ProbeInterval": "50ms",
+    "ProbeTimeout": "20ms",
+    "GossipInterval": "20ms",
+    "SuspicionMult": 1,
+    "SuspicionMaxTimeoutMult": 1,
+    "AwarenessMaxMultiplier": 1,
+    # The file has to set the other fields too. These are the defaults.
+    "TCPTimeout": "10s",
+    "IndirectChecks": 3,
+    "RetransmitMult": 4,
+    "PushPullInterval": "30s",
+    "DisableTcpPings": False,
+    "GossipNodes": 3,
+    "GossipToTheDeadTime": "30s",
+    "GossipVerifyIncoming": True,
+    "GossipVerifyOutgoing": True,
+    "EnableCompression": True,
+    "HandoffQueueDepth": 1024,
+    "UDPBufferSize": 1400,
+    "QueueCheckInterval": "30s",
+}
+
+
+class FastMetalLB(MetalLB):
+    """MetalLB sets no lower limit for its timers. With these, it gives a node up after about 0.1 s."""
+
+    name = "MetalLB-fast"
+
+    def _tuned(self, bodies: list[Json]) -> list[Json]:
+        (pod,) = (body["spec"]["template"]["spec"] for body in bodies if body["kind"] == "DaemonSet")
+        (volume,) = (volume for volume in pod["volumes"] if volume["name"] == "memberlist-config")
+        metadata = {"name": volume["configMap"]["name"], "namespace": self.namespace}
+        data = {"config.json": json.dumps(_FAST_MEMBERLIST)}
+        return [*bodies, {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}]
+
+
 class KubeVip(Contender):
     """kube-vip in ARP mode, with the given lease duration, renew deadline and retry period in seconds."""
 
@@ -208,15 +249,16 @@ class KubeVip(Contender):
     container = "kube-vip"
     programs = ("kube-vip",)
 
-    def __init__(self, name: str, duration_s: int, renew_s: int, retry_s: int) -> None:
+    def __init__(self, name: str, duration_s: int, renew_s: int, retry_s: int, *, keeps_address: bool = False) -> None:
         self.name = name
+        self._keeps_address = keeps_address
         times = [f"--leaseDuration={duration_s}", f"--leaseRenewDuration={renew_s}", f"--leaseRetry={retry_s}"]
         self._flags = ["--interface=eth0", "--services", "--inCluster", "--arp", "--leaderElection", *times]
         self.lease = f"{duration_s}/{renew_s}/{retry_s}"
 
     @property
     def title(self) -> str:
-        return f"kube-vip {version('kube-vip')}, lease {self.lease} s"
+        return f"kube-vip {version('kube-vip')}, lease {self.lease} s" + ", keeps the address" * self._keeps_address
 
     def service(self, name: str = "web", address: str = VIP, **spec: Any) -> Json:
         return web_service(name, annotations={"kube-vip.io/loadbalancerIPs": address}, **spec)
@@ -226,6 +268,9 @@ class KubeVip(Contender):
         for body in bodies:
             if body["kind"] == "DaemonSet":
                 _with_image(body, "kube-vip", "kube-vip")
+                if self._keeps_address:
+                    (container,) = body["spec"]["template"]["spec"]["containers"]
+                    container["env"].append({"name": "vip_preserve_on_leadership_loss", "value": "true"})
         _apply(cluster, bodies)
 
     @staticmethod
@@ -244,7 +289,9 @@ CONTENDERS: dict[str, Contender] = {
         Kubecarp(),
         KubecarpWithoutDetour(),
         MetalLB(),
+        FastMetalLB(),
         KubeVip("kube-vip", 15, 10, 2),
         KubeVip("kube-vip-fast", 5, 3, 1),
+        KubeVip("kube-vip-keep", 5, 3, 1, keeps_address=True),
     )
 }

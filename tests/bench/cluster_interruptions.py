@@ -216,4 +216,5 @@ _ROWS = {
     **{name: _row(partial(_interruption, fault), _is_ordinary) for name, fault in FAULTS.items()},
 }
 _LEGEND = f"{LEGEND}Every node has a pod, except in the row of the only pod. MetalLB cannot spread in layer 2 mode.\n"
-INTERRUPTIONS = Table("interruptions", "Interruptions", _LEGEND, _ROWS, {"MetalLB": _ROWS}, _prepare, _settle)
+_PEER_ROWS = dict.fromkeys(("MetalLB", "MetalLB-fast"), _ROWS)
+INTERRUPTIONS = Table("interruptions", "Interruptions", _LEGEND, _ROWS, _PEER_ROWS, _prepare, _settle)
