@@ -52,6 +52,25 @@ def test_the_check_of_one_group_holds_back_its_whole_sync_group(world, fault, ch
     world.until(lambda: world.masters("web") == world.masters("two") == "a")
 
 
+@pytest.mark.parametrize("exit_code,master", [(1, "b"), (0, "a")])
+def test_the_return_of_one_link_repeats_the_checks_of_the_whole_sync_group(world, exit_code, master):
+    uplink = world.add_segment()
+    for host in world.add_hosts(2):
+        host.plug_in(uplink, "eth1", f"10.78.0.{host.number}/24")
+        fields = {"sync_group": "both", "advskew": 50 * (host.number - 1), **PREEMPTS}
+        checked = group(health_checks=[CHECK | {"period": "60s"}], **fields)
+        host.configure(checked, group("wan", 2, interface="eth1", addresses=["10.78.0.100"], **fields))
+    a, _ = world.start_in_order(*world.hosts)
+    a.unplug("eth1")
+    world.run(6)
+    a.service().exit_code = exit_code
+    since = world.now
+    a.heal("eth1")
+    world.run(5)
+    assert world.masters("web") == world.masters("wan") == master
+    assert bool(a.takeovers(since)) == (master == "a")
+
+
 @pytest.mark.parametrize("event, master", [("maintenance", "b"), ("failure", "a"), ("death", "a")])
 def test_a_host_in_doubt_replaces_only_a_master_that_serves_no_client(world, event, master):
     a, b = world.start_group(2, health_checks=[CHECK | {"timeout": "9s"}])

@@ -161,6 +161,7 @@ class SyncGroups:
 
     def _balance(self, sync_group: SyncGroup, runners: Sequence[GroupRunner]) -> None:
         """Compute the demotions that the groups share, and apply them."""
+        _share_comeback(runners)
         now = self._loop.time()
         interval_s = max(runner.config.advertisement_interval_s for runner in runners)
         states = [_state_of(runner, now) for runner in runners]
@@ -189,6 +190,14 @@ def _same_member(runner: GroupRunner, member_id: int, other: GroupRunner) -> int
     """
     advskew = runner.succession.advskew_of(member_id)
     return other.succession.peer_on_host_of(member_id) or other.succession.peer_with(advskew)
+
+
+def _share_comeback(runners: Sequence[GroupRunner]) -> None:
+    """Let all groups confirm their checks when one is back, because they take over together."""
+    others = [runner for runner in runners if not runner.take_comeback()]
+    if len(others) < len(runners):
+        for runner in others:
+            runner.share_comeback()
 
 
 def _share_contact(runners: Sequence[GroupRunner]) -> None:

@@ -128,6 +128,7 @@ class GroupRunner:
         self.doubt = 0
         """By how much the health checks and routes that are not confirmed yet could demote it."""
         self._sync_group_doubt = 0
+        self._has_come_back = False
         self.armed_for: float | None = None
         """The deadline of the group's timer. ``Timers`` maintains it."""
         # Both values are random, so that the periodic work of many groups is spread over time.
@@ -452,6 +453,19 @@ class GroupRunner:
         lacks_fence = self.config.fence is Fence.REQUIRED and self.fence_problem
         self.demote(FENCE, None if lacks_fence else 0)
 
+    def take_comeback(self) -> bool:
+        """Return whether a pause or a lost carrier of this group has ended since the last call."""
+        has_come_back = self._has_come_back
+        self._has_come_back = False
+        return has_come_back
+
+    @contained
+    def share_comeback(self) -> None:
+        """Confirm a backup's health checks, because another group of its sync group is back."""
+        if not self.engine.state.holds_addresses:
+            self.health.recheck()
+            self._process()
+
     @contained
     def share_doubt(self, doubt: int) -> None:
         """Set the doubt of the whole sync group, so that no group takes over alone."""
@@ -678,6 +692,8 @@ class GroupRunner:
                     self.hold_keeper.resume_forwarding(is_return=is_return)
             case effects.StateChanged(reason=effects.Reason.LINK_UP | effects.Reason.STALLED):
                 self.health.recheck()
+                self._has_come_back = bool(self.config.sync_group)
+                self._services.sync(self.config.sync_group)
                 self._reporter.note(effect)
             case effects.StateChanged(new=State.MASTER):
                 self.health.shorten_grace(self._now())
