@@ -126,7 +126,7 @@ class Connection:
     def gather(self) -> None:
         """Let the next frames wait in the kernel for a moment, because each wake-up is costly.
 
-        They are safe there if the master dies. A takeover sends a message, which ends the wait.
+        They outlast the death of the master. A takeover sends a message, which ends the wait.
         """
         loop = asyncio.get_running_loop()
         if not self._gathering and loop.time() > self._written_at + REPLY_S:

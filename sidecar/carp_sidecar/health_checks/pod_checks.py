@@ -17,8 +17,8 @@ from typing import NamedTuple
 
 RESTING_PERIOD_S = 4.0
 _SLOW_S = 0.1
-_STAGGER_S = 0.25
-"""The phases react to a report within this time. All at once would delay the adverts."""
+_SPACING_S = 0.001
+"""The time between the checks that one report wakes. Hundreds at once would delay the adverts."""
 
 Address = IPv4Address | IPv6Address
 LocalPods = Mapping[Address, bool]
@@ -47,9 +47,11 @@ class PodChecks:
     def expect(self, pods: LocalPods) -> None:
         """Replace the agent's report. Without an agent, it is empty."""
         self._pods = pods
-        for check, has_pod in self._agreeing.items():
-            if self._expected(check) is not has_pod:
-                asyncio.get_running_loop().call_later(check.phase * _STAGGER_S, check.run_now)
+        changed = [
+            check for check, had in self._agreeing.items() if self._expected(check) is not had
+        ]
+        for place, check in enumerate(changed):
+            asyncio.get_running_loop().call_later(place * _SPACING_S, check.run_now)
 
     def began(self, check: PodCheck) -> None:
         """Note that a check is asking kube-proxy."""

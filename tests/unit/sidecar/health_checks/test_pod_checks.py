@@ -107,6 +107,13 @@ async def test_a_users_check_of_the_same_name_never_rests(node):
     assert (await node.requests_in_8_s())[8] == 16
 
 
+async def test_a_lost_pod_is_noticed_as_soon_as_the_agent_reports_it(node):
+    node.with_pod.remove(7)
+    node.agent_sees(node.with_pod)
+    await asyncio.sleep(0.005)
+    assert node.passing() == node.with_pod
+
+
 async def test_a_lost_pod_is_noticed_in_4_s_while_the_agent_hangs(node):
     node.with_pod.remove(8)
     await asyncio.sleep(4)
