@@ -1,7 +1,7 @@
 """Measures what traffic costs through a virtual IP, beside keepalived, a static address and the last release.
 
-``make bench-costs ARGS="--parts traffic"``. The networks of a comparison exist together and take turns of one second.
-A ratio is the median of the ratios of single rounds, because the speed of a virtual machine drifts.
+``make bench-costs ARGS="--parts traffic"``. In each round, the networks of a comparison first get the core alone for a
+second each, and then share it. The speed of a virtual machine drifts, so only the shared run gives a steady ratio.
 Writes build/bench/data-path.md and .json.
 """
 
@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from bench import results
 from bench.machine import machine
-from bench.web_sites import Hosts, Nodes, Run
+from bench.web_sites import AFTERMATH_S, Hosts, Nodes
 from lab.clusters.processor_time import used_s
 from lab.hosts.sidecar import SOURCES, VIP4
 from lab.released import LAST_VERSION
@@ -21,6 +21,7 @@ from lab.released import LAST_VERSION
 _CLOSE = "-HConnection: close"
 _SETTLE_S = 8.0
 _IDLE_S = 8.0
+_TOGETHER_S = 2
 
 
 class Load(NamedTuple):
@@ -64,23 +65,39 @@ def measure(makers, rounds):
         time.sleep(_IDLE_S)
         for site, before_s in before.items():
             site.idle_share = (used_s(site.programs) - before_s) / _IDLE_S
-        runs = {title: {name: [] for name in sites} for title in LOADS}
-        for title, load in [*LOADS.items()] * rounds:
-            for name, site in sites.items():
-                runs[title][name].append(site.load(VIP4 if load.is_ours else site.other_address, load.flags))
+        return {title: _compare(sites, load, rounds) for title, load in LOADS.items()}
+
+
+def _compare(sites, load, rounds):
+    def start(site, seconds):
+        return site.start_wrk(VIP4 if load.is_ours else site.other_address, [*load.flags, f"-d{seconds}s"])
+
+    runs = {name: {"alone": [], "together": []} for name in sites}
+    for _ in range(rounds):
+        for site in sites.values():
+            site.prepare()
+        time.sleep(AFTERMATH_S)
+        for name, site in sites.items():
+            finish = start(site, 1)
+            runs[name]["alone"].append(finish())
+        for name, finish in {name: start(site, _TOGETHER_S) for name, site in sites.items()}.items():
+            runs[name]["together"].append(finish())
     return runs
 
 
+def _ratio(runs, base):
+    pairs = zip(runs, base, strict=True)
+    return median((run.path_s / run.requests) / (other.path_s / other.requests) for run, other in pairs)
+
+
 def _cells(runs, base):
-    runs = [Run(*run) for run in runs]
-    costs = [run.path_s / run.requests for run in runs]
-    base_costs = [run.path_s / run.requests for run in map(Run._make, base)]
+    alone = runs["alone"]
     return [
-        f"{median(run.requests for run in runs):.0f}",
-        f"{median(run.latency_s for run in runs) * 1e6:.0f} µs",
-        f"{median(costs) * 10_000:.2f} s",
-        f"{median(cost / base_cost for cost, base_cost in zip(costs, base_costs, strict=True)):.2f}",
-        f"{median(run.programs_s / run.requests for run in runs) * 10_000:.3f} s",
+        f"{median(run.requests for run in alone):.0f}",
+        f"{median(run.latency_s for run in alone) * 1e6:.0f} µs",
+        f"{median(run.path_s / run.requests for run in alone) * 10_000:.2f} s",
+        f"{median(run.programs_s / run.requests for run in alone) * 10_000:.2f} s",
+        *(f"{_ratio(runs[kind], base[kind]):.2f}" for kind in ("alone", "together")),
     ]
 
 
@@ -92,11 +109,11 @@ def table(document):
         for title, by_name in by_load.items()
         for name, runs in by_name.items()
     ]
-    figures = ["a second", "latency", "path, for 10 000", "ratio", "our programs, for 10 000"]
+    figures = ["a second", "latency", "path, for 10 000", "our programs, for 10 000", "ratio alone", "ratio together"]
     return results.markdown(["comparison", "load", "network", *figures], rows)
 
 
-def run(released, rounds=7):
+def run(released, rounds=3):
     """Measure beside the sources in ``released``, and print the table."""
     document = {"machine": machine("make bench-costs"), "comparisons": {}}
     for name, makers in comparisons(released).items():

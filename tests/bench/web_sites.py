@@ -7,7 +7,6 @@ their processor time includes the path through the switch and all nodes.
 import contextlib
 import os
 import re
-import resource
 import sysconfig
 import time
 from pathlib import Path
@@ -29,13 +28,13 @@ http {{
 }}"""
 _TEMPORARY = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
 _SECONDS = {"us": 1e-6, "ms": 1e-3, "s": 1.0}
-_AFTERMATH_S = 0.25
+AFTERMATH_S = 0.25
 """Our programs finish their work for a run, or for a new view, within this time."""
 _READY_S = 120
 
 
 class Run(NamedTuple):
-    """One second of wrk."""
+    """One run of wrk."""
 
     requests: int
     latency_s: float
@@ -105,25 +104,33 @@ class Site(contextlib.ExitStack):
         if not self._is_settled():
             raise LabError("an address has moved; measure on a quiet machine")
 
-    def load(self, address, flags):
-        """Run wrk for one second."""
-        self.prepare()
-        time.sleep(_AFTERMATH_S)
-        path_s, programs_s = self._used_s()
-        command = [*_on_one_core("usr/bin/wrk"), "-t1", "-d1s", "--latency", *flags, f"http://{address}/"]
-        output = self.lab.client.namespace.run("setsid", "-w", *command)
-        time.sleep(_AFTERMATH_S)
-        later_path_s, later_programs_s = self._used_s()
-        requests = int(re.search(r"(\d+) requests in", output)[1])
-        if "errors" in output or not requests:
-            raise LabError(f"requests have failed:\n{output}")
-        latency, unit = re.search(r"50%\s+([\d.]+)(\w+)", output).groups()
-        return Run(requests, float(latency) * _SECONDS[unit], later_path_s - path_s, later_programs_s - programs_s)
+    def start_wrk(self, address, flags):
+        """Return a function that waits for the end of wrk, and returns its ``Run``."""
+        log = self.lab.directory / "wrk.log"
+        log.write_text("")
+        servers_s = used_s(self._servers)
+        programs_s = self._programs_s()
+        command = [*_on_one_core("usr/bin/wrk"), "-t1", "--latency", *flags, f"http://{address}/"]
+        wrk = self.lab.client.namespace.start(command, log)
 
-    def _used_s(self):
-        clients = resource.getrusage(resource.RUSAGE_CHILDREN)
-        path_s = clients.ru_utime + clients.ru_stime + used_s(self._servers)
-        return path_s, used_s(self.programs) - self.idle_share * time.monotonic()
+        def finish():
+            *_, usage = os.wait4(wrk.pid, 0)
+            time.sleep(AFTERMATH_S)
+            path_s = usage.ru_utime + usage.ru_stime + used_s(self._servers) - servers_s
+            return Run(*_requests_and_latency(log.read_text()), path_s, self._programs_s() - programs_s)
+
+        return finish
+
+    def _programs_s(self):
+        return used_s(self.programs) - self.idle_share * time.monotonic()
+
+
+def _requests_and_latency(output):
+    requests = re.search(r"([1-9]\d*) requests in", output)
+    if "errors" in output or not requests:
+        raise LabError(f"requests have failed:\n{output}")
+    latency, unit = re.search(r"50%\s+([\d.]+)(\w+)", output).groups()
+    return int(requests[1]), float(latency) * _SECONDS[unit]
 
 
 class Hosts(Site):
