@@ -52,16 +52,31 @@ def test_the_check_of_one_group_holds_back_its_whole_sync_group(world, fault, ch
     world.until(lambda: world.masters("web") == world.masters("two") == "a")
 
 
-@pytest.mark.parametrize("exit_code,master", [(1, "b"), (0, "a")])
-def test_the_return_of_one_link_repeats_the_checks_of_the_whole_sync_group(world, exit_code, master):
+def router_without_uplink(world):
+    """Return the master of two routers, whose only check belongs to the other link, and pull its uplink."""
     uplink = world.add_segment()
     for host in world.add_hosts(2):
         host.plug_in(uplink, "eth1", f"10.78.0.{host.number}/24")
         fields = {"sync_group": "both", "advskew": 50 * (host.number - 1), **PREEMPTS}
-        checked = group(health_checks=[CHECK | {"period": "60s"}], **fields)
+        checked = group(health_checks=[CHECK | {"period": "60s", "timeout": "5s"}], **fields)
         host.configure(checked, group("wan", 2, interface="eth1", addresses=["10.78.0.100"], **fields))
     a, _ = world.start_in_order(*world.hosts)
     a.unplug("eth1")
+    return a
+
+
+@pytest.mark.parametrize("down_s", [0.2, 1.5])
+def test_a_sync_group_returns_together_without_waiting_for_the_check_of_a_link_that_stayed(world, down_s):
+    a = router_without_uplink(world)
+    a.service().takes_s = 2
+    world.run(down_s)
+    a.heal("eth1")
+    assert world.until(lambda: world.masters("web") == world.masters("wan") == "a") < 0.5
+
+
+@pytest.mark.parametrize("exit_code,master", [(1, "b"), (0, "a")])
+def test_a_sync_group_confirms_the_check_of_a_link_that_stayed_before_it_preempts(world, exit_code, master):
+    a = router_without_uplink(world)
     world.run(6)
     a.service().exit_code = exit_code
     since = world.now

@@ -23,6 +23,9 @@ from carp_protocol.fitness import Fitness
 from carp_sidecar.group.runner import GroupRunner
 from carp_sidecar.runtime.timers import IdleQueue
 
+_REPLACED_INTERVALS = 5
+"""After this many advertisement intervals, even the worst backup has replaced a silent master."""
+
 
 class SyncGroups:
     """Evaluates a sync group whenever one of its groups changes, and also periodically."""
@@ -161,9 +164,9 @@ class SyncGroups:
 
     def _balance(self, sync_group: SyncGroup, runners: Sequence[GroupRunner]) -> None:
         """Compute the demotions that the groups share, and apply them."""
-        _share_comeback(runners)
         now = self._loop.time()
         interval_s = max(runner.config.advertisement_interval_s for runner in runners)
+        _share_comeback(runners, now, interval_s)
         states = [_state_of(runner, now) for runner in runners]
         are_all_strict = all(runner.engine.strict is not None for runner in runners)
         has_hook = any(runner.config.hook for runner in runners)
@@ -192,11 +195,19 @@ def _same_member(runner: GroupRunner, member_id: int, other: GroupRunner) -> int
     return other.succession.peer_on_host_of(member_id) or other.succession.peer_with(advskew)
 
 
-def _share_comeback(runners: Sequence[GroupRunner]) -> None:
-    """Let all groups confirm their checks when one is back, because they take over together."""
+def _share_comeback(runners: Sequence[GroupRunner], now: float, interval_s: float) -> None:
+    """Let all groups confirm their checks when one is back, because they would preempt together.
+
+    After a short absence, that group may simply resume. The others then have to follow at once.
+    """
     others = [runner for runner in runners if not runner.take_comeback()]
-    if len(others) < len(runners):
-        for runner in others:
+    if len(others) == len(runners):
+        return
+    if any(runner.engine.state.holds_addresses for runner in runners):
+        return
+    short_s = max(_REPLACED_INTERVALS * interval_s, *(runner.config.hold_s for runner in runners))
+    for runner in others:
+        if now - runner.engine.since > short_s:
             runner.share_comeback()
 
 

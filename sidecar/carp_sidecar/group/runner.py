@@ -461,10 +461,9 @@ class GroupRunner:
 
     @contained
     def share_comeback(self) -> None:
-        """Confirm a backup's health checks, because another group of its sync group is back."""
-        if not self.engine.state.holds_addresses:
-            self.health.recheck()
-            self._process()
+        """Confirm the health checks, because another group of its sync group is back."""
+        self.health.recheck()
+        self._process()
 
     @contained
     def share_doubt(self, doubt: int) -> None:
