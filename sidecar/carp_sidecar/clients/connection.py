@@ -6,6 +6,7 @@ defines the wire format.
 """
 
 import asyncio
+import contextlib
 import math
 import os
 import socket
@@ -65,6 +66,26 @@ def load_cryptography() -> str:
     return ""
 
 
+class _ToTheEnd(asyncio.StreamReaderProtocol):
+    """Delivers all that has arrived before a reset, which asyncio would discard.
+
+    The last frames of a master that is killed list the very clients that wait for it.
+    """
+
+    def __init__(self, reader: asyncio.StreamReader, connected: socket.socket) -> None:
+        super().__init__(reader)
+        self._connected = connected
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        if not isinstance(exc, ConnectionError):
+            super().connection_lost(exc)
+            return
+        with contextlib.suppress(OSError):
+            while data := self._connected.recv(_READ_AHEAD):
+                self.data_received(data)
+        super().connection_lost(None)
+
+
 class Connection:
     """Sends and receives frames, each of which holds one message. Call ``greet`` first."""
 
@@ -87,9 +108,15 @@ class Connection:
         connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1)
         connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 1000 * _TIMEOUT_S)
         connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        reader, writer = await asyncio.open_connection(sock=connected, limit=_READ_AHEAD)
+        loop = asyncio.get_running_loop()
+        reader = asyncio.StreamReader(_READ_AHEAD)
+        protocol = (
+            asyncio.StreamReaderProtocol(reader) if is_master else _ToTheEnd(reader, connected)
+        )
+        transport, _ = await loop.create_connection(lambda: protocol, sock=connected)
         # asyncio allocates 256 KiB for each read, for which malloc would map and unmap memory.
-        writer.transport.max_size = _READ_AHEAD  # type: ignore[attr-defined]
+        transport.max_size = _READ_AHEAD  # type: ignore[attr-defined]
+        writer = asyncio.StreamWriter(transport, protocol, reader, loop)
         return cls(reader, writer, is_master=is_master)
 
     async def greet(self) -> None:

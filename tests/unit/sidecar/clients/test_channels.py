@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import errno
 import socket
+import struct
 import sys
 from collections import Counter
 from types import SimpleNamespace
@@ -403,3 +404,18 @@ async def test_a_backup_lets_frames_gather_until_they_are_many_or_it_sends_a_mes
         await result_of(send(b"the reply"))
         backup.abort()
         await asyncio.sleep(0)
+
+
+@pytest.mark.parametrize("writes", [0, 2])
+async def test_a_backup_reads_the_gathered_frames_of_a_master_that_is_killed(writes):
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        backup = await Connection.over(socket.create_connection(listener.getsockname()), is_master=False)
+        backup.gather()
+        with listener.accept()[0] as master:
+            master.sendall(10 * stream.encode_frame(1, 1, b"a change"))
+            master.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    for _ in range(writes):
+        backup.write(b"a takeover")
+    assert [(await backup.read())[1] for _ in range(10)] == 10 * [b"a change"]
+    with pytest.raises(EOFError):
+        await backup.read()
