@@ -70,6 +70,8 @@ _RESET_AFTER_GROUPS = "/apis/kubecarp.io/v1alpha1/carpgroups", "kubecarp.io/rese
 _USER_GROUPS = "/apis/kubecarp.io/v1alpha1/carpgroups", "!kubecarp.io/pool"
 _PAUSE_S = 0.5
 """The minimum time between two writes of the file. kube-proxy waits 1 s between its updates."""
+_REST_FACTOR = 50
+"""The hints that do not wait for that pause may take a fiftieth of a core."""
 
 
 class ViewStatus(NamedTuple):
@@ -265,11 +267,33 @@ class ViewFile:
             if lines is not None:
                 self.backends = {} if problem else self._all_backends()
             self._report(problem)
-            is_current = lines is not None and self._has_api and not self._status.outdated
-            self._on_local_pods(self._local_pods() if is_current else {})
             # The pause gathers a burst of changes into one version of the file.
-            if not ended.wait(_PAUSE_S):
+            pause_ends_at = time.monotonic() + _PAUSE_S
+            if self._send_hints(is_listed=lines is not None):
+                self._follow_local_pods(pause_ends_at)
+            if not ended.wait(pause_ends_at - time.monotonic()):
                 self._wait_for_change()
+
+    def _send_hints(self, *, is_listed: bool) -> bool:
+        """Say which addresses have a local pod, and return whether that is known of any."""
+        is_current = is_listed and self._has_api and not self._status.outdated
+        pods = self._local_pods() if is_current else {}
+        self._on_local_pods(pods)
+        return bool(pods)
+
+    def _follow_local_pods(self, until: float) -> None:
+        """Send hints during a pause. In a rollout, the old pod ends just after another change."""
+        has_changed = False
+        while (left_s := until - time.monotonic()) > 0 and self._changed.wait(left_s):
+            self._changed.clear()
+            has_changed = True
+            began_s = time.thread_time()
+            self._send_hints(is_listed=self._render() is not None)
+            rest_s = _REST_FACTOR * (time.thread_time() - began_s)
+            if self._ended.wait(min(rest_s, until - time.monotonic())):
+                return
+        if has_changed:
+            self._changed.set()  # The file still lacks that change.
 
     def _wait_for_change(self) -> None:
         """Wait for at most ``REWRITE_S``, with a heartbeat if an address is spread."""

@@ -128,6 +128,15 @@ def test_the_hints_about_local_pods_leave_out_what_is_in_doubt(api):
     wait_until(lambda: api.hints[-1] == {}, 10, "the hints end without the API server")
 
 
+def test_a_hint_does_not_wait_for_the_pause_between_two_files(api, monkeypatch):
+    api.others = [service("local", "192.0.2.2", externalTrafficPolicy="Local", clusterIPs=["10.96.0.8"])]
+    wait_until(lambda: api.hints[-1:] == [{"192.0.2.2": False}], 10, "the first hint")
+    monkeypatch.setattr(view_file, "_PAUSE_S", 3600)
+    for node in "aba":
+        api.slices = [endpoint_slice("local", endpoint("10.0.0.2", node))]
+        wait_until(lambda node=node: api.hints[-1] == {"192.0.2.2": node == "a"}, 10, "the hint follows the pod")
+
+
 def test_a_spread_address_gets_a_heartbeat_that_outlasts_an_outage(api, tmp_path):
     heartbeat = tmp_path / HEARTBEAT_FILE
     assert not heartbeat.exists()
