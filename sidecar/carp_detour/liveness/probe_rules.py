@@ -107,26 +107,28 @@ def send_probes(
     yield from map(table.flush_chain, ("replied", "rehearsing", "calling"))
     # nft: meta l4proto != icmp ip saddr != 192.0.0.8 accept
     yield table.rule("calling", is_no_probe(ip.VERSIONS[address_length]), ip.ACCEPT)
-    yield from _firewall_test_rules(table)
+    yield from _firewall_test_rules(table, address_length)
     yield from _sending_rules(table, own, sources)
     yield from _receiving_rules(table, address_length, sources)
 
 
-def _firewall_test_rules(table: nft.Table) -> Iterator[bytes]:
+def _firewall_test_rules(table: nft.Table, address_length: int) -> Iterator[bytes]:
     is_test_segment = (
         segments.is_ours()
+        + _is_foreign(address_length)
         + ip.is_protocol(socket.IPPROTO_TCP)
         + _has(ip.SOURCE_PORT_AT, _DISCARD_PORT.to_bytes(2))
     )
     # nft: meta priority ca7b:0 notrack
     yield table.rule("rehearsing", segments.untrack())
-    # nft: meta priority ca7b:0 tcp sport 9 update @stuck { meta protocol timeout 3s }
+    # nft: meta priority ca7b:0 ip saddr 192.0.0.8 tcp sport 9
+    #      update @stuck { meta protocol timeout 3s }
     yield table.rule(
         "rehearsing", is_test_segment, ip.LOAD_ETHER_TYPE, ip.add_to_set("stuck", _STUCK_S)
     )
-    # nft: meta priority ca7b:0 tcp sport 9 delete @stuck { meta protocol }
+    # nft: meta priority ca7b:0 ip saddr 192.0.0.8 tcp sport 9 delete @stuck { meta protocol }
     yield table.rule("calling", is_test_segment, ip.LOAD_ETHER_TYPE, ip.delete_from_set("stuck"))
-    # nft: meta priority ca7b:0 tcp sport 9 drop
+    # nft: meta priority ca7b:0 ip saddr 192.0.0.8 tcp sport 9 drop
     yield table.rule("calling", is_test_segment, ip.DROP)
 
 
