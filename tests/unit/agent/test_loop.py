@@ -408,3 +408,11 @@ def test_unreadable_routes_are_logged_once(make, monkeypatch):
     pod.hear_sidecar()
     message = "netlink does not show the routes of this node (denied); keep its gateways out of your pools"
     pod.log.warning.assert_called_once_with(message)
+
+
+def test_a_master_whose_carp_node_is_deleted_steps_back_before_its_groups_stop(pod):
+    pod.ViewFile().backends = {"172.27.27.13": frozenset()}
+    pod.hear_sidecar(state="MASTER")
+    pod.agent.missing()
+    pod.run(29)
+    pod.control.set_outdated.assert_called_with("control", {"intranet"})

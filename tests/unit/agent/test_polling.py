@@ -69,7 +69,7 @@ def test_a_sidecar_without_a_status_counts_as_absent_only_after_its_time_to_star
 def test_the_status_of_the_detour_is_read_after_each_change_until_the_end(tmp_path, monkeypatch):
     def changes(path, period_s):
         assert (path, period_s) == (tmp_path / STATUS_FILE, 1.5)
-        path.write_text('{"active": true}')
+        path.write_text('{"active": true, "withoutRules": [4]}')
         yield
         status.end()
         yield
@@ -81,6 +81,7 @@ def test_the_status_of_the_detour_is_read_after_each_change_until_the_end(tmp_pa
     status = detour_status.DetourStatus(str(tmp_path), news.append, cluster_ips=True)
     status.run()
     assert news == [{"active": True, "clusterIPs": True, "cilium": True}]
+    assert status.without_rules == {4}
 
 
 @pytest.mark.parametrize(

@@ -1,5 +1,7 @@
 """Whether the rules of the ring outlast the pod."""
 
+import threading
+
 import pytest
 
 from carp_agent.departure import Departure
@@ -73,3 +75,15 @@ def test_the_departure_is_announced_again_until_the_sidecar_has_shared_its_folde
 def test_a_refusal_that_began_long_before_the_stop_is_no_uninstallation(tmp_path, status, stays):
     Departure(str(tmp_path), "system/agent", lambda: Api(status), Log("error")).report(was_cut_off=True)
     assert is_replaced(tmp_path) == stays
+
+
+def test_the_rules_stay_if_the_api_server_does_not_answer_in_time(tmp_path, monkeypatch):
+    def connect():
+        has_reported.wait(10)
+        return Api(404)
+
+    has_reported = threading.Event()
+    monkeypatch.setattr("carp_agent.departure._API_TIMEOUT_S", 0.01)
+    Departure(str(tmp_path), "system/agent", connect, Log("error")).report()
+    has_reported.set()
+    assert is_replaced(tmp_path)

@@ -701,3 +701,12 @@ def test_a_rollout_waits_for_a_former_member_to_leave(cluster):
     cluster.agents["c"].reporting = False
     spec(nodeSelector={"matchLabels": {"edge": "yes"}})(cluster)
     assert cluster.condition("web", "Reconciling") == ("True", "Pending", "waiting for c to leave the group")
+
+
+def test_a_rollout_says_for_whom_it_waits(cluster):
+    half_way(cluster)
+    assert cluster.condition("web", "Reconciling") == (
+        "True",
+        "Pending",
+        "waiting for b and c to run the newest version",
+    )

@@ -7,7 +7,7 @@ from unittest.mock import patch
 
 import pytest
 
-from carp_agent.node_checks.kube_proxy import KubeProxyDetector, is_down, writes_rules
+from carp_agent.node_checks.kube_proxy import KubeProxyDetector, is_down, node_port_limit, writes_rules
 
 
 class Page(BaseHTTPRequestHandler):
@@ -49,3 +49,9 @@ def test_only_a_refusal_shows_that_kube_proxy_is_down_and_a_node_may_lack_ipv6(e
     with patch("socket.create_connection", side_effect=errors) as connect:
         assert is_down(7) is expected
     connect.assert_any_call(("127.0.0.1", 7), 2)
+
+
+def test_a_range_of_node_port_addresses_may_have_host_bits():
+    page = b'{"kubeproxy.config.k8s.io": {"NodePortAddresses": ["10.0.0.1/24", "primary"]}}'
+    with patch("carp_agent.node_checks.kube_proxy._get", return_value=page):
+        assert list(map(str, node_port_limit(7).ranges)) == ["10.0.0.0/24"]

@@ -5,6 +5,7 @@ from unittest.mock import Mock
 import pytest
 
 from carp_operator.groups import planner
+from carp_operator.groups.world import Changes
 from lab.fakes.prebuilt import prebuilt
 from lab.fakes.world import Cluster
 
@@ -47,3 +48,10 @@ def test_only_the_affected_groups_are_decided_once_and_get_a_new_status(
     assert {one.args[0].group.name for one in planner.build_status.call_args_list} == set(reviewed.split())
     assert planner.allocate.call_count == (1 if decided else 0)
     assert cluster.plan() == planner.Plan()
+
+
+@pytest.mark.parametrize("field", ["groups", "reports", "statuses", "nodes", "written"])
+def test_the_changes_of_a_failed_round_join_the_newer_ones(field):
+    changes = Changes(**{field: {"new"}}, services=True)
+    changes.add(Changes(**{field: {"old"}}))
+    assert changes == Changes(**{field: {"new", "old"}}, services=True)
