@@ -10,7 +10,7 @@ from carp_agent.kube.resource_cache import ResourceCache
 from lab.hosts.namespace import become_root
 from lab.kube.control_plane import LOCAL_SERVER, ControlPlane
 
-pytestmark = [pytest.mark.needs("netns", "kubernetes"), pytest.mark.slow]
+pytestmark = pytest.mark.needs("netns", "kubernetes")
 
 
 def service(name):

@@ -1,8 +1,11 @@
-"""Measures the CPU, memory and packets of an idle sidecar, by number of groups, interval and members.
+"""Measures what kubecarp costs. These are the parts of ``make bench-costs``, with their files in build/bench:
 
-``make bench-costs`` does this, and then runs ``idle_pods``, ``data_path`` and ``side_by_side``.
-
-Writes build/bench/costs.md and .json. Knows no faults; what a host's death costs is for ``outages``.
+hosts    an idle sidecar, by number of groups, interval and members (costs.md)
+pods     an idle pod in a real cluster, beside MetalLB (idle-pods.md)
+traffic  connections and requests, beside keepalived and a static address (data-path.md)
+idle     idle nodes and hosts, at the same time as the last release (side-by-side.json)
+deaths   the outage after a death, in the same way
+full     false takeovers on nodes whose processors are fully used
 """
 
 import argparse
@@ -189,10 +192,14 @@ def table(document: dict[str, Any]) -> str:
 
 def main() -> int:
     """0 when every cell was measured in peace."""
-    parser = argparse.ArgumentParser(prog="make bench-costs", description=__doc__)
+    parser = argparse.ArgumentParser(
+        prog="make bench-costs", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
     parts = ("hosts", "pods", *BESIDE_RELEASE)
     parser.add_argument("--parts", nargs="+", choices=parts, default=parts)
-    parser.add_argument("--contenders", nargs="+", choices=idle_pods.CONTENDERS, default=idle_pods.CONTENDERS)
+    parser.add_argument(
+        "--contenders", nargs="+", choices=idle_pods.CONTENDERS, default=idle_pods.CONTENDERS, help="for the part pods"
+    )
     parser.add_argument("--quick", action="store_true", help="of hosts, only pairs at the default interval")
     asked = parser.parse_args()
     become_root()

@@ -30,6 +30,8 @@ _SETTLE_S = 12.0
 _WATCH_S = 30.0
 _NEW_MASTER_S = 6.0
 """A new master needs this time to reach its usual schedule of adverts."""
+_DEAD_S = 3.0
+"""A master that is back sooner returns, and its backups then wait longer the next time."""
 _DEATHS = 30
 _FULL_S = 600
 _REQUESTS = {"sidecar": 100, "detour": 25}
@@ -63,19 +65,24 @@ def idle(released):
 
 def deaths(released):
     """Cut a master off again and again, and measure the outage that pings see."""
-    for groups in (1, 20):
-        with _both(LocalServices, groups, released) as sites:
-            outages = {name: [] for name in sites}
-            for _ in range(_DEATHS):
-                time.sleep(_NEW_MASTER_S)
-                for name in random.sample(list(sites), len(sites)):
-                    outages[name].append(_outage_ms(sites[name].lab))
-                for site in sites.values():
-                    site.lab.heal(site.lab["a"])
-                for site in sites.values():
-                    site.prepare()
-        figures = {name: {"median": round(median(ms)), "longest": round(max(ms))} for name, ms in outages.items()}
-        _report(f"ms after a death, {groups} groups", figures)
+    with _both(LocalServices, 1, released) as single, _both(LocalServices, 20, released) as many:
+        sites = [*single.values(), *many.values()]
+        outages = {site: [] for site in sites}
+        for _ in range(_DEATHS):
+            time.sleep(_NEW_MASTER_S)
+            for site in random.sample(sites, len(sites)):
+                outages[site].append(round(_outage_ms(site.lab)))
+            print(*(ms[-1] for ms in outages.values()), "ms", flush=True)
+            time.sleep(_DEAD_S)
+            for site in sites:
+                site.lab.heal(site.lab["a"])
+            for site in sites:
+                site.prepare()
+    for title, pair in (("one group", single), ("20 groups", many)):
+        figures = {
+            name: {"median": median(outages[site]), "longest": max(outages[site])} for name, site in pair.items()
+        }
+        _report(f"ms after a death, {title}", figures)
 
 
 def _outage_ms(lab):

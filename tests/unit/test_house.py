@@ -63,6 +63,12 @@ def test_nothing_imports_from_a_test_module() -> None:
     assert importers == [], "move what the tests share into a helper module beside them"
 
 
+def test_the_layers_of_which_ci_runs_only_the_quick_part_have_no_slow_one() -> None:
+    paths = (path for layer in ("api", "chart", "cluster") for path in (ROOT / "tests" / layer).rglob("*.py"))
+    marked = [short(path) for path in paths if re.search(r"mark\.(slow|sampled)\b", path.read_text())]
+    assert marked == [], "remove the mark, or use the mark acceptance"
+
+
 def test_operator_is_the_standard_one_for_python_m_in_the_root() -> None:
     done = subprocess.run(
         [sys.executable, "-c", "import operator; print(operator.__file__)"],
