@@ -134,6 +134,7 @@ def test_a_master_does_not_return_after_its_hook_was_told_to_stop(world, seconds
 
 
 @pytest.mark.parametrize("interface", ["eth0", "eth1"])
+@pytest.mark.slow
 def test_no_group_of_a_sync_group_returns_if_one_has_a_hook(world, interface):
     a, _ = start(world, has_second_group=True)
     since = world.now
@@ -157,6 +158,7 @@ def test_the_former_master_goes_first_after_a_restart_of_the_switch(world):
 
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("priorities", [(255, 255), (200, 100, 100)], ids=str)
+@pytest.mark.slow
 def test_after_random_faults_the_last_promotion_is_that_of_the_master(world, priorities, seed):
     start(world, priorities, health_checks=[CHECK | {"period": "1s"}])
     cause_faults(world)
@@ -172,6 +174,7 @@ def test_after_random_faults_the_last_promotion_is_that_of_the_master(world, pri
     assert all("returned" not in host.takeovers() for host in world.hosts)
 
 
+@pytest.mark.slow
 def test_the_master_repeats_its_promotion_after_a_second_master_that_only_a_backup_has_heard(world):
     a, b, _ = start(world, (200, 150, 100))
     world.lan.drops = lambda _frame, sender, receiver: {sender, receiver} == {a.port(), b.port()}
@@ -182,6 +185,18 @@ def test_the_master_repeats_its_promotion_after_a_second_master_that_only_a_back
     b.cut_power()
     world.run(5)
     assert a.hook_states(since) == ["MASTER"]
+
+
+def test_a_deaf_master_repeats_its_promotion_after_a_second_master_that_was_winning_at_first(world):
+    a, b = start(world, (200, 150))
+    world.lan.drops = lambda _frame, sender, _receiver: sender is b.port() and "b" in world.masters()
+    a.request("demote")
+    world.run(5)
+    assert world.masters() == "ab"
+    b.request("demote", amount=200)
+    since = world.now
+    world.run(5)
+    assert (world.masters(), a.hook_states(since)) == ("a", ["MASTER"])
 
 
 def test_a_backup_with_the_former_default_interval_follows_when_its_carrier_returns(world):

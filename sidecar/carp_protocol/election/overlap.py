@@ -132,6 +132,9 @@ class Overlap:
             rival_age_s = math.inf if won else 0.0
         race = min(own_age_s, rival_age_s) < RACE_S
         if is_same_overlap and (race or self._is_split_brain_reported):
+            if member.strict and not (won or race):
+                # This master was winning until now, and the other one may never have heard it.
+                member.packets.append(member.strict.notice(member.rank, message, own_age_s))
             return
         self._is_split_brain_reported = not race
         rival_came_later = rival_age_s < own_age_s
