@@ -226,10 +226,9 @@ class Engine:
         has_lost = message.kind is Kind.NOTICE and message.master_for_s
         if not is_fresh:
             if has_lost and member.state is State.MASTER:
-                # Clients may have the MAC of a member that this one has never verified. The notice
-                # is not repeated, and a replay of it can do no harm.
-                self._advertiser.reassert(now)
+                self._overlap.keep_notice(message, origin, now)
             return
+        self._overlap.note_verified(message.rank.sender_id, now)
         if message.kind is Kind.ADVERT:
             self._receive_advert(message, origin, now)
         elif has_lost and member.state is State.MASTER:

@@ -6,13 +6,13 @@
 import math
 from collections.abc import Sequence
 
-from carp_protocol.effects import Announce, SplitBrain
+from carp_protocol.effects import Announce, SplitBrain, State
 from carp_protocol.election.advertiser import Advertiser
 from carp_protocol.election.member import Member, sender_of_advert
 from carp_protocol.election.rules import should_step_down
 from carp_protocol.election.tie import TIE_WAIT_S, Tie, TieAction
 from carp_protocol.election.timing import RACE_S, VERIFY_WAIT_S
-from carp_protocol.packets.messages import MasterSeen, Message, Origin
+from carp_protocol.packets.messages import MasterSeen, Message, Origin, Trust
 from carp_protocol.rank import Rank
 
 
@@ -29,6 +29,8 @@ class Overlap:
         self.tie = Tie()
         self._outranked_at = -math.inf
         """When this master first heard one that wins only by a rule that older members lack."""
+        self._unverified: tuple[Message, Origin, float] | None = None
+        """The notice of a loser that has yet to answer a challenge, and when it arrived."""
 
     def reset(self) -> None:
         """Forget an open tie. The rival stays known, for the status."""
@@ -81,6 +83,29 @@ class Overlap:
         self._report(message, origin, now, won=True)
         self.end(now)
         self._member.effects.append(Announce())  # Clients may still have the MAC of the loser.
+
+    def keep_notice(self, message: Message, origin: Origin, now: float) -> None:
+        """Handle such a notice that may be a replay. The loser does not repeat it.
+
+        Clients may have the loser's MAC, and an announcement can do no harm. But the report runs
+        the hook, so it waits until the sender is verified, which happens only once.
+        """
+        self._advertiser.reassert(now)
+        member = self._member
+        if member.strict and message.trust is Trust.UNKNOWN:
+            member.packets += member.strict.challenge(member.rank, message, now)
+            self._unverified = message, origin, now
+
+    def note_verified(self, sender_id: int, now: float) -> None:
+        """Report the notice that was kept, if it is a recent one of this sender."""
+        if self._unverified is None:
+            return
+        message, origin, received_at = self._unverified
+        if message.rank.sender_id != sender_id:
+            return
+        self._unverified = None
+        if self._member.state is State.MASTER and now - received_at < self._own_dead_time_s:
+            self.receive_notice(message, origin, now)
 
     def _may_form_circle(self, mine: Rank, theirs: Rank) -> bool:
         """Return whether this master steps down only if the winner is still master in a moment.
