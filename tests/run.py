@@ -43,11 +43,13 @@ class Layer:
     """Whether the tests make network namespaces."""
     by_file: bool = False
     """Whether the tests of a file run one after the other, because they share something large."""
+    is_small: bool = False
+    """Whether the quick part runs in one process, beside other layers. Workers would take longer to start."""
 
     def runs(self, part: str) -> list[list[str]]:
         """Return the options of each run of pytest. Tests with the mark ``timing`` run last, and alone."""
         marks = PARTS[part]
-        if not self.per_processor:
+        if not self.per_processor or (self.is_small and part == "quick"):
             return [["-m", marks]]
         workers = min(self.per_processor * processors(), MOST_WORKERS)
         together = [f"--numprocesses={workers}", f"--dist={'loadfile' if self.by_file else 'worksteal'}"]
@@ -58,11 +60,11 @@ class Layer:
 
 LAYERS = {
     "unit": Layer(per_processor=2),  # some wait for deadlines
-    "simulation": Layer(per_processor=1),
+    "simulation": Layer(per_processor=1, is_small=True),
     "virtual": Layer(per_processor=1),
-    "fuzz": Layer(per_processor=1),
+    "fuzz": Layer(per_processor=1, is_small=True),
     "netns": Layer(per_processor=3, namespaces=True),  # sidecars wait for timers most of the time
-    "interop": Layer(per_processor=2, namespaces=True),
+    "interop": Layer(per_processor=2, namespaces=True, is_small=True),
     "api": Layer(per_processor=1, namespaces=True, by_file=True),
     "chart": Layer(per_processor=1, namespaces=True, by_file=True),
     "cluster": Layer(),
@@ -130,7 +132,7 @@ def run_layers(layers: list[str], part: str) -> list[Row]:
     os.environ["LC_ALL"] = "C.UTF-8"  # Tests read files in UTF-8, and the English output of programs.
     names = [layer for layer in layers if layer != "static"]
     # Tests with namespaces mostly wait, which leaves processor time for the others.
-    waiting = [name for name in names if LAYERS[name].namespaces and part == "quick"]
+    waiting = [name for name in names if (LAYERS[name].namespaces or LAYERS[name].is_small) and part == "quick"]
     others = [name for name in names if name not in waiting]
     try:
         with ThreadPoolExecutor() as threads:
@@ -198,7 +200,8 @@ def run_layer(name: str, part: str = "all", output: IO[str] | None = None) -> Ro
     heading(row.name, output)
     started = time.monotonic()
     limit_s = LIMIT_S if part in SHORT_PARTS else ACCEPTANCE_LIMIT_S
-    if LAYERS[name].per_processor > 1 and not (ROOT / "tests" / name / "__pycache__").exists():
+    has_many_workers = LAYERS[name].per_processor > 1 and not LAYERS[name].is_small
+    if has_many_workers and not (ROOT / "tests" / name / "__pycache__").exists():
         collect(name)  # In a new checkout, every worker would otherwise compile the same modules.
     for options in LAYERS[name].runs(part):
         run_pytest(name, row, options, limit_s, output)

@@ -38,6 +38,7 @@ def test_a_host_preempts_as_soon_as_its_check_has_passed(world, fault):
 
 @pytest.mark.parametrize("fault", ["pause", "hung sidecar", "carrier"])
 @pytest.mark.parametrize("checked", [0, 1])
+@pytest.mark.slow
 def test_the_check_of_one_group_holds_back_its_whole_sync_group(world, fault, checked):
     for host in world.add_hosts(2):
         fields = {"sync_group": "both", "advskew": 50 * (host.number - 1), **PREEMPTS}

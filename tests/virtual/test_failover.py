@@ -26,6 +26,7 @@ def test_a_lone_member_does_not_wait_for_the_dead_time(world):
 
 
 @pytest.mark.parametrize("interval", ["20ms", "200ms"])
+@pytest.mark.slow
 def test_nothing_moves_without_a_fault(world, interval):
     a, b, c = world.start_group(3, advertisement_interval=interval)
     assert world.watch(10) == ["a"]
@@ -165,6 +166,7 @@ def test_one_master_remains_however_late_the_best_backup_is(world, late_ms):
     assert world.masters() in ("b", "c")
 
 
+@pytest.mark.slow
 def test_a_former_master_comes_back_as_backup(world):
     a, _ = world.start_group(2, advertisement_interval="2s")
     world.run(301)  # Until then, its successor would be provisional.

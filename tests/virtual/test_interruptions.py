@@ -135,6 +135,7 @@ def test_a_master_keeps_the_address_that_a_better_one_has_handed_over_despite_pr
     assert world.watch(5) == [a.name]
 
 
+@pytest.mark.slow
 def test_the_hold_begins_again_at_the_first_contact_after_a_long_silence(world):
     a, b = start(world)
     a.cut()
@@ -267,6 +268,7 @@ def lose_multicast(world, host):
     [{}, {"mac_address": "Interface"}, {"detection": "DeadTime"}, {"addresses": [VIP6, VIP4]}],
     ids=["default", "own MAC", "DeadTime", "IPv6"],
 )
+@pytest.mark.slow
 def test_a_master_that_answers_on_the_clients_network_stays_the_only_one(world, fault, fields):
     a, b = start(world, (100, 200), with_cable=fault != "multicast", **fields)
     since = world.now
@@ -281,6 +283,7 @@ def test_a_master_that_answers_on_the_clients_network_stays_the_only_one(world, 
 
 @MACS
 @pytest.mark.parametrize("unplugged", ["a", "b", "ab"])
+@pytest.mark.slow
 def test_the_master_stays_if_only_the_link_of_the_adverts_loses_its_carrier(world, unplugged, mac):
     a, b = start(world, (100, 200), with_cable=True, mac_address=mac)
     since = world.now
@@ -295,6 +298,7 @@ def test_the_master_stays_if_only_the_link_of_the_adverts_loses_its_carrier(worl
 @MACS
 @pytest.mark.parametrize("absence", ["restart", "carrier"])
 @pytest.mark.parametrize("fault", ["unplug", "cut"])
+@pytest.mark.slow
 def test_a_backup_that_comes_back_finds_a_master_without_an_advert_link(world, fault, absence, mac):
     a, b = start(world, (100, 200), with_cable=True, mac_address=mac)
     since = world.now
@@ -319,6 +323,7 @@ def test_a_request_that_a_former_master_has_routed_to_the_address_is_no_warning(
     assert "ttl" not in a.group()["adverts"]["rejected"]
 
 
+@pytest.mark.slow
 def test_the_copies_end_when_multicast_works_again(world):
     a, b = start(world)
     lose_multicast(world, b)
@@ -334,6 +339,7 @@ def test_the_copies_end_when_multicast_works_again(world):
 
 @MACS
 @pytest.mark.parametrize("event, master", [("restart", "a"), ("cut", "a"), ("death", "b"), ("handover", "b")])
+@pytest.mark.slow
 def test_a_group_keeps_one_master_although_all_multicast_is_lost(world, event, master, mac):
     a, b, _ = start(world, (200, 150, 100), mac_address=mac)
     world.lan.drops = lambda frame, *_: frame[:6] == GROUP_MAC_IPV4
@@ -346,6 +352,7 @@ def test_a_group_keeps_one_master_although_all_multicast_is_lost(world, event, m
 
 
 @pytest.mark.parametrize("seconds", [0.4, 0.45, 0.5, 0.55])
+@pytest.mark.slow
 def test_clients_come_back_from_a_successor_that_the_master_has_never_verified(world, seconds):
     """Only the successor's notice makes the master announce its MAC again."""
     a, b, c = start(world, (200, 100, 150), mac_address="Interface")

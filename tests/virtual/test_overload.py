@@ -14,6 +14,7 @@ def fails_everywhere(host):
     return any("the service fails everywhere" in warning for warning in host.group()["warnings"])
 
 
+@pytest.mark.slow
 def test_the_pauses_between_moves_last_twenty_seconds_and_the_status_says_why(world):
     hosts = start_overloaded(world)
     began = world.now

@@ -30,6 +30,7 @@ def traces(host):
 
 
 @MACS_AND_FAMILIES
+@pytest.mark.slow
 def test_clients_do_not_notice_that_the_only_host_that_can_serve_gets_a_new_sidecar(world, mac, address):
     a, *_ = start_pods(world, 1 if mac == "Interface" else 2, addresses=[address], mac_address=mac)
     began = world.now
@@ -202,6 +203,7 @@ def test_a_master_that_has_given_way_takes_over_again_when_it_can_serve(world):
     world.until(lambda: b.state == "MASTER", 3)
 
 
+@pytest.mark.slow
 def test_a_master_that_is_older_than_any_parking_defends_its_address_although_its_check_fails(world):
     a, _ = start_pods(world)
     a.service().exit_code = 1

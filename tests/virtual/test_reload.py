@@ -79,6 +79,7 @@ def test_a_reload_changes_the_address_family_of_a_group(world):
 
 
 @ORDERS
+@pytest.mark.slow
 def test_a_reload_changes_the_interval_without_an_outage(world, order):
     members = Members(world)
     with members.undisturbed():
@@ -104,6 +105,7 @@ def test_without_preemption_the_master_stays_when_the_priorities_are_reversed(wo
             world.run(5)
 
 
+@pytest.mark.slow
 def test_a_reload_changes_minor_settings_without_an_outage(world):
     members = Members(world)
     with members.undisturbed():
@@ -216,6 +218,7 @@ def test_a_command_is_kept_although_a_reload_is_restarting_its_group(world, befo
 
 
 @pytest.mark.parametrize("mac", ["Auto", "Virtual"])
+@pytest.mark.slow
 def test_a_new_group_of_the_operator_starts_on_its_best_node_although_that_gets_it_last(world, mac):
     hosts = world.add_hosts(3)
     for host in hosts:

@@ -96,6 +96,7 @@ def test_the_address_leaves_a_flapping_carrier_after_two_returns(world, period_s
 
 
 @pytest.mark.parametrize("fault", ["cut", "pause", "hung sidecar"])
+@pytest.mark.slow
 def test_after_two_returns_no_backup_stands_in_for_a_minute_and_no_connection_is_lost(world, fault):
     a, b, c = start(world, (200, 150, 100))
     connections = connect(world)
@@ -129,6 +130,7 @@ def test_a_master_does_not_continue_beside_a_successor_that_never_holds(world):
     assert world.watch(5) == ["b"]
 
 
+@pytest.mark.slow
 def test_a_long_reset_after_allows_no_third_return(world):
     a, _ = start(world, reset_after="30s")
     connect(world)
@@ -185,6 +187,7 @@ def test_a_flapping_master_does_not_come_back_by_preemption(world):
 
 
 @pytest.mark.parametrize("fields", [{}, WAITING], ids=["Probe", "DeadTime"])
+@pytest.mark.slow
 def test_a_third_member_that_hears_both_masters_spares_silent_clients_and_counts_no_flapping(world, fields):
     a, b, c = start(world, (200, 150, 100), **fields)
     silent = connect(world)[1]
@@ -195,6 +198,7 @@ def test_a_third_member_that_hears_both_masters_spares_silent_clients_and_counts
 
 
 @pytest.mark.parametrize("then, after_s", [("carrier", 2.5), ("carrier", 2.9), ("death", 2.5)])
+@pytest.mark.slow
 def test_the_silent_clients_of_a_stand_in_are_reset_although_the_master_is_away_again(world, then, after_s):
     a, _ = start(world)
     connect(world)
@@ -211,6 +215,7 @@ def test_the_silent_clients_of_a_stand_in_are_reset_although_the_master_is_away_
 
 
 @pytest.mark.parametrize("seconds", [0.5, 1.5])
+@pytest.mark.slow
 def test_a_backup_that_is_cut_off_again_and_again_slows_no_failover(world, seconds):
     a, b, c = start(world, (200, 150, 100))
     connect(world)
@@ -220,6 +225,7 @@ def test_a_backup_that_is_cut_off_again_and_again_slows_no_failover(world, secon
     assert [host.group()["flapping_s"] for host in (a, b, c)] == [0, 0, 0]
 
 
+@pytest.mark.slow
 def test_a_flapping_switch_costs_no_connection(world):
     a, b = start(world, (100, 200))
     connections = connect(world)

@@ -38,6 +38,7 @@ def test_a_backup_says_how_long_it_waits_for_a_successor_that_cannot_serve(world
     assert a.group()["state"] == "MASTER"
 
 
+@pytest.mark.slow
 def test_a_backup_says_how_long_it_waits_for_a_master_that_an_outage_has_hit_too(world):
     a, b = start(world, health_checks=[CHECK], reset_after="30s")
     for host in (a, b):

@@ -45,6 +45,7 @@ def owners(world):
 
 
 @pytest.mark.parametrize("interface", ["eth0", "eth1"])
+@pytest.mark.slow
 def test_one_dead_link_moves_both_addresses_to_the_best_backup(world, interface):
     a, _, c = start_routers(world, 3)
     a.unplug(interface)
@@ -66,6 +67,7 @@ def test_a_handover_and_a_demotion_move_the_whole_sync_group(world):
     assert servers(world, began) == [["a", "b", "a"]] * 2
 
 
+@pytest.mark.slow
 def test_a_master_that_was_restarted_hands_over_to_a_silent_backup(world):
     """Backups send nothing by themselves, so b has never heard of c."""
     a, b, c = start_routers(world, 3)
@@ -102,6 +104,7 @@ def test_the_groups_move_together_when_all_their_programs_have_prepared(world, w
     assert not [call for call in b.calls if "called-off" in call.argv]
 
 
+@pytest.mark.slow
 def test_a_sync_group_stays_when_one_of_its_groups_is_added_or_removed(world):
     """The master gets a group whose health check has no result for a second. Later, this group is removed again."""
     a, b = start_routers(world)
@@ -188,6 +191,7 @@ def test_all_groups_go_to_the_named_member_among_equals_after_a_reload_has_tied_
     assert servers(world, began) == [["a", hosts[successor].name]] * 2
 
 
+@pytest.mark.slow
 def test_an_address_does_not_move_between_hosts_without_the_first_group(world):
     """The third host has only one of the groups, so nobody can have both."""
     a, b, c = add_routers(world, 3)
