@@ -17,6 +17,7 @@ from lab.traffic.mixed_clients import LOW_RATES, MixedClients
 pytestmark = [pytest.mark.needs("machines"), pytest.mark.timeout(900)]
 
 PAGE = "docs/how-to/firewalls.md"
+COMMANDS = {Firewalld: code_blocks(PAGE, "firewalld"), Ufw: code_blocks(PAGE, "ufw")}
 CARP = 112
 
 
@@ -57,11 +58,11 @@ def lost_in_a_reload(lab, firewall, addresses):
     return sum(count["lost"] for count in counts.values())
 
 
-@pytest.mark.parametrize("program,heading", [(Firewalld, "firewalld"), (Ufw, "ufw")])
-def test_the_commands_open_the_ports_and_a_reload_costs_no_more_than_without_kubecarp(lab, program, heading):
+@pytest.mark.parametrize("program", COMMANDS)
+def test_the_commands_open_the_ports_and_a_reload_costs_no_more_than_without_kubecarp(lab, program):
     firewalls = [program(lab[name].namespace) for name in "ab"]
     assert admitted(lab) == (False, False)
-    (commands,) = code_blocks(PAGE, heading)
+    (commands,) = COMMANDS[program]
     for pasted in {commands.replace("192.0.2.0/24", subnet) for subnet in ("10.77.0.0/24", "fe80::/10", "fd77::/64")}:
         for firewall in firewalls:
             firewall.paste(pasted)

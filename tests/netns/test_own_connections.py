@@ -62,6 +62,7 @@ def test_the_next_sidecar_removes_the_routes_of_one_that_was_killed_with_its_gua
     wait_sources(node.host, node.host.address(4), node.host.address(6))
     node.wait_long_lifetimes(VIP4)
     wait_until(lambda: answers_arp(lab.client.namespace), 15, "the address answers")
+    wait_until((node.state_dir / "routes").exists, 15, "a thread has recorded the routes")
     node.kill_all()
     node.host.namespace.ip(f"address del {VIP4}/32 dev eth0")  # as at the end of its lifetime
     wait_until(lambda: not answers_arp(lab.client.namespace), 15, "the fence silences the route")

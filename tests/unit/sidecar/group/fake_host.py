@@ -104,6 +104,7 @@ class Host:
             forwarded=SimpleNamespace(may_exist=lambda: False),
             turnout=lambda _: Turnout(),
             pod_checks=PodChecks(),
+            sync=lambda _name: None,
             identity_changed=lambda *_, **__: None,
             servers=SimpleNamespace(obstacle=lambda *_, **__: ""),
         )
