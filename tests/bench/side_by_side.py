@@ -36,6 +36,8 @@ _DEATHS = 30
 _FULL_S = 600
 _REQUESTS = {"sidecar": 100, "detour": 25}
 """The chart's requests, in millicores."""
+_TRAFFIC_MILLICORES = 400
+"""What nginx and wrk use."""
 
 
 @contextlib.contextmanager
@@ -96,8 +98,8 @@ def _outage_ms(lab):
 
 
 def _request(pid, millicores):
-    """Give the session of a process at most the weight that the kubelet would give its container."""
-    nice = math.ceil(math.log(1000 / millicores, 1.25))
+    """Give the session of a process the weight nearest to the one that the kubelet would give its container."""
+    nice = round(math.log(1000 / millicores, 1.25))
     Path(f"/proc/{pid}/autogroup").write_text(str(nice))
 
 
@@ -108,9 +110,12 @@ def full(_released):
         for pid in site.programs:
             is_sidecar = pid in [sidecar.pid for sidecar in site.sidecars]
             _request(pid, _REQUESTS["sidecar" if is_sidecar else "detour"])
-        # Each has a session with the weight of a whole core, as have nginx and wrk.
-        for _ in os.sched_getaffinity(0):
-            lab.client.namespace.start(["sh", "-c", "while :; do :; done"], Path(os.devnull))
+        # On a full node, the requests add up to all cores.
+        cores = len(os.sched_getaffinity(0))
+        taken = len(site.sidecars) * sum(_REQUESTS.values()) + _TRAFFIC_MILLICORES
+        for _ in range(cores):
+            busy = lab.client.namespace.start(["sh", "-c", "while :; do :; done"], Path(os.devnull))
+            _request(busy.pid, 1000 - taken / cores)
         before = site.transitions()
         script = lab.directory / "pace.lua"
         script.write_text("function delay() return math.random(60, 120) end\n")
