@@ -1,4 +1,4 @@
-"""Tells the sidecar which virtual IPs have a pod on this node, so that it seldom asks kube-proxy.
+"""Reports to the sidecar which virtual IPs have a local pod, so that it seldom asks kube-proxy.
 
 The sidecar forgets these hints when our connection ends, and then asks twice a second again. So no
 error here needs more than another attempt.

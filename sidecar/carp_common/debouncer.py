@@ -1,4 +1,4 @@
-"""Tells whether a condition has lasted long enough to act on it. It reads no clock."""
+"""Shows whether a condition has lasted long enough to act on it. It reads no clock."""
 
 from collections.abc import Hashable, Mapping
 

@@ -1,7 +1,7 @@
 """Lets the checks for local pods run seldom while nothing changes.
 
 Each Service with the traffic policy ``Local`` has a check that asks kube-proxy whether this node
-has one of its pods. Only that answer counts. But the agent watches the same pods, and tells us what
+has one of its pods. Only that answer counts. But the agent watches the same pods, and reports what
 to expect. A check that gets the expected answer *rests*, until one of these things happens:
 
 * The agent expects something else, or no longer knows.
