@@ -44,7 +44,9 @@ def decide(
     """
     hold_off = member.hold_off
     delay_s = member.config.preemption.delay_s
-    blocks = {motive: hold_off.blocking(motive, now, delay_s) for motive in motives}
+    # Each advert comes here, nearly always without a motive, and iterating over a Flag is slow.
+    each_motive = list(motives) if motives else []
+    blocks = {motive: hold_off.blocking(motive, now, delay_s) for motive in each_motive}
     blocks |= hold_off.motives_against(master, member.rank, member.demotions.total, now)
     free = {motive for motive, suspension in blocks.items() if suspension is None}
     if Motive.RETURN in free:
@@ -66,6 +68,8 @@ def decide(
     if hold_off.waits_for_checks:
         # Until its checks pass, a member does not know whether it should take over.
         blocks[Motive.RETURN] = Suspension.CHECKS
+    if not blocks:
+        return Decision()
     if blocks.get(Motive.PRIORITY) in _ABOUT_THE_MASTER and member.rank.advskew >= master.advskew:
         del blocks[Motive.PRIORITY]
     for motive in _SHOWN_FIRST:

@@ -63,6 +63,7 @@ _START = struct.Struct("=IH10xB9xB")
 It holds the length and type, the packet's address family, and the netfilter hook from the first
 attribute.
 """
+_HEADER_BYTES = 16
 _PRE_ROUTING = 0
 _LAYOUTS = {
     socket.AF_INET.value: (struct.Struct("!B11x4s4s2s2s8sxB2x"), 0x45),
@@ -93,7 +94,7 @@ def parse_reports_untrusted(datagram: bytes) -> dict[bytes, bytes]:
 
 
 def parse_batch_untrusted(datagram: bytes) -> Batch:
-    """Return the reports of one datagram from NFLOG.
+    """Return the reports of one or more consecutive datagrams from NFLOG.
 
     This never raises, and skips packets with IP options. The packet is the last attribute of a
     message and has a fixed length, so no other attribute is read.
@@ -107,7 +108,7 @@ def parse_batch_untrusted(datagram: bytes) -> Batch:
     while end <= last_start:
         length, kind, family, hook = _START.unpack_from(datagram, end)
         end += length
-        if length < _START.size or end > size:
+        if length < _HEADER_BYTES or end > size:
             break
         if kind != _PACKET or family not in _LAYOUTS:
             continue
@@ -263,11 +264,9 @@ class Reports:
             self._loop.remove_reader(source)
             self._loop.call_later(4 / _BATCHES_PER_S, self._tasks.call, self._resume)
             return
-        try:
-            size = source.recv_into(self._buffer)
-        except OSError:
+        datagram = self._receive_waiting(source)
+        if not datagram:
             return
-        datagram = self._buffer[:size].tobytes()
         if self._half_closed:
             batch = parse_batch_untrusted(datagram)
             # The new connection must not inherit the home of the one that has ended.
@@ -277,6 +276,18 @@ class Reports:
             self._half_closed(batch.half_closed)
         else:
             self._receive(parse_reports_untrusted(datagram))
+
+    def _receive_waiting(self, source: socket.socket) -> bytes:
+        """Return the datagrams that wait in the socket, joined into one batch of the usual limit.
+
+        Most of the work is for each batch and not for each report. So a daemon that lacks
+        processor time needs less of it in this way, and its adverts stay on time.
+        """
+        size = 0
+        with contextlib.suppress(OSError):
+            while size < _BATCH_BYTES // 2:
+                size += source.recv_into(self._buffer[size:])
+        return self._buffer[:size].tobytes()
 
 
 def _open_log(group: int) -> socket.socket:

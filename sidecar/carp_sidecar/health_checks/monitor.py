@@ -298,7 +298,7 @@ class HealthChecker:
         if self._phase is None or not asks_for_pod:
             await self._repeat(state, None)
             return
-        pod_check = PodCheck(state.wake.set, self._addresses, self._phase)
+        pod_check = PodCheck(state.wake.set, self._addresses, self._phase, self._spread())
         try:
             await self._repeat(state, pod_check)
         finally:
@@ -347,14 +347,16 @@ class HealthChecker:
                 timer.cancel()
 
     def _next_due(self, check: HealthCheck, pod_check: PodCheck | None, last_due: float) -> float:
-        """Return when a check runs again, which is at most one period after ``last_due``."""
+        """Return when a check runs again: within one period after ``last_due``, unless it rests."""
         if self._phase is None or check.name != ENDPOINT_CHECK:
             return last_due + check.period_s
-        period_s = check.period_s
+        number = math.floor(last_due / check.period_s - self._phase + _ROUNDING_MARGIN) + 1
         if pod_check and self._pod_checks.may_rest(pod_check):
-            period_s = max(period_s, RESTING_PERIOD_S)
-        periods = math.floor(last_due / period_s - self._phase + _ROUNDING_MARGIN)
-        return (periods + 1 + self._phase) * period_s
+            # Resting checks take turns, because a burst of them would delay the adverts on a full
+            # node. Each still shares its wake-up with the sentinel.
+            turns = max(1, math.floor(RESTING_PERIOD_S / check.period_s))
+            number += (math.floor(pod_check.turn * turns) - number) % turns
+        return (number + self._phase) * check.period_s
 
 
 def _settled_answer(state: CheckState, attempt: _Attempt) -> bool | None:

@@ -32,6 +32,8 @@ class PodCheck(NamedTuple):
     addresses: Callable[[], Iterable[Address]]
     phase: float
     """The point in its period at which it runs, from 0 to 1."""
+    turn: float
+    """The point in ``RESTING_PERIOD_S`` at which it runs while it rests, from 0 to 1."""
 
 
 class PodChecks:

@@ -52,7 +52,7 @@ log = logging.getLogger(__name__)
 _DRAIN_LIMIT = 64
 """How many adverts are read per iteration of the event loop.
 
-Each takes some microseconds, so this delays timers by less than a millisecond.
+Each takes up to a few tenths of a millisecond, by which it delays the timers.
 """
 _OTHER_FRAME_COST = 1 / 8
 """How much a frame that is not an advert counts towards ``_DRAIN_LIMIT``.

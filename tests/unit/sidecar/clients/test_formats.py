@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+import socket
 import struct
 from types import SimpleNamespace
 
@@ -16,6 +17,7 @@ from carp_protocol.settings.writer import group_to_document
 from carp_sidecar.clients import reports, stream
 from carp_sidecar.clients.compat import Cipher
 from carp_sidecar.clients.reports import parse_reports_untrusted
+from carp_sidecar.clients.rules import Rules
 from carp_sidecar.clients.service import SilentClients
 from carp_sidecar.clients.stream import BadStream, Kind, Message
 from carp_sidecar.clients.table import CLOSED, OUTGOING, Quota, Table
@@ -82,6 +84,19 @@ def test_a_batch_of_reports_shows_a_client_that_was_reset_and_has_used_its_port_
     batch = reports.parse_batch_untrusted(datagram)
     (key,) = batch.records
     assert (key in batch.reopened) is is_reopened
+
+
+async def test_a_daemon_that_is_behind_handles_all_waiting_reports_together():
+    keys = [number.to_bytes(12) for number in range(3)]
+    end_of_batch = struct.pack("=IH14x", 20, 3)  # NLMSG_DONE
+    received = []
+    reader = reports.Reports(Rules("test"), received.append)
+    kernel, daemon = socket.socketpair(type=socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+    with kernel, daemon:
+        for key in keys:
+            kernel.send(report(encode_tickle(key, NUMBERS, with_syn=False), hook=4) + end_of_batch)
+        reader._read(daemon)
+    assert [list(records) for records in received] == [keys]
 
 
 def test_the_sidecar_recognises_the_tables_of_the_detour():

@@ -81,7 +81,7 @@ async def node(virtual_time, monkeypatch):
     node = Node()
     monkeypatch.setattr(monitor, "_http_get", node.kube_proxy)
     node.agent_sees(node.with_pod)
-    await asyncio.sleep(8.7 - asyncio.get_running_loop().time() % 4)  # All checks have just begun a rest.
+    await asyncio.sleep(8.7 - asyncio.get_running_loop().time() % 4)  # The first checks have just begun a rest.
     yield node
     for checker in node.checkers.values():
         await checker.close()
@@ -89,6 +89,13 @@ async def node(virtual_time, monkeypatch):
 
 async def test_only_one_passing_check_of_each_phase_keeps_its_period(node):
     assert await node.requests_in_8_s() == dict.fromkeys(SERVICES, 2) | {3: 16, 4: 16}
+
+
+async def test_resting_checks_take_turns_so_that_no_burst_delays_the_adverts(node):
+    for _ in range(16):
+        node.asked.clear()
+        await asyncio.sleep(PERIOD_S)
+        assert len(node.asked.keys() - {3, 4}) <= 2
 
 
 async def test_no_check_rests_without_an_agent(node):
@@ -114,7 +121,9 @@ async def test_a_lost_pod_is_noticed_as_soon_as_the_agent_reports_it(node):
     assert node.passing() == node.with_pod
 
 
-async def test_a_lost_pod_is_noticed_in_4_s_while_the_agent_hangs(node):
+@pytest.mark.parametrize("periods", range(8))
+async def test_a_lost_pod_is_noticed_in_4_s_while_the_agent_hangs(node, periods):
+    await asyncio.sleep(periods * PERIOD_S)
     node.with_pod.remove(8)
     await asyncio.sleep(4)
     assert node.passing() == node.with_pod
