@@ -117,6 +117,7 @@ def full(_released):
             busy = lab.client.namespace.start(["sh", "-c", "while :; do :; done"], Path(os.devnull))
             _request(busy.pid, 1000 - taken / cores)
         before = site.transitions()
+        before_s = [used_s([sidecar.pid]) for sidecar in site.sidecars]
         script = lab.directory / "pace.lua"
         script.write_text("function delay() return math.random(60, 120) end\n")
         flags = ["-t1", "-c100", f"-d{_FULL_S}s", f"-s{script}", "-HConnection: close", f"http://{VIP4}/"]
@@ -127,8 +128,14 @@ def full(_released):
             site.play_agents()
         wrk.wait(30)
         figures = {
-            "changes of state": site.transitions() - before,
+            "changes of state": dict(site.transitions() - before),
+            "millicores of the sidecars": [
+                round((used_s([sidecar.pid]) - began_s) / _FULL_S * 1000)
+                for sidecar, began_s in zip(site.sidecars, before_s, strict=True)
+            ],
             "connections a second": float(re.search(r"Requests/sec:\s+(\S+)", log.read_text())[1]),
             "errors": re.findall(r"Socket errors: (.*)", log.read_text()),
         }
+        for sidecar in site.sidecars:
+            (results.FOLDER / f"full-{sidecar.host.name}.log").write_text(sidecar.log())
     _report("full nodes", figures)

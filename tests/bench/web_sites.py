@@ -9,6 +9,7 @@ import os
 import re
 import sysconfig
 import time
+from collections import Counter
 from pathlib import Path
 from typing import NamedTuple
 
@@ -95,9 +96,9 @@ class Site(contextlib.ExitStack):
         return states == [{"MASTER"}, {"BACKUP"}, {"BACKUP"}][: len(states)]
 
     def transitions(self):
-        """Return how often any member has changed its state."""
+        """Return how often the members have changed their state, by reason."""
         groups = [one for sidecar in self.sidecars for one in sidecar.status()["groups"]]
-        return sum(sum(one["transitions_by_reason"].values()) for one in groups)
+        return sum((Counter(one["transitions_by_reason"]) for one in groups), Counter())
 
     def prepare(self):
         """Make sure that the next run takes the intended path."""
