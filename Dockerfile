@@ -36,7 +36,7 @@ COPY --from=build /opt/kubecarp /opt/kubecarp
 COPY --from=build /ours /opt/kubecarp
 LABEL org.opencontainers.image.title="kubecarp" \
       org.opencontainers.image.description="Virtual IP addresses that survive the death of their host" \
-      org.opencontainers.image.version="0.7.0" \
+      org.opencontainers.image.version="0.8.0" \
       org.opencontainers.image.licenses="Apache-2.0"
 ENV PATH=/opt/kubecarp/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1
 # Python's threads take turns anyway: a heap for each of them would be 0.9 MB more in the sidecar, and what each keeps back for itself
