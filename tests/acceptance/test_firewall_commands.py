@@ -17,7 +17,14 @@ from lab.traffic.mixed_clients import LOW_RATES, MixedClients
 pytestmark = [pytest.mark.needs("machines"), pytest.mark.timeout(900)]
 
 PAGE = "docs/how-to/firewalls.md"
-COMMANDS = {Firewalld: code_blocks(PAGE, "firewalld"), Ufw: code_blocks(PAGE, "ufw")}
+(FIREWALLD,) = code_blocks(PAGE, "firewalld")
+UFW, UFW_OUTGOING = code_blocks(PAGE, "ufw")
+FOR_EACH_ADDRESS = "".join(UFW_OUTGOING.replace("192.0.2.10", address) for address in (VIP4, VIP6))
+SETUPS = {
+    "firewalld": (Firewalld, FIREWALLD),
+    "ufw": (Ufw, UFW),
+    "ufw that denies outgoing": (Ufw, f"ufw default deny outgoing\n{UFW}{FOR_EACH_ADDRESS}"),
+}
 CARP = 112
 
 
@@ -58,11 +65,10 @@ def lost_in_a_reload(lab, firewall, addresses):
     return sum(count["lost"] for count in counts.values())
 
 
-@pytest.mark.parametrize("program", COMMANDS)
-def test_the_commands_open_the_ports_and_a_reload_costs_no_more_than_without_kubecarp(lab, program):
+@pytest.mark.parametrize("program, commands", SETUPS.values(), ids=SETUPS)
+def test_the_commands_open_the_ports_and_a_reload_costs_no_more_than_without_kubecarp(lab, program, commands):
     firewalls = [program(lab[name].namespace) for name in "ab"]
     assert admitted(lab) == (False, False)
-    (commands,) = COMMANDS[program]
     for pasted in {commands.replace("192.0.2.0/24", subnet) for subnet in ("10.77.0.0/24", "fe80::/10", "fd77::/64")}:
         for firewall in firewalls:
             firewall.paste(pasted)

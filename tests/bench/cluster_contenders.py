@@ -109,6 +109,12 @@ class Contender:
         cluster[node].run("kill", "-KILL", *(children or [str(first)]))
 
 
+def _only_holder(cluster: RealCluster, address: str) -> str:
+    if len(holders := cluster.holders(address)) != 1:
+        raise LabError(f"nodes that have {address}: {', '.join(holders) or 'none'}")
+    return holders[0]
+
+
 def _is_ready(pod: Json) -> bool:
     return any(one["type"] == "Ready" and one["status"] == "True" for one in pod["status"].get("conditions", ()))
 
@@ -151,9 +157,7 @@ class Kubecarp(Contender):
     def holder(self, cluster: RealCluster, questions: Prober, address: str = VIP) -> str:
         """The MAC address in the answers is the same on every node, so the nodes are looked at."""
         questions.wait_answering()
-        if len(holders := cluster.holders(address)) != 1:
-            raise LabError(f"nodes that have {address}: {', '.join(holders) or 'none'}")
-        return holders[0]
+        return _only_holder(cluster, address)
 
 
 class KubecarpWithoutDetour(Kubecarp):
@@ -229,7 +233,7 @@ _FAST_MEMBERLIST = {
 
 
 class FastMetalLB(MetalLB):
-    """MetalLB sets no lower limit for its timers. With these, it gives a node up after about 0.1 s."""
+    """MetalLB sets no lower limit for its timers. With these, it gives a node up after 0.1 to 0.2 s."""
 
     name = "MetalLB-fast"
 
@@ -242,7 +246,10 @@ class FastMetalLB(MetalLB):
 
 
 class KubeVip(Contender):
-    """kube-vip in ARP mode, with the given lease duration, renew deadline and retry period in seconds."""
+    """kube-vip in ARP mode, with the given lease duration, renew deadline and retry period in seconds.
+
+    The shortest that it accepts are 3, 2 and 1.
+    """
 
     namespace = "kube-system"
     selector = "app.kubernetes.io/name=kube-vip-ds"
@@ -262,6 +269,11 @@ class KubeVip(Contender):
 
     def service(self, name: str = "web", address: str = VIP, **spec: Any) -> Json:
         return web_service(name, annotations={"kube-vip.io/loadbalancerIPs": address}, **spec)
+
+    def holder(self, cluster: RealCluster, questions: Prober, address: str = VIP) -> str:
+        """A former leader can keep the address, and would then hide the outage of the next fault."""
+        questions.wait_answering()
+        return _only_holder(cluster, address)
 
     def install(self, cluster: RealCluster, *flags: str) -> None:
         bodies = [*self._print("rbac"), *self._print("daemonset", *self._flags, *flags)]
@@ -291,7 +303,7 @@ CONTENDERS: dict[str, Contender] = {
         MetalLB(),
         FastMetalLB(),
         KubeVip("kube-vip", 15, 10, 2),
-        KubeVip("kube-vip-fast", 5, 3, 1),
-        KubeVip("kube-vip-keep", 5, 3, 1, keeps_address=True),
+        KubeVip("kube-vip-fast", 3, 2, 1),
+        KubeVip("kube-vip-keep", 3, 2, 1, keeps_address=True),
     )
 }

@@ -7,7 +7,7 @@ import contextlib
 import time
 from functools import partial
 
-from bench.cluster_contenders import CONTENDERS, WITHOUT_DETOUR
+from bench.cluster_contenders import CONTENDERS, WITHOUT_DETOUR, KubeVip
 from bench.cluster_deaths import CALM_S, death
 from bench.cluster_table import Row, Shape, Table, another, failures, find_master
 from lab.clusters import spread, survival
@@ -300,7 +300,10 @@ ROWS = DEATHS | {
     "IPv6, master dies": _ipv6_row(partial(_master_dies, least_s=DEATH_S)),
 }
 _OF_ALL = (*(name for name, row in DEATHS.items() if not row.spread), "drain", "upgrade", "another node dies, API down")
-_OF_OTHERS = dict.fromkeys(CONTENDERS, _OF_ALL) | {WITHOUT_DETOUR: (*_OF_ALL, "handover")}
+_OF_KUBE_VIP = tuple(name for name in _OF_ALL if ROWS[name].policy != "Local")
+"""The policy Local would need its option --servicesElection."""
+_OF_OTHERS = {name: _OF_KUBE_VIP if isinstance(one, KubeVip) else _OF_ALL for name, one in CONTENDERS.items()}
+_OF_OTHERS[WITHOUT_DETOUR] = (*_OF_ALL, "handover")
 _LEGEND = f"""\
 The Service has the traffic policy Cluster, unless a row says Local. When a node dies, {CLIENTS} clients of urllib3 ask
 it with keep-alive, the library's retries, a timeout of {TIMEOUT_S} s and a pause of {PAUSE_S} s. *Slowest client* is
