@@ -123,8 +123,11 @@ def parse_batch_untrusted(datagram: bytes) -> Batch:
             key = source + destination + source_port + destination_port
         else:
             key = destination + source + destination_port + source_port
+        is_midway = not flags & _CONTROL_FLAGS
+        if is_midway and records.get(key) == OUTGOING:
+            continue  # Its numbers would make the other end a client.
         half_closed.discard(key)
-        if not flags & _CONTROL_FLAGS:
+        if is_midway:
             records[key] = numbers
         elif flags & _SYN:
             records[key] = OUTGOING

@@ -86,6 +86,14 @@ def test_a_batch_of_reports_shows_a_client_that_was_reset_and_has_used_its_port_
     assert (key in batch.reopened) is is_reopened
 
 
+def test_an_outgoing_connection_does_not_become_a_client_within_a_batch():
+    packet = encode_tickle(bytes(range(12)), NUMBERS, with_syn=False)
+    syn_ack, fin, ack = (report(packet[:33] + bytes([flags]) + packet[34:], hook=0) for flags in b"\x12\x11\x10")
+    batch = reports.parse_batch_untrusted(syn_ack + fin + ack)
+    assert list(batch.records.values()) == [OUTGOING]
+    assert batch.half_closed == batch.records.keys()
+
+
 async def test_a_daemon_that_is_behind_handles_all_waiting_reports_together():
     keys = [number.to_bytes(12) for number in range(3)]
     end_of_batch = struct.pack("=IH14x", 20, 3)  # NLMSG_DONE
