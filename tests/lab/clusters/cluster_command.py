@@ -35,7 +35,8 @@ UP, FAILED = "up\n", "failed\n"
 ANSWER_S = 300.0
 """A node that is given its power back takes a quarter of a minute."""
 
-DOWN_S = 60.0
+DOWN_S = 300.0
+"""Deleting the disks of the nodes takes over a minute on a busy machine."""
 
 AFTERWARDS = """
 kubecarp runs on {count} nodes. In any terminal:
@@ -194,7 +195,7 @@ def down() -> None:
     """End the cluster; returns when nothing of it runs."""
     ask("down")
     holder = Path("/proc", str(json.loads(STATE.read_text())["holder"]))
-    wait_until(lambda: not holder.exists(), DOWN_S, "the cluster has ended", 0.1)
+    wait_until(lambda: not holder.exists(), DOWN_S, "waiting for the cluster to stop", 0.1)
     print("the cluster has ended")
 
 
