@@ -1,7 +1,7 @@
 """Compares idling and the outage after a death with the last release, and runs the sidecars on full nodes.
 
 These are the parts ``idle``, ``deaths`` and ``full`` of ``make bench-costs``. Both releases run at the same time,
-because the speed of a virtual machine drifts. Writes build/bench/side-by-side.json.
+because the speed of a virtual machine drifts. Writes build/bench/side-by-side.json and full-NODE.log.
 """
 
 import contextlib
@@ -136,6 +136,6 @@ def full(_released):
             "connections a second": float(re.search(r"Requests/sec:\s+(\S+)", log.read_text())[1]),
             "errors": re.findall(r"Socket errors: (.*)", log.read_text()),
         }
+        _report("full nodes", figures)
         for sidecar in site.sidecars:
             (results.FOLDER / f"full-{sidecar.host.name}.log").write_text(sidecar.log())
-    _report("full nodes", figures)
