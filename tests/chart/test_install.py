@@ -94,6 +94,7 @@ def test_the_plugin_finds_an_installation_whose_image_is_missing(
     assert "vip-kubecarp-agent a cannot pull the image kubecarp:missing" in said
 
 
+@pytest.mark.acceptance
 def test_every_switch_can_be_turned_in_one_upgrade(cluster_helm: Helm, control_plane: ControlPlane) -> None:
     control_plane.install(MONITORING)
     install(cluster_helm, values=ALL_ON | {"fullnameOverride": "", "nameOverride": ""})

@@ -26,6 +26,7 @@ def has_all_our_packages(path: Path) -> bool:
         return {f"{name}/__init__.py" for name in OURS} <= set(archive.namelist())
 
 
+@pytest.mark.acceptance
 def test_each_file_has_the_packages_that_its_programs_need(tmp_path: Path) -> None:
     release = write_host_packages(tmp_path / "dist", ("deb", "rpm"))
     assert has_all_our_packages(release.wheel)

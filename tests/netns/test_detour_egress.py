@@ -583,7 +583,7 @@ def test_closed_connections_raise_the_alarm_only_on_a_kernel_that_keeps_their_po
     assert nodes.reports("b")[0]["reason"] == ("Translated" if is_new else "NoFreePorts")
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_a_block_that_the_master_had_before_is_proven_by_its_new_owner(nodes, lab):
     switch_on(nodes)
     a, b = nodes.blocks["a"], nodes.blocks["b"]

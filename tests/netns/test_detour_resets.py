@@ -139,7 +139,7 @@ def test_the_status_reports_tickles_that_the_firewall_refuses_and_its_remedy_wor
         assert_reset(listening)
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_all_clients_of_a_former_master_are_reset_when_it_dies_two_moves_later(lab):
     with Nodes(lab) as nodes:
         lab.client.namespace.run("nft", STRICT_FIREWALL)

@@ -240,7 +240,7 @@ def test_one_of_two_equal_compatible_masters_steps_down(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", FEW_SEEDS)
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_a_storm_of_replays_moves_no_election_and_keeps_nobody_out(seed: int) -> None:
     """Everything ever said is sent again, 5000 packets a second, while a member dies and one starts."""
     world = settled(seed, 4)
@@ -320,7 +320,7 @@ def test_members_verify_each_other_with_few_packets(members: int, seed: int) -> 
 
 
 @pytest.mark.parametrize("seed", FEW_SEEDS)
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_a_large_group_that_starts_at_once_sends_few_packets(seed: int) -> None:
     """Beyond 16 members packets grow with the members, not with the pairs: each asks 16 others and the first eight."""
     members = 28
