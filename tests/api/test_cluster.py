@@ -94,6 +94,7 @@ def test_a_group_answers_and_is_gone_when_it_is_deleted(cluster: Cluster) -> Non
     cluster.api.wait_gone(SECRET, "kubecarp-key-web", NAMESPACE)
 
 
+@pytest.mark.acceptance
 def test_changes_of_a_group_do_not_disturb_clients(cluster: Cluster) -> None:
     """Addresses, interval, priorities, keys: what answered goes on answering, from one host."""
     master = start_without_election(cluster)

@@ -137,6 +137,7 @@ def test_describe_shows_members_conditions_and_events(agents: StubAgents, api: K
     assert kubectl.document("describe", "web")["events"][-1]["reason"] == "MasterElected"
 
 
+@pytest.mark.acceptance
 def test_drain_is_simulated_and_changes_nothing(agents: StubAgents, api: KubeClient, kubectl: Kubectl) -> None:
     before = ready(api, "web")["metadata"]["generation"]
     first, second, third = best(api, "web")
@@ -146,6 +147,7 @@ def test_drain_is_simulated_and_changes_nothing(agents: StubAgents, api: KubeCli
     assert api.get(GROUP, "web")["metadata"]["generation"] == before
 
 
+@pytest.mark.acceptance
 def test_a_reader_sees_everything_but_nodes(
     agents: StubAgents, api: KubeClient, control_plane: ControlPlane, kubectl: Kubectl
 ) -> None:

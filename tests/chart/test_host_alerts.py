@@ -46,6 +46,7 @@ def test_the_alerts_of_a_state(assert_firing, name):
 
 
 @pytest.mark.parametrize("name", CASES)
+@pytest.mark.acceptance
 def test_a_sound_pair_with_the_same_group_name_changes_no_alert(assert_firing, name):
     series, alerts = CASES[name]
     assert_firing(in_pair("db", HEALTHY | series) | in_pair("lb", HEALTHY), alerts)

@@ -35,7 +35,9 @@ ON_PLAIN_HOSTS = {
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("setup", ["gateway", "spread-cluster", pytest.param("egress", marks=pytest.mark.acceptance)])
+@pytest.mark.parametrize(
+    "setup", ["spread-cluster", *(pytest.param(one, marks=pytest.mark.acceptance) for one in ("gateway", "egress"))]
+)
 def test_a_death_after_a_drain_resets_the_lost_connections_and_no_others(tmp_path, setup):
     result = play_round(Plan(0, setup, (Step("drain"), Step("death", "drained"))), tmp_path)
     assert result["violations"] + result["errors"] == []

@@ -695,8 +695,8 @@ def reboot(nodes, name):
     return sidecar
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("is_forced", [False, pytest.param(True, marks=acceptance)])
+@pytest.mark.parametrize("is_forced", [False, True])
+@pytest.mark.acceptance
 def test_a_rebooted_node_takes_the_address_only_with_its_rules_and_resets_nothing_without(nodes, lab, is_forced):
     switch_on(nodes, preemption={"enabled": True})
     flows = nodes.translated_flows("bc")

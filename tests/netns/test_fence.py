@@ -381,7 +381,7 @@ def test_the_fence_opens_when_no_packet_can_renew_a_lease(lab: Lab) -> None:
     assert tables(lab["a"]) == []
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_a_stopped_or_killed_sidecar_leaves_only_the_tables_of_other_sidecars(lab: Lab) -> None:
     """After a clean stop, and after a death; with another sidecar on the host, whose fence is its own."""
     host = lab["a"]

@@ -273,7 +273,7 @@ def test_a_storm_of_replays_moves_no_election_and_keeps_nobody_out(seed: int) ->
 
 
 @pytest.mark.parametrize("seed", FEW_SEEDS)
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_a_member_starts_although_its_own_packets_are_replayed_in_a_flood(seed: int) -> None:
     """The hardest of replays: the challenges that a member sent in its former run, while it sends new ones."""
     world = settled(seed, 2)
