@@ -142,14 +142,19 @@ def test_the_hold_covers_containers_and_clients_on_the_successor_but_refuses_a_c
 
 
 @pytest.mark.slow
-def test_a_master_that_was_paused_for_too_long_learns_the_mac_of_its_successor(lab):
+def test_a_master_that_was_paused_for_too_long_learns_the_mac_of_its_successor(lab, clients):
     """Its kernel still has the entries from its time as a backup, and has missed the announcements."""
     a, b = start(lab, mac_address="Interface", reset_after="Never")
     neighbors = a.host.namespace
     neighbors.ip(*(f"neigh replace {address} dev eth0 lladdr 02:00:00:00:00:63 nud stale" for address in BOTH))
     with interrupted(lab, a, "pause"):
         b.wait_state("MASTER", LIMIT_S)
-        time.sleep(7)  # b repeats its announcements for 4 s, and a may continue for 6.5 s.
+        announced_at = time.monotonic()
+        # Until clients have ended the hold, a would take the addresses back, and would not need the MAC of b.
+        wait_until(lambda: clients.connect(VIP4, "b") and not b.group()["hold_s"], LIMIT_S, "b ends its hold", 0.3)
+        # b repeats its announcements for 4 s, and a may continue for 6.5 s.
+        time.sleep(max(0, announced_at + 7 - time.monotonic()))
+    wait_master(b, a)
     wait_until(lambda: "02:00:00:00:00:63" not in neighbors.run("ip", "neigh"), 10, "a forgets the former MAC")
 
 
