@@ -284,7 +284,7 @@ class Reports:
         """Return the datagrams that wait in the socket, joined into one batch of the usual limit.
 
         Most of the work is for each batch and not for each report. So a daemon that lacks
-        processor time needs less of it in this way, and its adverts stay on time.
+        processor time needs less of it in this way.
         """
         size = 0
         with contextlib.suppress(OSError):

@@ -15,6 +15,8 @@ from collections.abc import Callable, Iterable, Mapping
 from ipaddress import IPv4Address, IPv6Address
 from typing import NamedTuple
 
+from carp_sidecar.runtime.lateness import RunningTimer
+
 RESTING_PERIOD_S = 4.0
 _SLOW_S = 0.1
 _SPACING_S = 0.001
@@ -44,7 +46,7 @@ class PodChecks:
         self._agreeing: dict[PodCheck, bool] = {}
         """The checks whose last answer was the expected one, with that answer."""
         self._sentinels: dict[float, PodCheck] = {}
-        self._slow_timers: dict[PodCheck, asyncio.TimerHandle] = {}
+        self._slow_timers: dict[PodCheck, RunningTimer] = {}
 
     def expect(self, pods: LocalPods) -> None:
         """Replace the agent's report. Without an agent, it is empty."""
@@ -59,8 +61,9 @@ class PodChecks:
         """Note that a check is asking kube-proxy."""
         if self._is_sentinel(check):
             self._cancel_timer(check)
-            timer = asyncio.get_running_loop().call_later(_SLOW_S, self.forget, check)
-            self._slow_timers[check] = timer
+            # A daemon that took its own lateness for that of kube-proxy would run all checks just
+            # when it lacks the processor time for its adverts.
+            self._slow_timers[check] = RunningTimer(_SLOW_S, lambda: self.forget(check))
         else:
             self._agreeing.pop(check, None)
 

@@ -1,6 +1,6 @@
 """Deals with a process that runs late, because other programs take the processor.
 
-``LatenessWatch`` warns of that, and ``timeout_while_running`` keeps it from failing a health check.
+``LatenessWatch`` warns of that, and ``RunningTimer`` keeps it from counting against a health check.
 """
 
 import asyncio
@@ -8,7 +8,7 @@ import contextlib
 import logging
 import math
 from collections import deque
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 
 from carp_common.logs import log_event
 
@@ -51,26 +51,35 @@ class LatenessWatch:
             log_event(_log, logging.INFO, "the timers are on time again", condition="processor")
 
 
-@contextlib.asynccontextmanager
-async def timeout_while_running(seconds: float) -> AsyncIterator[None]:
-    """Like ``asyncio.timeout``, but the time by which this process runs late does not count.
+class RunningTimer:
+    """Like ``call_later``, but the time by which this process runs late does not count.
 
-    Otherwise the timeout could pass while an answer waits to be read. So the time is counted in
+    Otherwise a timeout could pass while an answer waits to be read. So the time is counted in
     steps, and each step begins only when the process has noticed the end of the previous one.
     """
-    loop = asyncio.get_running_loop()
-    step_s = seconds / _STEPS
-    timer: asyncio.TimerHandle
 
-    def step(steps_left: int) -> None:
-        nonlocal timer
+    def __init__(self, seconds: float, callback: Callable[[], None]) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._step_s = seconds / _STEPS
+        self._callback = callback
+        self._timer = self._loop.call_later(self._step_s, self._step, _STEPS - 1)
+
+    def cancel(self) -> None:
+        """Prevent the call."""
+        self._timer.cancel()
+
+    def _step(self, steps_left: int) -> None:
         if steps_left:
-            timer = loop.call_later(step_s, step, steps_left - 1)
+            self._timer = self._loop.call_later(self._step_s, self._step, steps_left - 1)
         else:
-            timeout.reschedule(-math.inf)
+            self._callback()
 
+
+@contextlib.asynccontextmanager
+async def timeout_while_running(seconds: float) -> AsyncIterator[None]:
+    """Like ``asyncio.timeout``, but with the time of a ``RunningTimer``."""
     async with asyncio.timeout(None) as timeout:
-        timer = loop.call_later(step_s, step, _STEPS - 1)
+        timer = RunningTimer(seconds, lambda: timeout.reschedule(-math.inf))
         try:
             yield
         finally:

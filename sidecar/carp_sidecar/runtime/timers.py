@@ -41,6 +41,12 @@ _SLICE_BY_URGENCY_S = (0.02, URGENT_SLICE_S, _SLICE_S)
 Adverts get most of a busy loop, but not all of it, because a group that starts waits only 50 ms
 for the master's reply.
 """
+_MIN_CALLS_BY_URGENCY = (32, 1, 1)
+"""How many owners are called in a slice, however long that takes.
+
+On a full host, the scheduler interrupts this process for longer than a slice. If that ended the
+slice, the remaining adverts would wait behind all other work once more.
+"""
 _ITERATION_TIMEOUT_S = 1.0
 """How long ``in_slices`` waits for an iteration of the loop.
 
@@ -86,6 +92,9 @@ class TimerOwner(Protocol):
         """Called when the deadline ``due`` is reached."""
 
 
+_Heap = list[tuple[float, int, TimerOwner]]
+
+
 class Timers:
     """Calls each ``TimerOwner`` at its deadline, using a single asyncio timer.
 
@@ -101,7 +110,7 @@ class Timers:
         """
         self._loop = loop
         self._is_kernel_behind = is_kernel_behind
-        self._heaps: list[list[tuple[float, int, TimerOwner]]] = [[] for _ in Urgency]
+        self._heaps: list[_Heap] = [[] for _ in Urgency]
         self._serial = count()
         self._timer: asyncio.TimerHandle | None = None
         self._is_firing = False
@@ -138,18 +147,26 @@ class Timers:
         try:
             for urgency, heap in enumerate(self._active_heaps()):
                 ends_at = now + _SLICE_BY_URGENCY_S[urgency]
-                while heap and heap[0][0] <= now:
-                    due, _, owner = heappop(heap)
-                    if owner.armed_for == due:
-                        owner.armed_for = None
-                        owner.on_timer(due)
-                        if self._loop.time() >= ends_at:
-                            return
+                if self._call_due(heap, now, ends_at, _MIN_CALLS_BY_URGENCY[urgency]):
+                    return
         finally:
             self._is_firing = False
             self._arm_for_earliest()
 
-    def _active_heaps(self) -> list[list[tuple[float, int, TimerOwner]]]:
+    def _call_due(self, heap: _Heap, now: float, ends_at: float, min_calls: int) -> bool:
+        """Call the owners that are due, and return whether that has used up the slice."""
+        calls = 0
+        is_used_up = False
+        while heap and heap[0][0] <= now and (calls < min_calls or not is_used_up):
+            due, _, owner = heappop(heap)
+            if owner.armed_for == due:
+                owner.armed_for = None
+                owner.on_timer(due)
+                calls += 1
+                is_used_up = self._loop.time() >= ends_at
+        return is_used_up
+
+    def _active_heaps(self) -> list[_Heap]:
         return self._heaps[: Urgency.ELECTION] if self._is_kernel_behind() else self._heaps
 
     def _arm_for_earliest(self) -> None:

@@ -98,6 +98,14 @@ async def test_resting_checks_take_turns_so_that_no_burst_delays_the_adverts(nod
         assert len(node.asked.keys() - {3, 4}) <= 2
 
 
+async def test_a_daemon_that_runs_late_does_not_take_kube_proxy_for_slow(node, monkeypatch):
+    selector = asyncio.get_running_loop()._selector
+    select = selector.select
+    monkeypatch.setattr(selector, "select", lambda timeout: select(timeout + 0.11))
+    asked = await node.requests_in_8_s()
+    assert max(asked[service] for service in set(SERVICES) - {3, 4}) <= 3
+
+
 async def test_no_check_rests_without_an_agent(node):
     node.pod_checks.expect({})
     assert await node.requests_in_8_s() == dict.fromkeys(SERVICES, 16)

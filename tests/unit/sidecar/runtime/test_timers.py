@@ -117,6 +117,25 @@ def test_an_advert_waits_for_one_slice_of_a_thousand_steps_that_were_there_befor
     assert max(master.steps) < (0.0091 if urgency is Urgency.ELECTION else 0.0031)
 
 
+@pytest.mark.parametrize("masters, sent_first", [(7, 7), (100, 32)])
+def test_a_process_that_was_preempted_sends_its_adverts_and_then_reads_before_a_master_times_out(masters, sent_first):
+    loop, woken = FakeLoop(), []
+    timers = Timers(loop)
+
+    class Preempted(Sleeper):
+        def on_timer(self, due):
+            super().on_timer(due)
+            loop.call_at(0.0, woken.append, ("packets", 0.0))
+            loop.now += 0.1
+
+    timers.set(Sleeper(timers, woken, "timeout"), 1.0)
+    for kind in [Preempted] + [Sleeper] * (masters - 1):
+        timers.set(kind(timers, woken, "advert"), 1.0, Urgency.ADVERT)
+    loop.run(5)
+    expected = ["advert"] * sent_first + ["packets"] + ["advert"] * (masters - sent_first) + ["timeout"]
+    assert [name for name, _ in woken] == expected
+
+
 def test_takeovers_wait_for_a_kernel_that_is_behind_and_adverts_do_not() -> None:
     loop, woken = FakeLoop(), []
     timers = Timers(loop, lambda: loop.now < 1.2)
