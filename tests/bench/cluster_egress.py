@@ -117,13 +117,14 @@ def _reused_address(cluster, _contender, master):
         assert address in translated()
         (leases / "last_reserved_ip.0").write_text(str(ip_address(address) - 1))
         cluster.api.delete("v1/Pod", "former", "default", gracePeriodSeconds="1")
-        wait_until(lambda: not (leases / address).exists(), READY_S, f"{address} is free")
+        wait_until(lambda: not (leases / address).exists(), READY_S, f"{address} is free", 0.01)
         freed = time.monotonic()
         egress.start_visitor(cluster, "stranger", node.name, app="stranger")
         wait_until(lambda: address not in translated(), READY_S, f"{address} is no longer translated", 0.03)
         stale_s = time.monotonic() - freed
         seen = visits["stranger"]
-        wait_until(lambda: node.address in [one.source for one in seen], READY_S, "the stranger has its node's address")
+        what = "the stranger has its node's address"
+        wait_until(lambda: node.address in [one.source for one in seen], READY_S, what, 0.01)
         return {
             "reused": address_of("stranger") == address,
             "translated after its release s": round(stale_s, 2),

@@ -43,7 +43,8 @@ class Helm:
 
     def run(self, *words: str, values: Json | None = None) -> str:
         """What it printed on standard output; HelmError when it fails."""
-        environment = {"HOME": str(self._home), "PATH": "/usr/bin:/bin"}
+        # At Go's default, garbage collection takes a fifth of the time of a rendering.
+        environment = {"HOME": str(self._home), "PATH": "/usr/bin:/bin", "GOGC": "400"}
         command: Sequence[str] = [str(self._path), *words]
         if values is not None:
             command = [*command, "--values", "-"]

@@ -3,16 +3,30 @@
 __all__ = ["COMMAND_TIMEOUT_S", "LabError", "Namespace", "become_root", "wait_until"]
 
 import os
+import time
 
-from carp_sidecar.demo.real.namespace import (
-    COMMAND_TIMEOUT_S,
-    Namespace,
-    NamespaceError,
-    enter_user_namespace,
-    wait_until,
-)
+from carp_sidecar.demo.real.namespace import COMMAND_TIMEOUT_S, Namespace, NamespaceError, enter_user_namespace
 
 LabError = NamespaceError
+
+_SHORTEST_PAUSE_S = 0.01
+_LONGEST_PAUSE_S = 0.1
+
+
+def wait_until(probe, timeout_s, what, every_s=None):
+    """Poll ``probe`` until it returns a true value, and return that value. Raises LabError after ``timeout_s``.
+
+    Without ``every_s``, each pause is a tenth of the time so far. Tests wait for most of their time, and constant
+    polling would take the processor from the programs that they wait for.
+    """
+    began = time.monotonic()
+    while not (result := probe()):
+        waited_s = time.monotonic() - began
+        if waited_s > timeout_s:
+            raise LabError(f"{what}: not within {timeout_s:g} s")
+        pause_s = min(max(waited_s / 10, _SHORTEST_PAUSE_S), _LONGEST_PAUSE_S)
+        time.sleep(pause_s if every_s is None else every_s)
+    return result
 
 
 def become_root() -> None:

@@ -19,10 +19,8 @@ PATCHES = {
     "json": "application/json-patch+json",
     "strategic": "application/strategic-merge-patch+json",
 }
-SHORT_S, LONG_S = 0.02, 30.0
-"""How often a state is looked at, and how long it is waited for: most takes milliseconds on an idle machine, the start
-of a program or of a controller some seconds, and a busy machine takes three times as long.
-"""
+LONG_S = 30.0
+"""How long to wait for a state. A program or a controller needs seconds to start, and longer on a busy machine."""
 
 
 class ApiError(LabError):
@@ -80,9 +78,7 @@ class KubeClient:
             | ({"Content-Type": content_type} if body is not None else {})
         )
         data = None if body is None else json.dumps(body).encode()
-        sent = wait_until(
-            lambda: self._send_when_ready(method, target, data, headers), LONG_S, f"{target} is served", SHORT_S
-        )
+        sent = wait_until(lambda: self._send_when_ready(method, target, data, headers), LONG_S, f"{target} is served")
         assert sent is not None
         status, decoded = sent[0], _decoded(sent[1])
         if status >= http.client.BAD_REQUEST:
@@ -119,7 +115,7 @@ class KubeClient:
     def path(self, kind: str, name: str = "", namespace: str = "", subresource: str = "") -> str:
         """Where objects of a kind are; LabError if the server does not serve it, nor begins to."""
         if kind not in self._resources:
-            wait_until(lambda: self.knows(kind), LONG_S, f"the API server knows {kind}", SHORT_S)
+            wait_until(lambda: self.knows(kind), LONG_S, f"the API server knows {kind}")
         plural, namespaced = self._resources[kind]
         if namespaced and not namespace and name:
             namespace = "default"
@@ -227,7 +223,7 @@ class KubeClient:
                 return None
 
         try:
-            found = wait_until(satisfied, timeout_s, f"{kind} {name} {what}", SHORT_S)
+            found = wait_until(satisfied, timeout_s, f"{kind} {name} {what}")
         except LabError as error:
             raise LabError(f"{error}\nlast seen: {json.dumps(last)}") from error
         assert found is not None
@@ -235,7 +231,7 @@ class KubeClient:
 
     def wait_gone(self, kind: str, name: str, namespace: str = "", timeout_s: float = LONG_S) -> None:
         """Until there is no such object."""
-        wait_until(lambda: self.find(kind, name, namespace) is None, timeout_s, f"{kind} {name} is gone", SHORT_S)
+        wait_until(lambda: self.find(kind, name, namespace) is None, timeout_s, f"{kind} {name} is gone")
 
     def whoami(self) -> Json:
         """Who the API server takes this user for: username, groups, extra."""
