@@ -11,7 +11,7 @@ import heapq
 import random
 from collections import Counter, deque
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import count
 from typing import Any
 
@@ -108,6 +108,7 @@ class Segment:
         self.hosts = [Host(number, f"10.1.{number // 200}.{number % 200 + 1}") for number in range(len(configs[0]))]
         self._by_address = {host.address: host for host in self.hosts}
         self.groups = [self._make_group(members) for members in configs]
+        self._shift_phases(random.Random(seed))
         self.multicasts: Counter[int] = Counter()
         self.unicasts: Counter[int] = Counter()
         self.kinds: Counter[int] = Counter()
@@ -124,6 +125,14 @@ class Segment:
             group.members.append(member)
             host.members.append(member)
         return group
+
+    def _shift_phases(self, dice: random.Random) -> None:
+        """Keep the hosts from advertising in step. They share one clock here, but a real one counts from its boot."""
+        for host in self.hosts:
+            shift = dice.random()
+            for member in host.members:
+                state = member.engine._member
+                state.timing = replace(state.timing, phase=(state.timing.phase + shift) % 1)
 
     # ---- what a measurement does ------------------------------------------------------------------------------
 
