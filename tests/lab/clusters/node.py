@@ -57,6 +57,8 @@ IN_A_MACHINE: dict[str, Any] = {
     "localStorageCapacityIsolation": False,
     "makeIPTablesUtilChains": False,
     "resolvConf": "",
+    # This turns the collection of images off. It cannot find the disk of some machines, and then writes Warning Events.
+    "imageGCHighThresholdPercent": 100,
     "evictionHard": {"memory.available": "1Mi", "nodefs.available": "1%", "imagefs.available": "1%"},
 }
 """The settings of a kubelet that asks nothing of cgroups."""
