@@ -137,7 +137,6 @@ def test_an_upgrade_keeps_the_layout_and_reports_old_names(cluster_helm, api):
 
 
 @with_api_server
-@pytest.mark.acceptance
 def test_exec_checks_are_switched_off_only_on_purpose(cluster_helm, api):
     install(cluster_helm, values={"sidecar": {"allowExecChecks": True}})
     api.create(carp_group("checked", healthChecks=[EXEC_CHECK]))
