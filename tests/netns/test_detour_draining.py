@@ -16,6 +16,7 @@ from lab.hosts.detour_nodes import ADDRESSES, LARGE, NO_PINGS, WITHOUT_DUP, Node
 from lab.hosts.namespace import wait_until
 from lab.hosts.sidecar import AS_IN_A_POD, stays, wait_single_master
 from lab.traffic.connections import OpenConnections
+from lab.traffic.silent_clients import ask
 
 pytestmark = pytest.mark.needs("netns", "conntrack")
 
@@ -212,7 +213,5 @@ def test_an_older_connection_learns_the_path_mtu_and_obeys_filters_and_a_stray_o
             "nft", "add rule ip kube-proxy forwarded iifname eth0 ip saddr 10.88.0.2 reject with tcp reset"
         )
         lab["a"].namespace.run("conntrack", "--delete", "--family", "ipv6")
-        for connection in connections:
-            connection.sendall(b"?")
-            with pytest.raises(ConnectionResetError):
-                connection.recv(1)
+        # A delayed ACK or the reply to a tickle can draw the reset before the client sends.
+        assert [ask(connection) for connection in connections] == ["ConnectionResetError"] * len(connections)
