@@ -15,8 +15,8 @@ from carp_detour.kernel.proxy import unsupported_reason
 from lab.hosts.detour_nodes import ADDRESSES, LARGE, NO_PINGS, WITHOUT_DUP, Nodes, ask, behind_a_small_mtu
 from lab.hosts.namespace import wait_until
 from lab.hosts.sidecar import AS_IN_A_POD, stays, wait_single_master
+from lab.traffic import silent_clients
 from lab.traffic.connections import OpenConnections
-from lab.traffic.silent_clients import ask
 
 pytestmark = pytest.mark.needs("netns", "conntrack")
 
@@ -214,4 +214,5 @@ def test_an_older_connection_learns_the_path_mtu_and_obeys_filters_and_a_stray_o
         )
         lab["a"].namespace.run("conntrack", "--delete", "--family", "ipv6")
         # A delayed ACK or the reply to a tickle can draw the reset before the client sends.
-        assert [ask(connection) for connection in connections] == ["ConnectionResetError"] * len(connections)
+        for connection in connections:
+            assert silent_clients.ask(connection) == "ConnectionResetError"
