@@ -106,14 +106,19 @@ def test_an_installation_a_first_service_and_an_upgrade_cause_no_warning(cluster
     assert carp(cluster, "doctor").endswith("1 address of a Service answers from this computer")
 
 
-def test_an_idle_cluster_writes_no_object_of_kubecarp(served):
+def test_an_idle_cluster_writes_only_the_heartbeats_of_its_agents(served):
     def versions():
-        objects = [one for kind in (CARP_NODE, GROUP, POOL, SERVICE) for one in served.api.list(kind)]
+        objects = [one for kind in (GROUP, POOL, SERVICE) for one in served.api.list(kind)]
         return {one["metadata"]["uid"]: one["metadata"]["resourceVersion"] for one in objects}
 
-    before = versions()
-    time.sleep(21)  # Each agent polls its sidecar twice.
-    assert versions() == before
+    def nodes():
+        objects = served.api.list(CARP_NODE)
+        return [(one["metadata"]["generation"], one["status"] | {"heartbeat": None}) for one in objects]
+
+    before = versions(), nodes()
+    for _ in range(21):  # Each agent polls its sidecar twice.
+        time.sleep(1)
+        assert (versions(), nodes()) == before
 
 
 # ---- a broken cluster: each break yields the command that names it, and the words -----------------------------
