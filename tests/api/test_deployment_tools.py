@@ -59,8 +59,11 @@ def conclusions(plane, kind, name):
     return "condition met" in said, health_in_argo_cd(body)
 
 
-@pytest.mark.parametrize("kind, body", [(GROUP, carp_group("web")), (POOL, carp_pool("lan"))], ids=["group", "pool"])
-@pytest.mark.acceptance
+@pytest.mark.parametrize(
+    "kind, body",
+    [(GROUP, carp_group("web")), pytest.param(POOL, carp_pool("lan"), marks=pytest.mark.acceptance)],
+    ids=["group", "pool"],
+)
 def test_deployment_tools_succeed_only_when_the_newest_generation_runs(
     agents, api, control_plane, helm_waits_for, kind, body
 ):

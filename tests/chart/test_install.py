@@ -94,7 +94,6 @@ def test_the_plugin_finds_an_installation_whose_image_is_missing(
     assert "vip-kubecarp-agent a cannot pull the image kubecarp:missing" in said
 
 
-@pytest.mark.acceptance
 def test_every_switch_can_be_turned_in_one_upgrade(cluster_helm: Helm, control_plane: ControlPlane) -> None:
     control_plane.install(MONITORING)
     install(cluster_helm, values=ALL_ON | {"fullnameOverride": "", "nameOverride": ""})
@@ -104,7 +103,6 @@ def test_every_switch_can_be_turned_in_one_upgrade(cluster_helm: Helm, control_p
     assert control_plane.api.find("networking.k8s.io/v1/NetworkPolicy", "kubecarp-operator", NAMESPACE)
 
 
-@pytest.mark.acceptance
 def test_groups_outlive_the_release_and_the_next_one_takes_them_over(cluster_helm: Helm, api: KubeClient) -> None:
     install(cluster_helm)
     uid = api.create(carp_group("intranet"))["metadata"]["uid"]
