@@ -140,9 +140,16 @@ def test_a_node_may_die_in_an_outage_of_the_api_server(site, targets):
 
 
 def test_an_upgrade_that_goes_well_raises_no_alarm(site, targets):
+    old_pods = {pod["metadata"]["name"] for pod in site.api.list("v1/Pod", NAMESPACE)}
+
+    def is_probe_of_stopped_pod(event):
+        """The kubelet goes on probing the readiness of a pod for a moment after its containers have ended."""
+        is_refused = event["message"].startswith("Readiness probe") and event["message"].endswith("connection refused")
+        return is_refused and event["involvedObject"]["name"] in old_pods
+
     def warnings():
         events = site.api.list("v1/Event", fieldSelector="type=Warning")
-        ours = (one for one in events if one["reason"] != "MissingClusterDNS")
+        ours = (one for one in events if one["reason"] != "MissingClusterDNS" and not is_probe_of_stopped_pod(one))
         return {(one["metadata"]["uid"], one["reason"], one["message"]) for one in ours}
 
     before = warnings()
