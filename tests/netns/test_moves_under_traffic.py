@@ -87,7 +87,8 @@ def test_a_stall_of_2_s_runs_no_script(lab, setup, phase):
     "fault, length_s", [("lose_carrier", 1), ("lose_carrier", 8), ("pause", 3.5), ("pause", 8), ("cut", 5)]
 )
 def test_the_last_notify_master_runs_on_the_host_that_keeps_the_address(lab, fault, length_s):
-    site = imported(lab, KubecarpPair())
+    """After two masters, that needs ``notify_master_rx_lower_pri``, as it does with keepalived."""
+    site = imported(lab, KubecarpPair(), repeats_master=True)
     counts = suffer(site, pair_events.interruption, fault=partial(getattr(short_faults, fault), length_s=length_s))
     assert not counts["sums"]["last start on a backup"], site.script.calls(0)
     site.master()  # Its server has to run.

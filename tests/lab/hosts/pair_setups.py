@@ -53,9 +53,12 @@ def dead_time(lab, program):
     return plain(lab, program, **DEAD_TIME)
 
 
-def _notifying(script):
+def _notifying(script, *, repeats_master=False):
     states = ("MASTER", "BACKUP", "FAULT")
-    return instance(options="\n  ".join(f'notify_{state.lower()} "{script.path} {state}"' for state in states))
+    lines = [f'notify_{state.lower()} "{script.path} {state}"' for state in states]
+    if repeats_master:
+        lines.append(f'notify_master_rx_lower_pri "{script.path} MASTER"')
+    return instance(options="\n  ".join(lines))
 
 
 def hooked(lab, program, start_s=0):
@@ -65,10 +68,11 @@ def hooked(lab, program, start_s=0):
     return Site(lab, daemons, lab.client, script=script)
 
 
-def imported(lab, program):
+def imported(lab, program, *, repeats_master=False):
     """The same server, with the group that ``carp-sidecar import`` makes of keepalived's configuration."""
     script = ServiceScript(lab)
-    return Site(lab, program.start(lab, None, _notifying(script)), lab.client, script=script)
+    conf = _notifying(script, repeats_master=repeats_master)
+    return Site(lab, program.start(lab, None, conf), lab.client, script=script)
 
 
 _TRACKED_PRIMARY = 'vrrp_script primary {{\n  script "{path}"\n  interval 1\n  fall 2\n}}\n'
