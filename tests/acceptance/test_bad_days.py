@@ -144,8 +144,9 @@ def test_an_upgrade_that_goes_well_raises_no_alarm(site, targets):
 
     def is_probe_of_stopped_pod(event):
         """The kubelet goes on probing the readiness of a pod for a moment after its containers have ended."""
-        is_refused = event["message"].startswith("Readiness probe") and event["message"].endswith("connection refused")
-        return is_refused and event["involvedObject"]["name"] in old_pods
+        is_closed = event["message"].endswith(("connection refused", "connection reset by peer", "EOF"))
+        is_readiness = event["message"].startswith("Readiness probe")
+        return is_readiness and is_closed and event["involvedObject"]["name"] in old_pods
 
     def warnings():
         events = site.api.list("v1/Event", fieldSelector="type=Warning")
