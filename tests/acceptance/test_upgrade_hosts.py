@@ -115,6 +115,8 @@ def test_an_upgrade_and_a_rollback_lose_no_probe(release, example, tmp_path, rec
                     [sys.executable, "-m", "http.server", "-d", str(tmp_path), "80"], member.directory / "web"
                 )
             member.run(trees[release])
+        # If the first host stops before it has found the others, the whole group keeps the MACs of the interfaces.
+        wait_settled(members)
         members[0].stop()  # With 09c477a, the first host had no other member to test the virtual MAC with.
         members[0].run(trees[release])
         wait_settled(members)
