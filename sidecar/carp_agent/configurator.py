@@ -9,13 +9,22 @@ previous entry back.
 """
 
 import errno
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
 from carp_agent import files, sidecar
 from carp_agent.carpnode import CarpNode
-from carp_agent.document import Settings, changed_groups, encode, keep_entries, render_untrusted
+from carp_agent.document import (
+    KeyName,
+    Settings,
+    changed_groups,
+    encode,
+    groups_without_keys,
+    keep_entries,
+    render_untrusted,
+)
 from carp_agent.errors import BadResponse, SidecarGone, SidecarRefused
 from carp_agent.sealed_keys import KeyChain
 from carp_common.status.sidecar import ConfigStatus
@@ -35,6 +44,8 @@ class Outcome:
     """The sidecar rejected the file or some groups. A retry helps only after a key is corrected."""
     unwritten: frozenset[str] = frozenset()
     """The groups whose entries have changed, if the file could not be written."""
+    without_keys: frozenset[str] = frozenset()
+    """The groups for which the operator has sent no key."""
 
 
 class Configurator:
@@ -59,6 +70,13 @@ class Configurator:
             keys = self.key_chain.open_untrusted(node) if node else {}
         except OSError as error:
             return Outcome((f"the keys of this node cannot be used: {error}",))
+        outcome = self._write(node, keys, running)
+        return replace(outcome, without_keys=groups_without_keys(node, keys)) if node else outcome
+
+    def _write(
+        self, node: CarpNode | None, keys: Mapping[KeyName, str], running: ConfigStatus | None
+    ) -> Outcome:
+        """Bring the file up to date, and have the sidecar reload it if necessary."""
         old_content = files.read(self._path)
         document, refused = render_untrusted(node, keys, self._settings)
         if refused:

@@ -6,6 +6,7 @@ converted keeps its previous entry, while the other groups change (see
 ``carp_protocol.settings.agent``). This module does no IO.
 """
 
+import contextlib
 import json
 from collections.abc import Iterable, Mapping
 from dataclasses import KW_ONLY, dataclass
@@ -54,6 +55,21 @@ def _key_names_untrusted(group: GroupEntry) -> list[KeyName]:
     if not isinstance(owner, str) or not all(isinstance(name, str) for name in names):
         raise BadNode("the entry does not name its keys")
     return [(owner, name) for name in names]
+
+
+def groups_without_keys(node: CarpNode, keys: Mapping[KeyName, str]) -> frozenset[str]:
+    """Return the groups for which the operator has sent no key, as when their Secret is missing.
+
+    ``keys`` are the decrypted keys. If decryption has failed, no group is known to have none.
+    """
+    if node.spec.get("keys") and not keys:
+        return frozenset()
+    names = set()
+    for group in node.groups:
+        with contextlib.suppress(BadNode):
+            if keys.keys().isdisjoint(_key_names_untrusted(group)):
+                names.add(str(group.get("name")))
+    return frozenset(names)
 
 
 def render_untrusted(

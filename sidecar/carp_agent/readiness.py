@@ -52,8 +52,8 @@ class Readiness:
             return "the CarpNode does not exist" if self._former_groups else ""
         if rollout.running_generation(reporter.config) != self._node.generation:
             return "the sidecar does not run the newest configuration"
-        # A group that has never run here is no fault of this pod, and must not block an upgrade.
-        desired = {str(group.get("name")) for group in self._node.groups}
+        # A group that has never run here, or that gets no key, is no fault of this pod.
+        desired = {str(group.get("name")) for group in self._node.groups} - rollout.without_keys
         if lost := (desired & self._former_groups) - reporter.groups:
             return f"the sidecar does not run the group {min(lost)}"
         return "" if reporter.has_reported else "the API server has not accepted a report"

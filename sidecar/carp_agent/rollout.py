@@ -69,6 +69,8 @@ class Rollout:
         """The error messages of the last attempt."""
         self.unwritten = frozenset[str]()
         """The groups whose new entries the last attempt could not write."""
+        self.without_keys = frozenset[str]()
+        """The groups for which the operator had sent no key at the last attempt."""
 
     def found(self, node: CarpNode) -> None:
         """Store the CarpNode as the API server has it now."""
@@ -119,6 +121,7 @@ class Rollout:
             return False
         if target != self._attempted:
             self.problems = ()
+            self.without_keys = frozenset()
             self._retry.reset()
             self._refused_retry.reset()
         self._attempted = target
@@ -128,6 +131,7 @@ class Rollout:
         """Record the result of the attempt to apply ``node``."""
         self.problems = outcome.problems
         self.unwritten = outcome.unwritten
+        self.without_keys = outcome.without_keys
         if outcome.reloaded or not outcome.problems:
             self._running_uid = node.uid if node else ""
         if outcome.problems:

@@ -152,3 +152,21 @@ def test_keys_that_the_operator_does_not_send_any_more_are_forgotten(world: Worl
     assert world.configurator.key_chain.open_untrusted(node(keys={})) == {}
     world.configurator.apply(None, world.running)
     assert world.document["generation"] == 0
+
+
+@pytest.mark.parametrize(
+    "keys, without_keys",
+    [
+        pytest.param(seal_keys("a", KEYS), set(), id="all keys"),
+        pytest.param(seal_keys("a", {("uid-uplink", "key-1"): "11" * 32}), {"intranet"}, id="one Secret is missing"),
+        pytest.param(None, {"intranet", "uplink"}, id="all Secrets are missing"),
+        pytest.param(seal_keys("b", KEYS), set(), id="decryption fails"),
+        pytest.param({"version": "1", "sealed": ""}, set(), id="the operator cannot use the public key"),
+        pytest.param(seal_keys("a", dict.fromkeys(KEYS, "short")), set(), id="the keys are invalid"),
+    ],
+)
+def test_a_key_that_was_not_sent_is_told_from_one_that_cannot_be_used(
+    world: World, keys: object, without_keys: set[str]
+) -> None:
+    spec = {"groups": [group(), group("uplink")], "keys": keys}
+    assert world.configurator.apply(CarpNode("a", "uid", 1, spec, {}), world.running).without_keys == without_keys

@@ -3,6 +3,7 @@
 import pytest
 
 from carp_agent.carpnode import CarpNode
+from carp_agent.configurator import Outcome
 from carp_agent.errors import ApiError
 from carp_agent.readiness import Readiness
 from carp_agent.reporter import Reporter
@@ -10,7 +11,9 @@ from carp_agent.rollout import Rollout
 from unit.fake_daemon import group_status, status_document
 
 
-def review(readiness=None, *, exists=True, former="ab", running="ab", generation=2, detour=None, error=None):
+def review(
+    readiness=None, *, exists=True, former="ab", running="ab", generation=2, detour=None, error=None, without_keys=""
+):
     """Review a pod whose CarpNode has the groups a and b. ``former`` are those in the report of the previous pod."""
     readiness = readiness or Readiness(has_detour=True)
     spec, status = ({"groups": [{"name": name} for name in names]} for names in ("ab", former))
@@ -22,6 +25,7 @@ def review(readiness=None, *, exists=True, former="ab", running="ab", generation
     reporter.receive_detour({"active": False} if detour is None else detour)
     if node:
         rollout.found(node)
+        rollout.ended(Outcome(without_keys=frozenset(without_keys)), node, 0)
         reporter.found(node)
         reporter.ended(reporter.next_untrusted(rollout, {}, "", "2026-03-01T13:00:00Z", 0), error, 0)
     readiness.answered(node)
@@ -59,3 +63,8 @@ def test_what_the_previous_pod_lacked_too_blocks_no_rollout(state):
 
 def test_a_pod_without_its_carpnode_does_not_become_ready_by_stopping_its_groups():
     assert review(review(exists=False), exists=False, running="").waits_for
+
+
+def test_a_group_without_its_secret_blocks_no_pod_and_excuses_no_other_group():
+    assert review(running="b", without_keys="a").waits_for == ""
+    assert review(running="", without_keys="a").waits_for == "the sidecar does not run the group b"
