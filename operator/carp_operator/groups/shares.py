@@ -84,13 +84,15 @@ class SpreadStatus:
 def as_optional(status: SpreadStatus) -> SpreadStatus:
     """Return the status for the value ``TCP``, which asks for spread only where it is possible.
 
-    Whatever prevents spread is then no fault, because the master serves the address.
+    Whatever prevents spread is then no fault, because the master serves the address. A filter is
+    still named, because it is outside the cluster, where nothing else would show it.
     """
     unchanged = (
         SpreadReason.SPREAD,
         SpreadReason.PENDING,
         SpreadReason.OUTDATED,
         SpreadReason.ONE_NODE,
+        SpreadReason.FILTERED,
     )
     if status.reason in unchanged:
         return status

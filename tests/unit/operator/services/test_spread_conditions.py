@@ -302,7 +302,7 @@ def test_tcp_is_listed_where_an_earlier_release_does_not_look(cluster):
     [
         {"active": False, "reason": "Cilium runs without kube-proxy"},
         detour(problem="it has no TCP port without session affinity"),
-        detour(a=512, b="Filtered", c="Filtered"),
+        detour(a=512, b="NoDetour", c="NoDetour"),
     ],
 )
 def test_with_tcp_an_address_that_cannot_be_spread_needs_no_attention(cluster, report):
@@ -312,6 +312,18 @@ def test_with_tcp_an_address_that_cannot_be_spread_needs_no_attention(cluster, r
     assert said(cluster)[0] == "MasterServes"
     assert "not spread" not in carp(cluster, "status", "--check")
     assert "(not spread: MasterServes)" in carp(cluster, "describe", "web")
+
+
+@pytest.mark.parametrize("value", ["TCP", "Nodes"])
+def test_a_filter_that_stops_spread_is_a_note_with_either_value(cluster, value):
+    cluster.service("web", annotations={SPREAD_ANNOTATION: value})
+    cluster.agents["a"].detour = detour(a=512, b="Filtered", c="Filtered")
+    wait(cluster)
+    assert said(cluster)[0] == "Filtered"
+    status = carp(cluster, "status", "--check")
+    assert "1 Service is not spread" in status
+    assert "all is well" not in status
+    assert "(not spread: Filtered)" in carp(cluster, "describe", "web")
 
 
 def test_a_shared_address_is_spread_as_far_as_all_its_services_ask(cluster):
