@@ -45,7 +45,8 @@ class ProxyAbsence:
 
     def __init__(self, netfilter: Netfilter) -> None:
         self._netfilter = netfilter
-        self._count_at = 0.0
+        # Other proxies translate with conntrack too, so an open connection alone proves nothing.
+        self._count_at = math.inf
 
     def reset(self, now: float) -> None:
         """Note that kube-proxy has its rules."""

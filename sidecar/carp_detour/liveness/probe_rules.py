@@ -41,7 +41,7 @@ from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel import priorities, segments
 from carp_detour.liveness.claims import EVERYTHING, Claims, encode
-from carp_detour.liveness.probe_tracker import PATH_PROBE, PROBE_ACK, RING_PROBE
+from carp_detour.liveness.probe_tracker import PATH_PROBE, PROBE_ACK, RING_PROBE, SLOWEST_RETRY_S
 
 ON_LINK_TTL = 255
 """The TTL of a probe.
@@ -64,8 +64,8 @@ TCP_PROBE_PORT = 49009
 TCP_PROBE_PERIOD_S = 2.0
 _ACK_LASTS_S = 2.5 * TCP_PROBE_PERIOD_S
 """A single lost ACK does not fail the TCP probe."""
-_SYN_LASTS_S = 60.0
-"""A failure of the TCP probe outlasts a restart of its sender."""
+_SYN_LASTS_S = 2.5 * SLOWEST_RETRY_S
+"""A failure of the TCP probe outlasts a restart of its sender, and a single lost SYN."""
 _MAX_SENDERS = 1024
 _SOURCE_AT = 8
 _DRAINING_AT = 8
@@ -287,7 +287,7 @@ def _tcp_probe_rules(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
         sender + ip.add_to_set("completed", _ACK_LASTS_S),
         sender + ip.delete_from_set("half-open"),
     )
-    # nft: ether saddr != @completed update @half-open { ether saddr timeout 1m }
+    # nft: ether saddr != @completed update @half-open { ether saddr timeout 1m15s }
     yield table.rule(
         "tcp-probe",
         sender + nft.lookup("completed", inverted=True),

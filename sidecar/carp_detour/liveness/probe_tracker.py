@@ -46,6 +46,8 @@ These rounds count as lost probes, so a new filter is found no later for it.
 _FAILED_RETRY_ROUNDS = 10
 """A failed probe is repeated only once in this many rounds, because switches log what they filter.
 """
+SLOWEST_RETRY_S = 30.0
+"""The pause to which a probe slows down while a filter keeps dropping it."""
 _RESTORE_S = 2.5
 """How long a host keeps its claims without its rules. A detour restores them within a second."""
 
@@ -220,8 +222,17 @@ class ProbeTracker:
     def _is_due(self, probe: Probe) -> bool:
         rounds = self._missed[probe]
         if self._has_failed(probe):
-            return rounds % _FAILED_RETRY_ROUNDS == 0
+            return rounds % self._retry_rounds(probe) == 0
         return rounds > _QUIET_ROUNDS or bool(probe.source) or probe not in self._reached
+
+    def _retry_rounds(self, probe: Probe) -> int:
+        """Return the pause of a failed probe, which doubles whenever its time of failure has."""
+        rounds = _FAILED_RETRY_ROUNDS
+        if probe.source or probe.word != PATH_PROBE:
+            return rounds  # The cause may be a lost link, whose return no other probe would show.
+        while 6 * rounds < self._missed[probe]:
+            rounds *= 2
+        return min(rounds, math.ceil(SLOWEST_RETRY_S / self._interval_s))
 
     def _is_overdue(self, probe: Probe) -> bool:
         attempts = _ATTEMPTS_ON_OTHER_NIC if probe.source else _ATTEMPTS_ON_SAME_NIC

@@ -17,6 +17,7 @@ from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import segments
 from carp_detour.liveness.claims import Claims, bit_of
 from carp_detour.liveness.probe_rules import FOREIGN, TCP_PROBE_PERIOD_S, TCP_PROBE_PORT
+from carp_detour.liveness.probe_tracker import SLOWEST_RETRY_S
 from carp_detour.liveness.snapshot import ProbeResults
 
 _SEQUENCE = 0xCA7B
@@ -31,6 +32,7 @@ class TcpProbes:
         """One spread address with its port, by the length of the address."""
         self._members = frozenset[str]()
         self._sent_at: dict[str, float] = {}
+        self._failing_since: dict[str, float] = {}
 
     def follow(self, view: View) -> None:
         """Imitate the clients of this view from now on."""
@@ -48,6 +50,7 @@ class TcpProbes:
         """Probe the nodes that are due, and return those that were probed for the first time."""
         if not self._targets:
             self._sent_at = {}
+            self._failing_since = {}
             return []
         before = self._sent_at
         nodes = (results.in_ring & self._members) - results.filtered
@@ -55,11 +58,20 @@ class TcpProbes:
         self._sent_at = {
             node: before.get(node, now) for node in nodes if results.claims[node].tests_tcp
         }
+        failing = (node for node in self._sent_at if results.claims[node].misses_acks)
+        self._failing_since = {node: self._failing_since.get(node, now) for node in failing}
         for node, sent_at in self._sent_at.items():
-            if node not in before or now - sent_at >= TCP_PROBE_PERIOD_S:
+            if node not in before or now - sent_at >= self._pause_s(node):
                 self._sent_at[node] = now
                 self._send(packed(node), results.claims[node])
         return [node for node in self._sent_at if node not in before]
+
+    def _pause_s(self, node: str) -> float:
+        """Return the time between two probes. It grows in a failure, which firewalls may log."""
+        if node not in self._failing_since:
+            return TCP_PROBE_PERIOD_S
+        failing_s = self._sent_at[node] - self._failing_since[node]
+        return min(max(failing_s / 2, TCP_PROBE_PERIOD_S), SLOWEST_RETRY_S)
 
     def _send(self, node: bytes, claimed: Claims) -> None:
         if len(node) not in self._targets:

@@ -1,5 +1,7 @@
 """What the detour keeps after kube-proxy's rules, its own rules or a Node have gone, and for how long."""
 
+from itertools import pairwise
+
 import pytest
 
 from carp_common.detour_view import Frontend, Host, Spread, View, packed
@@ -42,7 +44,7 @@ def test_without_kube_proxy_the_rules_stay_for_two_minutes_and_until_the_last_co
     assert absence.keeps_rules(VIEW, 119)
     node.connect(("10.0.0.200", 3), (VIP, 80))
     assert absence.keeps_rules(VIEW, 1000)
-    assert ProxyAbsence(node.netfilter).keeps_rules(VIEW, 1000), "the detour has restarted"
+    assert not ProxyAbsence(node.netfilter).keeps_rules(VIEW, 1000), "another proxy has translated it"
     node.connections.pop()
     assert not absence.keeps_rules(VIEW, 1010)
 
@@ -78,3 +80,36 @@ def test_tcp_probes_go_only_to_nodes_whose_rules_drop_them(monkeypatch, view, cl
     for now in range(4):
         probes.step(ProbeResults(frozenset([PEER]), claims={PEER: claims}), now)
     assert [(packet[16:20], via) for packet, via in node.packets] == [(packed(one), PEER) for one in destinations]
+
+
+def pauses(times):
+    return [later - earlier for earlier, later in pairwise(times)]
+
+
+def test_a_tcp_probe_slows_down_while_it_fails(monkeypatch):
+    node = Node(monkeypatch)
+    probes = TcpProbes()
+    probes.follow(VIEW)
+
+    def is_sent(now, fails):
+        node.packets.clear()
+        probes.step(ProbeResults(frozenset([PEER]), claims={PEER: Claims(tests_tcp=True, misses_acks=fails)}), now)
+        return bool(node.packets)
+
+    for start in (0, 1000):
+        failing = pauses(now for now in range(start, start + 210) if is_sent(now, fails=True))
+        assert (failing[0], failing[-3:]) == (2, [30] * 3)
+        assert set(pauses(now for now in range(start + 210, start + 230) if is_sent(now, fails=False))) == {2}
+
+
+def test_a_path_probe_slows_down_while_it_is_filtered():
+    tracker = ProbeTracker()
+    tracker.follow(VIEW)
+    tracker.receive(Probe(PEER, RING_PROBE), is_answered=True)
+    tenths = [tenth for tenth in range(2200) if tracker.step(tenth / 10)]
+    assert max(pauses(tenth for tenth in tenths if tenth < 60)) == 10
+    assert pauses(tenths)[-3:] == [300] * 3
+    assert tracker.answers.filtered == {PEER}
+    tracker.receive(Probe(PEER, PATH_PROBE), is_answered=True)
+    assert any(tracker.step(tenth / 10) for tenth in range(2200, 2206))
+    assert not tracker.answers.filtered
