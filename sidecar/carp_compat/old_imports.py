@@ -28,6 +28,7 @@ MOVED_MODULES = {
     "carp_agent.times": "carp_common.times",
     "carp_agent.watcher": "carp_agent.kube.watcher",
     "carp_detour.drainer": "carp_detour.forward.drainer",
+    "carp_detour.forward.closed_connections": "carp_detour.forward.compat",
     "carp_detour.kernel.call_rules": "carp_detour.liveness.probe_rules",
     "carp_detour.kernel.draining_counter": "carp_detour.forward.draining_counter",
     "carp_detour.kernel.ip_rules": "carp_common.kernel.ip_rules",

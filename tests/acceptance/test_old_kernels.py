@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.needs("qemu-system-x86_64", "apt-get", "nft"), pytest.
 
 
 @pytest.mark.parametrize("debian", [pytest.param(12, id="Linux 6.1"), pytest.param(11, id="Linux 5.10")])
-def test_all_tables_load_and_a_reset_a_handover_the_fence_and_egress_work(debian, tmp_path):
+def test_all_tables_load_and_a_reset_a_handover_the_fence_egress_and_spread_work(debian, tmp_path):
     program = Path(old_kernel.__file__)
     said = run_python(
         program, tmp_path, f"{SOURCES}:{SOURCES}/../operator:{program.parents[2]}", LIMIT_S, release=debian

@@ -13,6 +13,7 @@ from lab.clusters.spread import switch, wait_serving, wait_spread
 from lab.clusters.survival import hand_over, kubectl_carp, power_off, wait_detours
 from lab.hosts.namespace import wait_until
 from lab.kube.services import assigned
+from lab.traffic.awkward_clients import FirewalledClients
 from lab.traffic.connections import NewConnections, OpenConnections, open_connection
 from lab.traffic.web_server import ask, wait_served, web_service
 
@@ -126,3 +127,16 @@ def test_with_the_policy_cluster_each_pod_gets_an_equal_share(web):
                 answers[pod] += 1
             print(counts, answers)
             assert list(answers.values()) == [pytest.approx(2000 / sum(counts), rel=0.25)] * sum(counts)
+
+
+@pytest.mark.acceptance
+def test_after_a_scale_up_no_new_connection_meets_a_closed_one_in_its_pod(web):
+    with (
+        placed_service(web, (1, 1, 0), "Cluster", "TCP") as address,
+        FirewalledClients(web.client.namespace) as clients,
+    ):
+        wait_own_pods(web, ["node-1", "node-2"])
+        clients.slow_or_failed(address, 12_000)  # These leave their sockets in TIME_WAIT.
+        place_pods(web, 1, 1, 1)
+        wait_own_pods(web, list(web.nodes))
+        assert clients.slow_or_failed(address, 2000) == 0

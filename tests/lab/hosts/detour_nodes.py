@@ -15,7 +15,7 @@ import time
 
 from carp_common.detour_view import Host, View
 from carp_detour.departure import DEPARTURE_FILE
-from lab.hosts.detour import Detour, leads_to
+from lab.hosts.detour import SOURCES, Detour, leads_to
 from lab.hosts.namespace import wait_until
 from lab.hosts.sidecar import CALM, VIP4, VIP6, start_cluster, wait_single_master
 
@@ -72,11 +72,15 @@ def behind_a_small_mtu(lab):
 
 
 class Nodes(contextlib.ExitStack):
-    """``view``: further fields of the view that each detour gets. ``kernel_lacks``: by node, as for a ``Detour``."""
+    """``view``: further fields of the view that each detour gets.
 
-    def __init__(self, lab, names="abc", kernel_lacks=None):
+    ``kernel_lacks`` and ``sources``: by node, as for a ``Detour``.
+    """
+
+    def __init__(self, lab, names="abc", kernel_lacks=None, sources=None):
         super().__init__()
         self._kernel_lacks = kernel_lacks or {}
+        self._trees = sources or {}
         self.lab, self.names = lab, names
         self.view, self.detours = {}, {}
         self._downloads = {}
@@ -153,7 +157,11 @@ class Nodes(contextlib.ExitStack):
     def start(self, name):
         flags = [f"--control-socket={self.lab.directory}/sidecar-{name}/control.sock"]
         self.detours[name] = Detour(
-            self.lab, self.lab[name], flags=flags, kernel_lacks=self._kernel_lacks.get(name, ())
+            self.lab,
+            self.lab[name],
+            flags=flags,
+            sources=self._trees.get(name, SOURCES),
+            kernel_lacks=self._kernel_lacks.get(name, ()),
         )
         self.show(name)
 
@@ -250,6 +258,11 @@ class Nodes(contextlib.ExitStack):
             for port, connection in by_port.items():
                 self._downloads[port].send(b"data")
                 assert connection.recv(100) == b"data"
+
+    def pod_ends(self, connections):
+        """Take the other end of each connection away from its pod, and return it."""
+        self.download(connections, 0.1)
+        return [self._downloads.pop(connection.getsockname()[1]) for connection in connections]
 
     def end_download(self, connection):
         """The pod closes the connection first, and then the client."""

@@ -55,6 +55,7 @@ def all_tables(copier):
             ports=frozenset([key]),
             sources=frozenset([own]),
             stranded=frozenset([key]),
+            spread=services,
         )
         yield "ring", ring_rules.build(ring, Uplink((1,), is_strict=True, picks_up=True), copier=copier)
 

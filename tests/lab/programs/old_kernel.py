@@ -1,4 +1,4 @@
-"""Runs on Debian's kernel in QEMU: loads all our tables, and checks one reset, one handover, one fence and egress.
+"""Runs on Debian's kernel in QEMU: loads all our tables, and checks a reset, a handover, a fence, egress and spread.
 
 It prints one line of JSON for each check, with the problem that it has found.
 """
@@ -7,9 +7,11 @@ import json
 import traceback
 
 from carp_common.kernel.ip_rules import Copier
+from lab.hosts import reused_ports
 from lab.hosts.detour_nodes import ADDRESSES, WAIT_S, Nodes, ask, is_acknowledged
 from lab.hosts.detour_setups import Setup, running
 from lab.hosts.egress import SERVERS, UDP, EgressNodes, exchange
+from lab.hosts.fixed_master import spread, with_fixed_master
 from lab.hosts.namespace import wait_until
 from lab.hosts.network import Lab
 from lab.hosts.sidecar import CALM, VIP4, start_cluster
@@ -89,7 +91,20 @@ def egress():
         assert len(flow.pod.recv(1460)) == 1460
 
 
-CHECKS = tables, reset, handover_and_fence, egress
+def closed_connections():
+    with Lab.simple(3) as lab, with_fixed_master(lab) as nodes:
+        spread(nodes)
+        reused_ports.check_all_endings(nodes)
+        reused_ports.check_stray_segments(nodes)
+
+
+def full_sets():
+    with Lab.simple(3) as lab, with_fixed_master(lab) as nodes:
+        spread(nodes)
+        reused_ports.check_room_returns(nodes)
+
+
+CHECKS = tables, closed_connections, full_sets, reset, handover_and_fence, egress
 
 
 def main():

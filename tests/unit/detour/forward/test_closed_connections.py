@@ -1,11 +1,11 @@
-"""Which conntrack entries a node deletes when its slots move."""
+"""Which conntrack entries the class ``ClosedConnections`` of 0.8.0 deletes. No program uses it."""
 
 import pytest
+from carp_detour.forward.closed_connections import ClosedConnections, Share
 
 from carp_common.detour_view import packed
 from carp_common.kernel import conntrack
 from carp_common.slots import slot_of
-from carp_detour.forward.closed_connections import ClosedConnections, Share
 from unit.detour.fake_node import Node
 
 CLIENT, SERVER = "10.0.0.200", ("10.0.0.100", 80)

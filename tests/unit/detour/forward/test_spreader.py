@@ -7,6 +7,7 @@ from ipaddress import ip_address
 import pytest
 
 from carp_common.detour_view import SLOTS, Endpoint, Frontend, Host, Rank, SkipReason, Spread, View, packed
+from carp_common.kernel import conntrack
 from carp_common.kernel import nft_decoding as decode
 from carp_common.kernel import nft_encoding as nft
 from carp_detour.avoid.proxy_pods import ProxyReader, Search
@@ -327,3 +328,13 @@ def test_the_lease_of_the_own_pods_is_renewed_by_a_transaction_if_no_datagram_ca
     monkeypatch.setattr(own_pods.LEASE.__class__, "_send", lambda lease, _size: lease is not own_pods.LEASE)
     master.part.renew()
     assert master.netfilter.commits == commits + 1
+
+
+def test_a_rollout_reads_no_conntrack_entry(master, monkeypatch):
+    listings = []
+    monkeypatch.setattr(conntrack, "connections", lambda *_, **options: listings.append(options) or [])
+    for hosts in ("ab", "abc", "bc"):
+        master.show(frontend(hosts))
+        master.run(4)
+        assert set(master.owners(frontend())) == set(hosts)
+    assert listings == []

@@ -1,11 +1,7 @@
-"""Deletes the conntrack entries of closed connections in the slots that have left this node.
+"""Classes that 0.8.0 offered, and that no program uses.
 
-The kernel keeps such an entry for two minutes, unless a SYN with the same ports replaces it. While
-the slot is elsewhere, that SYN does not come here. If a later packet of the new connection does,
-because the slot has returned or the packet visits all nodes, it would match the old entry, and be
-dropped or reset.
-
-The entries in the other slots stay. They keep NAT from reusing a port that a pod still remembers.
+They delete the conntrack entries of closed connections in the slots that have left this node.
+``closed_rules.py`` has replaced them, and says why these entries have to stay.
 """
 
 import time

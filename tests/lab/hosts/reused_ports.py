@@ -1,0 +1,114 @@
+"""Checks of the rules for closed connections, which run on this kernel and on old ones."""
+
+import contextlib
+import socket
+import time
+
+from carp_common.kernel import nft_encoding as nft
+from carp_common.kernel.netfilter import Netfilter
+from carp_detour.forward.closed_rules import CLOSED_S, MAX_CONNECTIONS
+from carp_detour.forward.ring_rules import TABLES
+from lab.hosts.detour_nodes import ADDRESSES, ask
+from lab.hosts.fixed_master import scale, show
+from lab.traffic.awkward_clients import abort, connect_through_nat, failures, send_stray_segments
+
+CLOSING_S = 2.2
+"""After this time, a node no longer takes a packet for part of a closed connection."""
+_DEAF = "table inet deaf { chain input { type filter hook input priority 0; tcp flags syn drop; }; }"
+
+
+def connect(nodes, block, count=40, *, is_answered=True):
+    """Return connections of both families. The same ``block`` gives the same ports."""
+    client = nodes.lab.client.namespace
+    client.sysctl("net.ipv4.tcp_max_tw_buckets", 0)
+    options = {} if is_answered else {"timeout_s": 0}
+    connections = [
+        nodes.enter_context(
+            connect_through_nat(client, ADDRESSES[number % 2], 20_000 + 100 * block + number, **options)
+        )
+        for number in range(count)
+    ]
+    assert not is_answered or all(map(ask, connections))
+    return connections
+
+
+def close(connections):
+    for connection in connections:
+        connection.close()
+
+
+def fill_sets(count, lasts_s=CLOSED_S):
+    """Add so many connections to the two large sets of each family, in the current namespace."""
+    with contextlib.closing(Netfilter()) as netfilter:
+        for size, table in TABLES.items():
+            keys = ((number.to_bytes(size) + bytes(4)) * 2 for number in range(count))
+            elements = [nft.element(key, lasts_ms=round(1000 * lasts_s)) for key in keys]
+            for name in ("closed", "half-closed"):
+                netfilter.commit(list(table.elements(name, elements)))
+
+
+def has_overflowed(nodes, name):
+    run = nodes.lab[name].namespace.run
+    return any("expires" in run("nft", f"list set {family} kubecarp-older overflowed") for family in ("ip", "ip6"))
+
+
+def check_all_endings(nodes):
+    """End connections in every way, reuse their ports while b has no slots, and give the slots back."""
+    downloads, uploads = connect(nodes, 6), connect(nodes, 7)
+    senders, receivers = nodes.pod_ends(downloads), nodes.pod_ends(uploads)
+    for connection in downloads + receivers:
+        connection.shutdown(socket.SHUT_WR)
+
+    endings = "client closes", "pod closes", "unanswered", "closes after the move", "client resets", "pod resets"
+    close(connect(nodes, 0))
+    first = connect(nodes, 1)
+    nodes.download(first, 0.1)
+    for connection in first:
+        nodes.end_download(connection)
+    late, aborted, refused = (connect(nodes, block) for block in (3, 4, 5))
+    nodes.lab["pod-b"].namespace.run("nft", _DEAF)
+    unanswered = connect(nodes, 2, is_answered=False)
+    time.sleep(0.3)
+    close(unanswered)
+    nodes.lab["pod-b"].namespace.run("nft", "delete table inet deaf")
+    scale(nodes, "ac")
+    for connection in aborted + nodes.pod_ends(refused):
+        abort(connection)
+    close(late + refused)
+    time.sleep(CLOSING_S)
+
+    reused = {ending: connect(nodes, block) for block, ending in enumerate(endings)}
+    scale(nodes, "abc")
+    time.sleep(0.5)  # A node of 0.8.0 deletes its entries now.
+    failed = {ending: failures(connections) for ending, connections in reused.items()}
+    failed["client has half-closed"] = failures(senders, downloads)
+    failed["pod has half-closed"] = failures(uploads, receivers)
+    assert not any(failed.values()), failed
+
+
+def check_stray_segments(nodes):
+    """Segments outside the window reset no connection: on the master, on another node, or after its slot has moved."""
+    connections = connect(nodes, 8)
+    scale(nodes, "ac")
+    send_stray_segments(nodes.lab.client.namespace, connections)
+    failed = failures(connections)
+    assert not failed, failed
+
+
+def check_room_returns(nodes):
+    """Elements that rules have ended leave room for others, and full sets cost no connection."""
+    scale(nodes, "b")
+    nodes.lab["b"].namespace.call(fill_sets, MAX_CONNECTIONS - 30, 3600)
+    for _ in range(8):  # Each round adds 10 elements to the set of closed connections, and 5 to the other.
+        show(nodes, ready="b")
+        close(connect(nodes, 9, 10))
+        time.sleep(1.5)
+    assert not has_overflowed(nodes, "b")
+    close(connect(nodes, 10, 80))
+    downloads = connect(nodes, 11)
+    senders = nodes.pod_ends(downloads)
+    for connection in downloads:
+        connection.shutdown(socket.SHUT_WR)
+    time.sleep(CLOSING_S)
+    assert has_overflowed(nodes, "b")
+    assert not failures(senders, downloads)

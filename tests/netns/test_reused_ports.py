@@ -1,0 +1,124 @@
+"""Closed connections and stray segments harm no other connection, with real detours and kernels."""
+
+import re
+import socket
+import time
+
+import pytest
+
+from carp_detour.forward.closed_rules import CLOSED_S, MAX_CONNECTIONS
+from lab.hosts import reused_ports
+from lab.hosts.detour_nodes import ask
+from lab.hosts.fixed_master import scale, show, spread, wait_slots, with_fixed_master
+from lab.hosts.reused_ports import CLOSING_S, close, connect, fill_sets, has_overflowed
+from lab.hosts.sidecar import VIP4
+from lab.released import unpack
+from lab.traffic.awkward_clients import connect_through_nat, failures, send_stray_segments
+
+pytestmark = [pytest.mark.needs("netns", "nft"), pytest.mark.slow]
+
+
+@pytest.fixture
+def nodes(lab):
+    with with_fixed_master(lab) as nodes:
+        spread(nodes)
+        yield nodes
+
+
+@pytest.mark.needs("conntrack")
+def test_closed_entries_stay_and_capture_no_new_connection_and_stray_segments_reset_none(lab, nodes):
+    reused_ports.check_all_endings(nodes)
+    reused_ports.check_stray_segments(nodes)
+    # These entries keep NAT from giving their ports to other clients, while the pod still remembers them.
+    assert "TIME_WAIT" in lab["b"].namespace.run("conntrack", "-L")
+    # On kernels from before August 2023, the sets would fill up with deleted elements.
+    assert not re.search("delete @(closed|half-closed|closing)", nodes.rules("b"))
+
+
+def test_stray_segments_reset_no_connection_without_spread(lab):
+    with with_fixed_master(lab) as nodes:
+        nodes.wait_ring("abc")
+        connections = connect(nodes, 0)
+        send_stray_segments(lab.client.namespace, connections)
+        assert not failures(connections)
+        assert "half-closed" not in nodes.rules("a")
+
+
+@pytest.mark.acceptance
+@pytest.mark.parametrize(
+    "setting, value", [("be_liberal", 1), ("timeout_close_wait", 3600), ("timeout_established", 100)]
+)
+def test_ports_can_be_reused_with_other_settings_of_conntrack(lab, nodes, setting, value):
+    for name in "abc":
+        lab[name].namespace.sysctl(f"net.netfilter.nf_conntrack_tcp_{setting}", value)
+    reused_ports.check_all_endings(nodes)
+
+
+@pytest.mark.acceptance
+@pytest.mark.parametrize("released", ["a", "b", "ac"])
+def test_ports_can_be_reused_beside_nodes_of_0_8_0(lab, tmp_path, released):
+    with with_fixed_master(lab, dict.fromkeys(released, unpack("7470a5b5", tmp_path) / "sidecar")) as nodes:
+        spread(nodes)
+        reused_ports.check_all_endings(nodes)
+
+
+@pytest.mark.acceptance
+def test_ports_can_be_reused_while_a_node_is_cut_off(lab, nodes):
+    close(connect(nodes, 0))
+    time.sleep(CLOSING_S)
+    lab.cut(lab["b"])
+    wait_slots(nodes, "ac")
+    reused = connect(nodes, 0)
+    lab.heal(lab["b"])
+    wait_slots(nodes, "abc")
+    assert not failures(reused)
+
+
+@pytest.mark.acceptance
+def test_a_connection_that_reuses_a_port_on_the_same_node_counts_as_open(nodes):
+    close(connect(nodes, 0))
+    time.sleep(CLOSING_S)
+    downloads = connect(nodes, 0)
+    senders = nodes.pod_ends(downloads)
+    for connection in downloads:
+        connection.shutdown(socket.SHUT_WR)
+    assert [sender.recv(1) for sender in senders] == [b""] * len(senders)
+    assert not failures(senders, downloads)
+
+
+@pytest.mark.acceptance
+@pytest.mark.timeout(300)
+def test_ports_can_be_reused_at_100_connections_a_second_for_each_node(lab, nodes):
+    client = lab.client.namespace
+    client.sysctl("net.ipv4.tcp_max_tw_buckets", 0)
+    rate = 300
+    ports = range(10_000, 10_000 + rate * round(CLOSED_S + 10))
+    began = time.monotonic()
+    for number, port in enumerate(ports):
+        time.sleep(max(0, began + number / rate - time.monotonic()))
+        with connect_through_nat(client, VIP4, port) as connection:
+            ask(connection)
+        if number % rate == 0:
+            show(nodes)
+    assert len(ports) / (time.monotonic() - began) > 0.98 * rate, "the machine is too busy for this rate"
+    scale(nodes, "ac")
+    time.sleep(CLOSING_S)
+    reused = [nodes.enter_context(connect_through_nat(client, VIP4, port)) for port in ports[::100]]
+    scale(nodes, "abc")
+    assert not failures(reused)
+    assert not any(has_overflowed(nodes, name) for name in "abc")
+
+
+@pytest.mark.acceptance
+def test_the_sets_regain_their_room_and_cost_no_connection_when_they_are_full(nodes):
+    reused_ports.check_room_returns(nodes)
+
+
+@pytest.mark.acceptance
+def test_full_sets_can_be_listed_quickly_and_loaded_again(lab, nodes, goal):
+    lab["b"].namespace.call(fill_sets, MAX_CONNECTIONS)
+    began = time.monotonic()
+    rules = nodes.rules("b")
+    goal("nft list ruleset", 1000 * (time.monotonic() - began), limit_ms=2000)
+    assert rules.count("expires") >= 4 * MAX_CONNECTIONS
+    lab["b"].namespace.run("nft", "--check", "-f", "-", stdin=f"flush ruleset\n{rules}")
