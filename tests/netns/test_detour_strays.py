@@ -5,13 +5,14 @@ Node a has the addresses, and b claims them.
 
 import re
 import socket
-import struct
 import time
 from ipaddress import ip_interface
 
 import pytest
 
 from carp_common.detour_view import Endpoint, Frontend, Host, Spread, View, packed
+from carp_common.kernel import ip_rules as ip
+from carp_common.kernel import segments
 from lab.hosts.detour import Detour
 from lab.hosts.namespace import wait_until
 
@@ -48,8 +49,13 @@ def ring(lab):
 
 def send_strays(namespace, port=80, client_port=4000):
     for address, family in zip(VIPS.values(), (socket.AF_INET, socket.AF_INET6), strict=True):
-        with namespace.call(socket.socket, family, socket.SOCK_RAW, socket.IPPROTO_TCP) as channel:
-            channel.sendto(struct.pack("!HHIIBBH4x", client_port, port, 1, 1, 0x50, 0x10, 100), (address, 0))
+        # The checksum covers the source address. With a wrong one, the master would drop the segment as invalid.
+        with namespace.socket(family, socket.SOCK_DGRAM) as route:
+            route.connect((address, port))
+            source = route.getsockname()[0]
+        segment = segments.Segment(packed(source), client_port, packed(address), port, 1, 1, flags=ip.ACK)
+        with namespace.socket(family, socket.SOCK_RAW, socket.IPPROTO_RAW) as channel:
+            channel.sendto(segments.encode(segment, with_syn=False), (address, 0))
 
 
 def counted(host, *tables):
