@@ -62,6 +62,7 @@ def host_files(wheel: Path) -> Iterator[Path]:
         for unused in ("carp_agent", "carp_detour", "carp_operator"):
             shutil.rmtree(root / LIBRARY / unused)
         _copy(UNIT, root / "usr/lib/systemd/system" / UNIT.name)
+        _copy(UNIT.with_name("unrestricted.conf"), root / "usr/share/kubecarp/unrestricted.conf")
         for example in (ROOT / "examples" / "routers").glob("*.toml"):
             _copy(example, root / DOCUMENTATION / "examples" / example.name)
         # In /etc, the example could replace a configuration, or claim its address at a start.

@@ -39,6 +39,9 @@ groups:
           count by (pair, group) (min by (pair, instance, group) (carp_health_check_passing) == 0)
             == count by (pair, group) (carp_masters_seen)
         for: 1m
+      - alert: HookFailed  # the last call of a hook has failed, so a service may not have started or stopped
+        expr: carp_hook_failed == 1
+        for: 1m
       - alert: ClientListMissing  # no backup has the list, so waiting clients would hang after a failover
         # The second line leaves out a group whose master is a BSD or a firewall, which keeps no list.
         expr: |

@@ -1,15 +1,17 @@
 """Reconstructs the last failover of a CARP group from the logs of its members.
 
 In a failover, a backup takes over the virtual addresses because the periodic packets (*adverts*) of
-the master have stopped, or the master leaves. The daemon on each member logs one JSON object per
-line. Only the records about the group are used. Lines that are not JSON are skipped, because other
+the master have stopped, or the master leaves. The daemon on each member logs one record per line,
+as JSON or as text. Only the records about the group are used. The rest is skipped, because other
 programs may write to the same log. Each timestamp comes from the clock of the member that logged
-it.
+it. The text format names no time zone, so we assume that of this host.
 """
 
 import contextlib
 import json
-from collections.abc import Iterable, Iterator, Mapping
+import math
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, NamedTuple
@@ -20,6 +22,9 @@ _BEFORE_S = 2.0
 _AFTER_S = 5.0
 _RACE_S = 1.0
 """A member that steps down this soon after its takeover has lost a race with another backup."""
+_WITHOUT_ADDRESSES = ("BACKUP", "INIT")
+_TEXT_START = re.compile(r"(?P<time>\d{4}-\d\d-\d\d [\d:.]{12}) [A-Z]+ +(?P<group>\S+): ")
+_TEXT_FIELD = re.compile(r" (\w+)=(\S+)")
 _EVENTS = frozenset(
     {
         "address-conflict",
@@ -61,6 +66,16 @@ class Failover:
     """The events in chronological order."""
     states: Mapping[str, str]
     """The state of each member before the first event. It is empty if the log does not show it."""
+    former_master: str = ""
+    """The member that stepped down, if the logs lack the takeover. ``master`` may be empty then."""
+
+    @property
+    def headline(self) -> str:
+        """What has happened, such as "b took over web"."""
+        if not self.former_master:
+            return f"{self.master} took over {self.group}"
+        successor = f" to {self.master}" if self.master else ""
+        return f"{self.former_master} gave up {self.group}{successor}"
 
 
 class _Record(NamedTuple):
@@ -78,20 +93,18 @@ def last_failover(group: str, logs: Mapping[str, Iterable[str]]) -> Failover | N
     ``logs`` maps the name of each member to the lines of its log.
     """
     records = [record for member, lines in logs.items() for record in _parse(group, member, lines)]
-    takeovers = [
-        record for record in records if _is_takeover(record) and not _lost_race(record, records)
-    ]
-    if not takeovers:
+    records.sort(key=lambda record: record.time)
+    move = _last_move(records)
+    if move is None:
         return None
-    takeover = max(takeovers, key=lambda record: record.time)
-    events = list(_detection_events(takeover))
+    events = list(_detection_events(move))
     earliest_s = min((event.after_s for event in events), default=0.0) - _BEFORE_S
     # The records around the takeover become events. Earlier records only show in which state each
     # member was when the timeline begins.
     states = dict.fromkeys(logs, "")
     for time, member, fields in records:
         state = str(fields.get("to", "")) if fields["event"] == "transition" else ""
-        after_s = time - takeover.time
+        after_s = time - move.time
         if after_s < earliest_s:
             states[member] = state or states[member]
         elif after_s <= _AFTER_S:
@@ -99,47 +112,73 @@ def last_failover(group: str, logs: Mapping[str, Iterable[str]]) -> Failover | N
             events.append(TimelineEvent(after_s, member, text, state))
     events.sort(key=lambda event: event.after_s)
     # The message has the form "BACKUP -> MASTER: reason". The reason is used only for display.
-    reason = str(takeover.fields.get("msg", "")).partition(": ")[2]
-    began = datetime.fromtimestamp(takeover.time, UTC)
-    return Failover(group, began, takeover.member, reason, tuple(events), states)
+    reason = str(move.fields.get("msg", "")).partition(": ")[2]
+    began = datetime.fromtimestamp(move.time, UTC)
+    if _is_takeover(move):
+        return Failover(group, began, move.member, reason, tuple(events), states)
+    successor = str(move.fields.get("master") or "")
+    return Failover(group, began, successor, reason, tuple(events), states, move.member)
 
 
 def groups_in(lines: Iterable[str]) -> set[str]:
     """Return the names of the groups that appear in a log."""
-    groups = set()
-    for line in lines:
-        _, brace, rest = line.partition("{")
-        with contextlib.suppress(KeyError, ValueError, RecursionError):
-            groups.add(str(json.loads(brace + rest)["group"]))
-    return groups
+    return {str(fields["group"]) for fields in map(_fields, lines) if "group" in fields}
+
+
+def _fields(line: str) -> dict[str, Any]:
+    """Return the fields of a line in either format of the log, or none for another line."""
+    prefix, brace, rest = line.partition("{")  # A container runtime may have prefixed a timestamp.
+    fields: dict[str, Any] = {}
+    with contextlib.suppress(ValueError, RecursionError):
+        if start := _TEXT_START.search(prefix):
+            message, is_event, pairs = line[start.end() :].rpartition("  event=")
+            if is_event:
+                for name, value in _TEXT_FIELD.findall(f" event={pairs}"):
+                    fields[name] = float(value) if name.endswith("_s") else value
+                fields |= start.groupdict() | {"msg": message}
+        else:
+            fields = json.loads(brace + rest)
+    return fields
 
 
 def _parse(group: str, member: str, lines: Iterable[str]) -> Iterator[_Record]:
     """Yield the records about the group, and those that report a host as dead or back."""
-    for line in lines:
-        _, brace, rest = line.partition("{")  # A container runtime may have prefixed a timestamp.
+    for fields in map(_fields, lines):
         try:
-            fields = json.loads(brace + rest)
             event = fields["event"]
             if event == "host" or (fields["group"] == group and event in _EVENTS):
                 yield _Record(datetime.fromisoformat(fields["time"]).timestamp(), member, fields)
-        except (KeyError, TypeError, ValueError, RecursionError):
+        except (KeyError, TypeError, ValueError):
             continue
+
+
+def _last_move(records: Sequence[_Record]) -> _Record | None:
+    """Return the last takeover, or else the record with which its member stopped being master.
+
+    The second happens if the log of the successor is missing. After a power cut, that record is the
+    member's next start. ``records`` are in chronological order.
+    """
+    next_as_backup: dict[str, _Record] = {}
+    outranked_at: dict[str, float] = {}
+    for record in reversed(records):
+        has_lost_race = outranked_at.get(record.member, math.inf) - record.time <= _RACE_S
+        if _is_takeover(record) and not has_lost_race:
+            return next_as_backup.get(record.member) or record
+        if record.fields.get("to") in _WITHOUT_ADDRESSES:
+            next_as_backup[record.member] = record
+        if record.fields.get("reason") == "better-master":
+            outranked_at[record.member] = record.time
+    return next((record for record in reversed(records) if _is_step_down(record)), None)
+
+
+def _is_step_down(record: _Record) -> bool:
+    was_master = record.fields.get("from") in ("MASTER", "HANDOVER")
+    return was_master and record.fields.get("to") in _WITHOUT_ADDRESSES
 
 
 def _is_takeover(record: _Record) -> bool:
     transition = (record.fields.get("from"), record.fields.get("to"))
     return record.fields["event"] == "transition" and transition == ("BACKUP", "MASTER")
-
-
-def _lost_race(takeover: _Record, records: Iterable[_Record]) -> bool:
-    """Return whether the member stepped down at once, because a better one took over as well."""
-    return any(
-        record.member == takeover.member
-        and 0 <= record.time - takeover.time <= _RACE_S
-        and record.fields.get("reason") == "better-master"
-        for record in records
-    )
 
 
 def _detection_events(takeover: _Record) -> Iterator[TimelineEvent]:

@@ -72,7 +72,7 @@ def timeline_page(failover: Failover) -> str:
         takeover = ' class="takeover"' if event.after_s == 0 else ""
         rows.append(f"<tr{takeover}><td>{event.after_s * 1000:+.0f} ms</td>{''.join(cells)}</tr>")
     return _PAGE.format(
-        title=escape(f"{failover.master} took over {failover.group}"),
+        title=escape(failover.headline),
         began=f"{failover.began:%Y-%m-%d %H:%M:%S}.{failover.began.microsecond // 1000:03}",
         reason=escape(f", because {failover.reason}" if failover.reason else ""),
         members="".join(f"<th>{escape(member)}</th>" for member in members),

@@ -62,7 +62,7 @@ examples:
   carp-sidecar handover intranet          move the group intranet to the next host
   carp-sidecar demote '*' --exclude       before maintenance: leave every group
   carp-sidecar undemote '*'               after it
-  (umask 077; carp-sidecar key > /etc/kubecarp/key)
+  (umask 077; set -C; carp-sidecar key > /etc/kubecarp/key)
 
 `carp-sidecar COMMAND --help` says more about a command."""
 
@@ -149,8 +149,15 @@ def _add_local_commands(commands: _Commands) -> None:
         "there are problems, it prints all of them with their location, and the exit code is 2.\n"
         "If the systemd unit is installed, a file that the service cannot read is a problem\n"
         "too. Notes about doubtful addresses, old spellings and the like go to standard error,\n"
-        "and do not change the exit code.",
+        "and do not change the exit code.\n\n"
+        "With --try, the commands of the health checks really run, with all their effects, so\n"
+        "begin on a backup. Each runs in the sandbox of the systemd unit, and again without it\n"
+        "if it fails there. No hook runs, and no script in which a line may stop keepalived.\n"
+        "If a check fails or has such a line, the exit code is 1.",
         output=("table", "json"),
+    )
+    check.add_argument(
+        "--try", dest="tries", action="store_true", help="really run each health check once"
     )
     _add_config_argument(check)
     _add_command(
@@ -160,7 +167,7 @@ def _add_local_commands(commands: _Commands) -> None:
         "Prints a new random key for authentication mode Strict: 32 bytes as 64 hexadecimal\n"
         "digits. Every member of a group needs the same key, in a file that only its owner may\n"
         "read:\n\n"
-        "  (umask 077; carp-sidecar key > /etc/kubecarp/key)",
+        "  (umask 077; set -C; carp-sidecar key > /etc/kubecarp/key)",
     )
     _add_import(commands)
     completion = _add_command(
@@ -318,10 +325,17 @@ def _add_client_commands(commands: _Commands) -> None:
         "status",
         "show the groups, or one of them in detail",
         "Shows the state of all groups, or everything about one.\n"
-        "HEALTH is the number of health checks that pass. NOTE says what needs your attention.",
+        "HEALTH is the number of health checks that pass. SUCCESSOR is the backup that would\n"
+        "take over now, which only a master with a client list knows. NOTE says what needs your\n"
+        "attention, and the lines below the table explain it.",
         output=("table", "wide", "json", "name"),
     )
     status.add_argument("group", nargs="?", metavar="GROUP")
+    status.add_argument(
+        "--check",
+        action="store_true",
+        help="exit with 1 if there is a fault, such as a missing backup or a failed hook",
+    )
     _add_command(
         commands,
         "watch",
@@ -343,7 +357,7 @@ def _add_client_commands(commands: _Commands) -> None:
     handover.add_argument(
         "--to",
         metavar="PEER",
-        help="the member that should take over, by its address; default: the best one",
+        help="the member that should take over, by address or host name; default: the best one",
     )
     handover.add_argument(
         "--force",
@@ -440,8 +454,13 @@ def main(argv: Sequence[str] | None = None, guardian: "Connection | None" = None
     escape_unencodable(sys.stdout, sys.stderr)
     try:
         words = list(sys.argv[1:] if argv is None else argv)
+        if words[:1] == ["help"]:
+            words = [*words[1:2], "--help"]
         parser, commands = build_parser(*words[:1])
-        if words and words[0] not in commands:
+        if not words:
+            parser.print_help(sys.stderr)
+            parser.exit(_EXIT_USAGE)
+        if words[0] not in commands:
             _suggest_command(parser, words[0], commands)
         arguments, unknown = parser.parse_known_args(words)
         if unknown:
@@ -503,7 +522,9 @@ def _dispatch(
         case "check":
             from carp_sidecar.check.command import check
 
-            return check(_config_path(arguments), as_json=arguments.output == "json")
+            return check(
+                _config_path(arguments), as_json=arguments.output == "json", tries=arguments.tries
+            )
         case "version":
             sys.stdout.write(f"{_VERSION}\n")
             return 0

@@ -35,6 +35,7 @@ cp -a "%{kubecarp_files}/." %{buildroot}
 /usr/lib/kubecarp
 /usr/lib/systemd/system/carp-sidecar.service
 /usr/share/bash-completion/completions/carp-sidecar
+/usr/share/kubecarp
 /usr/share/zsh/site-functions/_carp-sidecar
 %doc /usr/share/doc/kubecarp
 %doc /usr/share/man/man5/sidecar.toml.5.gz

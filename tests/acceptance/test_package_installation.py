@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.needs("dpkg-deb", "rpmbuild"), pytest.mark.timeout(900
 COMMAND_S = 600
 START = f"""
 install -d /etc/kubecarp
-(umask 077; carp-sidecar key > /etc/kubecarp/key)
+(umask 077; set -C; carp-sidecar key > /etc/kubecarp/key)
 cat > /etc/kubecarp/sidecar.toml <<EOF
 [[group]]
 name = "web"

@@ -25,7 +25,7 @@ INSTALL_S = 120
 def paste(system, commands):
     """apt asks nothing, and the test copies the key itself, because the hosts have no SSH."""
     return system.run(
-        "bash", "-ec", f'apt() {{ command apt --yes "$@"; }}; scp() {{ :; }}; cd /\n{commands}', timeout_s=INSTALL_S
+        "bash", "-ec", f'apt() {{ command apt --yes "$@"; }}; ssh() {{ :; }}; cd /\n{commands}', timeout_s=INSTALL_S
     )
 
 

@@ -27,7 +27,7 @@ STOP_HAPROXY, START_HAPROXY = code_blocks(PAGE, "7. Stop HAProxy")
 
 SET_VIP = CHOOSE_ADDRESS.replace("192.0.2.10", VIP4)
 # The hosts reach no package mirror and have no SSH, so HAProxy is installed already and the test copies the key.
-WITHOUT_MIRROR_AND_SSH = 'apt() { [ "$1" = update ] || command apt --yes "$@"; }; scp() { :; }'
+WITHOUT_MIRROR_AND_SSH = 'apt() { [ "$1" = update ] || command apt --yes "$@"; }; ssh() { :; }'
 COMMAND_S = 120
 CHANGE_S = 30
 

@@ -25,6 +25,7 @@ def member(host, *, is_master):
         of("carp_address_conflicts_total", host): "0x60",
         of("carp_packets_rejected_total", host, reason="bad-digest"): "0x60",
         of("carp_transitions_total", host, reason="stalled"): "0x60",
+        of("carp_hook_failed", host): "0x60",
         check(host): "1x60",
     }
 
@@ -46,6 +47,7 @@ CASES = {
     "a master stalled": ({of("carp_transitions_total", "a", reason="stalled"): "0x8 1x60"}, {"HostTooSlow"}),
     "a refused reload": ({of("carp_config_problems", "a", group=""): "1x60"}, {"ConfigurationProblem"}),
     "a check fails on a backup": ({check("b"): "1 0x60"}, {"HealthCheckFailing"}),
+    "a hook has failed": ({of("carp_hook_failed", "a"): "0 1x60"}, {"HookFailed"}),
     "a server restarts": ({check("b"): "1x9 0x2"}, set()),
     "a check fails everywhere": ({check(host): "1 0x60" for host in "abc"}, EVERYWHERE),
     "each host fails another check": ({check(host, host): "0x60" for host in "abc"}, EVERYWHERE),

@@ -130,7 +130,7 @@ def test_the_import_reads_a_file_as_keepalived_does(lab: Lab) -> None:
     shown = re.compile(r"Virtual Router ID = (\d+)|Priority = (\d+)| (10\.78\S+) dev")
     theirs = [[vhid or priority or address for vhid, priority, address in shown.findall(text)] for text in _dumped(log)]
     toml, report = convert("keepalived.conf", ALL_GRAMMAR, host="east", read_files=lambda _: [])
-    assert not report.left
+    assert [keyword for _, keyword, _ in report.left] == ["label"]
     ours = [[str(group["vhid"]), str(group["priority"]), *group["addresses"]] for group in tomllib.loads(toml)["group"]]
     assert theirs == ours
     assert [vhid for vhid, *_ in ours] == ["1", "2", "3"]

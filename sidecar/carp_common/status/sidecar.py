@@ -12,6 +12,8 @@ InterfaceState = Literal["up", "down", "missing"]
 
 MASTER_WITHOUT_ADDRESS = "the master has no address of its own"
 """Why there is no client list in a VLAN without host addresses. That is a choice and no fault."""
+PRIMARY_CHECK = "primary"
+"""The name of a health check that is meant to pass on the master only."""
 
 
 class DemotionReason(TypedDict):
@@ -122,6 +124,22 @@ class ConfirmedClientList(TypedDict, total=False):
     reason: str
 
 
+class BackupFault(TypedDict):
+    """Why a failover would not work. It is not ``lasting`` while a reload may explain it."""
+
+    reason: str
+    message: str
+    lasting: bool
+
+
+class FailoverStatus(TypedDict):
+    """What a master knows of its backups. No ``successor`` means that none could take over."""
+
+    known: bool
+    successor: str | None
+    faults: list[BackupFault]
+
+
 class GroupStatus(TypedDict):
     """The entry of one group."""
 
@@ -167,6 +185,8 @@ class GroupStatus(TypedDict):
     side_effects: list[str]
     warnings: list[str]
     warning_codes: list[str]
+    failover: NotRequired[FailoverStatus]
+    hook_failure: NotRequired[str]
     client_list: NotRequired[ClientListStatus]
     confirmed_client_list: NotRequired[ConfirmedClientList]
     """The sidecar does not send this field. The agent adds it to its own copy."""
@@ -181,6 +201,7 @@ class ConfigStatus(TypedDict, total=False):
     problems: list[str]
     refused: Sequence[str]
     notices: list[str]
+    changes: list[str]
 
 
 class FenceTableStatus(TypedDict):

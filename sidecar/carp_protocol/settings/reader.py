@@ -568,7 +568,7 @@ def how_to_get_a_key(file: str = "FILE") -> str:
     """
     return (
         'copy the key of the other members; only if none has one, make one with "(umask 077; '
-        f'carp-sidecar key > {file})"'
+        f'set -C; carp-sidecar key > {file})"'
     )
 
 

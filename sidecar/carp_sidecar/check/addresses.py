@@ -62,6 +62,12 @@ def address_notes(groups: Sequence[GroupConfig], links: Links) -> Iterator[Probl
     for index, group in enumerate(groups):
         for field, message in _interface_notes(group, links, vhid_users):
             yield Problem(f"group[{index}].{field}", message)
+        if group.peers.addresses and set(map(str, interfaces)).issuperset(group.peers.addresses):
+            yield Problem(
+                f"group[{index}].peers",
+                "this host is its own only peer, so it would be a second master; "
+                "list the other hosts",
+            )
         setting = f"group[{index}].addresses"
         for address in group.addresses:
             if address in interfaces:

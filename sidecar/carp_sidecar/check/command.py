@@ -19,9 +19,10 @@ from carp_protocol.errors import ConfigError, Problem
 from carp_protocol.settings.config import SidecarConfig
 from carp_protocol.settings.notes import setting_notes
 from carp_sidecar.check.addresses import address_notes, read_links
-from carp_sidecar.check.programs import program_problems
+from carp_sidecar.check.programs import program_problems, script_notes
 from carp_sidecar.check.service import start_problems, unit_notes
 from carp_sidecar.check.unit import installed_unit
+from carp_sidecar.console.side_effects import side_effects_in_brief
 from carp_sidecar.console.views import check_table, expected_side_effects, never_by_default
 from carp_sidecar.daemon.config_file import DEFAULT_PATH, load
 from carp_sidecar.runtime.sandbox import SHIPPED, Sandbox, folder_around
@@ -29,18 +30,37 @@ from carp_sidecar.runtime.sandbox import SHIPPED, Sandbox, folder_around
 _EXIT_UNUSABLE = 2
 
 
-def check(path: str, *, as_json: bool) -> int:
-    """Print the groups that would run, or else all problems. Return the exit code."""
+def check(path: str, *, as_json: bool, tries: bool = False) -> int:
+    """Print the groups that would run, or else all problems. Return the exit code.
+
+    With ``tries``, this also runs the health checks.
+    """
     try:
         config = _load_and_check(path)
     except ConfigError as error:
         _show_problems(path, error.problems, as_json=as_json)
         return _EXIT_UNUSABLE
+    if tries:
+        return _try_and_show(config, as_json=as_json)
     if as_json:
         _show_json(config)
     else:
         _show_table(config)
     return 0
+
+
+def _try_and_show(config: SidecarConfig, *, as_json: bool) -> int:
+    from carp_sidecar.check.tries import describe, try_checks  # Only these need Linux.
+
+    if not as_json:
+        _show_table(config)
+    unit = installed_unit()
+    tried = try_checks(config.groups, unit)
+    if as_json:
+        _show_json(config, tried=[one._asdict() for one in tried])
+    else:
+        _print(["", *describe(tried, unit)])
+    return int(any(one.needs_attention for one in tried))
 
 
 def _load_and_check(path: str) -> SidecarConfig:
@@ -70,6 +90,7 @@ def _load_and_check(path: str) -> SidecarConfig:
         *setting_notes(config),
         *problems_at_start,
         *program_problems(config, sandbox),
+        *script_notes(config, sandbox),
     ]
     if unit:
         notes += unit_notes(config, unit)
@@ -108,7 +129,7 @@ def _show_problems(path: str, problems: Sequence[Problem], *, as_json: bool) -> 
     _print([*problems, f"{count} in {path}"])
 
 
-def _show_json(config: SidecarConfig) -> None:
+def _show_json(config: SidecarConfig, **more: object) -> None:
     names = [group.name for group in config.groups]
     side_effects = expected_side_effects(config.groups)
     _print_json(
@@ -117,6 +138,7 @@ def _show_json(config: SidecarConfig) -> None:
             "groups": names,
             "notices": _problems_as_json(config.notices),
             "side_effects": side_effects,
+            **more,
         }
     )
 
@@ -129,7 +151,7 @@ def _show_table(config: SidecarConfig) -> None:
     ]
     missing = [program for program in programs if not shutil.which(program)]
     _print(check_table(config.groups, interfaces, missing))
-    _print(f"Side effect: {effect}" for effect in expected_side_effects(config.groups))
+    _print(side_effects_in_brief(config.groups))
     _print(never_by_default([group.name for group in config.groups if group.is_never_by_default]))
     sys.stdout.flush()  # The notes must come last, even if both streams go to one pipe.
     sys.stderr.write(

@@ -17,6 +17,8 @@ from pathlib import Path
 from carp_protocol.errors import Problem
 from carp_protocol.settings.config import Exec, GroupConfig, SidecarConfig
 from carp_sidecar.check.access import access_problem, first_hidden_folder, first_inaccessible
+from carp_sidecar.check.keepalived_calls import keepalived_notes
+from carp_sidecar.check.script_files import read_scripts
 from carp_sidecar.runtime.sandbox import HOMES, Sandbox, folder_around, paths_in
 
 _SUGGESTED_FOLDER = "/usr/local/bin"
@@ -44,6 +46,19 @@ def program_problems(config: SidecarConfig, sandbox: Sandbox) -> Iterator[Proble
                 _check_arguments(arguments, sandbox)
             except _BadCommand as error:
                 yield Problem(f"group[{index}].{setting}", str(error))
+
+
+def script_notes(config: SidecarConfig, sandbox: Sandbox) -> Iterator[Problem]:
+    """Yield a note for each line of a script that relies on keepalived."""
+    seen = set()
+    for index, group in enumerate(config.groups):
+        for setting, command in commands(group):
+            if command in seen:
+                continue
+            seen.add(command)
+            lines = read_scripts(command, sandbox.search_path).lines
+            for note in keepalived_notes(lines, is_check=setting.startswith("health_checks")):
+                yield Problem(f"group[{index}].{setting}", note)
 
 
 def commands(group: GroupConfig) -> Iterator[tuple[str, tuple[str, ...]]]:

@@ -7,6 +7,7 @@ import asyncio
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
+from typing import NamedTuple
 
 from carp_sidecar.clients.connection import Channel
 from carp_sidecar.clients.stream import MAX_RECORDS, Kind, Message, encode
@@ -21,6 +22,8 @@ and one backup die together.
 """
 _OUT_OF_ELECTION = b"\xff"
 """The first byte of the rank of a member that never becomes master."""
+_HEALTHY = bytes(2)
+"""The first bytes of the rank of a member that can serve and is not demoted."""
 
 
 class _CopyState(Enum):
@@ -45,12 +48,29 @@ class Subscriber:
     """The task that sends the initial copy of the list."""
     held: set[bytes] = field(default_factory=set)
     """The connections of its ``HELD`` messages so far."""
+    changed_at: float = 0.0
+    """When it subscribed, changed its addresses, or stopped being healthy."""
+
+    def update(self, request: Message, now: float) -> None:
+        """Take the rank and the addresses from a repeated ``SUBSCRIBE``."""
+        if self.rank.startswith(_HEALTHY) or request.addresses != self.channel.addresses:
+            self.changed_at = now
+        self.rank = request.rank
+        self.channel.addresses = request.addresses
 
     def stop_sending(self, copy: _CopyState = _CopyState.NONE) -> None:
         """Stop sending the list to this backup, and set the state of its copy to ``copy``."""
         self.copy = copy
         if self.sending:
             self.sending.cancel()
+
+
+class Backups(NamedTuple):
+    """The subscribers of a group, for the status."""
+
+    connected: Sequence[Subscriber]
+    changed_at: float
+    """When the configuration was loaded, or the last subscriber left."""
 
 
 class Audience:

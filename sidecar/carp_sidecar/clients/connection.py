@@ -211,6 +211,8 @@ class Channel:
         self.key = key
         self.is_authenticated = False
         """Whether the other side has proved that it has the key."""
+        self.addresses: frozenset[bytes] = frozenset()
+        """On a master, the virtual IPs in the backup's last ``SUBSCRIBE``."""
         self.on_refusal: Callable[[], object] = lambda: None
         """Called after ``refuse`` has closed the channel."""
         self._vhid = vhid

@@ -215,7 +215,7 @@ class _MasterConnection:
         if not sealed:
             subscription.problem = (
                 f"{self._endpoint.address} refuses the group: "
-                "it has another key, or its reset_after is Never"
+                "it has another key or other addresses, or its reset_after is Never"
             )
             self._close_channel(subscription)
         elif message := subscription.channel.open_untrusted(sealed):

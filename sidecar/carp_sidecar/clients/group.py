@@ -18,7 +18,7 @@ from collections.abc import Callable, Collection, Sequence
 from carp_common.status.sidecar import RunningClientList
 from carp_protocol.election.hold import Turnout
 from carp_protocol.settings.config import GroupConfig
-from carp_sidecar.clients.audience import Subscriber
+from carp_sidecar.clients.audience import Backups, Subscriber
 from carp_sidecar.clients.backup import Backup
 from carp_sidecar.clients.connection import Channel
 from carp_sidecar.clients.former_master import SUCCESSOR_TIMEOUT_S, FormerMaster
@@ -61,6 +61,8 @@ class GroupClients:
     def configure(self, config: GroupConfig) -> None:
         """Use a new configuration of the group."""
         self.config = config
+        self._changed_at = self._member.now()
+        """When the configuration was loaded, or the last backup left."""
         self.addresses = frozenset(address.packed for address in config.addresses)
         self.keys = tuple(
             key
@@ -151,6 +153,10 @@ class GroupClients:
             "evicted": member.table.evicted,
         }
 
+    def backups(self) -> Backups:
+        """Return the backups that are connected to this member."""
+        return Backups(list(self._member.audience.subscribers.values()), self._changed_at)
+
     # ---- from other members ----------------------------------------------------------------------
 
     def from_master(self, message: Message) -> None:
@@ -161,6 +167,7 @@ class GroupClients:
     def subscribed(self, channel: Channel, peer: str, rank: bytes) -> None:
         """Add a backup that has opened a channel. ``peer`` is its address."""
         self._member.audience.add(channel, peer, rank)
+        self._member.audience.subscribers[channel].changed_at = self._member.now()
         self.review()
 
     def from_backup(self, channel: Channel, message: Message) -> None:
@@ -171,10 +178,12 @@ class GroupClients:
     def _from_backup(self, subscriber: Subscriber, message: Message) -> None:
         match message.kind:
             case Kind.SUBSCRIBE:
-                subscriber.rank = message.rank
+                subscriber.update(message, self._member.now())
                 self.review()
             case Kind.UNSUBSCRIBE:
                 self._member.audience.remove(subscriber.channel)
+                if not self._member.audience.subscribers:
+                    self._changed_at = self._member.now()
                 if isinstance(self._phase, Master):
                     self._member.audience.choose()
             case Kind.ASK:

@@ -184,6 +184,7 @@ class _Session:
                     and message.addresses & group.addresses
                 ):
                     channel.accept()
+                    channel.addresses = message.addresses
                     self.channels[header.channel] = channel, group
                     channel.on_refusal = partial(self.channels.pop, header.channel, None)
                     group.subscribed(channel, self._peer, message.rank)

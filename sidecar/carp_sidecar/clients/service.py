@@ -19,6 +19,7 @@ from carp_common.status.sidecar import ClientListStatus
 from carp_protocol.election.hold import Turnout
 from carp_protocol.settings.config import NEVER_BY_DEFAULT, GroupConfig
 from carp_sidecar.clients import sockets
+from carp_sidecar.clients.audience import Backups
 from carp_sidecar.clients.connection import load_cryptography
 from carp_sidecar.clients.follower import Endpoint, Follower, Subscription
 from carp_sidecar.clients.group import NO_PASSWORD, GroupClients, Role
@@ -184,6 +185,11 @@ class SilentClients:
         if status["reason"] in (NO_BACKUP, NO_MASTER, _NOT_STARTED):
             status["reason_code"] = Code.NO_PEER
         return status
+
+    def backups(self, name: str) -> Backups | None:
+        """Return the backups of a group that are connected, or None if none could connect."""
+        group = self._groups.get(name)
+        return group.backups() if group and not self._server.problem else None
 
     def _unprotected(self, group: GroupClients, evicted: int) -> list[str]:
         """Return what fails on this host even if the list is shared."""

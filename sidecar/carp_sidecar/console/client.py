@@ -6,7 +6,9 @@ takes the parsed command line and returns the exit code. ``views`` formats the o
 
 import contextlib
 import os
+import re
 import shutil
+import socket
 import sys
 import time
 from argparse import Namespace
@@ -30,6 +32,7 @@ from carp_protocol.errors import CarpError
 from carp_protocol.reason import Reason
 from carp_sidecar.console import views
 from carp_sidecar.console.demotion_effects import demotion_effects
+from carp_sidecar.console.notes import has_fault
 from carp_sidecar.console.tables import truncate
 
 _RESPONSE_TIMEOUT_S = 5.0
@@ -54,6 +57,7 @@ _REDRAW_S = 1.0
 _MAX_RESPONSE_BYTES = 64 * 1024 * 1024
 """The size limit for a response. It exceeds the largest possible status."""
 _SHOWN_CHANGES = 6
+_ADDRESS_OR_ID = re.compile(r"[\d.]+|.*:.*|[0-9a-f]{16}")
 
 
 class CommandFailed(CarpError):
@@ -139,23 +143,23 @@ def status(arguments: Namespace) -> int:
         _print(*views.group_detail(document, document["groups"][0]))
     else:
         _print_overview(document, wide=arguments.output == "wide")
-    return 0
+    return int(getattr(arguments, "check", False) and has_fault(document))
 
 
 def _print_overview(document: SidecarStatus, *, wide: bool) -> None:
     """Print the table of the groups, followed by the notes that concern the whole host."""
     paint = views.paint_status if _use_colour() else None
     _print_formatted(*views.status_table(document, wide=wide, paint=paint))
-    if others := views.vhids_of_others(document):
-        _print("", *others)
-    if missing := views.missing_client_lists(document):
-        _print("", *missing)
     if problems := document["config"]["problems"]:
         _print(
             "",
             "Not everything in the configuration file runs:",
             *(f"  {problem}" for problem in problems),
         )
+    if missing := views.missing_client_lists(document):
+        _print("", *missing)
+    if others := views.vhids_of_others(document):
+        _print("", *others)
     if notices := document["config"].get("notices"):
         _print(
             "",
@@ -215,9 +219,11 @@ def reload(arguments: Namespace) -> int:
     problems = response.get("problems", [])
     if not problems:
         if arguments.output != "json":
-            result_of(response)
+            changes = result_of(response).get("changes")
             groups = "1 group" if running == 1 else f"{running or 'no'} groups"
             _print(f"the configuration was read again: {groups} on this host")
+            if changes is not None:
+                _print(*(changes or ["nothing has changed"]))
         return 0 if response.get("ok") else 1
     if arguments.output != "json":
         _print(*map(str, problems), f"{response['error']}")
@@ -242,8 +248,9 @@ def _run_command(arguments: Namespace, request: ControlRequest, confirmation: st
 
 def handover(arguments: Namespace) -> int:
     """Hand a group over to another member, and wait until this host is no longer its master."""
+    successor = arguments.to and _member_address(arguments.to, arguments.socket, arguments.group)
     request = HandoverRequest(
-        command="handover", group=arguments.group, to=arguments.to, force=arguments.force or None
+        command="handover", group=arguments.group, to=successor, force=arguments.force or None
     )
     if arguments.no_wait or arguments.output == "json":
         return _run_command(arguments, request, "handover begun")
@@ -263,6 +270,25 @@ def handover(arguments: Namespace) -> int:
     is_still_master = any(group["state"] in {"MASTER", "HANDOVER"} for group in outcomes.values())
     _print(*(f"{name}: {_describe_handover(group)}" for name, group in outcomes.items()))
     return 1 if is_still_master else 0
+
+
+def _member_address(name: str, path: str, group: str) -> str:
+    """Return the address of the member with this host name.
+
+    Anything else is returned unchanged, so that the daemon can list the members that it knows.
+    """
+    if _ADDRESS_OR_ID.fullmatch(name):
+        return name
+    try:
+        addresses = [str(entry[4][0]) for entry in socket.getaddrinfo(name, None)]
+    except (OSError, ValueError):
+        return name
+    with Client(path) as client:
+        groups = _groups(client, group).values()
+    members = {peer["source"] for entry in groups for peer in entry["peers"]}
+    # A master may not have heard the member yet. Then only the address family can decide.
+    uses_ipv6 = all(":" in (entry["source"] or "") for entry in groups)
+    return max(addresses, key=lambda address: (address in members, (":" in address) == uses_ipv6))
 
 
 def _wait_until_settled(

@@ -169,6 +169,12 @@ _FAMILIES = (
     ),
     _Family(
         GaugeMetricFamily,
+        "carp_hook_failed",
+        "1 if the last call of the hook has failed. Absent for a group without a hook.",
+        lambda group: [((), bool(group["hook_failure"]))] if "hook_failure" in group else [],
+    ),
+    _Family(
+        GaugeMetricFamily,
         "carp_client_list_state",
         "1 for the state of the list of TCP clients. "
         "Shared on a master and Copied on a backup mean that a backup has it.",

@@ -42,3 +42,13 @@ def side_effects(
             "so kubecarp makes it answer ARP only for its own addresses "
             "(arp_ignore 1, arp_announce 2)"
         )
+
+
+def side_effects_in_brief(groups: Sequence[GroupConfig]) -> Iterator[str]:
+    """Yield one line for the side effects of all groups, if they have any."""
+    names = [group.interface or "the interface" for group in groups if group.has_virtual_mac]
+    if names:
+        yield (
+            f"Side effect: with a virtual MAC, {', '.join(dict.fromkeys(names))} "
+            "can have no ipvlan, and clients arrive on a device carp*; -o json has more"
+        )

@@ -52,12 +52,7 @@ def timeline(arguments: Namespace) -> int:
 
 def _explain_no_failover(group: str, where: str, logged_groups: set[str]) -> str:
     """Return the error message for logs that contain no failover of the group."""
-    if not logged_groups:
-        return (
-            f"no failover of group {group} in {where}; "
-            'with log_format = "text", the log cannot be read'
-        )
-    if group not in logged_groups:
+    if logged_groups and group not in logged_groups:
         return (
             f"there is no group {group} in {where}; "
             f"the groups there are {', '.join(sorted(logged_groups))}"
@@ -73,7 +68,7 @@ def _lines(failover: Failover) -> list[str]:
     began = (
         f"{failover.began.astimezone():%Y-%m-%d %H:%M:%S}.{failover.began.microsecond // 1000:03}"
     )
-    title = f"{printable(failover.master)} took over {printable(failover.group)} at {began}"
+    title = f"{printable(failover.headline)} at {began}"
     return [title, "", *format_table(("     TIME", "MEMBER", "EVENT"), rows)]
 
 

@@ -20,22 +20,16 @@ from carp_common.status.sidecar import (
     VhidInUse,
 )
 from carp_protocol.settings.config import NEVER_BY_DEFAULT, GroupConfig, MacAddress
+from carp_sidecar.console.notes import Level, Note, notes_of
 from carp_sidecar.console.side_effects import side_effects
 from carp_sidecar.console.tables import format_duration, format_interval, format_table
 from carp_sidecar.runtime.event_text import describe_change, describe_reason
 from carp_sidecar.runtime.old_names import current_fence_name
 
-_HEADERS = ("GROUP", "VHID", "INTERFACE", "ADDRESSES", "STATE", "SINCE", "MASTER", "HEALTH", "NOTE")
-_WIDE_HEADERS = (
-    *_HEADERS[:-1],
-    "PRIORITY",
-    "MODE",
-    "INTERVAL",
-    "MAC",
-    "PEERS",
-    "TRANSITIONS",
-    "NOTE",
-)
+_HEADERS = ("GROUP", "VHID", "INTERFACE", "ADDRESSES", "STATE", "SINCE", "MASTER", "HEALTH")
+_WIDE_HEADERS = (*_HEADERS, "PRIORITY", "MODE", "INTERVAL", "MAC", "PEERS", "TRANSITIONS")
+_SHOWN_NOTES = 2
+_SHOWN_GROUPS = 3
 _STATE_COLOURS = {
     "MASTER": "\x1b[32m",
     "BACKUP": "\x1b[36m",
@@ -66,7 +60,7 @@ def _has_failing_checks(health: str) -> bool:
 def status_table(
     status: SidecarStatus, *, wide: bool = False, paint: Callable[[str, str], str] | None = None
 ) -> list[str]:
-    """Return the table of ``carp-sidecar status``, with one row per group."""
+    """Return the table of ``carp-sidecar status``, and the lines that explain its notes."""
     rows = []
     for group in status["groups"]:
         row = [
@@ -88,12 +82,44 @@ def status_table(
                 len(group["peers"]),
                 group["transitions"],
             ]
-        provisional = _provisional(group) if group["state"] == "MASTER" else []
-        row.append("; ".join(filter(None, [*provisional, *_notes(group)])))
+        row += [_successor(group), "; ".join(_summaries(group))]
         rows.append(["" if cell is None else cell for cell in row])
     if not rows:
         return ["no groups are configured"]
-    return format_table(_WIDE_HEADERS if wide else _HEADERS, rows, paint=paint)
+    headers = (*(_WIDE_HEADERS if wide else _HEADERS), "SUCCESSOR", "NOTE")
+    table = format_table(headers, rows, paint=paint)
+    explanations = list(_explanations(status["groups"]))
+    return [*table, "", *explanations] if explanations else table
+
+
+def _successor(group: GroupStatus) -> str:
+    failover = group.get("failover")
+    if not failover or not failover["known"]:
+        return "unknown"
+    return failover["successor"] or "none"
+
+
+def _summaries(group: GroupStatus) -> list[str]:
+    """Return the most urgent notes, in a few words each."""
+    summaries = list(dict.fromkeys(note.summary for note in notes_of(group)))
+    if group["state"] == "MASTER":
+        summaries += _provisional(group)
+    return summaries[:_SHOWN_NOTES]
+
+
+def _explanations(groups: Sequence[GroupStatus]) -> Iterator[str]:
+    """Yield a line for each note that the table does not show in full, the faults first."""
+    names: dict[Note, list[str]] = {}
+    for group in groups:
+        shown = _summaries(group)
+        for note in notes_of(group):
+            if note.level is Level.FAULT or note.message not in shown:
+                names.setdefault(note, []).append(group["name"])
+    for note in sorted(names, key=lambda note: note.level):
+        subject = ", ".join(names[note][:_SHOWN_GROUPS])
+        if others := names[note][_SHOWN_GROUPS:]:
+            subject += f" and {len(others)} more"
+        yield printable(f"{subject}: {note.message}")
 
 
 def vhid_list(users: Sequence[VhidInUse]) -> str:
@@ -182,39 +208,6 @@ def _health(group: GroupStatus) -> str:
     return f"{sum(check['passing'] is True for check in checks)}/{len(checks)}" if checks else ""
 
 
-def _notes(group: GroupStatus) -> list[str]:
-    """Return short notes about what is unusual in a group, followed by the daemon's warnings."""
-    notes = []
-    if group["interface_state"] == "down":
-        notes.append("interface is down")
-    if group["masters_seen"] > 1:
-        notes.append(f"{group['masters_seen']} masters (split brain)")
-    if sighting := group.get("wrong_key"):
-        # The signature of a Compatible advert covers the addresses too, so a receiver cannot tell
-        # whether the key or the addresses differ.
-        other = "another key" if group["mode"] == "Strict" else "another key or other addresses"
-        notes.append(f"{sighting['host']} sends adverts with {other}")
-    if sighting := group.get("other_owner"):
-        # If some host sends adverts with a wrong key, it is probably also the host that has the
-        # address, so we omit "without sending adverts". We cannot be sure, because we know the
-        # owner of the address only by its MAC, and the sender only by its IP.
-        silently = "" if group.get("wrong_key") else ", without sending adverts"
-        notes.append(f"{sighting['host']} has an address of the group, too{silently}")
-    demotion = group["demotion"]
-    names = ", ".join(reason["name"] for reason in demotion["reasons"])
-    reasons = f" ({names})" if names else ""
-    if demotion["excluded"]:
-        notes.append(f"out of the election{reasons}")
-    elif demotion["total"]:
-        notes.append(f"demoted by {demotion['total']}{reasons}")
-    if flapping_s := group.get("flapping_s"):
-        remaining = format_duration(flapping_s)
-        notes.append(f"the master has returned twice, so a failover is slow for {remaining}")
-    if why := group.get("preemption_suspended"):
-        notes.append(f"preemption is suspended because {why}")
-    return notes + list(group["warnings"])
-
-
 def _provisional(group: GroupStatus) -> list[str]:
     """Return notes if the master is still provisional, or holds its resets.
 
@@ -241,6 +234,7 @@ def group_detail(status: SidecarStatus, group: GroupStatus) -> list[str]:
         ),
         ("Reason", describe_reason(group["reason"])),
         ("Master", _master_detail(group, status["node"])),
+        ("Successor", _successor(group)),
         (
             "Priority",
             f"{group['priority']} (advskew {group['advskew']}), preemption {_preemption(group)}",
@@ -278,7 +272,7 @@ def group_detail(status: SidecarStatus, group: GroupStatus) -> list[str]:
         [_peer_row(peer) for peer in group["peers"]],
     )
     lines += [f"Side effect: {printable(effect)}" for effect in group.get("side_effects", ())]
-    lines += [f"Warning: {printable(note)}" for note in _notes(group)]
+    lines += [f"Warning: {printable(note.message)}" for note in notes_of(group)]
     return lines
 
 

@@ -8,6 +8,7 @@ import asyncio
 import struct
 from collections.abc import Collection
 from ipaddress import ip_address
+from typing import NamedTuple
 
 from carp_protocol.effects import Reason
 from carp_protocol.election.ownership import AddressState
@@ -24,6 +25,30 @@ _RANK = struct.Struct("!BBBQ")
 """The sort key of a backup: its ability to serve, its total penalty, its advskew and its ID."""
 _NEVER_MASTER = 255
 _HIGHEST_ID = 2**64 - 1
+
+
+class BackupRank(NamedTuple):
+    """The fields of the sort key that a backup sends to its master."""
+
+    level: int
+    demotion: int
+    advskew: int
+    sender_id: int
+
+    @classmethod
+    def unpack(cls, rank: bytes) -> "BackupRank":
+        """Return the fields of a sort key."""
+        return cls(*_RANK.unpack(rank))
+
+    @property
+    def is_out(self) -> bool:
+        """Whether the backup takes no part in the election."""
+        return self.level == _NEVER_MASTER
+
+    @property
+    def has_priority_0(self) -> bool:
+        """Whether the backup's configuration says that it never becomes master."""
+        return self.advskew == _NEVER_MASTER
 
 
 def role_of(runner: GroupRunner | None, snapshot: Links) -> Role:

@@ -51,6 +51,7 @@ from carp_sidecar.console.endpoints import Endpoints
 from carp_sidecar.daemon.client_roles import missing_addresses, role_of
 from carp_sidecar.daemon.commands import Commands
 from carp_sidecar.daemon.departure import Departure
+from carp_sidecar.daemon.failover_status import failover_status, update_peers
 from carp_sidecar.daemon.group_index import GroupIndex
 from carp_sidecar.daemon.hook_calls import HookCalls
 from carp_sidecar.daemon.host_changes import HostChanges
@@ -485,6 +486,13 @@ class Daemon:
     def _group_status(self, runner: GroupRunner, now: float) -> GroupStatus:
         entry = group_status(runner, self._netlink.snapshot, now, self._reloader.problems)
         entry["client_list"] = self._clients.status(runner.config)
+        if runner.config.hook:
+            entry["hook_failure"] = self._hooks.failure(runner.config)
+        if not self._has_agent:  # The operator knows all members, and may run hundreds of groups.
+            backups = self._clients.backups(runner.config.name)
+            entry["failover"] = failover_status(entry, runner.config, backups, now)
+            if backups:
+                update_peers(entry, backups)
         return entry
 
     async def catch_up(self, timeout_s: float) -> bool:

@@ -119,6 +119,10 @@ class HookCalls:
             }
             self._programs.fire(runner.config.hook, event)
 
+    def failure(self, group: GroupConfig) -> str:
+        """Return why the last call of the group's hook has failed, or "" if it has not."""
+        return self._programs.failure(group.name, group.hook)
+
     async def wait_briefly(self) -> None:
         """Give quick programs time to finish while the daemon still answers requests."""
         await self._programs.wait(_BRIEF_WAIT_S)

@@ -12,6 +12,7 @@ from carp_common.status.sidecar import ConfigStatus
 from carp_protocol.errors import ConfigError
 from carp_protocol.settings.agent import AgentConfigResult
 from carp_protocol.settings.config import SidecarConfig
+from carp_sidecar.daemon.config_changes import config_changes
 from carp_sidecar.daemon.config_file import load, load_from_agent
 from carp_sidecar.daemon.group_index import GroupIndex
 from carp_sidecar.runtime.logs import iso_time
@@ -48,6 +49,8 @@ class Reloader:
         self.problems = list(problems)
         self._refused: tuple[str, ...] = ()
         """The names of the groups in the agent's configuration that could not be applied."""
+        self._changes: list[str] | None = None
+        """What the last reload has changed. Nobody would read that of the agent's reloads."""
         self._loaded = iso_time()
         self._generation = config.generation
         """The version number of the last configuration that has been applied to all groups."""
@@ -85,7 +88,7 @@ class Reloader:
 
     def status(self) -> ConfigStatus:
         """Return ``config`` of the status document."""
-        return {
+        status: ConfigStatus = {
             "path": self._path,
             "generation": self._generation,
             "loaded": self._loaded,
@@ -93,6 +96,9 @@ class Reloader:
             "refused": self._refused,
             "notices": [str(notice) for notice in self.config.notices],
         }
+        if self._changes is not None:
+            status["changes"] = self._changes
+        return status
 
     def log_notices(self) -> None:
         """Log the warnings about the running configuration."""
@@ -128,6 +134,10 @@ class Reloader:
             self._thread, in_slices, self._loop, GroupIndex, loaded.config.groups
         )
         old = self.config
+        if not self._has_agent:
+            self._changes = await self._loop.run_in_executor(
+                self._thread, in_slices, self._loop, config_changes, old, loaded.config
+            )
         self.config = loaded.config
         await self._apply(old, index)
         self.log_notices()

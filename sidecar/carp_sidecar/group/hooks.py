@@ -61,6 +61,8 @@ class HookRunner:
         self._pending: dict[str, deque[_Job]] = {}
         self._workers: dict[str, asyncio.Task[None]] = {}
         self._concurrency = asyncio.Semaphore(_MAX_CONCURRENT)
+        self._failures: dict[str, tuple[tuple[str, ...], str]] = {}
+        """By group, the hook whose last call has failed, and a message."""
 
     def fire(
         self,
@@ -100,6 +102,11 @@ class HookRunner:
         if group not in self._workers:
             self._workers[group] = asyncio.create_task(self._work(group), name=f"hooks of {group}")
 
+    def failure(self, group: str, hook: tuple[str, ...]) -> str:
+        """Return why the group's last call has failed, unless that was a call of another hook."""
+        failed_hook, message = self._failures.get(group, ((), ""))
+        return message if failed_hook == hook else ""
+
     async def wait(self, timeout_s: float) -> bool:
         """Wait until all running and queued hooks have exited. Return False after a timeout."""
         if self._workers:
@@ -131,6 +138,11 @@ class HookRunner:
                 _log_outcome(hook, change, outcome)
                 if done:
                     done(not outcome.problem)
+                elif outcome.problem:
+                    message = f"the hook for {change.get('to')} failed: {outcome.failure}"
+                    self._failures[group] = hook, message
+                else:
+                    self._failures.pop(group, None)
         finally:
             del self._pending[group], self._workers[group]
 

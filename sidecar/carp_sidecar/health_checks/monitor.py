@@ -373,6 +373,12 @@ def _report_crash(task: asyncio.Task[None]) -> None:
         _log.error("%s stopped because of an internal error: %r", task.get_name(), error)
 
 
+async def run_once(check: HealthCheck, links: Links) -> tuple[bool, str]:
+    """Run a check once. Return whether it has passed, and a message that says why."""
+    attempt = await _attempt(check, links)
+    return attempt.passed, attempt.message
+
+
 async def _attempt(check: HealthCheck, links: Links) -> _Attempt:
     """Run a check once, within its timeout. Every error becomes a failed attempt."""
     try:
@@ -433,10 +439,7 @@ def _link_up(links: Links, name: str) -> tuple[bool, str]:
 async def _exec(command: Sequence[str], timeout_s: float) -> str:
     outcome = await run_program(command, timeout_s=timeout_s)
     if outcome.problem:
-        raise CheckFailed(
-            f"{outcome.problem}: {outcome.last_line}" if outcome.last_line else outcome.problem,
-            timed_out=outcome.timed_out,
-        )
+        raise CheckFailed(outcome.failure, timed_out=outcome.timed_out)
     return outcome.last_line or "exit code 0"
 
 

@@ -64,6 +64,12 @@ class Sandbox:
 
 SHIPPED = Sandbox((*HOMES, *TEMPORARY), SYSTEM, obeys_permissions=True)
 """The restrictions of examples/systemd/carp-sidecar.service."""
+_DROP_IN = "/usr/share/kubecarp/unrestricted.conf"
+LIFT_SANDBOX = (
+    f"  install -Dm644 -t /etc/systemd/system/carp-sidecar.service.d {_DROP_IN}",
+    "  systemctl daemon-reload && systemctl try-restart carp-sidecar",
+)
+"""The commands that give scripts all rights of root, indented for a message."""
 
 
 def read_sandbox(properties: Mapping[str, str]) -> Sandbox:

@@ -5,7 +5,9 @@ leaves no zombie process behind.
 """
 
 import asyncio
+import contextlib
 import os
+import select
 import signal
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
@@ -39,6 +41,8 @@ Python blocks until the kernel has loaded the executable, which takes forever if
 on a file server that is gone. So we start a shell, which then executes the program. That way only
 the child blocks.
 """
+_DISCARD_INPUT = ("/bin/sh", "-c", "exec 3<&0; cat <&3 &")
+"""Leaves a process that reads its input to the end. A shell gives a background job no stdin."""
 
 _stuck_processes: dict[tuple[str, ...], asyncio.subprocess.Process] = {}
 """Processes that were killed but have not exited, by their command."""
@@ -55,6 +59,13 @@ class Outcome:
     problem: str
     """A message that says why the program failed. It is empty after exit code 0."""
     timed_out: bool = False
+
+    @property
+    def failure(self) -> str:
+        """``problem`` with the last line of output. It is empty after exit code 0."""
+        if self.problem and self.last_line:
+            return f"{self.problem}: {self.last_line}"
+        return self.problem
 
 
 class _OutputTail:
@@ -79,19 +90,44 @@ class _OutputTail:
         del self._buffer[:-_TAIL_BYTES]
         return True
 
-    def close(self) -> str:
-        """Close the pipe and return the last line of output.
+    async def finish(self) -> None:
+        """Read the last output of the program, and discard what its background work writes later.
 
-        This reads only once more, because a background child of the program may write forever.
+        That work would die of SIGPIPE without a reader. The reader is a process of its own, so that
+        endless output costs the daemon no time, and the work survives a crash of the daemon.
         """
         self._read()
         self._loop.remove_reader(self._fd)
+        hangup = select.poll()
+        hangup.register(self._fd, select.POLLHUP)
+        if hangup.poll(0):
+            return
+        os.set_blocking(self._fd, True)
+        with contextlib.suppress(OSError):  # No process can be started.
+            shell = await asyncio.create_subprocess_exec(
+                *_DISCARD_INPUT,
+                stdin=self._fd,
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.DEVNULL,
+                cwd="/",
+                start_new_session=True,
+            )
+            await _exits_in_time(shell)
+
+    def close(self) -> str:
+        """Close the pipe and return the last line of output."""
+        self._loop.remove_reader(self._fd)
         os.close(self._fd)
-        lines = self._buffer.decode("utf-8", "replace").split("\n")
-        last = next((line.strip() for line in reversed(lines) if line.strip()), "")
-        return "".join(
-            character if character.isprintable() else " " for character in last[:_MESSAGE_LENGTH]
-        )
+        return last_line_of(bytes(self._buffer))
+
+
+def last_line_of(output: bytes) -> str:
+    """Return the last line of a program's output, truncated and without control characters."""
+    lines = output.decode("utf-8", "replace").split("\n")
+    last = next((line.strip() for line in reversed(lines) if line.strip()), "")
+    return "".join(
+        character if character.isprintable() else " " for character in last[:_MESSAGE_LENGTH]
+    )
 
 
 def _environment(extra: Mapping[str, str]) -> dict[str, str]:
@@ -108,9 +144,9 @@ async def run_program(
 ) -> Outcome:
     """Run ``argv`` and return how it ended. The arguments get no shell expansion.
 
-    After ``timeout_s``, or if the caller is cancelled, the whole process group is killed. Output is
-    read only until the program itself exits, so a process that it leaves in the background must
-    redirect its own output. ``on_start`` is called with the process ID.
+    After ``timeout_s``, or if the caller is cancelled, the whole process group is killed. What a
+    program leaves running when it exits continues, and its output is discarded.
+    ``on_start`` is called with the process ID.
     """
     command = tuple(argv)
     stuck = _stuck_processes.pop(command, None)
@@ -150,6 +186,7 @@ async def run_program(
         on_start(process.pid)
         async with timeout_while_running(timeout_s):
             await process.wait()
+        await tail.finish()
     except TimeoutError:
         timed_out = True
     finally:

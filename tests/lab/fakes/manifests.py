@@ -266,7 +266,7 @@ REFUSED_LATER = [
         _with(authentication={"secretRef": {"name": "mine"}}),
         (
             "Secret mine: a Strict key is 32 bytes, as 64 hex digits or base64; copy the key of the other members; "
-            'only if none has one, make one with "(umask 077; carp-sidecar key > FILE)"'
+            'only if none has one, make one with "(umask 077; set -C; carp-sidecar key > FILE)"'
         ),
         secrets={"mine": {"key": "secret"}},
     ),

@@ -3,11 +3,15 @@
 `netns/test_timeline.py` has the logs of real members.
 """
 
+import io
 import json
+import logging
+import time
 from typing import Any
 
 from carp_common.timeline import last_failover
 from carp_common.timeline_page import timeline_page
+from carp_sidecar.runtime import logs as daemon_logs
 
 
 def line(second: float, **fields: Any) -> str:
@@ -71,3 +75,36 @@ def test_a_page_shows_what_logs_contain_as_text() -> None:
     page = timeline_page(failover)
     assert "<script" not in page
     assert "&lt;b&gt; took over web" in page
+
+
+def test_the_log_of_the_former_master_alone_shows_the_last_move():
+    down = takeover(30, master="10.0.0.2", **{"from": "HANDOVER", "to": "BACKUP"})
+    rebooted = takeover(50, **{"from": "INIT", "to": "BACKUP"})
+    for log in ([takeover(1), down, rebooted], [down]):
+        failover = last_failover("web", {"a": log})
+        assert (failover.headline, failover.began.second) == ("a gave up web to 10.0.0.2", 30)
+    assert last_failover("web", {"a": [takeover(1), rebooted]}).headline == "a gave up web"
+    assert last_failover("web", {"a": [takeover(1), down], "b": [takeover(20)]}).headline == "b took over web"
+
+
+def test_a_log_in_the_text_format_has_the_same_timeline():
+    change = json.loads(takeover(1, reason="master-timed-out", predecessor="10.0.0.1", silent_s=0.25))
+    del change["msg"]
+    moments = []
+    level = logging.getLogger().level
+    for log_format in ("json", "text"):
+        stream = io.StringIO()
+        handler = daemon_logs.configure(log_format, "info", stream=stream)
+        daemon_logs.log_change(logging.getLogger("timeline"), change)
+        handler.close()
+        logging.getLogger().setLevel(level)
+        moments.append(last_failover("web", {"b": stream.getvalue().splitlines()}).moments)
+    assert len(moments[0]) == 2
+    assert moments[0] == moments[1]
+
+
+def test_many_takeovers_take_no_quadratic_time():
+    log = [takeover(number / 1000) for number in range(10_000)]
+    began = time.process_time()
+    assert last_failover("web", {"a": log}).began.second == 9
+    assert time.process_time() - began < 3

@@ -21,6 +21,7 @@ import pytest
 
 from carp_sidecar.cli import _DEFAULT_CONFIG, build_parser, main
 from carp_sidecar.console import client as client_module
+from carp_sidecar.console.side_effects import side_effects
 from carp_sidecar.daemon import config_file
 from unit.fake_daemon import FakeDaemon, group_status, transition
 from unit.sidecar.served_daemon import DEADLINE_S, MASTER, Served
@@ -93,6 +94,7 @@ def test_status_prints_the_table_of_groups(served: Served, run: Run) -> None:
         "SINCE",
         "MASTER",
         "HEALTH",
+        "SUCCESSOR",
         "NOTE",
     ]
     assert out.splitlines()[1].startswith("intranet")
@@ -364,12 +366,12 @@ def test_check_shows_what_would_run(config, capsys):
     assert columns[:7] == ["intranet", "1", "lo", "172.27.27.13", "255", "Strict", "200ms"]
     assert columns[7:] == ["auto", "Multicast", "-", "-"]
     assert main(["check", str(config), "-o", "json"]) == 0
-    side_effects = [line.removeprefix("Side effect: ") for line in lines[2:]]
+    assert [line.partition(":")[0] for line in lines[2:]] == ["Side effect"]
     assert json.loads(capsys.readouterr().out) == {
         "problems": [],
         "groups": ["intranet"],
         "notices": [],
-        "side_effects": side_effects,
+        "side_effects": list(side_effects(config_file.load(str(config)).groups[0], "lo")),
     }
 
 
@@ -573,3 +575,43 @@ def test_an_empty_journal_is_not_blamed_on_the_log_format(tmp_path, monkeypatch,
     monkeypatch.setenv("PATH", str(tmp_path))
     assert main(["timeline", "web"]) == 1
     assert "the journal has no lines of carp-sidecar" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    "argv, code, text", [([], 2, "examples:"), (["help"], 0, "examples:"), (["help", "check"], 0, "really run")]
+)
+def test_help_needs_no_dashes(capsys, argv, code, text):
+    with pytest.raises(SystemExit) as ended:
+        main(argv)
+    assert ended.value.code == code
+    assert text in "".join(capsys.readouterr())
+
+
+def test_a_fault_changes_the_exit_code_of_status_only_with_check(served, run):
+    assert run("status", "--check")[0] == 0
+    served.daemon.document["groups"][0]["hook_failure"] = "the hook for MASTER failed: exit code 1"
+    assert run("status")[0] == 0
+    assert run("status", "--check", "-o", "json")[0] == 1
+    code, out, _ = run("status", "--check")
+    assert (code, out.splitlines()[-1]) == (1, "intranet: the hook for MASTER failed: exit code 1")
+
+
+@pytest.mark.parametrize("changes, line", [([], "nothing has changed"), (["db: added"], "db: added")])
+def test_reload_prints_the_changes(served, run, changes, line):
+    served.daemon.document["config"]["changes"] = changes
+    assert run("reload")[1].splitlines()[1:] == [line]
+
+
+@pytest.mark.parametrize(
+    "name, known, sent", [("lb-2", [], "10.0.9.2"), ("lb-2", ["10.0.0.2"], "10.0.0.2"), ("typo", [], "typo")]
+)
+def test_handover_takes_a_host_name(served, run, monkeypatch, name, known, sent):
+    def resolve(host, _port):
+        if host != "lb-2":
+            raise OSError
+        return [(0, 0, 0, "", (address, 0)) for address in ("fd00::2", "10.0.9.2", "10.0.0.2")]
+
+    monkeypatch.setattr("socket.getaddrinfo", resolve)
+    master(served).update(source="10.0.0.1", peers=[{"source": source} for source in known])
+    assert run("handover", "intranet", "--no-wait", "--to", name)[0] == 0
+    assert served.daemon.calls == [("handover", "intranet", sent)]

@@ -91,7 +91,7 @@ def _show(screen: Screen, failover: Failover) -> None:
     began = (
         f"{failover.began.astimezone():%Y-%m-%d %H:%M:%S}.{failover.began.microsecond // 1000:03}"
     )
-    screen.say(f"{failover.master} took over {failover.group} at {began}")
+    screen.say(f"{failover.headline} at {began}")
     screen.write("\n")
     moments = (
         (f"{moment.after_s * 1000:+.0f} ms".rjust(9), moment.member, moment.text)

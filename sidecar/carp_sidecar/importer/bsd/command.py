@@ -12,6 +12,7 @@ from carp_sidecar.importer.bsd.formats import read_host
 from carp_sidecar.importer.bsd.host import Host, System, Vhid
 from carp_sidecar.importer.bsd.translation import translate
 from carp_sidecar.importer.output import (
+    SANDBOX_NOTE,
     tie_warning,
     write_configuration,
     write_report,
@@ -101,6 +102,8 @@ def import_bsd(texts: Mapping[str, str], arguments: Namespace) -> int:
     write_configuration(documents.text, arguments.output)
     if not arguments.kubernetes:
         notes += review(documents.text, Mode.COMPATIBLE)
+        if any(keyword in ("upscript", "downscript") for _, keyword, _ in host.left):
+            notes += SANDBOX_NOTE
     return write_report(host.left, notes)
 
 

@@ -1,5 +1,6 @@
 """Converts keepalived's ``vrrp_script`` and ``vrrp_track_process`` blocks to health checks."""
 
+import math
 from dataclasses import dataclass
 from typing import Any
 
@@ -75,12 +76,12 @@ def read_process(block: list[Statement], report: Report) -> Check | None:
                     pass  # The check passes with one process anyway.
                 case "delay" | "fork_delay" | "terminate_delay":
                     # keepalived waits this many seconds after the process starts or exits. Our
-                    # check runs once a second, so the delay becomes a threshold.
-                    threshold = max(1, round(values.number(statement.value, 0, _MAX_THRESHOLD)))
+                    # check runs once a second, so N + 1 failures in a row span N seconds.
+                    delay_s = values.number(statement.value, 0, _MAX_THRESHOLD)
                     if statement.keyword in ("delay", "fork_delay"):
-                        settings["success_threshold"] = threshold
+                        settings["success_threshold"] = max(1, round(delay_s))
                     if statement.keyword in ("delay", "terminate_delay"):
-                        settings["failure_threshold"] = threshold
+                        settings["failure_threshold"] = min(math.ceil(delay_s) + 1, _MAX_THRESHOLD)
                 case "weight":
                     # keepalived ignores a second weight of a process.
                     weight = weight or statement.words

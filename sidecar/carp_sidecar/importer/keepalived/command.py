@@ -11,6 +11,8 @@ from carp_common.output import printable
 from carp_common.user_files import read_text
 from carp_protocol.settings.config import Mode
 from carp_protocol.settings.user_text import odd_characters
+from carp_sidecar.check.keepalived_calls import keepalived_notes
+from carp_sidecar.check.script_files import read_scripts
 from carp_sidecar.importer.keepalived.expansion import (
     MAX_CHARACTERS,
     Line,
@@ -22,7 +24,12 @@ from carp_sidecar.importer.keepalived.groups import KEY_FILE
 from carp_sidecar.importer.keepalived.report import Report
 from carp_sidecar.importer.keepalived.statements import parse
 from carp_sidecar.importer.keepalived.translation import translate
-from carp_sidecar.importer.output import tie_warning, write_configuration, write_report
+from carp_sidecar.importer.output import (
+    SANDBOX_NOTE,
+    tie_warning,
+    write_configuration,
+    write_report,
+)
 from carp_sidecar.importer.review import review
 from carp_sidecar.importer.toml import write_groups
 
@@ -35,7 +42,7 @@ _SECOND_MASTER = (
 _HEADER = f"""\
 # Made from {{file}} by carp-sidecar import.
 # All hosts need the same key. Make it on one of them, and copy it to the others:
-#   (umask 077; carp-sidecar key > {KEY_FILE})
+#   (umask 077; set -C; carp-sidecar key > {KEY_FILE})
 
 """
 
@@ -106,7 +113,21 @@ def import_text(text: str, arguments: Namespace) -> int:
     if report.ignores_second_master:
         notes.append(_SECOND_MASTER)
     notes += review(toml, Mode.STRICT)
+    if report.commands:
+        notes += SANDBOX_NOTE
+    _review_scripts(report)
     return write_report(report.left, notes)
+
+
+def _review_scripts(report: Report) -> None:
+    """Warn about each line of a script that relies on keepalived, at its first use."""
+    warned = set()
+    for statement, words in report.commands:
+        lines = read_scripts(words).lines
+        for note in keepalived_notes(lines, is_check=statement.keyword == "script"):
+            if note not in warned:
+                warned.add(note)
+                report.leave(statement.line, statement.keyword, note)
 
 
 def _read_files(pattern: str) -> Iterator[tuple[str, str]]:

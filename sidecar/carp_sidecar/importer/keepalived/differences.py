@@ -8,7 +8,7 @@ import re
 
 _UNNEEDED = re.compile(
     r"""
-    router_id | lvs_id | debug | instance | umask | random_seed
+    router_id | lvs_id | debug | instance | random_seed
     | (vrrp_|vmac_)? (garp|gna|min_garp) (_\w+)? | vrrp_vmac_garp_intvl
     | (vrrp_)? (lower|higher)_prio \w* | vrrp_lower_priority \w*
     | (vrrp_)? (skip_check_adv_addr|check_unicast_src|notify_priority_changes)

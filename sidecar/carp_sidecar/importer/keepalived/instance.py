@@ -200,6 +200,11 @@ def _read_virtual_mac(instance: Instance, statement: Statement) -> None:
             "The virtual MAC of a group follows from its VHID, and its device has no options. "
             "Check what relies on the old ones"
         )
+    if statement.value:
+        raise ValueError(
+            "The sidecar names the device itself, beginning with carp. "
+            "Change scripts and firewall rules that use the old name"
+        )
 
 
 def _read_dont_track_primary(instance: Instance, _: Statement) -> None:
@@ -258,7 +263,12 @@ def _read_address(instance: Instance, entry: Statement) -> None:
             f"Choose another address for {address.interface}"
         )
     if "label" in address.options:
-        instance.report.ignore("label")
+        instance.report.leave(
+            entry.line,
+            "label",
+            "The address does not get this label. "
+            "If a program looks for the label, let it look for the address",
+        )
     unsupported = [
         option for option in address.options if not _is_harmless(instance, address, option)
     ]

@@ -29,6 +29,8 @@ class Report:
         """The priority of each instance that sets none. Other hosts may then have the same one."""
         self.ignores_second_master = False
         """Whether an instance has a script for a takeover, but none for after two masters."""
+        self.commands: list[tuple[Statement, list[str]]] = []
+        """Each statement whose program kubecarp will run, with the words of the command."""
 
     def leave(self, line: Line, keyword: str, why: str) -> None:
         """Warn about a statement that is not translated, or that has a surprising effect."""

@@ -90,6 +90,8 @@ def command(statement: Statement, report: Report) -> list[str]:
     # ``action`` replaces the usual tests that use signal 0, so only a signal that remains in the
     # check is a problem.
     effective_command = action(words) if statement.keyword == "script" else words
+    if statement.keyword != "script" or "exec" in effective_command:
+        report.commands.append((statement, words))
     if _SIGNAL.search(str(effective_command)):
         warn(
             "Under systemd, the sidecar cannot signal the processes of other users. "
@@ -159,12 +161,17 @@ def hook(commands: Mapping[str, Sequence[list[str]]]) -> list[str]:
 
     kubecarp passes the old state, the new state and the reason as ``$4``, ``$5`` and ``$6``.
     """
-    scripts = {
-        pattern: "\n    ".join(map(_shell_line, commands.get(event, ()))) or ":"
-        for event, pattern in _EVENTS.items()
-    }
+    scripts = {pattern: _shell_lines(commands.get(event, ())) for event, pattern in _EVENTS.items()}
     cases = "".join(f"  {pattern}) {script} ;;\n" for pattern, script in scripts.items())
     return ["/bin/sh", "-c", f"case $4-$5-$6 in\n{cases}esac", "hook"]
+
+
+def _shell_lines(commands: Sequence[list[str]]) -> str:
+    """Return the code that runs all commands, and fails if one of them has failed."""
+    lines = [_shell_line(words) for words in commands]
+    if len(lines) > 1:
+        lines = ["code=0", *(f"{line} || code=$?" for line in lines), "exit $code"]
+    return "\n    ".join(lines) or ":"
 
 
 def _shell_line(words: list[str]) -> str:

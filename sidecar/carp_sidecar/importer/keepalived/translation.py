@@ -79,6 +79,7 @@ def translate(statements: Sequence[Statement], report: Report) -> list[Group]:
         if not check.is_tracked:
             report.ignore(f"vrrp_script {name}")
     _report_firewall(global_entries, list(instances.values()), report)
+    _report_umask(global_entries, report)
 
     # A sync group changes what the tracks of its members mean, and may come after them in the file.
     # So tracks are applied only now.
@@ -122,9 +123,22 @@ def _read_global(entries: list[Statement], report: Report) -> list[Statement]:
                 scripts.check_user(entry.value)
             except ValueError as error:
                 report.leave(entry.line, entry.keyword, str(error))
-        else:
+        elif entry.keyword != "umask":
             report.unknown(entry)
     return list(defaults.values())
+
+
+def _report_umask(entries: list[Statement], report: Report) -> None:
+    """Warn of a umask if there are scripts, which inherit it."""
+    for entry in entries:
+        if entry.keyword == "umask" and report.commands:
+            message = (
+                "Only root can read the files that scripts create. "
+                "If others have to, write UMask= into a drop-in of carp-sidecar.service"
+            )
+            report.leave(entry.line, entry.keyword, message)
+        elif entry.keyword == "umask":
+            report.ignore(entry.keyword)
 
 
 def _report_firewall(entries: list[Statement], instances: list[Instance], report: Report) -> None:

@@ -106,7 +106,7 @@ def test_a_users_key_is_accepted_in_each_format(
             Reason.KEY_INVALID,
             (
                 "Secret mine: a Strict key is 32 bytes, as 64 hex digits or base64; copy the key of the other members; "
-                'only if none has one, make one with "(umask 077; carp-sidecar key > FILE)"'
+                'only if none has one, make one with "(umask 077; set -C; carp-sidecar key > FILE)"'
             ),
             id="no key at all",
         ),

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from carp_protocol.settings.config import Exec, GroupConfig, HealthCheck, SidecarConfig
+from carp_protocol.settings.config import Exec, GroupConfig, HealthCheck, Peers, SidecarConfig
 from carp_sidecar.check.addresses import address_notes, read_links
 from carp_sidecar.check.programs import program_problems
 from carp_sidecar.check.service import start_problems
@@ -432,6 +432,8 @@ def test_check_reads_the_addresses_of_this_host(config, capsys, monkeypatch):
         (group("fe80::1"), None),
         (group("10.77.0.1"), "this host has 10.77.0.1 already, on eth0"),
         (group("10.77.0.255"), "10.77.0.255 is the broadcast address of 10.77.0.0/24"),
+        (group(peers=Peers(addresses=("10.77.0.1",))), "this host is its own only peer"),
+        (group(peers=Peers(addresses=("10.77.0.1", "10.77.0.2"))), ""),
         (group(interface="eth9"), "interface eth9 does not exist yet"),
         (group(interface="vpn0"), "vpn0 is a tunnel"),
         (group("192.0.2.10"), "the group would wait for one"),

@@ -83,8 +83,8 @@ def test_control_characters_never_reach_the_terminal() -> None:
 
 def test_status_of_a_backup() -> None:
     assert status_table(status_document(group_status())) == [
-        "GROUP      VHID   INTERFACE   ADDRESSES      STATE    SINCE   MASTER        HEALTH   NOTE",
-        "intranet   1      vmx0        172.27.27.13   BACKUP   3m12s   172.27.27.2   -        -",
+        "GROUP      VHID   INTERFACE   ADDRESSES      STATE    SINCE   MASTER        HEALTH   SUCCESSOR   NOTE",
+        "intranet   1      vmx0        172.27.27.13   BACKUP   3m12s   172.27.27.2   -        unknown     -",
     ]
 
 
@@ -103,15 +103,22 @@ def test_notes_tell_what_a_person_should_look_at() -> None:
         health_checks=[{"name": "web", "passing": None, "message": "", "consecutive": 0}],
         warnings=["peers run another configuration"],
     )
-    line = status_table(status_document(group))[1]
-    for note in (
-        "interface is down",
-        "2 masters (split brain)",
-        "demoted by 128 (health/web)",
-        "peers run another configuration",
-        "0/1",
-    ):
-        assert note in line
+    _, row, _, *below = status_table(status_document(group))
+    assert row.endswith("0/1      unknown     2 masters (split brain); interface is down")
+    assert below == [
+        "intranet: 2 masters (split brain)",
+        "intranet: demoted by 128 (health/web)",
+        "intranet: peers run another configuration",
+    ]
+
+
+def test_faults_come_first_below_the_table_and_groups_share_a_line():
+    mac = "answers from the MAC of the interface, because " + "of a long story " * 10
+    groups = [group_status(name=name, warnings=[mac]) for name in "abcde"]
+    groups[-1]["wrong_key"] = {"host": "192.0.2.9", "since": ""}
+    *_, row, _, first, second = status_table(status_document(*groups))
+    assert row.endswith("   another key; MAC of the interface")
+    assert (first, second) == ("e: 192.0.2.9 sends adverts with another key", f"a, b, c and 2 more: {mac}")
 
 
 def test_wide_shows_more_and_every_address() -> None:
@@ -151,7 +158,7 @@ def test_a_provisional_master_and_suspended_preemption_are_shown() -> None:
     text = "\n".join(group_detail(status_document(group), group))
     assert "172.27.27.2 (advskew 0, last advert 100ms ago, provisional for another 3m20s)" in text
     assert "preemption suspended" in text
-    assert f"preemption is suspended because {why}" in status_table(status_document(group))[1]
+    assert f"preemption is suspended because {why}" in status_table(status_document(group))[-1]
     assert "provisional for another 3m20s" in status_table(status_document(group | {"state": "MASTER"}))[1]
 
 

@@ -4,6 +4,7 @@ import asyncio
 import json
 import logging
 import os
+import subprocess
 import sys
 import time
 from itertools import pairwise
@@ -170,3 +171,17 @@ async def test_a_group_without_a_hook_starts_no_program() -> None:
     runner.fire((), transition())
     assert asyncio.all_tasks() == before
     await runner.close(grace_s=0.0)
+
+
+async def test_background_work_writes_on_without_the_daemon_and_blocks_no_later_hook(tmp_path):
+    go, done = tmp_path / "go", tmp_path / "done"
+    os.mkfifo(go)
+    work = f"(timeout 60 cat {go}; head -c 20000000 /dev/zero && echo more >&2 && touch {done}) &"
+    runner = HookRunner()
+    runner.fire(("sh", "-c", work), transition())
+    runner.fire(recorder(tmp_path / "calls"), transition())
+    await runner.close(grace_s=DEADLINE_S)
+    assert recorded(tmp_path / "calls")
+    # This blocks the event loop, so the daemon cannot be what reads the output.
+    wait = f": > {go}; until [ -e {done} ]; do sleep 0.02; done"
+    subprocess.run(["sh", "-c", wait], timeout=DEADLINE_S, check=True)  # noqa: ASYNC221

@@ -102,7 +102,7 @@ def test_defaults_of_keepalived_are_written_out() -> None:
     [
         ("nopreempt", {"preemption": {"enabled": False}}),
         ("preempt_delay 300", {"preemption": {"enabled": True, "delay": "5m"}}),
-        ("use_vmac vrrp.51", {"mac_address": "Virtual"}),
+        ("use_vmac", {"mac_address": "Virtual"}),
         ("version 3\nadvert_int 0.25", {"advertisement_interval": "250ms"}),
         ("dont_track_primary", {"ignore_carrier": True}),
         ("strict_mode", {"host_ports": "Closed"}),
@@ -221,7 +221,7 @@ def test_addresses_on_other_interfaces_become_groups_that_fail_together() -> Non
     groups, left = translate(
         INSTANCE + more + INSTANCE.replace("web", "mail").replace("51", "52").replace("100", "101") + "}"
     )
-    assert not left
+    assert left == [(6, "label")]
     assert [(group["name"], group["vhid"], group["interface"]) for group in groups] == [
         ("web", 51, "eth0"), ("web-eth1", 53, "eth1"), ("web-eth2", 54, "eth2"), ("mail", 52, "eth0"),
     ]  # fmt: skip
@@ -239,7 +239,7 @@ def test_the_device_of_the_virtual_mac_is_not_an_interface_of_its_own(statement:
         f"virtual_routes {{ default via 10.77.0.9 dev {device} }}\n"
     )
     [group], left = translate(f"{INSTANCE}{more}{statement}\n}}")
-    assert not left
+    assert left == ([(7, "use_vmac")] if device == "vip" else []), "a script may rely on a chosen name"
     assert (group["interface"], group["addresses"]) == ("eth0", ["10.77.0.100/24", "10.77.0.101/24"])
     assert group["routes"] == ["default via 10.77.0.9"]
 
@@ -295,7 +295,7 @@ def test_a_server_keeps_its_checks():
         "name": "spooler",
         "period": "1s",
         "success_threshold": 2,
-        "failure_threshold": 4,
+        "failure_threshold": 5,
         "demotion": 45,
     }
 

@@ -1,0 +1,121 @@
+"""Finds what is unusual in the status of a group, and decides what fails ``status --check``.
+
+The status may come from a daemon of an earlier release, so newer fields are treated as optional.
+"""
+
+from collections.abc import Iterator
+from enum import IntEnum, auto
+from itertools import zip_longest
+from typing import NamedTuple
+
+from carp_common.status.codes import Code, code_of
+from carp_common.status.sidecar import PRIMARY_CHECK, GroupStatus, SidecarStatus
+from carp_common.times import format_duration
+
+_START_S = 10.0
+_ELECTION_INTERVALS = 4
+"""A group that has just started may have no master for ``_START_S`` and this many intervals."""
+_BACKUP_FAULTS = {
+    "NoBackup": "no backup",
+    "BackupFailing": "backup not ready",
+    "AddressesDiffer": "addresses differ",
+}
+_HARMLESS_WARNINGS: dict[str, str] = {
+    Code.CONFIGURED: "never master",
+    Code.INTERFACE_MAC: "MAC of the interface",
+    Code.RECOVERING: "recovering",
+}
+_SEE_BELOW = "see below"
+
+
+class Level(IntEnum):
+    """How urgent a note is. Only a ``FAULT`` fails ``status --check``."""
+
+    FAULT = auto()
+    WARNING = auto()
+    INFO = auto()
+
+
+class Note(NamedTuple):
+    """Something unusual, in a few words for the table and as a whole message."""
+
+    level: Level
+    summary: str
+    message: str
+
+
+def notes_of(group: GroupStatus) -> list[Note]:
+    """Return the notes about a group, the most urgent first."""
+    notes = [*_network(group), *_service(group), *_election(group), *_warnings(group)]
+    return sorted(notes, key=lambda note: note.level)
+
+
+def has_fault(status: SidecarStatus) -> bool:
+    """Return whether ``status --check`` fails."""
+    levels = (note.level for group in status["groups"] for note in notes_of(group))
+    return Level.FAULT in levels or bool(status["config"]["problems"])
+
+
+def _network(group: GroupStatus) -> Iterator[Note]:
+    has_started = group["since_s"] > _START_S + _ELECTION_INTERVALS * group["interval_s"]
+    if group["interface_state"] == "down":
+        # With ``ignore_carrier``, the group runs anyway.
+        level = Level.FAULT if group["state"] == "INIT" else Level.WARNING
+        yield Note(level, "interface is down", "interface is down")
+    elif not group["master"] and has_started:
+        yield Note(Level.FAULT, "no master", "this host hears no master, and is none itself")
+    if group["masters_seen"] > 1:
+        message = f"{group['masters_seen']} masters (split brain)"
+        yield Note(Level.FAULT, message, message)
+    if sighting := group.get("wrong_key"):
+        # The signature of a Compatible advert covers the addresses too, so a receiver cannot tell
+        # whether the key or the addresses differ.
+        other = "another key" if group["mode"] == "Strict" else "another key or other addresses"
+        yield Note(Level.FAULT, other, f"{sighting['host']} sends adverts with {other}")
+    if sighting := group.get("other_owner"):
+        # If some host sends adverts with a wrong key, it is probably also the host that has the
+        # address, so we omit "without sending adverts". We cannot be sure, because we know the
+        # owner of the address only by its MAC, and the sender only by its IP.
+        silently = "" if group.get("wrong_key") else ", without sending adverts"
+        message = f"{sighting['host']} has an address of the group, too{silently}"
+        yield Note(Level.FAULT, "address conflict", message)
+    if group.get("fitness") in ("unreachable", "limited"):
+        yield Note(Level.FAULT, "unreachable", "not all clients would reach this host")
+
+
+def _service(group: GroupStatus) -> Iterator[Note]:
+    if failure := group.get("hook_failure"):
+        yield Note(Level.FAULT, "hook failed", failure)
+    for check in group["health_checks"]:
+        is_replica = check["name"] == PRIMARY_CHECK and group["state"] != "MASTER"
+        if check["passing"] is False and not is_replica:
+            message = f"health check {check['name']} fails: {check['message']}"
+            yield Note(Level.FAULT, "check fails", message)
+    for fault in group["failover"]["faults"] if "failover" in group else ():
+        level = Level.FAULT if fault["lasting"] else Level.WARNING
+        yield Note(level, _BACKUP_FAULTS.get(fault["reason"], _SEE_BELOW), fault["message"])
+
+
+def _election(group: GroupStatus) -> Iterator[Note]:
+    demotion = group["demotion"]
+    if demotion["excluded"] or demotion["total"]:
+        state = "out of the election" if demotion["excluded"] else f"demoted by {demotion['total']}"
+        names = ", ".join(reason["name"] for reason in demotion["reasons"])
+        message = f"{state} ({names})" if names else state
+        yield Note(Level.WARNING, message, message)
+    if flapping_s := group.get("flapping_s"):
+        remaining = format_duration(flapping_s)
+        message = f"the master has returned twice, so a failover is slow for {remaining}"
+        yield Note(Level.INFO, "slow failover", message)
+    if why := group.get("preemption_suspended"):
+        yield Note(Level.INFO, "preemption is suspended", f"preemption is suspended because {why}")
+
+
+def _warnings(group: GroupStatus) -> Iterator[Note]:
+    messages = group["warnings"]
+    codes = group.get("warning_codes", [])[: len(messages)]
+    for message, code in zip_longest(messages, codes):
+        if summary := _HARMLESS_WARNINGS.get(code_of(message, code)):
+            yield Note(Level.INFO, summary, message)
+        else:
+            yield Note(Level.WARNING, _SEE_BELOW, message)

@@ -1,0 +1,113 @@
+"""The scripts that users bring along, under a real systemd with the shipped unit and its drop-in."""
+
+import json
+import sys
+import sysconfig
+
+import pytest
+
+from lab.documentation import code_blocks
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import KEY, VIP4
+from lab.hosts.systemd import NAME, UNIT, Systemd
+from lab.machines.debian_programs import unpacked
+
+pytestmark = pytest.mark.needs("netns", "machines", "systemd", "ping")
+
+(LIFT,) = code_blocks("docs/how-to/hosts.md", "Give scripts more rights")
+LIFT = LIFT.replace("/usr/share/kubecarp", str(UNIT.parent))
+GROUP = f'[[group]]\nname = "web"\nvhid = 9\naddresses = ["{VIP4}"]\nauthentication = {{ key_file = "key" }}\n'
+NGINX = "/usr/local/sbin/nginx -c /etc/kubecarp/nginx.conf"
+PING = "ping -c 2 -i 0.2 10.77.0.200"
+
+
+@pytest.fixture
+def shell(lab, tmp_path):
+    """Runs a command on a host with systemd, whose /etc/kubecarp is ``tmp_path``."""
+    (tmp_path / "key").touch(0o600)
+    (tmp_path / "key").write_text(KEY)
+    with Systemd.with_sources(lab["a"], tmp_path) as system:
+        yield lambda line: system.run("env", "PATH=/usr/local/sbin:/usr/sbin:/usr/bin", "sh", "-ec", line, timeout_s=90)
+
+
+def configure(folder, *commands, hook="true", timeout="10s"):
+    text = GROUP + f'advertisement_interval = "200ms"\nhook = {json.dumps(["sh", "-c", hook, "hook"])}\n'
+    for number, command in enumerate(commands):
+        text += f'[[group.health_checks]]\nname = "c{number}"\ntimeout = "{timeout}"\n'
+        text += f"exec.command = {json.dumps(['sh', '-c', command])}\n"
+    (folder / "sidecar.toml").write_text(text)
+
+
+def tried(shell):
+    return [one["result"] for one in json.loads(shell(f"{NAME} check --try -o json || true"))["tried"]]
+
+
+def wait_status(shell, text):
+    wait_until(lambda: text in shell(f"{NAME} status || true"), 60, f"the status has {text!r}", 0.3)
+
+
+def page(lab, port):
+    return lab.client.namespace.run("curl", "-sm2", "--noproxy", "*", f"http://{VIP4}:{port}/", check=False)
+
+
+@pytest.fixture
+def nginx(shell, tmp_path):
+    server = "server { listen 80; return 200 shop; }"
+    (tmp_path / "nginx.conf").write_text(f"user www-data; pid /run/nginx.pid; events {{}} http {{ {server} }}")
+    shell(f"mkdir /var/log/nginx /var/lib/nginx; cp {unpacked('nginx')}/usr/sbin/nginx /usr/local/sbin")
+
+
+@pytest.mark.slow
+def test_try_predicts_what_passes_in_the_service_and_the_drop_in_lifts_the_sandbox(shell, tmp_path):
+    configure(tmp_path, PING, "setpriv --reuid=65534 true", "false")
+    shell(f"systemctl start {NAME}")
+    wait_status(shell, " 1/3 ")
+    assert tried(shell) == ["Passed", "FailedInSandbox", "Failed"]
+    assert "kubecarp-try" not in shell("systemctl list-units --all; ls /run/systemd/system")
+    shell("test -S /run/kubecarp/control.sock")
+    shell(LIFT)
+    assert tried(shell) == ["Passed", "Passed", "Failed"]
+    wait_status(shell, " 2/3 ")
+
+
+@pytest.mark.acceptance
+def test_try_ends_a_command_at_its_timeout(shell, tmp_path):
+    configure(tmp_path, "sleep 300; true", timeout="500ms")
+    assert "also without the sandbox: killed after its `timeout` of 0.5 s" in shell(f"! {NAME} check --try")
+    shell("! pgrep -x sleep")
+
+
+@pytest.mark.acceptance
+@pytest.mark.usefixtures("nginx")
+def test_usual_commands_work_or_are_named_and_all_work_with_the_drop_in(shell, tmp_path):
+    root = unpacked("iputils-arping", "lsof", "net-tools", "psmisc")
+    libraries = ":".join(f"{root}/{folder}/{sysconfig.get_config_var('MULTIARCH')}" for folder in ("usr/lib", "lib"))
+    paths = f"export PATH=$PATH:{root}/usr/bin:{root}/bin LD_LIBRARY_PATH={libraries}; "
+    working = [PING, "ping -6 -c 1 fd77::200", "arping -c 1 -I eth0 10.77.0.200", "pidof nginx", "ps -C nginx"]
+    working += ["mkfifo /run/fifo$$", "nice true", "tar cf /run/saved.tar /run/nginx.pid"]
+    blocked = ["ss -lntp | grep nginx", "netstat -lntp | grep nginx", "lsof -nP -i :80", "fuser 80/tcp"]
+    blocked += ["pidof /usr/local/sbin/nginx", f"{NGINX} -t", "mknod /run/null$$ c 1 3"]
+    shell(f"{NGINX} >/dev/null 2>&1")
+    configure(tmp_path, *(paths + command for command in working + blocked))
+    assert tried(shell) == ["Passed"] * len(working) + ["FailedInSandbox"] * len(blocked)
+    shell(f"{LIFT}systemctl start {NAME}")
+    wait_status(shell, " 15/15 ")
+
+
+@pytest.mark.acceptance
+@pytest.mark.usefixtures("nginx")
+def test_a_hook_that_starts_nginx_is_reported_and_works_with_the_drop_in(lab, shell, tmp_path):
+    configure(tmp_path, hook=f'[ "$5" != MASTER ] || {NGINX}')
+    shell(f"systemctl start {NAME}")
+    wait_status(shell, "web: the hook for MASTER failed")
+    shell(LIFT)
+    wait_until(lambda: page(lab, 80) == "shop", 60, "nginx answers")
+
+
+@pytest.mark.acceptance
+def test_a_server_that_a_hook_leaves_in_the_background_survives_its_own_log(lab, shell, tmp_path):
+    server = 'import http.server as h, socketserver as s; s.TCPServer(("", 8080), h.SimpleHTTPRequestHandler)'
+    start = f"cd /run; printf shop >index.html; nohup {sys.executable} -c '{server}.serve_forever()' &"
+    configure(tmp_path, hook=f'[ "$5" = MASTER ] || exit 0; {start}')
+    shell(f"systemctl start {NAME}")
+    wait_until(lambda: [page(lab, 8080) for _ in range(10)] == ["shop"] * 10, 60, "ten requests are answered")
