@@ -116,7 +116,11 @@ def test_unit_keeps_two_capabilities_and_no_limit_of_the_processor() -> None:
 def test_unit_filters_the_system_calls_of_the_profile() -> None:
     profile = json.loads((ROOT / "charts/kubecarp/files/seccomp-sidecar.json").read_text())
     names = [name for rule in profile["syscalls"] for name in rule["names"]]
-    assert {name for line in unit()["SystemCallFilter"] for name in line.split()} == set(names)
+    *shared, for_scripts = unit()["SystemCallFilter"]
+    assert {name for line in shared for name in line.split()} == set(names)
+    assert for_scripts == (
+        "creat mknod mknodat setgid setpriority setregid setresgid setresuid setreuid setuid signalfd4"
+    )
     assert unit()["SystemCallErrorNumber"] == [errno.errorcode[profile["defaultErrnoRet"]]]
     families = {f"AF_{name}" for name in unit()["RestrictAddressFamilies"][0].replace("AF_", "").split()}
     assert {rule["comment"] for rule in profile["syscalls"] if rule["names"] == ["socket"]} == families
