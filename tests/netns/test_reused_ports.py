@@ -1,16 +1,15 @@
 """Closed connections and stray segments harm no other connection, with real detours and kernels."""
 
-import re
 import socket
 import time
 
 import pytest
 
-from carp_detour.forward.closed_rules import CLOSED_S, MAX_CONNECTIONS
+from carp_detour.forward.closed_rules import CLOSED_S, MAX_CLOSING
 from lab.hosts import reused_ports
 from lab.hosts.detour_nodes import ask
 from lab.hosts.fixed_master import scale, show, spread, wait_slots, with_fixed_master
-from lab.hosts.reused_ports import CLOSING_S, close, connect, fill_sets, has_overflowed
+from lab.hosts.reused_ports import CLOSING_S, close, connect
 from lab.hosts.sidecar import VIP4
 from lab.released import unpack
 from lab.traffic.awkward_clients import connect_through_nat, failures, send_stray_segments
@@ -31,8 +30,8 @@ def test_closed_entries_stay_and_capture_no_new_connection_and_stray_segments_re
     reused_ports.check_stray_segments(nodes)
     # These entries keep NAT from giving their ports to other clients, while the pod still remembers them.
     assert "TIME_WAIT" in lab["b"].namespace.run("conntrack", "-L")
-    # On kernels from before August 2023, the sets would fill up with deleted elements.
-    assert not re.search("delete @(closed|half-closed|closing)", nodes.rules("b"))
+    # On kernels from before August 2023, the set would fill up with deleted elements.
+    assert "delete @closing" not in nodes.rules("b")
 
 
 def test_stray_segments_reset_no_connection_without_spread(lab):
@@ -41,7 +40,7 @@ def test_stray_segments_reset_no_connection_without_spread(lab):
         connections = connect(nodes, 0)
         send_stray_segments(lab.client.namespace, connections)
         assert not failures(connections)
-        assert "half-closed" not in nodes.rules("a")
+        assert "ct label" not in nodes.rules("a")
 
 
 @pytest.mark.acceptance
@@ -101,24 +100,28 @@ def test_ports_can_be_reused_at_100_connections_a_second_for_each_node(lab, node
         if number % rate == 0:
             show(nodes)
     assert len(ports) / (time.monotonic() - began) > 0.98 * rate, "the machine is too busy for this rate"
+    assert nodes.rules("b").count("expires") < MAX_CLOSING, "kube-proxy reads every element in each sync"
     scale(nodes, "ac")
     time.sleep(CLOSING_S)
     reused = [nodes.enter_context(connect_through_nat(client, VIP4, port)) for port in ports[::100]]
     scale(nodes, "abc")
     assert not failures(reused)
-    assert not any(has_overflowed(nodes, name) for name in "abc")
 
 
 @pytest.mark.acceptance
-def test_the_sets_regain_their_room_and_cost_no_connection_when_they_are_full(nodes):
-    reused_ports.check_room_returns(nodes)
+def test_a_full_set_costs_no_connection_and_regains_its_room(nodes):
+    reused_ports.check_full_set(nodes)
 
 
 @pytest.mark.acceptance
-def test_full_sets_can_be_listed_quickly_and_loaded_again(lab, nodes, goal):
-    lab["b"].namespace.call(fill_sets, MAX_CONNECTIONS)
-    began = time.monotonic()
-    rules = nodes.rules("b")
-    goal("nft list ruleset", 1000 * (time.monotonic() - began), limit_ms=2000)
-    assert rules.count("expires") >= 4 * MAX_CONNECTIONS
-    lab["b"].namespace.run("nft", "--check", "-f", "-", stdin=f"flush ruleset\n{rules}")
+def test_the_tag_of_an_invalid_segment_keeps_its_checksum_valid(lab, nodes):
+    """Virtual links do not verify checksums, so no other test would notice."""
+    connections = [one for one in connect(nodes, 0) if one.family == socket.AF_INET and ask(one) == "b"]
+    with lab["c"].namespace.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(0x800)) as wire:
+        send_stray_segments(lab.client.namespace, connections)
+        wire.settimeout(5)
+        packets = (wire.recv(2000) for _ in range(100))
+        tagged = next(one for one in packets if one[9] == socket.IPPROTO_TCP and any(one[38:40]))
+    segment = tagged[20:]
+    pseudo_header = tagged[12:20] + bytes([0, socket.IPPROTO_TCP, 0, len(segment)])
+    assert int.from_bytes(pseudo_header + segment) % 0xFFFF == 0

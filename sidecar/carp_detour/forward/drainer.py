@@ -291,6 +291,8 @@ class _RingTable:
                     self._netfilter, [self._address_length]
                 )
             return
+        if ring.spread and not self.features.has_labels():
+            ring = ring._replace(spread=frozenset())  # Only reused ports need these rules.
         self._table.write(desired, ring_rules.build(ring, uplink, claimed, self.features.copier()))
         self.ring = ring
 

@@ -5,6 +5,7 @@ feature is therefore tested alone, in a table that the same transaction removes 
 message can then name exactly what is missing.
 """
 
+import errno
 import time
 from enum import Enum, auto
 
@@ -30,6 +31,8 @@ class Feature(Enum):
     """Looks up an address in the routing table."""
     HASH = auto()
     REJECT = auto()
+    LABELS = auto()
+    """Keeps flags in a conntrack entry."""
 
 
 class Features:
@@ -49,6 +52,10 @@ class Features:
         if self._has(Feature.TEE):
             return ip.Copier.TEE
         raise OSError("it cannot copy packets")
+
+    def has_labels(self) -> bool:
+        """Return whether rules can label conntrack entries. Raises OSError."""
+        return self._has(Feature.LABELS)
 
     def explain(self, error: OSError, *needed: Feature) -> str:
         """Return a message that says why the kernel has refused rules that need these features.
@@ -87,7 +94,10 @@ class Features:
                     *table.remove(),
                 ]
             )
-        except FileNotFoundError:
+        except OSError as error:
+            # Labels are only an option of an expression, so their absence has another code.
+            if error.errno != (errno.EOPNOTSUPP if feature is Feature.LABELS else errno.ENOENT):
+                raise
             self._missing_until[feature] = now + _RETEST_S
             return False
         self._available.add(feature)
@@ -103,6 +113,7 @@ class Features:
             Feature.HASH: ip.constant(any_gateway)
             + ip.hashed(self._address_length, modulus=2, seed=0),
             Feature.REJECT: ip.RESET,
+            Feature.LABELS: ip.has_label(0),
         }
         return samples[feature]
 
@@ -121,5 +132,6 @@ class Features:
             Feature.FIB: f"CONFIG_NFT_FIB_{version}",
             Feature.HASH: "CONFIG_NFT_HASH",
             Feature.REJECT: "CONFIG_NFT_REJECT",
+            Feature.LABELS: "CONFIG_NF_CONNTRACK_LABELS",
         }
         return options[feature]

@@ -6,10 +6,11 @@ import time
 
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netfilter import Netfilter
-from carp_detour.forward.closed_rules import CLOSED_S, MAX_CONNECTIONS
+from carp_detour.forward.closed_rules import MAX_CLOSING
 from carp_detour.forward.ring_rules import TABLES
 from lab.hosts.detour_nodes import ADDRESSES, ask
-from lab.hosts.fixed_master import scale, show
+from lab.hosts.fixed_master import scale
+from lab.hosts.namespace import wait_until
 from lab.traffic.awkward_clients import abort, connect_through_nat, failures, send_stray_segments
 
 CLOSING_S = 2.2
@@ -37,19 +38,13 @@ def close(connections):
         connection.close()
 
 
-def fill_sets(count, lasts_s=CLOSED_S):
-    """Add so many connections to the two large sets of each family, in the current namespace."""
+def fill_set(lasts_s):
+    """Fill the empty set of closing connections of each family, in the current namespace."""
     with contextlib.closing(Netfilter()) as netfilter:
         for size, table in TABLES.items():
-            keys = ((number.to_bytes(size) + bytes(4)) * 2 for number in range(count))
-            elements = [nft.element(key, lasts_ms=round(1000 * lasts_s)) for key in keys]
-            for name in ("closed", "half-closed"):
-                netfilter.commit(list(table.elements(name, elements)))
-
-
-def has_overflowed(nodes, name):
-    run = nodes.lab[name].namespace.run
-    return any("expires" in run("nft", f"list set {family} kubecarp-older overflowed") for family in ("ip", "ip6"))
+            keys = ((number.to_bytes(size) + bytes(4)) * 2 for number in range(MAX_CLOSING))
+            elements = [nft.element(key, lasts_ms=1000 * lasts_s) for key in keys]
+            netfilter.commit(list(table.elements("closing", elements)))
 
 
 def check_all_endings(nodes):
@@ -95,20 +90,18 @@ def check_stray_segments(nodes):
     assert not failed, failed
 
 
-def check_room_returns(nodes):
-    """Elements that rules have ended leave room for others, and full sets cost no connection."""
+def check_full_set(nodes):
+    """A full set keeps no connection from ending, and has room again soon afterwards."""
     scale(nodes, "b")
-    nodes.lab["b"].namespace.call(fill_sets, MAX_CONNECTIONS - 30, 3600)
-    for _ in range(8):  # Each round adds 10 elements to the set of closed connections, and 5 to the other.
-        show(nodes, ready="b")
-        close(connect(nodes, 9, 10))
-        time.sleep(1.5)
-    assert not has_overflowed(nodes, "b")
-    close(connect(nodes, 10, 80))
-    downloads = connect(nodes, 11)
+    downloads = connect(nodes, 9)
     senders = nodes.pod_ends(downloads)
+    nodes.lab["b"].namespace.call(fill_set, 3)
     for connection in downloads:
         connection.shutdown(socket.SHUT_WR)
-    time.sleep(CLOSING_S)
-    assert has_overflowed(nodes, "b")
     assert not failures(senders, downloads)
+    close(senders)
+    pod = nodes.lab["pod-b"].namespace
+    wait_until(lambda: not pod.run("ss", "-Ht", "state", "last-ack"), 2, "the last ACKs arrive", 0.2)
+    scale(nodes, "abc")
+    time.sleep(2 * CLOSING_S)
+    check_all_endings(nodes)

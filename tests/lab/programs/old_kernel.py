@@ -94,17 +94,11 @@ def egress():
 def closed_connections():
     with Lab.simple(3) as lab, with_fixed_master(lab) as nodes:
         spread(nodes)
-        reused_ports.check_all_endings(nodes)
+        reused_ports.check_full_set(nodes)
         reused_ports.check_stray_segments(nodes)
 
 
-def full_sets():
-    with Lab.simple(3) as lab, with_fixed_master(lab) as nodes:
-        spread(nodes)
-        reused_ports.check_room_returns(nodes)
-
-
-CHECKS = tables, closed_connections, full_sets, reset, handover_and_fence, egress
+CHECKS = tables, closed_connections, reset, handover_and_fence, egress
 
 
 def main():

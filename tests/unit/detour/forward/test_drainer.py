@@ -189,3 +189,19 @@ def test_a_pod_that_is_removed_leaves_no_table(node, tmp_path):
     (tmp_path / DEPARTURE_FILE).write_bytes(REMOVED)
     node.part.close(VIEW)
     assert not node.netfilter.tables
+
+
+@pytest.mark.parametrize("has_labels", [True, False])
+def test_a_kernel_without_conntrack_labels_gets_the_other_rules(node, monkeypatch, has_labels):
+    commit = node.netfilter.commit
+
+    def refuse_labels(messages):
+        if not has_labels and nft.ct(13) in b"".join(messages):  # NFT_CT_LABELS
+            raise OSError(errno.EOPNOTSUPP, "Operation not supported")
+        commit(messages)
+
+    monkeypatch.setattr(node.netfilter, "commit", refuse_labels)
+    node.show(VIEW._replace(spread=(Spread((VIP,), ("a", "b")),)))
+    node.renew(3)
+    assert node.part.status()["problems"] == []
+    assert [bool(ring.spread) for ring, *_ in node.written] == [has_labels]
