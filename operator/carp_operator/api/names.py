@@ -91,7 +91,7 @@ ADDRESSES_ANNOTATION = f"{GROUP}/addresses"
 POOL_ANNOTATION = f"{GROUP}/pool"
 """On a Service: the CarpPool from which it requests its address."""
 SHARE_ANNOTATION = f"{GROUP}/share"
-"""On a Service: its sharing key. Services in a namespace with the same key may share an address."""
+"""On a Service: its sharing key. Services with the same key may share an address."""
 LAST_ADDRESSES_ANNOTATION = f"status.{GROUP}/addresses"
 """On a Service, written by the operator: its addresses, so that they survive a restore without the
 status. The prefix differs because 0.2.0 rejects unknown annotations under kubecarp.io/."""

@@ -102,6 +102,7 @@ class CarpPool:
     reversed_ranges: tuple[str, ...] = ()
     """The entries of ``addresses`` that end before they begin, which is often a mistyped digit."""
     auto_assign: bool = True
+    shares_across_namespaces: bool = False
     priority: int = 0
     spreads: bool = False
     """True if several nodes should serve each address at once."""
@@ -154,6 +155,7 @@ def read_pool(body: Mapping[str, Any]) -> CarpPool:
             ranges=_without_overlaps(map(read_range, spec["addresses"])),
             reversed_ranges=tuple(filter(_is_reversed, spec["addresses"])),
             auto_assign=bool(spec.get("autoAssign", True)),
+            shares_across_namespaces=bool(spec.get("shareAcrossNamespaces")),
             priority=int(spec.get("priority", 0)),
             spreads=spec.get("spread") == SPREAD_ON,
             spreads_tcp=spec.get("spread") == SPREAD_TCP,

@@ -80,6 +80,11 @@ _SPEC = record(
             "(annotation kubecarp.io/pool) or the address (kubecarp.io/addresses).",
             default=True,
         ),
+        "shareAcrossNamespaces": boolean(
+            "If true, Services of different namespaces can share an address of this pool "
+            "(annotation kubecarp.io/share). Whoever may use the pool and knows the key can then "
+            "take the free ports of that address. By default, only Services of one namespace can."
+        ),
         "priority": integer(
             "If a Service may use several pools, the one with the highest priority is tried first.",
             -1000,

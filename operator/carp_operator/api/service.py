@@ -118,7 +118,7 @@ class Service:
     unknown_annotation: str = ""
     """An annotation that has our prefix but does not exist, probably a typo."""
     share: str = ""
-    """The sharing key. Services in one namespace with the same key may share an address."""
+    """The sharing key. Services with the same key may share an address."""
     wants_to_share: bool = False
     """True if the key is in our own annotation. Our annotation asks for sharing, whereas the
     annotations of other load balancers merely permit it."""

@@ -115,10 +115,11 @@ class _AssignmentSteps:
         """Give each Service its previous addresses. Sources that users cannot edit come first."""
 
         # If two Services can no longer share an address, it stays with the one that requests it, or
-        # else with the one that still has a sharing key.
-        def precedence(service: Service) -> tuple[bool, bool]:
+        # else with the one that still has a sharing key. Across namespaces, the one whose edit has
+        # caused the conflict leaves in any case.
+        def precedence(service: Service) -> tuple[bool, bool, bool]:
             requests_own = not set(service.addresses).isdisjoint(read_addresses(service.requests))
-            return not requests_own, not service.share
+            return self._records.has_changed_terms(service), not requests_own, not service.share
 
         for service in sorted(services, key=precedence):
             self._restore_from_status(service)

@@ -61,6 +61,8 @@ class AddressAllocator:
                 self._external[address].append(service)
         self._sharers: defaultdict[tuple[str, str], dict[str, Service]] = defaultdict(dict)
         """The Services that others may join, by namespace and sharing key."""
+        self._open_sharers: defaultdict[str, dict[str, Service]] = defaultdict(dict)
+        """Those that Services of other namespaces may join too, by sharing key."""
 
     # ---- current assignments ---------------------------------------------------------------------
 
@@ -97,13 +99,26 @@ class AddressAllocator:
         """Allow other Services with the same sharing key to join this Service from now on."""
         if service.share and self.given(service):
             self._sharers[service.namespace, service.share].setdefault(service.key, service)
+            if any(map(self._is_open, self.given(service).values())):
+                self._open_sharers[service.share].setdefault(service.key, service)
 
     def sharers(self, service: Service) -> Sequence[Service]:
         """Return the Services with the same sharing key, in the order of their ``invite`` calls.
 
-        The result may include ``service`` itself.
+        The result may include ``service`` itself. It has those of other namespaces only if their
+        pool allows that, and would be tried for ``service``.
         """
-        return list(self._sharers[service.namespace, service.share].values())
+        open_sharers = {
+            key: other
+            for key, other in self._open_sharers[service.share].items()
+            if any(self.suits(address, service) for address in self.given(other).values())
+        }
+        return list((open_sharers | self._sharers[service.namespace, service.share]).values())
+
+    def _is_open(self, address: Address) -> bool:
+        """Return whether Services of different namespaces may begin to share the address."""
+        pool = self.pools.owner(address)
+        return pool is not None and pool.shares_across_namespaces
 
     def is_taken(self, address: Address) -> bool:
         """Return whether the address is assigned or reserved."""
@@ -133,15 +148,20 @@ class AddressAllocator:
     def _refuse_room(self, address: Address, service: Service) -> AddressProblem | None:
         """Return why the Service cannot share the address with all Services that use it."""
         users = self.users.get(address, [])
-        if all(can_share(service, user) for user in users if user is not service):
+        others = [user for user in users if user is not service]
+        if not others:
             return None
-        return AddressProblem(
-            ServiceReason.ADDRESS_TAKEN,
-            f"Service {users[0].key} has {address}; ask for another address. Two Services of a "
-            "namespace can share one if both have the same annotation kubecarp.io/share, "
-            "different ports, and the same externalTrafficPolicy; with Local, the same "
-            "selector as well",
+        is_open = self._is_open(address)
+        if all(can_share(service, other, across_namespaces=is_open) for other in others):
+            return None
+        message = (
+            f"Service {users[0].key} has {address}; ask for another address. Two Services can "
+            "share one if both have the same annotation kubecarp.io/share, different ports, and "
+            "the same externalTrafficPolicy; with Local, the same selector as well"
         )
+        if not is_open and any(other.namespace != service.namespace for other in others):
+            message += ". In different namespaces, their CarpPool needs shareAcrossNamespaces: true"
+        return AddressProblem(ServiceReason.ADDRESS_TAKEN, message)
 
     def _refuse_join(self, address: Address, service: Service) -> AddressProblem | None:
         """Return why the Service may not move to an address that other Services already use."""

@@ -39,6 +39,9 @@ class AddressRecord:
     kept_until: float = 0.0
     """The Unix time until which the address is reserved. It is nonzero only in a record from a
     backup, until the Service has the address again."""
+    ports: frozenset[str] = frozenset()
+    """The Service's ports, such as ``53/UDP``, if a Service of another namespace has the address
+    too. They show which of the two has asked for a port of the other."""
 
 
 class AddressRecords:
@@ -97,6 +100,11 @@ class AddressRecords:
             if address in records
         )
 
+    def has_changed_terms(self, service: Service) -> bool:
+        """Return whether a Service that shares across namespaces has a new port, or no key."""
+        agreed = [record.ports for record in self.of(service).values() if record.ports]
+        return any(not service.share or _port_names(service) - ports for ports in agreed)
+
     def still_kept(self) -> list[AddressRecord]:
         """Return the records from a backup whose reservation has not expired."""
         return [record for record in self.kept if self._now < record.kept_until]
@@ -110,7 +118,9 @@ class AddressRecords:
     ) -> dict[Address, list[AddressRecord]]:
         """Return the records to store, by address, for the assignments in ``given``."""
         records = {(record.address, record.service): record for record in self.still_kept()}
-        for service, addresses in given:
+        assigned = [(service, list(addresses)) for service, addresses in given]
+        across_namespaces = _shared_across_namespaces(assigned)
+        for service, addresses in assigned:
             before = self.of(service)
             # The record of an address that the Service is leaving stays unchanged, because its old
             # sharing key may be the reason for the move.
@@ -121,13 +131,26 @@ class AddressRecords:
             }
             for address in addresses:
                 kept_until = before[address].kept_until if address in before else 0.0
+                ports = _port_names(service) if address in across_namespaces else frozenset()
                 records[address, service.key] = AddressRecord(
-                    address, service.key, service.share, kept_until
+                    address, service.key, service.share, kept_until, ports
                 )
         by_address: dict[Address, list[AddressRecord]] = {}
         for record in sorted(records.values(), key=lambda record: record.service):
             by_address.setdefault(record.address, []).append(record)
         return by_address
+
+
+def _shared_across_namespaces(given: Iterable[tuple[Service, list[Address]]]) -> set[Address]:
+    namespaces: dict[Address, set[str]] = {}
+    for service, addresses in given:
+        for address in addresses:
+            namespaces.setdefault(address, set()).add(service.namespace)
+    return {address for address, names in namespaces.items() if len(names) > 1}
+
+
+def _port_names(service: Service) -> frozenset[str]:
+    return frozenset(f"{number}/{protocol}" for protocol, number in service.ports)
 
 
 def record_text(records: Iterable[AddressRecord], uid: str) -> str:
@@ -142,6 +165,8 @@ def record_text(records: Iterable[AddressRecord], uid: str) -> str:
             entry["share"] = record.share
         if record.kept_until:
             entry["keptUntil"] = format_time(record.kept_until)
+        if record.ports:
+            entry["ports"] = " ".join(sorted(record.ports))
         entries.append(entry)
     return json.dumps({"uid": uid, "services": entries}, separators=(",", ":"))
 
@@ -164,7 +189,11 @@ def _read_records(group: CarpGroup) -> Iterator[AddressRecord]:
                 kept_until = parse_time(entry.get("keptUntil", ""))
             if address in group.addresses:
                 yield AddressRecord(
-                    address, str(entry["service"]), str(entry.get("share", "")), kept_until or 0.0
+                    address,
+                    str(entry["service"]),
+                    str(entry.get("share", "")),
+                    kept_until or 0.0,
+                    frozenset(entry.get("ports", "").split()),
                 )
     except (KeyError, TypeError, ValueError, AttributeError, RecursionError):
         return

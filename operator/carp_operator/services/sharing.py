@@ -1,16 +1,18 @@
 """Decides whether two LoadBalancer Services can have the same address.
 
-They need the same namespace, the same sharing key, different ports, and the same
-externalTrafficPolicy.
+They need the same sharing key, different ports, and the same externalTrafficPolicy. They also need
+the same namespace unless their pool says otherwise, so that no tenant takes ports at the address of
+another.
 """
 
 from carp_operator.api.names import SHARE_ANNOTATION
 from carp_operator.api.service import Service
 
 
-def can_share(one: Service, other: Service) -> bool:
+def can_share(one: Service, other: Service, *, across_namespaces: bool = False) -> bool:
     """Return whether one Service may get the address of the other."""
-    return one.namespace == other.namespace and not why_not_shared(one, other)
+    is_allowed = across_namespaces or one.namespace == other.namespace
+    return is_allowed and not why_not_shared(one, other)
 
 
 def may_stay_together(one: Service, other: Service) -> bool:
@@ -19,12 +21,11 @@ def may_stay_together(one: Service, other: Service) -> bool:
     Users edit one object at a time, so a change to both Services passes through a state in which
     their settings conflict. They keep the address meanwhile, as long as both have a sharing key.
 
-    Services in different namespaces never get the same address from us, but may have got it from
-    MetalLB before a migration. They may keep it, but only if their keys, ports and traffic policies
-    are compatible.
+    Services of different namespaces must not have a common port even then, because one could get
+    the clients of the other.
     """
-    if one.namespace != other.namespace:
-        return not _conflict(one, other)
+    if one.namespace != other.namespace and common_port(one, other):
+        return False
     return bool(one.share and other.share)
 
 

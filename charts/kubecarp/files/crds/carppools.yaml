@@ -93,6 +93,11 @@ spec:
                 description: If false, a Service gets an address from this pool only if it requests the pool (annotation kubecarp.io/pool)
                   or the address (kubecarp.io/addresses).
                 default: true
+              shareAcrossNamespaces:
+                type: boolean
+                description: If true, Services of different namespaces can share an address of this pool (annotation kubecarp.io/share).
+                  Whoever may use the pool and knows the key can then take the free ports of that address. By default, only
+                  Services of one namespace can.
               priority:
                 type: integer
                 format: int32

@@ -245,7 +245,7 @@ def test_services_that_share_may_use_one_port_with_tcp_and_udp() -> None:
     [{"share": "y"}, {"ports": [{"port": 80}]}, {"externalTrafficPolicy": "Local", "healthCheckNodePort": 30000}],
     ids=str,
 )
-def test_services_that_can_no_longer_share_are_separated_only_across_namespaces(
+def test_services_that_can_no_longer_share_are_separated_only_by_a_common_port_across_namespaces(
     change: dict[str, Any],
 ) -> None:
     old = service("old", "10.77.0.200", share="x", created="2026-01-01T00:00:00Z")
@@ -256,7 +256,8 @@ def test_services_that_can_no_longer_share_are_separated_only_across_namespaces(
     assert [one.remark.reason for one in together.values()] == [ServiceReason.SHARING_CONFLICT] * 2
     found = addresses(run(old, service("new", "10.77.0.200", namespace="other", **new | change)))
     assert found["old"] == ["10.77.0.200"]
-    assert found["new"] not in ([], ["10.77.0.200"])
+    assert len(found["new"]) == 1
+    assert (found["new"] != found["old"]) == ("ports" in change)
 
 
 @pytest.mark.parametrize(

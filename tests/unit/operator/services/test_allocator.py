@@ -33,7 +33,7 @@ NOT_FOR_THESE_LABELS = AddressProblem(
     ServiceReason.NOT_ALLOWED, "CarpPool lan is not for Services with these labels (serviceSelector)"
 )
 NO_ROOM = taken(
-    "Service default/loner has 10.77.0.200; ask for another address. Two Services of a namespace can share one if both "
+    "Service default/loner has 10.77.0.200; ask for another address. Two Services can share one if both "
     "have the same annotation kubecarp.io/share, different ports, and the same externalTrafficPolicy; with Local, the "
     "same selector as well"
 )
@@ -114,7 +114,10 @@ def test_an_address_outside_the_subnets_of_the_nodes_is_refused():
         "join another namespace": (
             Basis.JOIN,
             replace(MAIL, namespace="far"),
-            taken(NO_ROOM.message.replace(LONER.key, "far/mail")),
+            taken(
+                NO_ROOM.message.replace(LONER.key, "far/mail")
+                + ". In different namespaces, their CarpPool needs shareAcrossNamespaces: true"
+            ),
         ),
         "keep during an edit": (Basis.KEEP, SHOP, None),
         "keep without a key": (Basis.KEEP, LONER, taken("Service default/loner has 10.77.0.200")),

@@ -1,0 +1,98 @@
+"""Services of different namespaces share an address if their pool allows it, and none takes it from another."""
+
+import pytest
+
+from carp_operator.controller.cache import Kind
+from lab.fakes.service_world import ServiceWorld
+
+ADDRESS = "10.77.0.125"
+RANGE = "10.77.0.120-10.77.0.129"
+KEY = {"metallb.io/allow-shared-ip": "front-door"}
+REQUEST = {"metallb.io/loadBalancerIPs": ADDRESS}
+PORTS = {"ingress": 443, "git": 22, "mail": 25}
+
+
+def put(world, name, annotations=KEY | REQUEST, **spec):
+    """Each Service is in a namespace of the same name."""
+    world.put(Kind.NAMESPACE, {"metadata": {"name": name, "labels": {"team": name}}})
+    spec = {"type": "LoadBalancer", "selector": {"app": name}, "ports": [{"port": PORTS[name]}]} | spec
+    metadata = {"name": name, "namespace": name, "annotations": dict(annotations)}
+    world.put(Kind.SERVICE, {"metadata": metadata, "spec": spec})
+    world.now += 1
+
+
+def users(world):
+    for _ in range(2):
+        world.rest()
+        world.now += 100
+    return {name for name in world.objects[Kind.SERVICE] if world.addresses(name) == [ADDRESS]}
+
+
+def migrated(**pool):
+    """Return a cluster in which two Services have got one address from another load balancer."""
+    world = ServiceWorld()
+    for name in "ingress", "git":
+        put(world, name)
+        world.write_status(Kind.SERVICE, name, {"loadBalancer": {"ingress": [{"ip": ADDRESS}]}})
+    world.pool("lan", RANGE, **pool)
+    assert users(world) == {"ingress", "git"}
+    return world
+
+
+@pytest.mark.parametrize("name, annotations", [("ingress", KEY | REQUEST), ("git", KEY)])
+def test_a_reinstalled_service_gets_the_address_again(name, annotations):
+    world = migrated(shareAcrossNamespaces=True)
+    world.delete(Kind.SERVICE, name)
+    world.rest()
+    put(world, name, annotations)
+    assert users(world) == {"ingress", "git"}
+
+
+def test_the_refusal_names_the_field_which_then_helps():
+    world = migrated()
+    put(world, "mail")
+    assert "mail" not in users(world)
+    assert "shareAcrossNamespaces: true" in world.said("mail")[1]
+    for is_allowed in True, False:
+        world.pool("lan", RANGE, shareAcrossNamespaces=is_allowed)
+        assert users(world) == set(PORTS)
+
+
+WITHOUT_MAIL = {"matchExpressions": [{"key": "team", "operator": "NotIn", "values": ["mail"]}]}
+
+
+@pytest.mark.parametrize(
+    "pool, service",
+    [
+        ({}, {"annotations": REQUEST}),
+        ({}, {"ports": [{"port": 22}]}),
+        ({"namespaceSelector": WITHOUT_MAIL}, {}),
+        ({"namespaceSelector": WITHOUT_MAIL}, {"annotations": KEY}),
+        ({"autoAssign": False}, {"annotations": KEY}),
+        ({"shareAcrossNamespaces": False}, {"annotations": KEY}),
+    ],
+)
+def test_the_other_rules_still_keep_a_third_service_out(pool, service):
+    world = migrated(**{"shareAcrossNamespaces": True} | pool)
+    put(world, "mail", **service)
+    assert users(world) == {"ingress", "git"}
+
+
+@pytest.mark.parametrize("edited, other, is_allowed", [("ingress", "git", True), ("git", "ingress", False)])
+@pytest.mark.parametrize(
+    "edit, leaves",
+    [
+        ({"externalTrafficPolicy": "Local", "healthCheckNodePort": 31000}, False),
+        ({"annotations": REQUEST | {"kubecarp.io/share": "new"}}, False),
+        ({"ports": [{"port": 8443}]}, False),
+        ({"ports": [{"port": 22}, {"port": 443}]}, True),
+        ({"annotations": REQUEST}, True),
+    ],
+)
+def test_an_edit_never_takes_the_address_from_the_other_service(edited, other, is_allowed, edit, leaves):
+    world = migrated(shareAcrossNamespaces=is_allowed)
+    put(world, other, KEY)
+    put(world, edited, **edit)
+    assert users(world) == ({other} if leaves else {edited, other})
+    put(world, edited)
+    assert users(world) == ({other} if leaves and not is_allowed else {edited, other})
