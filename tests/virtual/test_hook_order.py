@@ -358,11 +358,10 @@ def test_a_short_loss_of_the_carrier_promotes_one_host_if_only_some_backups_are_
     assert (len(a.takeovers(since) + b.takeovers(since)), c.takeovers(since)) == (1, [])
 
 
-@pytest.mark.parametrize("delay, takes_s", [("0s", 0.1), ("5s", 0.005)])
-def test_a_preferred_master_resumes_despite_a_slow_check_or_a_preemption_delay(world, delay, takes_s):
-    a, b = start(world, preemption={"enabled": True, "delay": delay}, health_checks=[PATIENT_CHECK])
+def test_a_preferred_master_resumes_despite_a_slow_check(world):
+    a, b = start(world, preemption={"enabled": True}, health_checks=[PATIENT_CHECK])
     since = world.now
-    a.service().takes_s = takes_s
+    a.service().takes_s = 0.1
     interrupt(world, a, "carrier", 0.2)
     world.run(8)
     assert (world.masters(), b.hook_states(since)) == ("a", [])

@@ -7,7 +7,7 @@ Only the engine changes the state. Each of its *parts* owns its fields and timer
     question                              part               its rules
     Is there a master?                    search.py
     Is the master dead, or worse?         follower.py        failure_detector.py
-    Why does a better backup wait?        decision.py        preemption.py, damping.py
+    Why does a better backup wait?        decision.py        preemption.py, damping.py, settling.py
     Which backup goes first?              schedule.py        turns.py, timing.py
     When does a master advertise?         advertiser.py      timing.py
     Which of two masters stays?           overlap.py         claim.py, tie.py, provisional.py

@@ -18,8 +18,8 @@ A former master without the right to return still gets a head start if all membe
 A master with a hook can have its carrier back before any backup has missed it. It then sends the
 bow-out that it could not send before, so that clients do not wait for the dead time. It takes over
 itself, if it knows that it can serve, in two cases. One is that it would preempt its successor
-anyway. The other is that a backup asks for a master, because it has lost its carrier too or is more
-demoted.
+anyway, has no preemption delay, and had a steady carrier before (``settling.py``). The other is
+that a backup asks for a master, because it has lost its carrier too or is more demoted.
 """
 
 from typing import NamedTuple
@@ -130,10 +130,9 @@ class Absence:
         return now - self._interruption.at < member.timing.shortest_dead_time_s
 
     def would_preempt(self, now: float) -> bool:
-        """Return whether this member would replace any successor that it knows."""
+        """Return whether this member would soon replace any successor that it knows."""
         member = self._member
-        preemption = member.config.preemption
-        if not (member.strict and preemption.enabled):
+        if not (member.strict and member.settling.may_resume(member.shared_preemption)):
             return False
         if member.is_flapping(now) or member.demotions.own_fitness is not Fitness.ABLE:
             return False

@@ -60,6 +60,7 @@ from carp_protocol.election.readiness import ReadinessExchange
 from carp_protocol.election.rules import Demotions, is_valid_transition, next_state, own_rank
 from carp_protocol.election.schedule import TakeoverSchedule
 from carp_protocol.election.search import MasterSearch
+from carp_protocol.election.settling import SharedPreemption
 from carp_protocol.election.sync_group import UNABLE_DEMOTION
 from carp_protocol.election.timing import HANDOVER_LIMIT_S, PARKED_S
 from carp_protocol.election.verification import Verifier
@@ -166,6 +167,8 @@ class Engine:
         self._is_closing = False
         self.was_asked = False
         """Whether another member has asked for a master since this one was last interrupted."""
+        self._goes_first = False
+        """Whether this former master has searched for a successor, and has not bowed out since."""
         self._took_over_despite_conflict = False
         """Whether this member took over although another host answered for the addresses."""
 
@@ -195,6 +198,7 @@ class Engine:
                 self._join_network(now)
             self._enter_backup(Reason.LINK_UP, now)
             self._rejoin(now)
+        member.review_carrier(now)
 
     def receive_packet(self, data: bytes, origin: Origin, now: float) -> None:
         """Handle a received CARP packet. ``data`` is the payload of the IP packet."""
@@ -351,6 +355,10 @@ class Engine:
     def may_return(self) -> bool:
         """Whether this member was master until an interruption, and may still continue."""
         return self._absence.has_right
+
+    def is_resuming(self, now: float) -> bool:
+        """Return whether this former master with a hook is about to take over after a blink."""
+        return self._goes_first and self._absence.is_unnoticed(now)
 
     def decision(self, now: float) -> Decision:
         """Return why this backup takes over from its master, or why it waits.
@@ -527,6 +535,15 @@ class Engine:
     def share_hook(self, has_hook: bool) -> None:
         """Set whether any group of the sync group has a hook, so that none returns alone."""
         self._member.is_synced_with_hook = has_hook
+
+    def share_preemption(self, shared: SharedPreemption, now: float) -> None:
+        """Set how the whole sync group preempts, so that its groups treat a lost carrier alike."""
+        member = self._member
+        was_settling = now < member.hold_off.settling_until
+        member.synced_preemption = shared
+        member.review_carrier(now)
+        if was_settling and shared.has_master and member.state is State.BACKUP:
+            self._follower.reconsider(now)
 
     def share_flapping(self, until: float) -> None:
         """Count this group as flapping until then, because a group of its sync group is."""
@@ -753,6 +770,7 @@ class Engine:
     def _listen_for_successor(self, now: float) -> None:
         """Listen, because the port may not forward yet, but for less long than a backup."""
         member = self._member
+        self._goes_first = False
         interval_s = member.patient_interval_s(member.timing.interval_s, now)
         self._schedule.start_dead_time(member.timing.interval_s, now)
         ends_at = member.since + _LISTEN_INTERVALS * interval_s
@@ -777,7 +795,8 @@ class Engine:
             self._listen_for_successor(now)
 
     def _start_search(self, now: float) -> None:
-        self._search.start(now, goes_first=self._absence.is_interrupted)
+        self._goes_first = self._absence.is_interrupted
+        self._search.start(now, goes_first=self._goes_first)
 
     def _take_over(self, reason: Reason, noticed_at: float, now: float) -> None:
         member = self._member
@@ -885,6 +904,7 @@ class Engine:
         """
         member = self._member
         member.hold_off.restart_delay(now)
+        member.review_carrier(now)
         if member.state is State.MASTER:
             if member.may_be_master:
                 self._advertiser.advertise(now, again=True)

@@ -13,13 +13,13 @@ read the whole ``Member``, but each field has few writers:
     field                                    written by
     state, reason, since                     Engine._change_state
     config, demotions, is_fitness_ranked,    the method of Engine that receives the new value
-      is_synced_with_hook
+      is_synced_with_hook, synced_preemption
     rank, timing, may_be_master,             update_derived_settings, which has to follow each
       uses_detector, unprobeable_sources       change of their inputs
     master                                   Follower
     returned_at                              Absence, through note_return
     claim, hold, hold_off, provisional,      their own methods, which any part may call; only
-      codec, strict                            Engine passes settings from the caller into them
+      settling, codec, strict                  Engine passes settings from the caller into them
     effects, packets                         any part appends, and only Engine removes
 
 A *query* changes nothing, even if it takes the time, so a request for the status cannot affect an
@@ -38,6 +38,7 @@ from carp_protocol.election.claim import ClaimTracker
 from carp_protocol.election.preemption import PreemptionHoldOff
 from carp_protocol.election.provisional import ProvisionalPeriod
 from carp_protocol.election.rules import Demotions, own_rank
+from carp_protocol.election.settling import CarrierSettling, SharedPreemption
 from carp_protocol.election.timing import timing_of
 from carp_protocol.fitness import Fitness, is_fitter
 from carp_protocol.packets.compatible import CompatibleCodec
@@ -82,6 +83,8 @@ class Member:
         self.is_fitness_ranked = True
         """Whether the fitness is part of this member's rank."""
         self.is_synced_with_hook = False
+        self.synced_preemption: SharedPreemption | None = None
+        self.settling = CarrierSettling()
         self.demotions.set(_CONFIGURED_DEMOTION_NAME, config.demotion)
         self.random_bits = random_bits
         self.strict: StrictCodec | None = None
@@ -167,6 +170,20 @@ class Member:
         """Whether a hook is called when this group or its sync group moves."""
         config = self.config
         return bool(config.hook or (config.sync_group and self.is_synced_with_hook))
+
+    @property
+    def shared_preemption(self) -> SharedPreemption:
+        """The preemption of the whole sync group, or that of this group if it is alone."""
+        if self.config.sync_group and self.synced_preemption:
+            return self.synced_preemption
+        return SharedPreemption(self.config.preemption)
+
+    def review_carrier(self, now: float) -> None:
+        """Update the wait for a steady carrier, after a change of a link or of the rank."""
+        is_unreachable = self.demotions.ranked_fitness is Fitness.UNREACHABLE
+        self.settling.observe(now, is_lost=is_unreachable or self.reason is Reason.LINK_DOWN)
+        until = self.settling.preempts_from(self.shared_preemption) if self.has_hook else -math.inf
+        self.hold_off.await_carrier(until)
 
     @property
     def can_serve(self) -> bool:

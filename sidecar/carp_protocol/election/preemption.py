@@ -87,6 +87,8 @@ class Suspension(Enum):
     """Masters have returned twice within a minute."""
     CHECKS = "checks"
     """It was interrupted, and does not know yet whether its health checks and routes are good."""
+    CARRIER = "carrier"
+    """It has a hook, and its carrier has not been back for long enough (``settling.py``)."""
 
 
 _BLOCKS = {
@@ -95,6 +97,7 @@ _BLOCKS = {
     Suspension.OVERLOAD: Motive.PRIORITY,
     Suspension.FLAPPING: Motive.PRIORITY,
     Suspension.DELAY: Motive.PRIORITY,
+    Suspension.CARRIER: Motive.PRIORITY | Motive.CORRECTION,
     Suspension.MAC_TEST: Motive.PRIORITY | Motive.CORRECTION,
     Suspension.SYNC_GROUP: Motive.PRIORITY | Motive.CORRECTION | Motive.RETURN,
     Suspension.FORCED_HANDOVER: Motive.FITNESS,
@@ -144,6 +147,8 @@ class PreemptionHoldOff:
     """Whether this member has yet to learn if it can serve. ``Engine.set_doubt`` sets it."""
     doubt: int = 0
     """By how much it may turn out to be demoted."""
+    settling_until: float = -math.inf
+    """Until this time a member with a hook waits to see whether its carrier stays."""
 
     @property
     def _is_doubt_minor(self) -> bool:
@@ -161,6 +166,8 @@ class PreemptionHoldOff:
                 return self.damping.no_preemption_until
             case Suspension.DELAY:
                 return self.steady_since + delay_s
+            case Suspension.CARRIER:
+                return self.settling_until
             case Suspension.MAC_TEST:
                 return self.patient_until
             case Suspension.SYNC_GROUP:
@@ -202,6 +209,10 @@ class PreemptionHoldOff:
     def note_flapping(self, until: float) -> None:
         """Count the group as flapping until then, as well as for the time that it already does."""
         self.flapping_until = max(self.flapping_until, until)
+
+    def await_carrier(self, until: float) -> None:
+        """Give the carrier of this member until then to settle."""
+        self.settling_until = until
 
     def await_mac(self, until: float) -> None:
         """Give the master until then to change its MAC."""

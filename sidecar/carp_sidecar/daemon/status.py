@@ -208,6 +208,7 @@ _SUSPENDED_BECAUSE = {
     Suspension.ADDRESS_FAILED: "this host could not hold the addresses or send adverts",
     Suspension.OVERLOAD: "a health check has timed out on one master after another",
     Suspension.DELAY: "of `preemption.delay`",
+    Suspension.CARRIER: "this host has just been without its network, and a move runs a hook",
     Suspension.MAC_TEST: "the master may still change its MAC",
     Suspension.SYNC_GROUP: "another host has the first group of the sync group",
     Suspension.FORCED_HANDOVER: "the successor of a handover has time to become able to serve",

@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import partial
 
 from carp_protocol.effects import Reason, State
+from carp_protocol.election.settling import SharedPreemption
 from carp_protocol.election.sync_group import (
     SHARED_DEMOTION_NAME,
     UNABLE_DEMOTION,
@@ -20,6 +21,7 @@ from carp_protocol.election.sync_group import (
 )
 from carp_protocol.election.timing import timing_of
 from carp_protocol.fitness import Fitness
+from carp_protocol.settings.config import Preemption
 from carp_sidecar.group.runner import GroupRunner
 from carp_sidecar.runtime.timers import IdleQueue
 
@@ -182,6 +184,7 @@ class SyncGroups:
         doubt = sum(runner.doubt for runner in runners)
         for runner in runners:
             runner.share_doubt(doubt)
+        _share_preemption(runners, now)
         _share_contact(runners)
         _share_clients(runners, now)
 
@@ -209,6 +212,19 @@ def _share_comeback(runners: Sequence[GroupRunner], now: float, interval_s: floa
     for runner in others:
         if now - runner.engine.since > short_s:
             runner.share_comeback()
+
+
+def _share_preemption(runners: Sequence[GroupRunner], now: float) -> None:
+    """Give each group the strictest preemption of all, which applies after a lost carrier."""
+    settings = [runner.config.preemption for runner in runners]
+    strictest = Preemption(
+        enabled=all(one.enabled for one in settings),
+        delay_s=max(one.delay_s for one in settings),
+    )
+    engines = [runner.engine for runner in runners]
+    has_master = any(engine.state is State.MASTER or engine.is_resuming(now) for engine in engines)
+    for runner in runners:
+        runner.share_preemption(SharedPreemption(strictest, has_master))
 
 
 def _share_contact(runners: Sequence[GroupRunner]) -> None:

@@ -26,6 +26,7 @@ from carp_protocol.election.failure_detector import ProbeAnswer
 from carp_protocol.election.health import HealthStatus, health_demotions, health_fitness
 from carp_protocol.election.hold import CONTACT_S
 from carp_protocol.election.ownership import AddressState, Ownership
+from carp_protocol.election.settling import SharedPreemption
 from carp_protocol.election.sync_group import SHARED_DEMOTION_NAME
 from carp_protocol.fitness import FAILING_DEMOTION, Fitness
 from carp_protocol.packets.counter import Identity
@@ -128,6 +129,7 @@ class GroupRunner:
         self.doubt = 0
         """By how much the health checks and routes that are not confirmed yet could demote it."""
         self._sync_group_doubt = 0
+        self._shared_preemption: SharedPreemption | None = None
         self._has_come_back = False
         self.armed_for: float | None = None
         """The deadline of the group's timer. ``Timers`` maintains it."""
@@ -473,6 +475,14 @@ class GroupRunner:
             self._process()
 
     @contained
+    def share_preemption(self, shared: SharedPreemption) -> None:
+        """Set how the whole sync group preempts."""
+        if shared != self._shared_preemption:
+            self._shared_preemption = shared
+            self.engine.share_preemption(shared, self._now())
+            self._process()
+
+    @contained
     def _health_changed(self) -> None:
         self._apply_health()
         self._process()
@@ -655,6 +665,7 @@ class GroupRunner:
         sync_state = (
             engine.state,
             engine.master is None,
+            engine.is_resuming(self._now()),
             engine.hold_off.refused_until,
             self.placement.lacks_link,
             self.doubt,
