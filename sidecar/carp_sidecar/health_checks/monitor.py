@@ -41,7 +41,11 @@ _RECHECK_PAUSES_S = (0.1, 0.2, 0.4, 0.8, 1.6)
 The network often needs a moment after its carrier is back.
 """
 _MASTER_GRACE_S = 0.5
-"""How long those failures are still excused once the host is master, and clients depend on it."""
+"""How long a refused connection is still excused once the host is master, and clients depend on it.
+
+Any other failure may only mean that the switch port does not forward yet. Nobody has heard the
+takeover then, and a demotion would cost the connections that the successor is holding.
+"""
 _FAILED = (HealthStatus.FAILING, HealthStatus.TIMING_OUT)
 _MESSAGE_LENGTH = 200
 _ROUNDING_MARGIN = 1e-6
@@ -246,7 +250,7 @@ class HealthChecker:
             state.wake.set()
 
     def shorten_grace(self, now: float) -> None:
-        """Soon count every failure after ``recheck``, because this host has become master."""
+        """Soon count refused connections after ``recheck``, because this host has become master."""
         self._grace_ends_at = now + _MASTER_GRACE_S
 
     def restore_grace(self) -> None:
@@ -321,7 +325,8 @@ class HealthChecker:
             passed, message, http_status, was_refused, timed_out = attempt
             _log.debug("health check %s: passed=%s, %s", check.name, passed, message)
             was_outdated = state.is_outdated
-            has_grace = state.recheck_pauses_s and loop.time() < self._grace_ends_at
+            is_conclusive = was_refused and loop.time() >= self._grace_ends_at
+            has_grace = state.recheck_pauses_s and not is_conclusive
             if passed and not state.wake.is_set():  # Otherwise the attempt began too early.
                 state.is_outdated = False
             elif not passed and state.is_outdated and has_grace:

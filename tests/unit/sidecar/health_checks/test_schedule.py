@@ -76,11 +76,16 @@ async def test_an_attempt_that_began_before_the_interruption_ends_no_doubt(targe
     assert (checker.doubt(0), target.times) == (0, [0, 10, 12])
 
 
-@pytest.mark.parametrize("is_master, attempts", [(False, 6), (True, 4)])
-async def test_a_check_gets_some_quick_retries_after_an_interruption_and_fewer_on_a_master(target, is_master, attempts):
+@pytest.mark.parametrize(
+    "is_master, error, attempts",
+    [(False, ConnectionRefusedError, 6), (True, ConnectionRefusedError, 4), (True, OSError, 6)],
+)
+async def test_a_check_gets_some_quick_retries_after_an_interruption_and_fewer_if_a_master_is_refused(
+    target, is_master, error, attempts
+):
     checker = target.watch()
     await asyncio.sleep(1)
-    target.error = OSError("no route")
+    target.error = error("no route")
     checker.recheck()
     if is_master:
         checker.shorten_grace(asyncio.get_running_loop().time())
@@ -92,7 +97,7 @@ async def test_a_check_gets_some_quick_retries_after_an_interruption_and_fewer_o
 async def test_a_check_that_failed_under_the_short_grace_is_repeated_when_the_whole_grace_returns(target):
     checker = target.watch()
     await asyncio.sleep(1)
-    target.error = OSError()
+    target.error = ConnectionRefusedError()
     checker.recheck()
     checker.shorten_grace(asyncio.get_running_loop().time())
     await asyncio.sleep(1)
