@@ -204,7 +204,7 @@ soak: $(VENV)/.all programs ## run failovers for an hour and check that nothing 
 # What the commands above need
 
 programs:
-	@tests/setup.sh programs openssl ip unshare tc ping tcpdump nft ps mkfs.ext4 systemd ucarp keepalived conntrackd conntrack iptables /usr/lib/cni/portmap
+	@tests/setup.sh programs openssl ip unshare tc ping tcpdump nft ps mkfs.ext4 systemd ucarp keepalived radvd conntrackd conntrack iptables /usr/lib/cni/portmap
 
 cluster-programs:
 	@tests/setup.sh programs prometheus lua5.1 buildah mmdebstrap rpmbuild catatonit containerd runc /usr/lib/cni/bridge iptables ipset

@@ -241,6 +241,7 @@ MOVED_MODULES = {
     "carp_sidecar.kernel.bound_sockets": "carp_sidecar.virtual_mac.bound_sockets",
     "carp_sidecar.kernel.conntrack": "carp_common.kernel.conntrack",
     "carp_sidecar.kernel.interface_scanner": "carp_sidecar.virtual_mac.interface_scanner",
+    "carp_sidecar.kernel.main_routes": "carp_common.kernel.routes",
     "carp_sidecar.kernel.netfilter": "carp_common.kernel.netfilter",
     "carp_sidecar.kernel.nft": "carp_sidecar.fencing.rules",
     "carp_sidecar.kernel.nft_encoding": "carp_common.kernel.nft_encoding",
@@ -380,6 +381,9 @@ MOVED_NAMES = {
     },
     "carp_detour.kernel.proxy": {
         "find_obstacle": "carp_detour.kernel.proxy:unsupported_reason",
+    },
+    "carp_detour.kernel.uplink": {
+        "next_hop": "carp_common.kernel.routes:next_hop",
     },
     "carp_detour.liveness.bystanders": {
         "Witnesses": "carp_detour.liveness.bystanders:Bystanders",
@@ -931,6 +935,7 @@ MOVED_NAMES = {
     },
     "carp_sidecar.kernel.reports": {
         "UNREADABLE": "carp_sidecar.kernel.reports:DECODE_ERRORS",
+        "destination_of": "carp_common.kernel.route_messages:destination_of",
         "split": "carp_common.kernel.netlink:split",
     },
     "carp_sidecar.kernel.requests": {

@@ -13,7 +13,8 @@ from functools import cache
 from pyroute2 import NetlinkError
 
 from carp_common.frames import ALL_NODES_MAC, gratuitous_arp_reply, mac_to_bytes, unsolicited_neighbor_advert
-from carp_common.kernel.netlink import HEADER, attributes
+from carp_common.kernel.netlink import HEADER, attribute, attributes
+from carp_common.kernel.route_messages import RTA_OIF, RTN_UNICAST, RTPROT_STATIC, Route
 from carp_sidecar.demo.simulated.host import KernelBehaviour as Mood
 from carp_sidecar.kernel.links import Address, Link, Links
 from carp_sidecar.kernel.requests import Sysctl
@@ -47,6 +48,8 @@ class Kernel:
         """The values that differ from 0, by their path below /proc/sys/net."""
         self.default_routes = set()
         """The names of the interfaces that have an IPv4 default route."""
+        self.ipv6_default_routes = set()
+        """The same for a static IPv6 default route."""
         self.ports = {}
         """By the index of their NIC."""
         self.sockets = []
@@ -126,6 +129,7 @@ class Kernel:
         self._report(Links.put_link, replace(link, running=link.up and has_carrier))
         if was_up and not link.up:
             self.default_routes.discard(link.name)
+            self.ipv6_default_routes.discard(link.name)
             for address in [one for one in self.links.addresses(link.index) if one.family == 6]:
                 self._report(Links.drop_address, address)
         for device in self._macvlans(link.index):
@@ -219,6 +223,12 @@ class Kernel:
         with_subnet = [link for link in self.links if link.up and self.destinations_over(link.index, 4)]
         rows += [f"{link.name}\t00004D0A\t00000000\t0001\t0\t0\t0\t00FFFFFF\n" for link in with_subnet]
         return "".join([ROUTE_HEADING, *rows]).encode()
+
+    def ipv6_default_route(self):
+        if not self.ipv6_default_routes:
+            raise OSError(errno.ENETUNREACH, "no route")
+        device = struct.pack("=I", self.links.named(min(self.ipv6_default_routes)).index)
+        return Route(socket.AF_INET6, 0, RTPROT_STATIC, RTN_UNICAST, attribute(RTA_OIF, device))
 
     def destinations_over(self, index, version):
         subnets = [

@@ -21,6 +21,7 @@ from functools import partial
 from types import SimpleNamespace
 
 from carp_common.kernel.nft_encoding import extend_transaction
+from carp_common.kernel.routes import destinations_over, matching_route
 from carp_sidecar.clients.service import SilentClients
 from carp_sidecar.console.control import ControlSocket
 from carp_sidecar.daemon import daemon  # noqa: F401 - it loads all modules of a running sidecar
@@ -31,7 +32,6 @@ from carp_sidecar.fencing.rules import Tables
 from carp_sidecar.guardian.supervisor import close_early
 from carp_sidecar.kernel import macvlan
 from carp_sidecar.kernel.host_ports import read_host_ports
-from carp_sidecar.kernel.main_routes import destinations_over
 from carp_sidecar.kernel.netlink import Netlink
 from carp_sidecar.kernel.nft_portmap import Exemptions
 from carp_sidecar.kernel.sysctls import read_sysctl
@@ -189,7 +189,10 @@ def stand_ins(clock, dice):
         (
             socket,
             overlay(
-                socket, socket=lambda *how: open_socket(asyncio.get_running_loop(), *how), if_nametoindex=name_to_index
+                socket,
+                socket=lambda *how: open_socket(asyncio.get_running_loop(), *how),
+                if_nametoindex=name_to_index,
+                if_indextoname=lambda index: kernel().links.get(index).name,
             ),
         ),
         (threading, overlay(threading, Thread=closing_thread)),
@@ -202,6 +205,7 @@ def stand_ins(clock, dice):
         (macvlan._find, lambda routes, name: routes.links.named(name)),
         (read_sysctl, lambda path: kernel().sysctls.get(path, 0)),
         (destinations_over, lambda index, version: kernel().destinations_over(index, version)),
+        (matching_route, lambda _destination: kernel().ipv6_default_route()),
         (sockets._families, lambda: [4, 6]),
         (fence.Fence, FenceThatCanWait),
         (Tables, Transactions),

@@ -2,9 +2,11 @@
 
 import pytest
 
-from lab.hosts.sidecar import VIP4, group
+from carp_sidecar.health_checks import monitor
+from lab.hosts.sidecar import VIP4, VIP6, group
 from virtual.host import CHECK
-from virtual.interruptions import FAULTS, WAITING, interrupt
+from virtual.interruptions import FAULTS, WAITING, interrupt, run_without_resets, start
+from virtual.system import kernel
 
 PREEMPTS = {"preemption": {"enabled": True}}
 TUTORIAL_CHECK = CHECK | {"period": "1s", "failure_threshold": 2}
@@ -102,17 +104,46 @@ def test_a_host_in_doubt_replaces_only_a_master_that_serves_no_client(world, eve
     assert world.masters() == master
 
 
-@pytest.mark.parametrize("service", [{"exit_code": 1}, {"takes_s": 99}], ids=["refuses", "hangs"])
-def test_a_master_that_resumes_before_any_takeover_soon_counts_the_failures_of_its_check(world, service):
+def test_a_master_that_resumes_before_any_takeover_soon_counts_refused_connections(world, monkeypatch):
+    refusing = set()
+
+    async def connect(*_):
+        if kernel() in refusing:
+            raise ConnectionRefusedError
+        return "connected"
+
+    monkeypatch.setattr(monitor, "_tcp_socket", connect)
+    check = {"name": "port", "tcp_socket": {"port": 80}, "period": "60s", "failure_threshold": 1}
+    a, b = world.start_group(2, health_checks=[check], **WAITING)
+    refusing.add(a.kernel)
+    interrupt(world, a, "carrier", 1)
+    assert world.until(lambda: b.has(VIP4)) < 1.2
+
+
+@pytest.mark.parametrize("service, limit_s", [({"exit_code": 1}, 3.2), ({"takes_s": 99}, 9.2)], ids=["fails", "hangs"])
+def test_such_a_master_counts_other_failures_after_five_retries(world, service, limit_s):
     a, b = world.start_group(2, health_checks=[CHECK | {"period": "60s", "timeout": "1s"}], **WAITING)
     vars(a.service()).update(service)
     interrupt(world, a, "carrier", 1)
-    assert world.until(lambda: b.has(VIP4)) < 1.2
+    assert world.until(lambda: b.has(VIP4)) < limit_s
+
+
+@pytest.mark.parametrize("service", [{"takes_s": 99}, {"exit_code": 1}], ids=["hangs", "fails"])
+@pytest.mark.parametrize("blocked_s", [2.4, 1.5])
+def test_a_check_that_fails_until_the_port_forwards_resets_no_client(world, service, blocked_s):
+    a, b = start(world, health_checks=[CHECK | {"period": "1s"}])
+    interrupt(world, a, "carrier", 0.2)
+    vars(a.service()).update(service)
+    interrupt(world, a, "cut", blocked_s)
+    a.programs.clear()
+    run_without_resets(world, 8, b)
+    assert world.masters() == "a"
 
 
 def start_with_default_routes(world, **fields):
     for host in world.add_hosts(2):
         host.kernel.default_routes.add("eth0")
+        host.kernel.ipv6_default_routes.add("eth0")
         host.configure(group(advskew=50 * host.number, **fields))
     return world.start_in_order(*world.hosts)
 
@@ -153,6 +184,20 @@ def test_a_sync_group_waits_ten_seconds_for_its_default_route_before_it_preempts
     if route_follows:
         a.kernel.default_routes.add("eth0")
     assert world.until(lambda: a.has(VIP4)) == pytest.approx(wait_s, abs=0.5)
+
+
+@pytest.mark.parametrize("addresses, master", [([VIP4, VIP6], "b"), ([VIP6], "b"), ([VIP4], "a")], ids=str)
+@pytest.mark.parametrize("fields", [{}, {"sync_group": "both"}], ids=str)
+def test_a_lost_ipv6_default_route_concerns_the_groups_with_an_ipv6_address(world, addresses, master, fields):
+    a, _ = start_with_default_routes(world, addresses=addresses, **fields, **PREEMPTS)
+    since = world.now
+    set_down_and_up(world, a)
+    a.kernel.add_address("eth0", "fd77::1/64")
+    a.kernel.default_routes.add("eth0")
+    world.run(8)
+    assert (world.masters(), bool(a.takeovers(since))) == (master, master == "a")
+    a.kernel.ipv6_default_routes.add("eth0")
+    assert world.until(lambda: world.masters() == "a") < 1
 
 
 def test_the_address_does_not_come_back_to_a_host_that_has_just_lost_its_subnet(world):

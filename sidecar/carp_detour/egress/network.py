@@ -8,10 +8,11 @@ from ipaddress import ip_address, ip_network
 
 from carp_common.detour_view import Subnet
 from carp_common.kernel.priorities import TICKLE_PRIORITY, TRACKED_PRIORITY
+from carp_common.kernel.routes import next_hop
 from carp_detour.egress import probes
 from carp_detour.egress.plan import Translation
 from carp_detour.egress.probes import Answer, Way
-from carp_detour.kernel.uplink import find_uplink, local_addresses, next_hop
+from carp_detour.kernel.uplink import find_uplink, local_addresses
 from carp_detour.liveness.probe_rules import FOREIGN
 
 _FAMILIES = {4: socket.AF_INET, 16: socket.AF_INET6}

@@ -1,4 +1,4 @@
-"""Reads the addresses and routes of this node, and the properties of its *uplink* from the kernel.
+"""Reads the addresses of this node, and the properties of its *uplink* from the kernel.
 
 The uplink is the network device that has the node's InternalIP. The nftables rules of the detour,
 which forward the packets of clients between nodes, depend on its properties.
@@ -14,20 +14,14 @@ from typing import NamedTuple
 
 from carp_common.detour_view import Subnet
 from carp_common.kernel.netfilter import Netfilter
-from carp_common.kernel.netlink import ACK, DUMP, attribute, attributes, request
+from carp_common.kernel.netlink import ACK, DUMP, attributes, request
 
 # linux/rtnetlink.h, linux/if_link.h
 _GETLINK = 18
 _GETADDR = 22
-_GETROUTE = 26
 _GETNEIGH = 30
 _NDA_DST = 1
 _NUD_RESOLVED = 0x2 | 0x4 | 0x8 | 0x10 | 0x80  # reachable, stale, delay, probe and permanent
-_RTA_DST = 1
-_RTA_SRC = 2
-_RTA_IIF = 3
-_RTA_OIF = 4
-_RTA_GATEWAY = 5
 _IFA_ADDRESS = 1
 _IFLA_NAME = 3
 _IFLA_MTU = 4
@@ -38,7 +32,6 @@ _ADDRESS = struct.Struct("=xBxxI")  # the prefix length and the device
 _LINK = struct.Struct("=4xi8x")
 _LINK_STATE = struct.Struct("=4xiI4x")  # the device and its flags
 _IFF_UP = 1
-_ROUTE = struct.Struct("=BB10x")  # the family and the prefix length
 _NEIGHBOR = struct.Struct("=4xiH2x")  # the device and the state
 _STRICT_RP_FILTER = 1
 _LINK_LOCAL = Subnet(b"\xfe\x80".ljust(16, b"\0"), 10)
@@ -141,22 +134,6 @@ def has_smaller_mtu(uplink: Uplink) -> bool:
         elif flags & _IFF_UP and _attribute(fields.get(_IFLA_INFO, b""), _INFO_KIND):
             of_virtual.append(mtu)
     return any(mtu < max(of_uplink, default=0) for mtu in of_virtual)
-
-
-def next_hop(destination: bytes, pod: bytes = b"") -> tuple[int, bytes]:
-    """Return the device and the neighbor that get a packet of this node, or one of a local pod.
-
-    Raises OSError if it has no route.
-    """
-    family = socket.AF_INET if len(destination) == 4 else socket.AF_INET6
-    query = _ROUTE.pack(family, 8 * len(destination)) + attribute(_RTA_DST, destination)
-    if pod:
-        incoming, _ = next_hop(pod)
-        query += attribute(_RTA_SRC, pod) + attribute(_RTA_IIF, incoming.to_bytes(4, sys.byteorder))
-    (answer,) = _query(_GETROUTE, ACK, query)
-    route = answer[_ROUTE.size :]
-    device = int.from_bytes(_attribute(route, _RTA_OIF), sys.byteorder)
-    return device, _attribute(route, _RTA_GATEWAY) or destination
 
 
 def known_neighbors() -> Iterator[tuple[int, bytes]]:

@@ -11,6 +11,7 @@ from itertools import chain, islice
 from pathlib import Path
 
 from carp_common.kernel import conntrack, netlink
+from carp_common.kernel import route_messages as rt
 from carp_common.kernel.netfilter import Netfilter
 from carp_sidecar.clients import sockets
 from carp_sidecar.clients.member import GATHER_S, Inspector
@@ -23,7 +24,6 @@ from carp_sidecar.clients.table import (
     server_of,
 )
 from carp_sidecar.clients.tasks import Tasks
-from carp_sidecar.kernel.requests import PROTOCOL_CARP
 from carp_sidecar.runtime.timers import in_slices
 from carp_sidecar.virtual_mac.mac_test import gateway_replies
 
@@ -34,13 +34,6 @@ _LAST_METRIC = struct.pack("=I", 2**31 - 1)
 
 # linux/rtnetlink.h
 _ROUTE = struct.Struct("=BBxxBBxB4x")
-_NEWROUTE = 24
-_DELROUTE = 25
-_RTA_DST = 1
-_RTA_OIF = 4
-_RTA_PRIORITY = 6
-_RT_TABLE_MAIN = 254
-_RTN_UNICAST = 1
 
 _ByAddress = dict[bytes, list[Record]]
 
@@ -109,13 +102,13 @@ def _outdate_cached_routes(addresses: Collection[bytes], link: int) -> None:
     A socket keeps its route until that route's own table changes, but a new address changes only
     the local table. So a client on the new master would go on sending to the network.
     """
-    header = _ROUTE.pack(socket.AF_INET6, 128, _RT_TABLE_MAIN, PROTOCOL_CARP, _RTN_UNICAST)
-    header += netlink.attribute(_RTA_OIF, struct.pack("=I", link))
-    header += netlink.attribute(_RTA_PRIORITY, _LAST_METRIC)
+    header = _ROUTE.pack(socket.AF_INET6, 128, rt.RT_TABLE_MAIN, rt.RTPROT_CARP, rt.RTN_UNICAST)
+    header += netlink.attribute(rt.RTA_OIF, struct.pack("=I", link))
+    header += netlink.attribute(rt.RTA_PRIORITY, _LAST_METRIC)
     with contextlib.closing(Netfilter(socket.NETLINK_ROUTE)) as kernel:
         for address in addresses:
-            route = header + netlink.attribute(_RTA_DST, address)
-            for kind, flags in ((_NEWROUTE, netlink.CREATE), (_DELROUTE, 0)):
+            route = header + netlink.attribute(rt.RTA_DST, address)
+            for kind, flags in ((rt.RTM_NEWROUTE, netlink.CREATE), (rt.RTM_DELROUTE, 0)):
                 with contextlib.suppress(OSError):
                     kernel.ask(netlink.request(kind, netlink.ACK | flags, route))
 

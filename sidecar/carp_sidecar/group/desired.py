@@ -61,6 +61,8 @@ class HostSnapshot(NamedTuple):
     former_port: int | None = None
     """The index of the configured NIC, if it has ever been a port of a bridge or bond."""
     has_lost_default_route: bool = False
+    """Whether the IPv4 default route is gone."""
+    has_lost_ipv6_default_route: bool = False
 
     def remembered_on(self, link: Link) -> tuple[Subnet, ...]:
         """Return the subnets that the group last had on ``link``."""
@@ -306,12 +308,17 @@ def _route_errors(
     if unrouted and lacks_route:
         yield _HostError(_no_route_message(link, lost, networks), unrouted)
     elif host.has_lost_default_route and _has_family(config, 4):
-        remedy = "add it again, or restart the sidecar if it is gone on purpose"
-        message = (
-            "this host has lost its default route, "
-            f"so as a master it could not answer clients behind a router: {remedy}"
-        )
-        yield _HostError(message, blocked=())
+        yield _lost_route_error("default route")
+    elif host.has_lost_ipv6_default_route and _has_family(config, 6):
+        yield _lost_route_error("IPv6 default route")
+
+
+def _lost_route_error(route: str) -> _HostError:
+    message = (
+        f"this host has lost its {route}, so as a master it could not answer clients behind a "
+        "router: add it again, or restart the sidecar if it is gone on purpose"
+    )
+    return _HostError(message, blocked=())
 
 
 def _reasons_to_wait(

@@ -191,7 +191,8 @@ class Placement:
             lacks_route=self.route_watch.lacks_route,
             last_subnets=group.services.store.last_subnets(self.given.name),
             former_port=self._former_port,
-            has_lost_default_route=self.route_watch.has_lost_default_route,
+            has_lost_default_route=4 in self.route_watch.lost_default_routes,
+            has_lost_ipv6_default_route=6 in self.route_watch.lost_default_routes,
         )
         return desired_state(group.config, host, group.wanted)
 

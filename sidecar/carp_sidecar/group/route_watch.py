@@ -1,16 +1,21 @@
 """Polls the routes that a master would need to answer its clients.
 
 It checks two things: that a route leads to the clients if the group's interface has no address in
-their subnet, and that the host has not lost its default route. ``desired.py`` ranks this host lower
-in the election if a route is missing.
+their subnet, and that the host has not lost its default route in an address family of the group.
+``desired.py`` ranks this host lower in the election if a route is missing.
 """
 
 from collections.abc import Callable
 
+from carp_common.kernel.routes import (
+    default_interfaces,
+    destinations_over,
+    has_default_route,
+    lacks_ipv4_route,
+)
 from carp_protocol.effects import State
 from carp_sidecar.group.state import GroupState
 from carp_sidecar.group.subnet import Subnet
-from carp_sidecar.kernel.main_routes import default_interfaces, destinations_over, lacks_ipv4_route
 
 _SETTLED_S = 60.0
 """After this time as a backup, a host counts as settled.
@@ -38,14 +43,16 @@ class RouteWatch:
         """Whether the link has come back since the last poll."""
         self._awaits_route_until = 0.0
         self.has_lost_default_route = False
-        self._had_default_route = default_interfaces()
-        """The names of the interfaces that are known to have had a default route."""
+        self.lost_default_routes: set[int] = set()
+        """The IP versions in which the last poll has missed the default route."""
+        self._had_default_route = {version: default_interfaces(version) for version in (4, 6)}
+        """For each IP version, the interfaces that are known to have had a default route."""
 
     def link_returned(self) -> None:
         """Distrust the last poll, because a link that goes down can take its routes with it."""
         self._is_outdated = True
         config = self._group.config
-        if config.sync_group and self._has_ipv4 and not (config.routes or config.network):
+        if config.sync_group and not (config.routes or config.network):
             self._awaits_route_until = self._group.now() + _SYNC_GROUP_WAIT_S
 
     def check_doubt(self) -> bool:
@@ -56,22 +63,21 @@ class RouteWatch:
         """
         desired = self._group.wanted
         if self._is_outdated and desired:
-            lacks_default_route = self._has_ipv4 and self._lacks_default_route()
-            self._is_outdated = lacks_default_route or bool(desired.lost_subnet)
+            self._is_outdated = bool(self._find_lost_default_routes() or desired.lost_subnet)
         return self._is_outdated or self._sync_group_awaits_route()
 
     def _sync_group_awaits_route(self) -> bool:
         desired = self._group.wanted
         if desired is None or self._group.now() >= self._awaits_route_until:
             return False
-        if desired.link.name in self._had_default_route and not default_interfaces():
+        if not all(map(has_default_route, self._expected_versions)):
             return True
         self._awaits_route_until = 0.0
         return False
 
     @property
-    def _has_ipv4(self) -> bool:
-        return any(address.version == 4 for address in self._group.config.addresses)
+    def _versions(self) -> set[int]:
+        return {address.version for address in self._group.config.addresses}
 
     def look(self) -> None:
         """Poll the routes. Call this every few seconds.
@@ -126,22 +132,28 @@ class RouteWatch:
         is_settled_backup = (
             engine.state is State.BACKUP and group.now() - engine.since >= _SETTLED_S
         )
-        if is_settled_backup and not (self._expects_default_route or _brings_default_route(group)):
-            self._had_default_route |= default_interfaces()
-        has_lost = self._lacks_default_route()
-        if has_lost != self.has_lost_default_route:
-            self.has_lost_default_route = has_lost
+        if is_settled_backup and not _brings_default_route(group):
+            for version in self._versions - self._expected_versions:
+                self._had_default_route[version] |= default_interfaces(version)
+        lost = self._find_lost_default_routes()
+        if lost != self.lost_default_routes:
+            self.lost_default_routes = lost
+            self.has_lost_default_route = bool(lost)
             self._changed()
 
     @property
-    def _expects_default_route(self) -> bool:
+    def _expected_versions(self) -> set[int]:
+        """The IP versions of the group in which its interface has had a default route."""
         desired = self._group.wanted
-        if desired is None or _brings_default_route(self._group):
-            return False
-        return desired.link.name in self._had_default_route
+        if desired is None:
+            return set()
+        name = desired.link.name
+        return {version for version in self._versions if name in self._had_default_route[version]}
 
-    def _lacks_default_route(self) -> bool:
-        return self._expects_default_route and not default_interfaces()
+    def _find_lost_default_routes(self) -> set[int]:
+        if _brings_default_route(self._group):
+            return set()
+        return {version for version in self._expected_versions if not has_default_route(version)}
 
     def _set_result(self, *, lacks_route: bool) -> None:
         self._is_outdated = False

@@ -13,7 +13,7 @@ import math
 from collections import deque
 from collections.abc import Callable
 
-from carp_sidecar.kernel.main_routes import default_gateway
+from carp_common.kernel.routes import default_gateway
 
 _MAX_CLIENTS = 8
 

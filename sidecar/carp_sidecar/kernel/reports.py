@@ -1,4 +1,4 @@
-"""Decodes the kernel's rtnetlink messages about links, addresses and routes. It does no I/O.
+"""Decodes the kernel's rtnetlink messages about links and addresses. It does no I/O.
 
 We decode them by hand for speed. A failover causes one notification for each virtual IP, and a host
 may have thousands. pyroute2 decodes every attribute of a message, which takes ten times as long as
@@ -7,11 +7,10 @@ reading the few that we need.
 
 import socket
 import struct
-from ipaddress import IPv4Network, IPv6Network, ip_network
 
 from carp_common.kernel import netlink
 from carp_sidecar.kernel.links import Address, Link
-from carp_sidecar.kernel.requests import PROTOCOL_CARP, Sysctl
+from carp_sidecar.kernel.requests import Sysctl
 
 DECODE_ERRORS = (struct.error, LookupError, ValueError)
 """The exceptions that these functions raise for a truncated or incomplete message."""
@@ -24,10 +23,6 @@ DELADDR = 21
 
 _LINK = struct.Struct("=16x4xiI4x")
 _ADDRESS = struct.Struct("=16xBBBxI")
-_ROUTE = struct.Struct("=16xBB3xBxB4x")
-# linux/rtnetlink.h
-_RTA_DST = 1
-_RTN_UNICAST = 1
 _NUMBER = struct.Struct("=i")
 # linux/netconf.h
 _NETCONF_SIZE = 20
@@ -120,17 +115,6 @@ def address_of(message: bytes) -> Address | None:
         flags=_number(fields, _IFA_FLAGS) or flags,
         protocol=fields.get(_IFA_PROTO, b"\0")[0],
         has_peer=fields.get(_IFA_ADDRESS, packed) != packed,
-    )
-
-
-def destination_of(message: bytes) -> IPv4Network | IPv6Network | None:
-    """Return the destination of a route, or None if kubecarp added it or it is not unicast."""
-    family, prefix, protocol, kind = _ROUTE.unpack_from(message)
-    if kind != _RTN_UNICAST or protocol == PROTOCOL_CARP:
-        return None
-    anywhere = bytes(4 if family == socket.AF_INET else 16)
-    return ip_network(
-        (_attributes(message, _ROUTE.size).get(_RTA_DST, anywhere), prefix), strict=False
     )
 
 

@@ -21,11 +21,11 @@ from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from itertools import chain
 
+from carp_common.kernel import route_messages as rt
 from carp_common.kernel.netlink import ACK, CREATE, REPLACE, attribute, request
 from carp_protocol.settings.config import GroupConfig, HostPorts
 from carp_sidecar.kernel.links import Link, Links
 from carp_sidecar.kernel.macvlan import is_ours
-from carp_sidecar.kernel.requests import PROTOCOL_CARP
 
 _IP = IPv4Address | IPv6Address
 _parse = lru_cache(256)(ip_address)
@@ -33,15 +33,6 @@ _IPV6_HALVES = (IPv6Address("::"), IPv6Address("8000::"))
 
 # linux/rtnetlink.h
 _ROUTE = struct.Struct("=BBBxBBBB4x")
-_NEWROUTE = 24
-_DELROUTE = 25
-_RTA_DST = 1
-_RTA_SRC = 2
-_RTA_OIF = 4
-_RTA_PREFSRC = 7
-_RT_TABLE_LOCAL = 255
-_RT_SCOPE_HOST = 254
-_RTN_LOCAL = 2
 
 
 def routed_addresses(group: GroupConfig, parent: Link) -> tuple[_IP, ...]:
@@ -83,23 +74,25 @@ def choose_source(links: Links, parent: int, address: _IP) -> _IP | None:
 
 def encode_add(device: int, address: _IP, source: _IP) -> list[bytes]:
     """Encode the requests that add the routes of ``address``, or change their source."""
-    preferred = attribute(_RTA_PREFSRC, source.packed)
+    preferred = attribute(rt.RTA_PREFSRC, source.packed)
     bodies = [body + preferred for body in _bodies(device, address)]
     if address.version == 6:
-        return [request(_NEWROUTE, ACK | CREATE | REPLACE, body) for body in bodies]
+        return [request(rt.RTM_NEWROUTE, ACK | CREATE | REPLACE, body) for body in bodies]
     # In IPv4, REPLACE could hit the kernel's route.
-    return [*encode_del(device, address), request(_NEWROUTE, ACK | CREATE, bodies[0])]
+    return [*encode_del(device, address), request(rt.RTM_NEWROUTE, ACK | CREATE, bodies[0])]
 
 
 def encode_del(device: int, address: _IP) -> list[bytes]:
     """Encode the requests that remove our routes of ``address``, whichever source they have."""
-    return [request(_DELROUTE, ACK, body) for body in _bodies(device, address)]
+    return [request(rt.RTM_DELROUTE, ACK, body) for body in _bodies(device, address)]
 
 
 def _bodies(device: int, address: _IP) -> list[bytes]:
-    kind = _RT_TABLE_LOCAL, PROTOCOL_CARP, _RT_SCOPE_HOST, _RTN_LOCAL
-    target = attribute(_RTA_DST, address.packed) + attribute(_RTA_OIF, struct.pack("=I", device))
+    kind = rt.RT_TABLE_LOCAL, rt.RTPROT_CARP, rt.RT_SCOPE_HOST, rt.RTN_LOCAL
+    target = attribute(rt.RTA_DST, address.packed) + attribute(
+        rt.RTA_OIF, struct.pack("=I", device)
+    )
     if address.version == 4:
         return [_ROUTE.pack(socket.AF_INET, address.max_prefixlen, 0, *kind) + target]
     header = _ROUTE.pack(socket.AF_INET6, address.max_prefixlen, 1, *kind)
-    return [header + target + attribute(_RTA_SRC, half.packed) for half in _IPV6_HALVES]
+    return [header + target + attribute(rt.RTA_SRC, half.packed) for half in _IPV6_HALVES]

@@ -20,7 +20,7 @@ from collections.abc import Callable
 from threading import Thread
 
 from carp_common.frames import arp_request, mac_from_bytes
-from carp_sidecar.kernel.main_routes import default_gateway
+from carp_common.kernel.routes import default_gateway
 from carp_sidecar.kernel.socket_options import attach, receive_mac, reply_filter
 from carp_sidecar.packets.probe import Responder
 

@@ -31,8 +31,7 @@ def answers(monkeypatch):
             raise known[message]
         return known[message]
 
-    for module in (gateways, forwarding_kernel):
-        monkeypatch.setattr(module, "Netfilter", {socket.NETLINK_ROUTE: Mock(dump=dump)}.get)
+    monkeypatch.setattr("carp_common.kernel.routes.Netfilter", {socket.NETLINK_ROUTE: Mock(dump=dump)}.get)
     return known
 
 

@@ -514,7 +514,7 @@ async def test_the_silence_of_routers_proves_nothing_once_the_group_sends_multic
 
 @pytest.mark.parametrize("index, lacks_route", [(2, True), (3, None)], ids=["same interface", "another one"])
 async def test_a_missing_route_counts_only_for_the_interface_that_was_asked_about(monkeypatch, index, lacks_route):
-    monkeypatch.setattr(route_watch, "default_interfaces", set)
+    monkeypatch.setattr(route_watch, "default_interfaces", lambda _version: set())
     host = Host(config())
     await host.become_master()
     wanted = SimpleNamespace(link=ETH0, needs_route=False, lost_subnet=ip_network("10.77.0.0/24"))
