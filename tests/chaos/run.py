@@ -55,7 +55,7 @@ from chaos.connections import plan as connections
 from chaos.connections.compare import play_all
 from chaos.plan import FAULTS, ROUNDS_OF_A_SCENE, Options, make_round, make_scenery
 from chaos.scene import Scene
-from chaos.sweep.cells import FAULTS_OF_SPREAD, TRAITS, all_cells, spread_cells
+from chaos.sweep.cells import FAULTS_OF_SPREAD, OLD_MEMBERS, TRAITS, all_cells, spread_cells
 from chaos.sweep.run import sweep
 from lab.hosts.namespace import LabError, become_root
 from lab.hosts.sidecar import SOURCES
@@ -234,7 +234,11 @@ def _parser() -> argparse.ArgumentParser:
     faults += "\nfaults of connections:\n" + "".join(
         f"  {word:15}{text}\n" for word, text in connections.FAULTS.items()
     )
-    for title, words in (("further faults", connections.FAULTS_OF_SWEEP | FAULTS_OF_SPREAD), ("traits", TRAITS)):
+    mixed = {trait: f"member {name} runs the last release" for trait, name in OLD_MEMBERS.items()}
+    for title, words in (
+        ("further faults", connections.FAULTS_OF_SWEEP | FAULTS_OF_SPREAD),
+        ("traits", TRAITS | mixed),
+    ):
         faults += f"\n{title} of the sweep:\n" + "".join(f"  {word:15}{text}\n" for word, text in words.items())
     parser = argparse.ArgumentParser(
         prog="make chaos", description=__doc__, epilog=faults, formatter_class=argparse.RawDescriptionHelpFormatter

@@ -2,6 +2,7 @@
 
 import pytest
 
+from carp_common.frames import ALL_NODES_MAC
 from chaos.connections.plan import Step
 from chaos.sweep import groups
 from chaos.sweep.cells import Cell
@@ -9,6 +10,7 @@ from chaos.sweep.comparison import Comparison
 from chaos.sweep.costs import PLAYS, higher_costs
 from chaos.sweep.record import CELLS, recorded
 from chaos.sweep.virtual.play import play
+from virtual.segment import Segment
 
 RECORDED = recorded()
 
@@ -36,5 +38,14 @@ def test_a_play_is_repeatable_and_shows_a_slower_failover(monkeypatch):
     cell = Cell("virtual", "hosts", frozenset(), Step("death"))
     usual = costs_of(cell)
     assert costs_of(cell) == usual
-    monkeypatch.setitem(groups.INNER, "advertisement_interval", "2s")
+    monkeypatch.setitem(groups.INNER, "advertisement_interval", "350ms")
+    assert "outage_s" in higher_costs("virtual", [costs_of(cell)], [usual])
+
+
+@pytest.mark.slow
+def test_a_play_shows_that_ipv6_addresses_are_not_announced(monkeypatch):
+    cell = Cell("virtual", "hosts", frozenset({"ipv6", "interface-mac"}), Step("death"))
+    usual = costs_of(cell)
+    forward = Segment.forward
+    monkeypatch.setattr(Segment, "forward", lambda *sent: sent[-1].startswith(ALL_NODES_MAC) or forward(*sent))
     assert "outage_s" in higher_costs("virtual", [costs_of(cell)], [usual])

@@ -194,9 +194,9 @@ class Faults:
             self._require_no_carrier(name)
             self._sit_out(name, step)
 
-    def _flap(self, name, step):
+    def _flap(self, name, step, count=FLAPS):
         self._link_down(name, step)
-        for _ in range(FLAPS - 1):
+        for _ in range(count - 1):
             time.sleep(FLAP_UP_S)
             self._link_down(name, step)
 

@@ -65,13 +65,17 @@ FAULTS_OF_SWEEP = {
     "interface-down": "an interface is set down and up, and gets its routes back some seconds later",
     "blocked-port": "a host loses its carrier, and then its switch port blocks, as with spanning tree",
     "uplink-down": "a host loses its carrier only in the second network of its sync group",
+    "slow-port": "the carrier of a host blinks, and its switch port forwards a little later",
+    "ten-flaps": "a host loses its carrier ten times in a row",
     "service-down": "the health check of a host fails for a while",
 }
 """Random rounds do not draw these faults."""
 BOOT_S = 2.0
 """A namespace boots at once, but no real host is back sooner. This is still less than ``reset_after``."""
 FLAPS = 4
+MANY_FLAPS = 10
 FLAP_UP_S = 1.5
+BLINK_S = 0.2
 UNPLUGGED_S = 1.0
 """How long the carrier is away before a port blocks."""
 NO_ROUTES_S = 4.0

@@ -1,10 +1,12 @@
 """Lists the cells of the sweep. A *cell* is one setup with some traits, and one fault. This module does no I/O."""
 
+import itertools
 import random
 from collections import defaultdict
 from typing import NamedTuple
 
-from chaos.connections.plan import FAULTS, FAULTS_OF_SWEEP, SETUPS, Step
+from chaos.connections.plan import BLINK_S, FAULTS, FAULTS_OF_SWEEP, SETUPS, Step
+from chaos.sweep.settings import OWN_SETUPS, OWN_SETUPS_OF_CHECKS
 
 LAYERS = ("virtual", "real", "spread")
 FAULTS_OF_SPREAD = {
@@ -21,19 +23,32 @@ TRAITS = {
     "imported": "the groups come from `carp-sidecar import` of a keepalived.conf",
     "three": "there are three members instead of two",
     "quiet": "no client sends anything, except for a few requests after the fault has begun",
+    "delay": "preemption, if it is on, has a delay",
+    "network-check": "the group has a health check that needs the network, and counts its first failure",
+    "router": "the default gateway answers probes, as it always does on real kernels",
+    "ipv6": "the clients use IPv6; on real kernels, half of them always do",
 }
+VIRTUAL_TRAITS = {"router", "ipv6"}
+OLD_MEMBERS = {"old-master": "a", "old-backup": "b"}
+"""With one of these traits, that member runs the last release. They need real kernels."""
+_MIXED_SETUPS = ({"check"}, {"preemption", "hook", "sync"})
+_BESIDE_A_SETTING = ({"check", "network-check", "router"}, {"interface-mac", "preemption", "check", "hook"})
+"""The traits of the two setups that each setting of ``settings.py`` has."""
 _REAL_SETUPS = {
     "hosts": {"interface-mac", "hook", "sync", "imported", "quiet"},
-    "gateway": {"interface-mac", "check", "hook", "imported", "three", "quiet"},
-    "masquerade": {"interface-mac", "check"},
-    "port-forward": {"interface-mac", "preemption", "hook", "three"},
+    "gateway": {"interface-mac", "check", "hook", "imported", "three", "quiet", "network-check"},
+    "masquerade": {"interface-mac", "check", "delay", "network-check"},
+    "port-forward": {"interface-mac", "preemption", "hook", "three", "delay"},
     "firewall": {"interface-mac", "preemption", "check", "sync", "quiet"},
 }
 """Each setup runs once with these traits, and once with all others. That covers every pair."""
 
 AGE_S = 31.0
 """How long the members run before the fault. For its first 30 s, a backup doubts its own network."""
-BLINK_S = 0.2
+DELAY_S = 6
+"""The preemption delay. It ends while the clients are still watched."""
+AFTER_S = 9.0
+"""For how long the clients are watched at least after a fault has ended."""
 SHORT_S = 1.0
 LONG_S = 8.0
 ASK_AFTER_S = 0.5
@@ -44,10 +59,13 @@ _LENGTHS_S = {
     **dict.fromkeys(_WITHOUT_LENGTH, (0.0,)),
     **dict.fromkeys(_ONLY_LONG, (LONG_S,)),
     "flap": (SHORT_S,),
+    "ten-flaps": (SHORT_S,),
+    "slow-port": (2.0,),
+    "uplink-down": (BLINK_S, SHORT_S, LONG_S),
     "link-down": (BLINK_S, SHORT_S, LONG_S),
 }
 _ONLY_MASTER = ("handover", "drain", "demotion", "switch-restart", "cut-all", "cut-client", "cut-pair")
-_VICTIMS = {**dict.fromkeys(_ONLY_MASTER, ("master",)), "cut-rack": ("backup",)}
+_VICTIMS = {**dict.fromkeys((*_ONLY_MASTER, "ten-flaps"), ("master",)), "cut-rack": ("backup",)}
 _COMMON_STEPS = (
     Step("death"),
     Step("pause", "master", SHORT_S),
@@ -55,8 +73,11 @@ _COMMON_STEPS = (
     Step("interface-down", "master", SHORT_S),
     Step("blocked-port", "backup", LONG_S),
     Step("pause", "master", LONG_S, service="fails"),
+    Step("slow-port", "master", 2.0),
+    Step("ten-flaps", "master", SHORT_S),
 )
 """The virtual clock has no gateways, so they meet every fault on real kernels. Servers meet only these there."""
+_MIXED_STEPS = (Step("handover"), Step("death"), Step("link-down", "master", SHORT_S), Step("flap", "master", SHORT_S))
 
 
 class Cell(NamedTuple):
@@ -72,6 +93,7 @@ class Cell(NamedTuple):
         """A name such as ``real/masquerade+check/pause,master,8s``."""
         step = self.step
         setup = [self.setup, *(trait for trait in TRAITS if trait in self.traits)]
+        setup += sorted(self.traits - TRAITS.keys())
         fault = [step.fault, step.victim, step.lasts_s and f"{step.lasts_s:g}s", step.service]
         return f"{self.layer}/{'+'.join(setup)}/{','.join(filter(None, fault))}"
 
@@ -83,16 +105,21 @@ class Cell(NamedTuple):
     @property
     def has_advert_network(self):
         """Whether the members have a second interface for their adverts."""
-        return self.step.fault == "cut-adverts"
+        return self.step.fault == "cut-adverts" or "advert_interface" in self.traits
 
 
 def all_cells():
     """Return the cells of plain hosts."""
     cells = [_cell("virtual", "hosts", traits, step) for traits in _virtual_traits() for step in _virtual_steps()]
+    for setting, traits in itertools.product(OWN_SETUPS | OWN_SETUPS_OF_CHECKS, _BESIDE_A_SETTING):
+        cells += [_cell("virtual", "hosts", traits | {setting}, step) for step in (Step("handover"), *_COMMON_STEPS)]
     for step in _real_steps():
         for setup, traits in _REAL_SETUPS.items():
             if SETUPS[setup].gateway or step in _COMMON_STEPS:
-                cells += [_cell("real", setup, one, step) for one in (traits, TRAITS.keys() - traits)]
+                others = TRAITS.keys() - VIRTUAL_TRAITS - traits
+                cells += [_cell("real", setup, one, step) for one in (traits, others)]
+    for old, traits in itertools.product(OLD_MEMBERS, _MIXED_SETUPS):
+        cells += [_cell("real", "hosts", traits | {old}, step) for step in _MIXED_STEPS]
     return cells
 
 
@@ -160,4 +187,5 @@ def _virtual_steps():
 
 def _real_steps():
     common = {step.fault for step in _COMMON_STEPS}
-    return [*_COMMON_STEPS, *(_variants(fault)[-1] for fault in FAULTS | FAULTS_OF_SWEEP if fault not in common)]
+    severe = [_variants(fault)[-1] for fault in FAULTS | FAULTS_OF_SWEEP if fault not in common]
+    return [*_COMMON_STEPS, *severe, Step("uplink-down", "master", BLINK_S)]

@@ -2,9 +2,9 @@
 
 from typing import NamedTuple
 
-from chaos.sweep.cells import Cell
+from chaos.sweep.cells import Cell, all_cells
 from chaos.sweep.costs import PLAYS, Costs, higher_costs
-from chaos.sweep.intended import allowances
+from chaos.sweep.intended import prices, prices_of
 
 
 class Comparison(NamedTuple):
@@ -39,8 +39,21 @@ class Comparison(NamedTuple):
         costs = [f"{name} {values(self.ours, name)} instead of {values(self.theirs, name)}" for name in names]
         return f"{self.cell.name}: {'; '.join(costs)}"
 
+    def needs(self, price):
+        """Return whether more costs would be reported without this price."""
+        return self._unintended(without=price) != self._unintended()
+
     def _higher(self, allowed=()):
         return higher_costs(self.cell.layer, self.ours, self.theirs, allowed)
 
-    def _unintended(self):
-        return self._higher(allowances(self.cell, self.release))
+    def _unintended(self, without=None):
+        return self._higher([one.allowance for one in prices(self.cell, self.release) if one != without])
+
+
+def needless_prices(comparisons, release):
+    """Return the prices that no cell needs. A price counts only if all cells to which it applies were played."""
+    played = {one.cell: one for one in comparisons if one.plays}
+    kept = set()
+    for cell in all_cells():
+        kept.update(one for one in prices(cell, release) if cell not in played or played[cell].needs(one))
+    return [one for one in prices_of(release) if one not in kept]

@@ -32,11 +32,11 @@ class Costs(NamedTuple):
 
 
 _NOISE = {
-    "virtual": Costs(outage_s=0.3, lost_newer=1, hang_s=0.35, silent_hang_s=0.6, unfit_s=0.3),
+    "virtual": Costs(outage_s=0.075, lost_newer=1, hang_s=0.125, silent_hang_s=0.6, unfit_s=0.125),
     "real": Costs(outage_s=0.6, lost_newer=3, hang_s=1.0, silent_hang_s=1.0, unfit_s=1.0, broken_flows=1),
     "spread": Costs(outage_s=0.1),
 }
-"""The differences that do not count. Releases differ in where a fault falls between two ticks of their timers."""
+"""The differences that do not count. On the virtual clock, each is one step of the client or timer that ends it."""
 
 
 def higher_costs(layer, ours, theirs, allowances=()):

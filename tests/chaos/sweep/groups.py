@@ -7,6 +7,8 @@ import subprocess
 import tomllib
 
 from chaos.connections.rules import RESTART
+from chaos.sweep.cells import DELAY_S
+from chaos.sweep.settings import OWN_SETUPS, OWN_SETUPS_OF_CHECKS
 from lab.hosts.namespace import LabError
 from lab.hosts.sidecar import PROGRAM, PROGRAM_TIMEOUT_S, VIP4, VIP6
 
@@ -27,52 +29,62 @@ vrrp_instance {name} {{
 }}
 """
 _SYNC_GROUP = "vrrp_sync_group both {{\n  group {{\n    default\n    outer\n  }}\n  {options}\n}}\n"
-_SCRIPT = 'vrrp_script service {{\n  script "{command}"\n}}\n'
-_TRACK_SCRIPT = "track_script {\n    service\n  }"
+_SCRIPT = 'vrrp_script {name} {{\n  script "{command}"\n}}\n'
+_TRACK_SCRIPT = "track_script {{\n    {names}\n  }}"
+_FAILURE_THRESHOLDS = {"check": 2, "network-check": 1}
 _NOTIFY = {"master": f"MASTER {RESTART}", "backup": "BACKUP -", "fault": "INIT -", "stop": "INIT -"}
 """The state and the reason that each script gives to the hook. As in many files, notify_master restarts the server."""
 
 
-def groups_of(cell, member, sources, hook, check):
-    """Return the groups of one member. ``hook`` and ``check`` are commands, and ``sources`` does the import."""
+def groups_of(cell, member, sources, hook, checks):
+    """Return the groups of one member. ``sources`` does the import.
+
+    ``hook`` is a command, and ``checks`` has the command for each trait that stands for a health check.
+    """
+    checks = {trait: command for trait, command in checks.items() if trait in cell.traits}
     if "imported" in cell.traits:
-        groups = _import(_keepalived_conf(cell.traits, hook, check), sources)
+        groups = _import(_keepalived_conf(cell.traits, hook, checks), sources)
     else:
-        groups = _written(cell.traits, hook, check)
+        groups = _written(cell.traits, hook, checks)
     own = {"priority": _PRIORITIES[member]}
     if cell.has_advert_network:
         own["advert_interface"] = "eth1"
     return [group | own for group in groups]
 
 
-def _written(traits, hook, check):
+def _written(traits, hook, checks):
     common = {
         "mac_address": "Interface" if "interface-mac" in traits else "Virtual",
         "preemption": {"enabled": "preemption" in traits},
     }
-    inner = INNER | common
+    if traits >= {"preemption", "delay"}:
+        common["preemption"]["delay"] = f"{DELAY_S}s"
+    inner = INNER | common | _own_settings(OWN_SETUPS, traits)
     if "hook" in traits:
         inner["hook"] = hook
-    if "check" in traits:
-        inner["health_checks"] = [
-            {"name": "service", "exec": {"command": check}, "period": "1s", "failure_threshold": 2}
-        ]
+    for name, command in checks.items():
+        check = {"name": name, "exec": {"command": command}, "period": "1s"}
+        check["failure_threshold"] = _FAILURE_THRESHOLDS[name]
+        inner.setdefault("health_checks", []).append(check | _own_settings(OWN_SETUPS_OF_CHECKS, traits))
     if "sync" in traits:
         return [group | {"sync_group": "both"} for group in (inner, OUTER | common)]
     return [inner]
 
 
-def _keepalived_conf(traits, hook, check):
+def _own_settings(setups, traits):
+    return {key: value for name in traits & setups.keys() for key, value in setups[name].items()}
+
+
+def _keepalived_conf(traits, hook, checks):
     options = ["state BACKUP"]
     if "interface-mac" not in traits:
         options.append("use_vmac")
     if "preemption" not in traits:
         options.append("nopreempt")
-    text = ""
-    scripts = []
-    if "check" in traits:
-        text += _SCRIPT.format(command=shlex.join(check))
-        scripts.append(_TRACK_SCRIPT)
+    elif "delay" in traits:
+        options.append(f"preempt_delay {DELAY_S}")
+    text = "".join(_SCRIPT.format(name=name, command=shlex.join(command)) for name, command in checks.items())
+    scripts = [_TRACK_SCRIPT.format(names="\n    ".join(checks))] if checks else []
     if "hook" in traits:
         scripts += [f'notify_{event} "{shlex.join(hook)} default - - - {words}"' for event, words in _NOTIFY.items()]
     if "sync" not in traits:

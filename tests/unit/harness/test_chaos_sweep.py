@@ -6,14 +6,17 @@ from dataclasses import replace
 
 import pytest
 
+from carp_protocol.settings.table import GROUP
 from chaos.connections.plan import FAULTS, FAULTS_OF_SWEEP, SETUPS, Step
 from chaos.connections.rules import Absence, Call, Connection, Fault, Move, Record
-from chaos.sweep import report
-from chaos.sweep.cells import TRAITS, Cell, all_cells
-from chaos.sweep.comparison import Comparison
+from chaos.sweep import intended, report
+from chaos.sweep.cells import TRAITS, VIRTUAL_TRAITS, Cell, all_cells
+from chaos.sweep.comparison import Comparison, needless_prices
 from chaos.sweep.costs import PLAYS, Costs
+from chaos.sweep.groups import groups_of
 from chaos.sweep.real.measure import MAX_HANG_S, measure
 from chaos.sweep.run import decide
+from chaos.sweep.settings import IRRELEVANT
 from chaos.sweep.store import Store
 from chaos.sweep.version import digest
 
@@ -33,10 +36,32 @@ def combinations_in(cells, traits):
 def test_a_fault_meets_any_three_traits_and_each_gateway_with_and_without_each_trait(fault):
     cells = [cell for cell in CELLS if cell.step.fault == fault]
     traits = TRAITS.keys() - {NEEDED_TRAITS.get(fault)}
+    virtual = {cell.traits: cell for cell in cells if cell.layer == "virtual"}.values()
     for three in itertools.combinations(traits, 3):
-        assert len(combinations_in([cell for cell in cells if cell.layer == "virtual"], three)) == 8
-    for name, trait in itertools.product([name for name in SETUPS if SETUPS[name].gateway], traits):
+        assert len(combinations_in(virtual, three)) == 8
+    for name, trait in itertools.product([name for name in SETUPS if SETUPS[name].gateway], traits - VIRTUAL_TRAITS):
         assert len(combinations_in([cell for cell in cells if cell.setup == name], [trait])) == 2
+
+
+def settings_in(table):
+    """Yield the name of each setting. Those of nested tables have a dot."""
+    for row in table.settings:
+        nested = getattr(getattr(row.kind, "item", row.kind), "settings", ())
+        yield from [f"{row.key}.{one.key}" for one in nested] or [row.key]
+
+
+def settings_of(group):
+    for key, value in group.items():
+        tables = [one for one in (value if isinstance(value, list) else [value]) if isinstance(one, dict)]
+        yield from [f"{key}.{name}" for table in tables for name in table] or [key]
+
+
+def test_each_setting_of_a_group_is_in_a_setup_or_irrelevant_for_a_reason():
+    written = {cell.traits: cell for cell in CELLS if "imported" not in cell.traits}.values()
+    groups = [group for cell in written for group in groups_of(cell, "a", None, ["hook"], {"check": ["check"]})]
+    covered = {name for group in groups for name in settings_of(group)}
+    assert set(settings_in(GROUP)) - covered == IRRELEVANT.keys(), "see tests/chaos/sweep/settings.py"
+    assert all(IRRELEVANT.values())
 
 
 def test_no_two_cells_share_a_name():
@@ -48,7 +73,8 @@ def test_no_two_cells_share_a_name():
     [
         ([], "undecided"),
         ([GOOD], "not worse"),
-        ([Costs(outage_s=0.3)], "not worse"),
+        ([Costs(outage_s=0.25)], "not worse"),
+        ([Costs(outage_s=0.3)] * REPEATS, "worse"),
         ([SLOW], "undecided"),
         ([SLOW, GOOD], "not worse"),
         ([SLOW, Costs(lost_older=1)], "not worse"),
@@ -60,6 +86,22 @@ def test_a_cell_is_worse_if_the_same_cost_is_higher_in_every_play(ours, result):
     assert Comparison(DEATH, "0.6.0", ours, [GOOD] * REPEATS).result == result
 
 
+@pytest.fixture
+def price(monkeypatch):
+    price = intended.Price(("death",), Costs(outage_s=2.7), ("hook",))
+    monkeypatch.setattr(intended, "INTENDED", [intended.Difference("A hook waits.", ("0.6.0",), [price])])
+    return price
+
+
+@pytest.mark.parametrize("last, is_needless", [([GOOD], True), ([SLOW], False), ([], False)])
+def test_an_allowance_is_an_error_if_all_its_cells_were_played_and_none_needs_it(price, last, is_needless):
+    *others, cell = [cell for cell in CELLS if intended.prices(cell, "0.6.0")]
+    comparisons = [Comparison(one, "0.6.0", [GOOD], [GOOD]) for one in others]
+    comparisons.append(Comparison(cell, "0.6.0", last, [GOOD]))
+    assert needless_prices(comparisons, "0.6.0") == [price] * is_needless
+
+
+@pytest.mark.usefixtures("price")
 @pytest.mark.parametrize(
     "release, costs, result",
     [

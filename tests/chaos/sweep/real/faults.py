@@ -5,7 +5,7 @@ import time
 
 from chaos.connections.faults import Faults
 from chaos.connections.network import OUTSIDE
-from chaos.connections.plan import NO_ROUTES_S, UNPLUGGED_S
+from chaos.connections.plan import BLINK_S, MANY_FLAPS, NO_ROUTES_S, UNPLUGGED_S
 from chaos.connections.rules import Absence
 from chaos.evidence import require
 from chaos.sweep.groups import OUTER
@@ -47,14 +47,20 @@ class CellFaults(Faults):
             self.unfit.append(Absence(name, began_s, time.monotonic()))
         self._network.add_routes(name)
 
-    def _blocked_port(self, name, step):
+    def _ten_flaps(self, name, step):
+        self._flap(name, step, MANY_FLAPS)
+
+    def _slow_port(self, name, step):
+        self._blocked_port(name, step, BLINK_S)
+
+    def _blocked_port(self, name, step, unplugged_s=UNPLUGGED_S):
         host = self._lab[name]
         self._lab.unplug(host)
         self._require_no_carrier(name)
         self._lab.part(host)
         # A port that blocks does not tell the switch where a MAC is.
         self._set_learning(host, "off")
-        time.sleep(UNPLUGGED_S)
+        time.sleep(unplugged_s)
         self._lab.plug(host)
         self._keep_apart(OUTSIDE, name, step.lasts_s)
         self._set_learning(host, "on")

@@ -1,11 +1,14 @@
 """Runs the real sidecars of a cell."""
 
+import shutil
 import time
 
 from chaos.connections.members import SETTLE_S, Members
 from chaos.connections.plan import Plan
+from chaos.sweep.cells import OLD_MEMBERS
 from chaos.sweep.groups import groups_of
 from lab.hosts.namespace import wait_until
+from lab.released import RELEASES, unpack
 
 _CHECK = 'read host < /proc/sys/kernel/hostname; test ! -e "$0-fails-on-$host"\n'
 
@@ -17,10 +20,17 @@ class CellMembers(Members):
         self._cell = cell
         self._check = lab.directory / "check"
         self._check.write_text(_CHECK)
-        super().__init__(lab, Plan(0, cell.setup, (cell.step,)), site, dict.fromkeys(cell.members, sources), hook)
+        of_members = dict.fromkeys(cell.members, sources)
+        for trait in cell.traits & OLD_MEMBERS.keys():
+            of_members[OLD_MEMBERS[trait]] = unpack(RELEASES[-1], lab.directory) / "sidecar"
+        super().__init__(lab, Plan(0, cell.setup, (cell.step,)), site, of_members, hook)
 
     def _groups(self, name):
-        return groups_of(self._cell, name, self._sources[name], self._hook, ["/bin/sh", str(self._check)])
+        checks = {
+            "check": ["/bin/sh", str(self._check)],
+            "network-check": [shutil.which("ping"), "-nc1", self._network.router.address(4)],
+        }
+        return groups_of(self._cell, name, self._sources[name], self._hook, checks)
 
     def break_service(self, name):
         self._marker(name).touch()

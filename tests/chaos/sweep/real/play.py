@@ -9,10 +9,10 @@ from chaos.connections.hooks import Hooks
 from chaos.connections.network import TESTED, Stream
 from chaos.connections.plan import SETUPS
 from chaos.connections.play import CONNECT_S, start, wait_running
-from chaos.connections.rules import DUE_S, Record
+from chaos.connections.rules import Record
 from chaos.connections.stalls import Stalls
 from chaos.connections.traffic import Traffic
-from chaos.sweep.cells import AGE_S, ASK_AFTER_S
+from chaos.sweep.cells import AFTER_S, AGE_S, ASK_AFTER_S
 from chaos.sweep.costs import PHASES
 from chaos.sweep.real.faults import CellFaults
 from chaos.sweep.real.flows import Flows
@@ -64,7 +64,7 @@ def play(cell, number, sources):
             ends_s = time.monotonic() + _WATCH_S
             threading.Timer(ASK_AFTER_S, traffic.speak).start()
             faults.inject(cell.step)
-            time.sleep(max(DUE_S, ends_s - time.monotonic()))
+            time.sleep(max(AFTER_S, ends_s - time.monotonic()))
         site.open_last()
         traffic.end_stream(_LAST_ANSWER_S)
         record.ended_s = time.monotonic()

@@ -54,10 +54,14 @@ class Site(Network):
         for address in TESTED.addresses.values():
             self._flows.serve(self._lab[name].namespace, address, PORT)
 
+    @property
+    def router(self):
+        """The default gateway of the members."""
+        return self._lab["far" if self._setup.gateway else OUTSIDE]
+
     def add_routes(self, name):
         """Give a member its default routes."""
-        router = self._lab["far" if self._setup.gateway else OUTSIDE]
-        self._lab[name].namespace.ip(*(f"route replace default via {router.address(one)}" for one in VERSIONS))
+        self._lab[name].namespace.ip(*(f"route replace default via {self.router.address(one)}" for one in VERSIONS))
 
     def open_older(self):
         """Begin to open the connections and the flows that exist before the fault."""

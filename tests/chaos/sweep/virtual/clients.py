@@ -1,6 +1,8 @@
 """Runs the clients of a cell on the virtual clock, and adds up what they see."""
 
 import math
+from ipaddress import ip_address
+from unittest.mock import patch
 
 from chaos.sweep.cells import ASK_AFTER_S
 from chaos.sweep.costs import Costs
@@ -16,7 +18,7 @@ class Clients:
     def __init__(self, site, *, is_quiet):
         self._site = site
         self._clock = site.world.clock
-        self._client = site.world.client()
+        self._client = site.client
         self._client.is_sending = not is_quiet
         self._silent = self._connect()
         self._occasional = self._connect()
@@ -52,7 +54,9 @@ class Clients:
         )
 
     def _connect(self, *, is_busy=False):
-        return ClientConnection(self._clock, self._client, is_busy=is_busy)
+        source = ip_address("fd77::200" if ":" in self._client.address else "10.77.0.200")
+        with patch("virtual.tcp.CLIENT_ADDRESS", source.packed):
+            return ClientConnection(self._clock, self._client, is_busy=is_busy)
 
     def _ask(self):
         self._occasional.is_busy = True

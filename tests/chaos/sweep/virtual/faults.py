@@ -3,7 +3,7 @@
 import contextlib
 
 from carp_common.frames import GROUP_MAC_IPV4
-from chaos.connections.plan import BOOT_S, FLAP_UP_S, FLAPS, NO_ROUTES_S, UNPLUGGED_S
+from chaos.connections.plan import BLINK_S, BOOT_S, FLAP_UP_S, FLAPS, MANY_FLAPS, NO_ROUTES_S, UNPLUGGED_S
 from chaos.sweep.groups import OUTER
 
 _START_S = 0.5
@@ -90,15 +90,21 @@ class Faults:
         with self._cables("unplug", [host], [OUTER["interface"]]):
             self._wait()
 
-    def _flap(self, host):
+    def _flap(self, host, count=FLAPS):
         self._link_down(host)
-        for _ in range(FLAPS - 1):
+        for _ in range(count - 1):
             self._world.run(FLAP_UP_S)
             self._link_down(host)
 
-    def _blocked_port(self, host):
+    def _ten_flaps(self, host):
+        self._flap(host, MANY_FLAPS)
+
+    def _slow_port(self, host):
+        self._blocked_port(host, BLINK_S)
+
+    def _blocked_port(self, host, unplugged_s=UNPLUGGED_S):
         with self._cables("unplug", [host]):
-            self._world.run(UNPLUGGED_S)
+            self._world.run(unplugged_s)
         self._cut(host)
 
     def _interface_down(self, host):
@@ -106,6 +112,7 @@ class Faults:
         self._wait()
         host.kernel.set_link("eth0", up=True)
         host.kernel.add_address("eth0", f"fd77::{host.number}/64")
+        self._site.keep_only_unused_route(host)
         self._world.run(NO_ROUTES_S)
         self._site.add_routes(host)
 
@@ -139,7 +146,7 @@ class Faults:
         self._drop(lambda _, sender, receiver: {sender.number, receiver.number} == pair)
 
     def _cut_client(self, _host):
-        port = self._world.client().port
+        port = self._site.client.port
         port.has_carrier = False
         self._wait()
         port.has_carrier = True

@@ -4,6 +4,7 @@ import contextlib
 import tempfile
 from pathlib import Path
 
+from chaos.sweep.cells import AFTER_S
 from chaos.sweep.costs import PHASES
 from chaos.sweep.virtual.clients import Clients
 from chaos.sweep.virtual.faults import Faults
@@ -36,10 +37,13 @@ def play_fault(site, cell, number):
     clients = Clients(site, is_quiet="quiet" in cell.traits)
     world.run(_SHARE_S)
     master = world.hosts[0]
-    master.wait_for_advert()
+    if cell.step.fault == "service-down":  # Its costs depend on the phase of the check, and not of the adverts.
+        site.wait_for_check(master)
+    else:
+        master.wait_for_advert()
     world.run(PHASES[number] * master.group()["interval_s"])
     ends_s = world.now + _WATCH_S
     clients.begin()
     Faults(site, cell.step).inject()
-    world.run(ends_s - world.now)
+    world.run(max(AFTER_S, ends_s - world.now))
     return clients.costs().rounded(), {f"sidecar-{host.name}": host.log() for host in world.hosts}
