@@ -94,7 +94,7 @@ def last_failover(group: str, logs: Mapping[str, Iterable[str]]) -> Failover | N
     """
     records = [record for member, lines in logs.items() for record in _parse(group, member, lines)]
     records.sort(key=lambda record: record.time)
-    move = _last_move(records)
+    move = _last_move(records, is_one_log=len(logs) == 1)
     if move is None:
         return None
     events = list(_detection_events(move))
@@ -152,18 +152,19 @@ def _parse(group: str, member: str, lines: Iterable[str]) -> Iterator[_Record]:
             continue
 
 
-def _last_move(records: Sequence[_Record]) -> _Record | None:
+def _last_move(records: Sequence[_Record], *, is_one_log: bool) -> _Record | None:
     """Return the last takeover, or else the record with which its member stopped being master.
 
-    The second happens if the log of the successor is missing. After a power cut, that record is the
-    member's next start. ``records`` are in chronological order.
+    A single log lacks the successor's takeover, so that record stands for it. After a power cut, it
+    is the member's next start. ``records`` are in chronological order.
     """
     next_as_backup: dict[str, _Record] = {}
     outranked_at: dict[str, float] = {}
     for record in reversed(records):
         has_lost_race = outranked_at.get(record.member, math.inf) - record.time <= _RACE_S
         if _is_takeover(record) and not has_lost_race:
-            return next_as_backup.get(record.member) or record
+            step_down = next_as_backup.get(record.member)
+            return step_down if step_down and is_one_log else record
         if record.fields.get("to") in _WITHOUT_ADDRESSES:
             next_as_backup[record.member] = record
         if record.fields.get("reason") == "better-master":

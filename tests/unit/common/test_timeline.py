@@ -108,3 +108,9 @@ def test_many_takeovers_take_no_quadratic_time():
     began = time.process_time()
     assert last_failover("web", {"a": log}).began.second == 9
     assert time.process_time() - began < 3
+
+
+def test_the_logs_of_all_members_show_a_takeover_that_ended_with_the_return_of_the_master():
+    gave_way = takeover(30, reason="better-master", **{"from": "MASTER", "to": "BACKUP"})
+    failover = last_failover("web", {"a": [takeover(1)], "b": [takeover(27), gave_way]})
+    assert (failover.headline, [event.after_s for event in failover.moments]) == ("b took over web", [0, 3])
