@@ -22,6 +22,17 @@ _STOPS = re.compile(
 )
 _STARTS = re.compile(r"\b(?:start|reload)\b")
 _QUERIES = re.compile(r"\b(?:pidof|p?grep|ps|status|is-\w+|show|pid|data|stats|json)\b| -0 ")
+_CONTROLS = re.compile(
+    r"""
+    \b (\w*ctl|p?kill\w*|pidof|p?grep|ps|docker|podman|monit|(init|rc)\.d) \b
+    | \b (service|stop|restart|start|reload|status|is-active) \W+ keepalived \b
+    | bin/keepalived | \.(pid|data|stats|json) \b
+    | = \W* keepalived (\.service)? \W* $
+    """,
+    re.VERBOSE,
+)
+"""Tells a line that acts on a process, or stores its name, from the subject of a mail."""
+_REDIRECTION = re.compile(r">> *[^\s;&|`(]+")
 _DATE = re.compile(r"\$\(date\b[^()`;&|]*\)|`date\b[^()`;&|]*`")
 _MESSAGE = re.compile(
     r"""\b(?:echo|logger|printf) (?:"[^"`(]*"|'[^']*'|[^"'`(;&|])*(?=$|[;&]|\|\|)"""
@@ -37,6 +48,8 @@ def keepalived_notes(lines: Sequence[ScriptLine], *, is_check: bool) -> Iterator
     remedy = _FOR_CHECK if is_check else _FOR_HOOK
     may_stop = bool(stopping_place(lines))
     for place, text in _mentions(lines):
+        if not _CONTROLS.search(text):
+            continue
         if _STOPS.search(text):
             yield f"{place} stops keepalived, which moves no address of kubecarp; {remedy}"
         elif _STARTS.search(text):
@@ -59,8 +72,8 @@ def stopping_place(lines: Sequence[ScriptLine]) -> str:
 
 
 def _code(text: str) -> str:
-    """Return a line without the messages that it prints."""
-    return _MESSAGE.sub("", _DATE.sub("", text))
+    """Return a line without the messages that it prints, and the log to which it appends."""
+    return _REDIRECTION.sub("", _MESSAGE.sub("", _DATE.sub("", text)))
 
 
 def _mentions(lines: Sequence[ScriptLine]) -> Iterator[ScriptLine]:

@@ -17,6 +17,7 @@ from carp_sidecar.runtime.sandbox import SHIPPED
 
 WORD = re.compile(r"[\w./@+-]+")
 _COMMENT = re.compile(r"""^\s*#.*|\s#[^#"']*$""")
+_FOLDER_VARIABLE = re.compile(r"\$\w+/")
 _INTERPRETER = re.compile(r"(?:.*/)?(?:(?:ba|da|k|z)?sh|python[\d.]*|perl|source|\.)")
 _SUFFIXES = (".sh", ".bash", ".py", ".pl")
 _LOCAL_PROGRAMS = ("/usr/local/sbin", "/usr/local/bin")
@@ -70,10 +71,11 @@ def read_scripts(command: Sequence[str], search_path: str = SHIPPED.search_path)
 def _named_files(texts: Sequence[str], folder: Path) -> Iterator[tuple[Path, bool]]:
     """Yield each file that a word could mean, and whether an interpreter precedes the word.
 
-    A path may also be meant below the script's ``folder``, as in ``$(dirname $0)/common.sh``.
+    A path may also be meant below the script's ``folder``, as in ``$DIR/common.sh``.
     """
     for text in texts:
-        words = [word for word in WORD.findall(text) if not word.startswith("-")]
+        without_variables = _FOLDER_VARIABLE.sub("/", text)
+        words = [word for word in WORD.findall(without_variables) if not word.startswith("-")]
         for previous, word in pairwise(["", *words]):
             is_interpreted = bool(_INTERPRETER.fullmatch(previous))
             if "/" in word or is_interpreted:

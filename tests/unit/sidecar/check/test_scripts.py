@@ -61,6 +61,12 @@ def check(tmp_path, capsys, monkeypatch):
         ("ps ax | grep [k]eepalived", "queries", False),
         ("systemctl is-active keepalived", "queries", False),
         ('echo "$(date +%T) stop keepalived" >> /var/log/shop', "", False),
+        ("$SYSTEMCTL stop keepalived", "stops", True),
+        ("mysql -u keepalived -e 'show status'", "", False),
+        ('subject="keepalived status: $3"', "", False),
+        ('echo "$(hostname): the keepalived service is down" | mail root', "", True),
+        ('systemctl stop shop\nmail -s "keepalived: $3" root', "", True),
+        ("systemctl restart shop >> $keepalived_log", "", False),
         ("# systemctl stop keepalived", "", False),
         ('logger -t keepalived "we stop the shop"\nsystemctl restart shop', "", False),
         ("cd /etc/keepalived; systemctl stop shop >> /var/log/keepalived.log", "", False),
@@ -80,6 +86,13 @@ def test_scripts_that_call_each_other_are_read_but_their_log_is_not(script, tmp_
     outer = script(f'date >> {tmp_path}/log\n. "$(dirname "$0")/inner"')
     for command in ([outer], ["bash", "-e", outer], ["sh", "-c", f"true && {outer} now"]):
         assert stopping_place(read_scripts(command).lines) == f"{inner}:3"
+
+
+@pytest.mark.parametrize("folder", ["$HERE", "${HERE}", '"$HERE"'])
+def test_a_script_whose_folder_is_in_a_variable_is_read(script, folder):
+    inner = script("pkill keepalived", "inner")
+    outer = script(f"HERE=$(dirname $0)\npgrep shop || {folder}/inner")
+    assert stopping_place(read_scripts([outer]).lines) == f"{inner}:2"
 
 
 def test_a_missing_binary_or_huge_script_is_no_error(script, tmp_path, check):
