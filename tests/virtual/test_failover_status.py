@@ -19,7 +19,7 @@ def has_client_list():
 
 def shown(host):
     """The column SUCCESSOR, and whether `status --check` fails."""
-    return status_table(host.status())[1].split()[8], has_fault(host.status())
+    return status_table(host.status())[1].split()[-1], has_fault(host.status())
 
 
 def text(host):
@@ -47,6 +47,13 @@ def test_the_master_knows_a_failing_backup_and_names_the_host_that_then_takes_ov
     assert max(peer["demotion"] for peer in a.group()["peers"]) == b.group()["demotion"]["total"]
     a.cut_power()
     assert world.watch(2)[-1] == "c"
+
+
+def test_a_handover_is_no_fault(world):
+    a, *_ = hosts = world.start_group(3)
+    world.run(11)
+    a.request("handover")
+    stay_green(world, 2, *hosts)
 
 
 def test_a_stopped_backup_shows_at_once_and_fails_the_check_later(world):

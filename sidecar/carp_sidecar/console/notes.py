@@ -8,6 +8,7 @@ from enum import IntEnum, auto
 from itertools import zip_longest
 from typing import NamedTuple
 
+from carp_common.outdated import ENDPOINT_CHECK
 from carp_common.status.codes import Code, code_of
 from carp_common.status.sidecar import PRIMARY_CHECK, GroupStatus, SidecarStatus
 from carp_common.times import format_duration
@@ -87,8 +88,8 @@ def _service(group: GroupStatus) -> Iterator[Note]:
     if failure := group.get("hook_failure"):
         yield Note(Level.FAULT, "hook failed", failure)
     for check in group["health_checks"]:
-        is_replica = check["name"] == PRIMARY_CHECK and group["state"] != "MASTER"
-        if check["passing"] is False and not is_replica:
+        may_fail = check["name"] in (PRIMARY_CHECK, ENDPOINT_CHECK) and group["state"] != "MASTER"
+        if check["passing"] is False and not may_fail:
             message = f"health check {check['name']} fails: {check['message']}"
             yield Note(Level.FAULT, "check fails", message)
     for fault in group["failover"]["faults"] if "failover" in group else ():

@@ -82,11 +82,12 @@ def status_table(
                 len(group["peers"]),
                 group["transitions"],
             ]
-        row += [_successor(group), "; ".join(_summaries(group))]
+        row += ["; ".join(_summaries(group)), _successor(group)]
         rows.append(["" if cell is None else cell for cell in row])
     if not rows:
         return ["no groups are configured"]
-    headers = (*(_WIDE_HEADERS if wide else _HEADERS), "SUCCESSOR", "NOTE")
+    # A new column goes last, because scripts pick the others by position.
+    headers = (*(_WIDE_HEADERS if wide else _HEADERS), "NOTE", "SUCCESSOR")
     table = format_table(headers, rows, paint=paint)
     explanations = list(_explanations(status["groups"]))
     return [*table, "", *explanations] if explanations else table

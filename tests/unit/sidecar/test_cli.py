@@ -94,8 +94,8 @@ def test_status_prints_the_table_of_groups(served: Served, run: Run) -> None:
         "SINCE",
         "MASTER",
         "HEALTH",
-        "SUCCESSOR",
         "NOTE",
+        "SUCCESSOR",
     ]
     assert out.splitlines()[1].startswith("intranet")
     assert "\x1b" not in out
