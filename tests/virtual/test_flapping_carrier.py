@@ -77,8 +77,8 @@ def test_the_delay_of_one_group_holds_back_its_whole_sync_group(world, delays, i
 def test_without_a_delay_the_address_stays_away_from_a_flapping_carrier(world, setup, interfaces, down_s):
     a, _ = start(world, setup)
     flap(world, interfaces, down_s=down_s)
-    resumes_once = down_s < 4 and setup != "cable"
-    expected = "ab" if resumes_once else "b"
+    of_first_blink = "ba" if setup == "cable" else "a"  # Over the cable, the backup learns of the loss at once.
+    expected = of_first_blink + "b" if down_s < 4 else "b"
     world.run(58)
     assert starts(world) == expected
     assert "a move runs a hook" in a.group()["preemption_suspended"]

@@ -167,8 +167,6 @@ class Engine:
         self._is_closing = False
         self.was_asked = False
         """Whether another member has asked for a master since this one was last interrupted."""
-        self._goes_first = False
-        """Whether this former master has searched for a successor, and has not bowed out since."""
         self._took_over_despite_conflict = False
         """Whether this member took over although another host answered for the addresses."""
 
@@ -355,10 +353,6 @@ class Engine:
     def may_return(self) -> bool:
         """Whether this member was master until an interruption, and may still continue."""
         return self._absence.has_right
-
-    def is_resuming(self, now: float) -> bool:
-        """Return whether this former master with a hook is about to take over after a blink."""
-        return self._goes_first and self._absence.is_unnoticed(now)
 
     def decision(self, now: float) -> Decision:
         """Return why this backup takes over from its master, or why it waits.
@@ -770,7 +764,6 @@ class Engine:
     def _listen_for_successor(self, now: float) -> None:
         """Listen, because the port may not forward yet, but for less long than a backup."""
         member = self._member
-        self._goes_first = False
         interval_s = member.patient_interval_s(member.timing.interval_s, now)
         self._schedule.start_dead_time(member.timing.interval_s, now)
         ends_at = member.since + _LISTEN_INTERVALS * interval_s
@@ -795,8 +788,7 @@ class Engine:
             self._listen_for_successor(now)
 
     def _start_search(self, now: float) -> None:
-        self._goes_first = self._absence.is_interrupted
-        self._search.start(now, goes_first=self._goes_first)
+        self._search.start(now, goes_first=self._absence.is_interrupted)
 
     def _take_over(self, reason: Reason, noticed_at: float, now: float) -> None:
         member = self._member

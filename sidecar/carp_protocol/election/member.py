@@ -181,7 +181,9 @@ class Member:
     def review_carrier(self, now: float) -> None:
         """Update the wait for a steady carrier, after a change of a link or of the rank."""
         is_unreachable = self.demotions.ranked_fitness is Fitness.UNREACHABLE
-        self.settling.observe(now, is_lost=is_unreachable or self.reason is Reason.LINK_DOWN)
+        is_lost = is_unreachable or self.reason is Reason.LINK_DOWN
+        blink_s = max(self.config.hold_s, self.timing.shortest_dead_time_s)
+        self.settling.observe(now, blink_s, is_lost=is_lost)
         until = self.settling.preempts_from(self.shared_preemption) if self.has_hook else -math.inf
         self.hold_off.await_carrier(until)
 

@@ -3,17 +3,17 @@
 Each takeover lets a hook start the service. Without this wait, a preferred host with a bad cable
 would restart the service whenever its carrier is back.
 
-    the member has lost its carrier      it preempts once the carrier has been back for
-    once                                 4 s, about as long as keepalived listens
-    again during that wait               60 s
+    the member has lost its carrier                   it preempts after the carrier is back
+    once, for a *blink* that connections survive      at once
+    once, for longer                                  4 s later, much like keepalived
+    again within 4 s, or during the minute below      60 s later
 
 A longer ``preemption.delay`` applies instead. The wait never keeps a member from replacing a master
 that is dead, leaves or is demoted.
 
-One exception makes a single blink cheap. If the carrier had settled before, and is back before any
-backup has taken over, a master without a delay *resumes* (``absence.py``). That starts the service
-once instead of twice. Nobody can know by then that more losses will follow, so a carrier that flaps
-causes one more start than it would otherwise.
+A master that need not wait, and that no backup has replaced yet, *resumes* (``absence.py``). That
+starts the service once instead of twice. Nobody can know by then whether more losses will follow,
+so a flapping carrier pays for its first blink. Single blinks are far more common.
 
 The groups of a sync group decide alike, because each of them sees the lost carriers of the others
 as its fitness ``UNREACHABLE``, and all use the strictest of their settings.
@@ -34,24 +34,30 @@ class SharedPreemption(NamedTuple):
     settings: Preemption
     """Preemption is enabled if it is in all groups, and has the longest of their delays."""
     has_master: bool = False
-    """Whether this host has one of the groups, or resumes it. The others must not stay behind."""
+    """Whether this host is master of one of the groups, so that the others must not stay behind."""
 
 
 class CarrierSettling:
     """Remembers the last loss of a member's carrier."""
 
     def __init__(self) -> None:
-        self._is_lost = False
-        self._is_flapping = False
+        self._lost_at: float | None = None
         self._back_at = -math.inf
+        self._is_flapping = False
+        self._wait_s = 0.0
 
-    def observe(self, now: float, *, is_lost: bool) -> None:
-        """Record whether the member lacks a carrier now."""
-        if is_lost and not self._is_lost:
-            self._is_flapping = now < self._back_at + self._settle_s
-        elif self._is_lost and not is_lost:
+    def observe(self, now: float, blink_s: float, *, is_lost: bool) -> None:
+        """Record whether the member lacks a carrier now. A blink lasts up to ``blink_s``."""
+        if is_lost and self._lost_at is None:
+            self._lost_at = now
+            self._is_flapping = now - self._back_at < max(self._wait_s, _SETTLE_S)
+        elif not is_lost and self._lost_at is not None:
+            if self._is_flapping:
+                self._wait_s = _FLAPPING_SETTLE_S
+            else:
+                self._wait_s = _SETTLE_S if now - self._lost_at > blink_s else 0.0
+            self._lost_at = None
             self._back_at = now
-        self._is_lost = is_lost
 
     def may_resume(self, shared: SharedPreemption) -> bool:
         """Return whether a former master that no backup has replaced yet may take over again."""
@@ -62,8 +68,4 @@ class CarrierSettling:
         """Return the time from which the member may preempt."""
         if shared.has_master:
             return -math.inf
-        return self._back_at + max(self._settle_s, shared.settings.delay_s)
-
-    @property
-    def _settle_s(self) -> float:
-        return _FLAPPING_SETTLE_S if self._is_flapping else _SETTLE_S
+        return self._back_at + max(self._wait_s, shared.settings.delay_s)

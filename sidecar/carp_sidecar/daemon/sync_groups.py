@@ -184,7 +184,7 @@ class SyncGroups:
         doubt = sum(runner.doubt for runner in runners)
         for runner in runners:
             runner.share_doubt(doubt)
-        _share_preemption(runners, now)
+        _share_preemption(runners)
         _share_contact(runners)
         _share_clients(runners, now)
 
@@ -214,15 +214,14 @@ def _share_comeback(runners: Sequence[GroupRunner], now: float, interval_s: floa
             runner.share_comeback()
 
 
-def _share_preemption(runners: Sequence[GroupRunner], now: float) -> None:
+def _share_preemption(runners: Sequence[GroupRunner]) -> None:
     """Give each group the strictest preemption of all, which applies after a lost carrier."""
     settings = [runner.config.preemption for runner in runners]
     strictest = Preemption(
         enabled=all(one.enabled for one in settings),
         delay_s=max(one.delay_s for one in settings),
     )
-    engines = [runner.engine for runner in runners]
-    has_master = any(engine.state is State.MASTER or engine.is_resuming(now) for engine in engines)
+    has_master = any(runner.engine.state is State.MASTER for runner in runners)
     for runner in runners:
         runner.share_preemption(SharedPreemption(strictest, has_master))
 

@@ -665,7 +665,6 @@ class GroupRunner:
         sync_state = (
             engine.state,
             engine.master is None,
-            engine.is_resuming(self._now()),
             engine.hold_off.refused_until,
             self.placement.lacks_link,
             self.doubt,

@@ -30,6 +30,42 @@ _LOST = Costs(lost_older=math.inf, lost_newer=math.inf, silent_hang_s=math.inf)
 
 INTENDED = (
     Difference(
+        "A master with a hook obeys its preemption delay as in 0.7.0, so a blink moves the address twice.",
+        ("0.8.0",),
+        [
+            Price(
+                ("link-down", "uplink-down", "slow-port"),
+                Costs(outage_s=0.7, lost_newer=13, silent_hang_s=12, hook_calls=2),
+                ("hook", "preemption", "delay"),
+            ),
+        ],
+    ),
+    Difference(
+        "A host with a hook preempts only when its carrier has settled. Its successor has more clients by then, "
+        "and the silent clients of its stopped server learn later of that.",
+        ("0.7.0", "0.8.0"),
+        [
+            Price(("flap", "ten-flaps"), Costs(silent_hang_s=math.inf), ("hook", "preemption", "sync")),
+            Price(("flap", "ten-flaps"), Costs(silent_hang_s=3), ("hook", "preemption")),
+            Price(("link-down", "uplink-down"), Costs(lost_newer=9), ("hook", "preemption", "long")),
+        ],
+    ),
+    Difference(
+        "After a lost carrier, a check is repeated five times as in 0.7.0, because the port may not forward yet.",
+        ("0.8.0",),
+        [
+            Price(("link-down",), Costs(outage_s=8.2, unfit_s=8.2, lost_newer=17), ("broken-service", "brief")),
+            # The master returns and saves its own connections, exactly as one without that check does.
+            Price(("slow-port",), Costs(lost_newer=4), ("network-check",)),
+            Price(("flap",), Costs(outage_s=2.8, hang_s=2, silent_hang_s=3.7), ("network-check", "imported")),
+        ],
+    ),
+    Difference(
+        "A host without its IPv6 default route does not take the address back, so its connections end.",
+        ("0.8.0",),
+        [Price(("interface-down",), _LOST._replace(hang_s=2.5, lost_newer=9), ("ipv6",))],
+    ),
+    Difference(
         "A host without its service or its default route does not take the address back, so its connections end.",
         ("0.7.0",),
         [
