@@ -92,13 +92,19 @@ def test_ports_can_be_reused_at_100_connections_a_second_for_each_node(lab, node
     client.sysctl("net.ipv4.tcp_max_tw_buckets", 0)
     rate = 300
     ports = range(10_000, 10_000 + rate * round(CLOSED_S + 10))
+    batch = 30
     began = time.monotonic()
-    for number, port in enumerate(ports):
-        time.sleep(max(0, began + number / rate - time.monotonic()))
-        with connect_through_nat(client, VIP4, port) as connection:
-            ask(connection)
-        if number % rate == 0:
-            show(nodes)
+
+    def make_requests():
+        for first in range(0, len(ports), batch):
+            time.sleep(max(0, began + first / rate - time.monotonic()))
+            connections = [socket.create_connection((VIP4, 80), 15, ("", port)) for port in ports[first:][:batch]]
+            assert not failures(connections)
+            close(connections)
+            if first % (5 * rate) == 0:
+                show(nodes)
+
+    client.call(make_requests)
     assert len(ports) / (time.monotonic() - began) > 0.98 * rate, "the machine is too busy for this rate"
     assert nodes.rules("b").count("expires") < MAX_CLOSING, "kube-proxy reads every element in each sync"
     scale(nodes, "ac")

@@ -98,7 +98,16 @@ def closed_connections():
         reused_ports.check_stray_segments(nodes)
 
 
-CHECKS = tables, closed_connections, reset, handover_and_fence, egress
+def labels():
+    """Without this setting, an old kernel calls the packets of a reused port invalid, and needs no label for them."""
+    with Lab.simple(3) as lab, with_fixed_master(lab) as nodes:
+        for name in "abc":
+            lab[name].namespace.sysctl("net.netfilter.nf_conntrack_tcp_be_liberal", 1)
+        spread(nodes)
+        reused_ports.check_all_endings(nodes)
+
+
+CHECKS = tables, closed_connections, labels, reset, handover_and_fence, egress
 
 
 def main():
