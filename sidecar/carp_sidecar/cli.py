@@ -314,6 +314,7 @@ def _add_diagnostic_commands(commands: _Commands) -> None:
     timeline.add_argument(
         "logs",
         nargs="*",
+        default=[],  # Without a default, Python 3.11 lists LOG among the required arguments.
         metavar="LOG",
         help="the log file of a member, named after it; - is standard input",
     )

@@ -86,7 +86,8 @@ def _network(group: GroupStatus) -> Iterator[Note]:
 
 def _service(group: GroupStatus) -> Iterator[Note]:
     if failure := group.get("hook_failure"):
-        yield Note(Level.FAULT, "hook failed", failure)
+        remedy = "repair it, then restart the sidecar or wait for the next change of state"
+        yield Note(Level.FAULT, "hook failed", f"{failure}; {remedy}")
     for check in group["health_checks"]:
         may_fail = check["name"] in (PRIMARY_CHECK, ENDPOINT_CHECK) and group["state"] != "MASTER"
         if check["passing"] is False and not may_fail:

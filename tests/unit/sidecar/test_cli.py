@@ -593,7 +593,17 @@ def test_a_fault_changes_the_exit_code_of_status_only_with_check(served, run):
     assert run("status")[0] == 0
     assert run("status", "--check", "-o", "json")[0] == 1
     code, out, _ = run("status", "--check")
-    assert (code, out.splitlines()[-1]) == (1, "intranet: the hook for MASTER failed: exit code 1")
+    assert code == 1
+    assert out.splitlines()[-1] == (
+        "intranet: the hook for MASTER failed: exit code 1; "
+        "repair it, then restart the sidecar or wait for the next change of state"
+    )
+
+
+def test_timeline_asks_for_a_group_but_not_for_a_log(capsys):
+    with pytest.raises(SystemExit):
+        main(["timeline"])
+    assert capsys.readouterr().err.endswith("required: GROUP\n")
 
 
 @pytest.mark.parametrize("changes, line", [([], "nothing has changed"), (["db: added"], "db: added")])
