@@ -54,10 +54,16 @@ INTENDED = (
         "After a lost carrier, a check is repeated five times as in 0.7.0, because the port may not forward yet.",
         ("0.8.0",),
         [
-            Price(("link-down",), Costs(outage_s=8.2, unfit_s=8.2, lost_newer=17), ("broken-service", "brief")),
+            Price(
+                ("link-down",),
+                Costs(outage_s=8.2, unfit_s=8.2, lost_newer=17, silent_hang_s=8.2),
+                ("broken-service", "brief"),
+            ),
             # The master returns and saves its own connections, exactly as one without that check does.
             Price(("slow-port",), Costs(lost_newer=4), ("network-check",)),
+            # Such a check no longer happens to demote a master whose carrier flaps.
             Price(("flap",), Costs(outage_s=2.8, hang_s=2, silent_hang_s=3.7), ("network-check", "imported")),
+            Price(("ten-flaps",), Costs(outage_s=4.2), ("network-check", "advert_interface")),
         ],
     ),
     Difference(
