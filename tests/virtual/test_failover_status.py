@@ -49,6 +49,20 @@ def test_the_master_knows_a_failing_backup_and_names_the_host_that_then_takes_ov
     assert world.watch(2)[-1] == "c"
 
 
+def test_a_backup_without_its_default_route_ranks_above_one_that_cannot_serve(world):
+    for host in world.add_hosts(3):
+        host.kernel.default_routes.add("eth0")
+        host.configure(group(advskew=50 * host.number, health_checks=[CHECK]))
+    a, b, c = world.start_in_order(*world.hosts)
+    b.service().exit_code = 1
+    c.kernel.default_routes.clear()
+    world.run(15)
+    assert shown(a) == (c.address, True)
+    assert f"the backup {c.address} is recovering, or misses some clients;" in text(a)
+    a.cut_power()
+    assert world.watch(2)[-1] == "c"
+
+
 def test_a_handover_is_no_fault(world):
     a, *_ = hosts = world.start_group(3)
     world.run(11)

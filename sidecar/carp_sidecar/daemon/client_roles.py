@@ -107,7 +107,7 @@ def _rank(runner: GroupRunner) -> bytes:
     """Return a sort key for the order in which backups take over. The lowest comes first."""
     engine = runner.engine
     is_out = engine.demotions.excluded or runner.config.advskew == _NEVER_MASTER
-    level = _NEVER_MASTER if is_out else engine.demotions.fitness.level
+    level = _NEVER_MASTER if is_out else engine.demotions.ranked_fitness.level
     return _RANK.pack(
         level,
         engine.demotions.total,
