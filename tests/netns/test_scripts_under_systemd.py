@@ -59,7 +59,9 @@ def nginx(shell, tmp_path):
 
 @pytest.mark.slow
 def test_try_predicts_what_passes_in_the_service_and_the_drop_in_lifts_the_sandbox(shell, tmp_path):
-    configure(tmp_path, PING, "setpriv --reuid=65534 true", "false")
+    # pgrep must not find its own pattern in the arguments of a process that has started it.
+    absent = "exec pgrep --session 0 --full absent-server"
+    configure(tmp_path, PING, "setpriv --reuid=65534 true", absent)
     shell(f"systemctl start {NAME}")
     wait_status(shell, " 1/3 ")
     assert tried(shell) == ["Passed", "FailedInSandbox", "Failed"]

@@ -66,7 +66,6 @@ def without_restrictions(settings: Sequence[str]) -> list[str]:
 
 def run_in_unit(settings: Sequence[str], command: Sequence[str], timeout_s: float) -> Outcome:
     """Run a command in a unit with these settings, which is removed again. Raises CannotTry."""
-    words = ["timeout", "--signal=KILL", f"{timeout_s:f}", *command]
     try:
         with (
             tempfile.NamedTemporaryFile(dir="/run") as script,
@@ -75,9 +74,11 @@ def run_in_unit(settings: Sequence[str], command: Sequence[str], timeout_s: floa
                 dir=_RUNTIME_UNITS, prefix="kubecarp-try-", suffix=".service"
             ) as unit,
         ):
-            # The command is not in the unit, whose ExecStart every user can read.
-            Path(script.name).write_bytes(os.fsencode(f"exec {shlex.join(words)} </dev/null\n"))
-            Path(unit.name).write_bytes(os.fsencode(_unit_text(settings, script.name, output.name)))
+            # The command is not in the unit, whose ExecStart every user can read. Nor is it an
+            # argument of `timeout`, where a check such as `pgrep -f` would find its own pattern.
+            Path(script.name).write_bytes(os.fsencode(f"exec {shlex.join(command)} </dev/null\n"))
+            unit_text = _unit_text(settings, script.name, output.name, timeout_s)
+            Path(unit.name).write_bytes(os.fsencode(unit_text))
             problem = _start(Path(unit.name).name, timeout_s)
             size = output.seek(0, os.SEEK_END)
             output.seek(max(0, size - _TAIL_BYTES))
@@ -86,13 +87,13 @@ def run_in_unit(settings: Sequence[str], command: Sequence[str], timeout_s: floa
         raise CannotTry(f"--try cannot write a unit to /run: {error.strerror}") from error
 
 
-def _unit_text(settings: Sequence[str], script: str, output: str) -> str:
+def _unit_text(settings: Sequence[str], script: str, output: str, timeout_s: float) -> str:
     lines = [
         "[Service]",
         *settings,
         "Type=oneshot",
         "WorkingDirectory=/",
-        "ExecStart=/bin/sh",
+        f"ExecStart=/usr/bin/env timeout --signal=KILL {timeout_s:f} /bin/sh",
         f"StandardInput=file:{script}",
         f"StandardOutput=file:{output}",
         "StandardError=inherit",
