@@ -38,14 +38,18 @@ _MESSAGE = re.compile(
     r"""\b(?:echo|logger|printf) (?:"[^"`(]*"|'[^']*'|[^"'`(;&|])*(?=$|[;&]|\|\|)"""
 )
 """Matches a command that only prints, without a pipe or a command substitution."""
-_FOR_CHECK = "write `exit 1` instead, and give the check failure_threshold = 1"
+_FOR_CHECK = "write `exit 1` instead"
 _FOR_HOOK = "write `carp-sidecar resign '*'` instead, which lasts until `undemote`"
 _FOR_QUERY = "ask `systemctl is-active carp-sidecar` or `carp-sidecar status -o json` instead"
 
 
-def keepalived_notes(lines: Sequence[ScriptLine], *, is_check: bool) -> Iterator[str]:
+def keepalived_notes(
+    lines: Sequence[ScriptLine], *, is_check: bool, failure_threshold: int = 1
+) -> Iterator[str]:
     """Yield a message for each line that relies on keepalived, with what to write instead."""
     remedy = _FOR_CHECK if is_check else _FOR_HOOK
+    if failure_threshold > 1:  # A stop of keepalived moved the address at the first failure.
+        remedy += ", and give the check failure_threshold = 1"
     may_stop = bool(stopping_place(lines))
     for place, text in _mentions(lines):
         if not _CONTROLS.search(text):

@@ -52,12 +52,18 @@ def script_notes(config: SidecarConfig, sandbox: Sandbox) -> Iterator[Problem]:
     """Yield a note for each line of a script that relies on keepalived."""
     seen = set()
     for index, group in enumerate(config.groups):
+        thresholds = {
+            f"health_checks[{place}]": check.failure_threshold
+            for place, check in enumerate(group.health_checks)
+        }
         for setting, command in commands(group):
-            if command in seen:
+            threshold = thresholds.get(setting, 1)
+            if (command, threshold) in seen:
                 continue
-            seen.add(command)
+            seen.add((command, threshold))
             lines = read_scripts(command, sandbox.search_path).lines
-            for note in keepalived_notes(lines, is_check=setting.startswith("health_checks")):
+            is_check = setting in thresholds
+            for note in keepalived_notes(lines, is_check=is_check, failure_threshold=threshold):
                 yield Problem(f"group[{index}].{setting}", note)
 
 

@@ -28,7 +28,8 @@ def read_script(block: list[Statement], report: Report) -> Check | None:
     """Convert a ``vrrp_script``. Returns None if it specifies no program that kubecarp can run."""
     action: dict[str, Any] = {}
     # These are keepalived's defaults.
-    settings = {"period": "1s", "timeout": "", "success_threshold": 1, "failure_threshold": 1}
+    threshold = 1
+    settings = {"period": "1s", "timeout": "", "success_threshold": 1}
     weight: list[str] = []
     for statement in block:
         try:
@@ -44,9 +45,7 @@ def read_script(block: list[Statement], report: Report) -> Check | None:
                         statement.value, 1, _MAX_THRESHOLD
                     )
                 case "fall":
-                    settings["failure_threshold"] = values.integer(
-                        statement.value, 1, _MAX_THRESHOLD
-                    )
+                    threshold = values.integer(statement.value, 1, _MAX_THRESHOLD)
                 case "weight":
                     # The weight is parsed later, because an instance may override it.
                     weight = statement.words
@@ -56,6 +55,8 @@ def read_script(block: list[Statement], report: Report) -> Check | None:
                     report.unknown(statement)
         except ValueError as error:
             report.leave(statement.line, statement.keyword, str(error))
+    settings["failure_threshold"] = threshold
+    report.failure_thresholds |= {statement.line: threshold for statement in block}
     # Without a timeout, keepalived gives the script a whole interval.
     if not settings["timeout"]:
         settings["timeout"] = settings["period"]

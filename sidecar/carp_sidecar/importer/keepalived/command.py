@@ -124,7 +124,9 @@ def _review_scripts(report: Report) -> None:
     warned = set()
     for statement, words in report.commands:
         lines = read_scripts(words).lines
-        for note in keepalived_notes(lines, is_check=statement.keyword == "script"):
+        is_check = statement.keyword == "script"
+        threshold = report.failure_thresholds.get(statement.line, 1)
+        for note in keepalived_notes(lines, is_check=is_check, failure_threshold=threshold):
             if note not in warned:
                 warned.add(note)
                 report.leave(statement.line, statement.keyword, note)

@@ -31,6 +31,8 @@ class Report:
         """Whether an instance has a script for a takeover, but none for after two masters."""
         self.commands: list[tuple[Statement, list[str]]] = []
         """Each statement whose program kubecarp will run, with the words of the command."""
+        self.failure_thresholds: dict[Line, int] = {}
+        """The value of ``fall``, for each line of a ``vrrp_script``."""
 
     def leave(self, line: Line, keyword: str, why: str) -> None:
         """Warn about a statement that is not translated, or that has a surprising effect."""

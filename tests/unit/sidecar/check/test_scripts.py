@@ -34,8 +34,9 @@ def check(tmp_path, capsys, monkeypatch):
     (tmp_path / "key").touch(0o600)
     (tmp_path / "key").write_text("9f" * 32)
 
-    def run(program, *options, name="alive", more=""):
-        checks = f'health_checks = [{{ name = "{name}", timeout = "10s", exec = {{ command = ["{program}"] }} }}]\n'
+    def run(program, *options, name="alive", more="", failures=3):
+        settings = f'name = "{name}", timeout = "10s", failure_threshold = {failures}'
+        checks = f'health_checks = [{{ {settings}, exec = {{ command = ["{program}"] }} }}]\n'
         (tmp_path / "sidecar.toml").write_text(GROUP + checks + more)
         return main(["check", str(tmp_path / "sidecar.toml"), *options]), "".join(capsys.readouterr())
 
@@ -149,6 +150,15 @@ def test_import_does_not_call_a_script_that_stops_keepalived_translated(script, 
     assert code == 1
     assert f"old:2: script: {path}:2 stops keepalived" in said
     assert "carp-sidecar resign" in imported(f"{INSTANCE}notify_master {path}\n}}")[1]
+
+
+@pytest.mark.parametrize("failures", [1, 3])
+def test_a_threshold_of_1_is_advised_only_for_a_check_with_a_higher_one(script, imported, check, failures):
+    path = script("pgrep shop || pkill keepalived")
+    old = f"vrrp_script up {{\nscript {path}\nfall {failures}\n}}\n{INSTANCE}track_script {{ up }}\n}}"
+    for _, said in imported(old), check(path, failures=failures):
+        assert "write `exit 1` instead" in said
+        assert ("failure_threshold = 1" in said) == (failures > 1)
 
 
 def test_import_names_the_drop_in_of_the_manual_if_a_file_has_scripts(imported):
