@@ -366,9 +366,12 @@ class _AssignmentSteps:
     def _find_shared(
         self, service: Service, version: int, sharers: Iterable[Service]
     ) -> Address | None:
-        """Return the first address of ``sharers`` that the Service can share."""
+        """Return the first address of ``sharers`` that the Service can share.
+
+        Its own namespace comes first, because another may use the same key by chance.
+        """
         allocator = self._allocator
-        for other in sharers:
+        for other in sorted(sharers, key=lambda other: other.namespace != service.namespace):
             address = allocator.given(other).get(version)
             if address is None or other is service:
                 continue

@@ -61,8 +61,8 @@ class AddressAllocator:
                 self._external[address].append(service)
         self._sharers: defaultdict[tuple[str, str], dict[str, Service]] = defaultdict(dict)
         """The Services that others may join, by namespace and sharing key."""
-        self._open_sharers: defaultdict[str, dict[str, Service]] = defaultdict(dict)
-        """Those that Services of other namespaces may join too, by sharing key."""
+        self._open_sharers: defaultdict[tuple[str, str], dict[str, Service]] = defaultdict(dict)
+        """Those that Services of other namespaces may join too, by pool and sharing key."""
 
     # ---- current assignments ---------------------------------------------------------------------
 
@@ -99,8 +99,9 @@ class AddressAllocator:
         """Allow other Services with the same sharing key to join this Service from now on."""
         if service.share and self.given(service):
             self._sharers[service.namespace, service.share].setdefault(service.key, service)
-            if any(map(self._is_open, self.given(service).values())):
-                self._open_sharers[service.share].setdefault(service.key, service)
+            for pool in map(self.pools.owner, self.given(service).values()):
+                if pool and pool.shares_across_namespaces:
+                    self._open_sharers[pool.name, service.share].setdefault(service.key, service)
 
     def sharers(self, service: Service) -> Sequence[Service]:
         """Return the Services with the same sharing key, in the order of their ``invite`` calls.
@@ -108,11 +109,11 @@ class AddressAllocator:
         The result may include ``service`` itself. It has those of other namespaces only if their
         pool allows that, and would be tried for ``service``.
         """
-        open_sharers = {
-            key: other
-            for key, other in self._open_sharers[service.share].items()
-            if any(self.suits(address, service) for address in self.given(other).values())
-        }
+        open_sharers: dict[str, Service] = {}
+        candidates = self.candidates(service) if self._open_sharers else []
+        if not isinstance(candidates, AddressProblem):
+            for pool in candidates:
+                open_sharers |= self._open_sharers.get((pool.name, service.share), {})
         return list((open_sharers | self._sharers[service.namespace, service.share]).values())
 
     def _is_open(self, address: Address) -> bool:
@@ -157,7 +158,7 @@ class AddressAllocator:
         message = (
             f"Service {users[0].key} has {address}; ask for another address. Two Services can "
             "share one if both have the same annotation kubecarp.io/share, different ports, and "
-            "the same externalTrafficPolicy; with Local, the same selector as well"
+            "the same externalTrafficPolicy; with Local, the same namespace and selector as well"
         )
         if not is_open and any(other.namespace != service.namespace for other in others):
             message += ". In different namespaces, their CarpPool needs shareAcrossNamespaces: true"

@@ -154,7 +154,8 @@ class ServicePlanner:
 
         # 3. Place the addresses in groups.
         feasibility = FeasibilityCheck(world, subnets)
-        placements = _reserved_placements(records, stored) | _desired_placements(managed, pools)
+        placements = _reserved_placements(records, stored)
+        placements |= _desired_placements(managed, pools, stored)
         for address in pools.withdrawn:
             placements.pop(address, None)
         layout = place_addresses(placements, generated, world, subnets, feasibility)
@@ -287,14 +288,11 @@ def _reserved_placements(
 
 
 def _desired_placements(
-    managed: Sequence[tuple[Service, Assignment]], pools: Pools
+    managed: Sequence[tuple[Service, Assignment]], pools: Pools, stored: Mapping[str, CarpGroup]
 ) -> dict[Address, PoolPlacement]:
     """Return every address that a group should have, and which kind of group it needs.
 
-    A Service that gets a new address keeps the former one until its status shows the new one. If
-    Services with the traffic policy ``Local`` share an address, the health check port of any of
-    them will do, because they have the same pods. A Service with the policy ``Cluster`` works on
-    every node.
+    A Service that gets a new address keeps the former one until its status shows the new one.
     """
     former = {
         address: service.endpoint_port
@@ -302,18 +300,29 @@ def _desired_placements(
         for address in service.addresses
         if pools.is_ours(address)
     }
-    ports: defaultdict[Address, list[int]] = defaultdict(list)
+    users: defaultdict[Address, list[Service]] = defaultdict(list)
     for service, assignment in managed:
         for address in assignment.addresses:
-            ports[address].append(service.endpoint_port)
-    assigned = {
-        address: min(filter(None, candidates), default=0) for address, candidates in ports.items()
-    }
+            users[address].append(service)
+    checked = {endpoint_port_of(group) for group in stored.values()}
+    assigned = {address: _endpoint_port(services, checked) for address, services in users.items()}
     placements = {}
     for address, port in (former | assigned).items():
         owner = pools.owner(address)
         placements[address] = PoolPlacement(owner.name if owner else pools.made[address], port)
     return placements
+
+
+def _endpoint_port(services: Sequence[Service], checked: set[int]) -> int:
+    """Return the health check port for the address of these Services, or 0 if none is ``Local``.
+
+    In one namespace any port will do, because the Services have the same pods. Across namespaces, a
+    port that is already ``checked`` stays, so that no edit moves the address from another's pods.
+    """
+    ports = {service.endpoint_port for service in services} - {0}
+    if len({service.namespace for service in services}) > 1:
+        ports = (ports & checked) or ports
+    return min(ports, default=0)
 
 
 def _group_write(

@@ -38,6 +38,8 @@ def why_not_shared(one: Service, other: Service) -> str:
             "they have the externalTrafficPolicy Local and no selector, so their endpoints can be "
             "on different nodes"
         )
+    if _is_local(one) and one.namespace != other.namespace:
+        return "they have the externalTrafficPolicy Local and the pods of different namespaces"
     return ""
 
 

@@ -35,7 +35,7 @@ NOT_FOR_THESE_LABELS = AddressProblem(
 NO_ROOM = taken(
     "Service default/loner has 10.77.0.200; ask for another address. Two Services can share one if both "
     "have the same annotation kubecarp.io/share, different ports, and the same externalTrafficPolicy; with Local, the "
-    "same selector as well"
+    "same namespace and selector as well"
 )
 PORT_CLASH = "10.77.0.200 is in the externalIPs of Service default/shop, which has port 80/TCP too"
 

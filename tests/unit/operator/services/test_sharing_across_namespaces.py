@@ -96,3 +96,35 @@ def test_an_edit_never_takes_the_address_from_the_other_service(edited, other, i
     assert users(world) == ({other} if leaves else {edited, other})
     put(world, edited)
     assert users(world) == ({other} if leaves and not is_allowed else {edited, other})
+
+
+def local(port):
+    return {"externalTrafficPolicy": "Local", "healthCheckNodePort": port, "selector": {"app": "server"}}
+
+
+def test_local_services_do_not_join_because_the_same_selector_finds_other_pods():
+    world = ServiceWorld()
+    world.pool("lan", RANGE, shareAcrossNamespaces=True)
+    put(world, "ingress", **local(32000))
+    put(world, "git", **local(31000))
+    assert users(world) == {"ingress"}
+    assert "with Local, the same namespace" in world.said("git")[1]
+
+
+@pytest.mark.parametrize("first, second", [("ingress", "git"), ("git", "ingress")])
+def test_the_address_stays_with_the_pods_of_the_service_that_was_local_first(first, second):
+    world = migrated()
+    for name, port in (first, 32000), (second, 31000):
+        put(world, name, **local(port))
+        assert users(world) == {first, second}
+    (group,) = world.objects[Kind.GROUP].values()
+    assert [check["httpGet"]["port"] for check in group["spec"]["healthChecks"]] == [32000]
+    assert world.said(second)[0] == "SharingConflict"
+
+
+def test_a_service_prefers_a_partner_in_its_own_namespace():
+    world = migrated(shareAcrossNamespaces=True)
+    for name, port in ("https", 443), ("http", 80):
+        world.service(name, annotations=KEY, ports=[{"port": port}])
+        assert users(world) == {"ingress", "git"}
+    assert world.addresses("http") == world.addresses("https") != []
