@@ -7,7 +7,7 @@ import pytest
 
 from carp_detour.forward.closed_rules import CLOSED_S, MAX_CLOSING
 from lab.hosts import reused_ports
-from lab.hosts.detour_nodes import ask
+from lab.hosts.detour_nodes import ADDRESSES, ask, behind_a_small_mtu
 from lab.hosts.fixed_master import scale, show, spread, wait_slots, with_fixed_master
 from lab.hosts.reused_ports import CLOSING_S, close, connect
 from lab.hosts.sidecar import VIP4
@@ -32,6 +32,21 @@ def test_closed_entries_stay_and_capture_no_new_connection_and_stray_segments_re
     assert "TIME_WAIT" in lab["b"].namespace.run("conntrack", "-L")
     # On kernels from before August 2023, the set would fill up with deleted elements.
     assert "delete @closing" not in nodes.rules("b")
+
+
+def test_a_pod_learns_of_a_small_mtu_after_both_sides_have_sent_their_fin(lab, nodes):
+    far = behind_a_small_mtu(lab)
+    scale(nodes, "b")
+    answer = bytes(1400)
+    clients = [nodes.connect(address, origin=far) for address in ADDRESSES]
+    for client, server in zip(clients, nodes.pod_ends(clients), strict=True):
+        client.shutdown(socket.SHUT_WR)
+        assert server.recv(1) == b""
+        # As on a long path, the FIN leaves before the router's error arrives.
+        server.sendall(answer, socket.MSG_MORE)
+        server.close()
+        with client.makefile("rb") as stream:
+            assert stream.read() == answer
 
 
 def test_stray_segments_reset_no_connection_without_spread(lab):
