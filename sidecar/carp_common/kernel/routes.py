@@ -37,7 +37,7 @@ _MASK = 7
 _ZERO = b"00000000"
 
 _ANY_IPV6_HOST = IPv6Address("2000::").packed
-"""A global address that nobody has, so that only a default route leads there."""
+"""A global address that no host has, so that only a default route leads there."""
 _GLOBAL_PREFIX_LENGTH = 3
 """Some hosts have a route to 2000::/3 as their default route."""
 _STATIC_PROTOCOLS = (rt.RTPROT_BOOT, rt.RTPROT_STATIC)
@@ -70,7 +70,7 @@ def lacks_ipv4_route(interface: str) -> bool:
 
 
 def has_default_route(version: int) -> bool:
-    """Return whether the host has any default route of this IP version, whoever has added it."""
+    """Return whether the host has any default route of this IP version, static or not."""
     if version == 4:
         return bool(default_interfaces())
     try:

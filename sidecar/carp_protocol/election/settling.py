@@ -12,7 +12,7 @@ A longer ``preemption.delay`` applies instead. The wait never keeps a member fro
 that is dead, leaves or is demoted.
 
 A master that need not wait, and that no backup has replaced yet, *resumes* (``absence.py``). That
-starts the service once instead of twice. Nobody can know by then whether more losses will follow,
+starts the service once instead of twice. It cannot know by then whether more losses will follow,
 so a flapping carrier pays for its first blink. Single blinks are far more common.
 
 The groups of a sync group decide alike, because each of them sees the lost carriers of the others

@@ -43,7 +43,7 @@ The network often needs a moment after its carrier is back.
 _MASTER_GRACE_S = 0.5
 """How long a refused connection is still excused once the host is master, and clients depend on it.
 
-Any other failure may only mean that the switch port does not forward yet. Nobody has heard the
+Any other failure may only mean that the switch port does not forward yet. No host has heard the
 takeover then, and a demotion would cost the connections that the successor is holding.
 """
 _FAILED = (HealthStatus.FAILING, HealthStatus.TIMING_OUT)

@@ -96,7 +96,7 @@ spec:
               shareAcrossNamespaces:
                 type: boolean
                 description: If true, Services of different namespaces can share an address of this pool (annotation kubecarp.io/share).
-                  Whoever may use the pool and knows the key can then take the free ports of that address. By default, only
+                  A Service that may use the pool and has the key can take the free ports of that address. By default, only
                   Services of one namespace can.
               priority:
                 type: integer
