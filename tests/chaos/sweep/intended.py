@@ -27,6 +27,8 @@ class Difference(NamedTuple):
 
 _LOST = Costs(lost_older=math.inf, lost_newer=math.inf, silent_hang_s=math.inf)
 """The master's connections end. A sync group wakes no silent client by default, so that wait has no limit."""
+_LOST_NAT = Costs(lost_older=8, broken_flows=6)
+"""The gateways of the sweep have no conntrackd, so a move ends the connections that they translate."""
 
 INTENDED = (
     Difference(
@@ -38,6 +40,7 @@ INTENDED = (
                 Costs(outage_s=0.7, lost_newer=13, silent_hang_s=12, hook_calls=2),
                 ("hook", "preemption", "delay"),
             ),
+            Price(("link-down",), _LOST_NAT, ("gateway", "hook", "preemption", "delay")),
         ],
     ),
     Difference(
@@ -47,6 +50,7 @@ INTENDED = (
         [
             Price(("flap", "ten-flaps"), Costs(silent_hang_s=math.inf), ("hook", "preemption", "sync")),
             Price(("flap", "ten-flaps"), Costs(silent_hang_s=3), ("hook", "preemption")),
+            Price(("flap", "ten-flaps"), _LOST_NAT, ("gateway", "hook", "preemption")),
             Price(("link-down", "uplink-down"), Costs(lost_newer=9), ("hook", "preemption", "long")),
         ],
     ),
