@@ -49,6 +49,10 @@ def test_a_pod_learns_of_a_small_mtu_after_both_sides_have_sent_their_fin(lab, n
             assert stream.read() == answer
 
 
+def test_lost_data_reaches_a_pod_that_has_half_closed(nodes):
+    reused_ports.check_lost_endings(nodes)
+
+
 def test_stray_segments_reset_no_connection_without_spread(lab):
     with with_fixed_master(lab) as nodes:
         nodes.wait_ring("abc")

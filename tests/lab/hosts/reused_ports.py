@@ -16,6 +16,7 @@ from lab.traffic.awkward_clients import abort, connect_through_nat, failures, se
 CLOSING_S = 2.2
 """After this time, a node no longer takes a packet for part of a closed connection."""
 _DEAF = "table inet deaf { chain input { type filter hook input priority 0; tcp flags syn drop; }; }"
+_LOSSY = "table inet lossy { chain early { type filter hook prerouting priority -400; tcp dport 80 LOST drop; }; }"
 
 
 def connect(nodes, block, count=40, *, is_answered=True):
@@ -79,6 +80,31 @@ def check_all_endings(nodes):
     failed["client has half-closed"] = failures(senders, downloads)
     failed["pod has half-closed"] = failures(uploads, receivers)
     assert not any(failed.values()), failed
+
+
+def check_lost_endings(nodes):
+    """The last data of a client reaches a pod that has half-closed, also if it is lost for seconds."""
+    scale(nodes, "b")
+    upload = bytes(1000)
+    # Before the node, only the data is lost. Behind it, the node has seen a FIN that the pod has not.
+    for block, (name, lost) in enumerate([("b", "meta length > 1000"), ("pod-b", "")], 10):
+        clients = connect(nodes, block, 2)
+        servers = nodes.pod_ends(clients)
+        for client, server in zip(clients, servers, strict=True):
+            server.shutdown(socket.SHUT_WR)
+            assert client.recv(1) == b""
+        nodes.lab[name].namespace.run("nft", _LOSSY.replace("LOST", lost))
+        for client in clients:
+            client.sendall(upload)
+            client.shutdown(socket.SHUT_WR)
+        time.sleep(0.5)
+        nodes.lab[name].namespace.run("nft", "add rule inet lossy early tcp dport 80 drop")
+        time.sleep(CLOSING_S)
+        nodes.lab[name].namespace.run("nft", "delete table inet lossy")
+        for server in servers:
+            server.settimeout(15)
+            assert server.recv(len(upload), socket.MSG_WAITALL) == upload, name
+    scale(nodes, "abc")
 
 
 def check_stray_segments(nodes):

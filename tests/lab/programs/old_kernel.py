@@ -95,6 +95,7 @@ def closed_connections():
     with Lab.simple(3) as lab, with_fixed_master(lab) as nodes:
         spread(nodes)
         reused_ports.check_full_set(nodes)
+        reused_ports.check_lost_endings(nodes)
         reused_ports.check_stray_segments(nodes)
 
 
