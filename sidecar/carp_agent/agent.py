@@ -534,6 +534,7 @@ class Agent:
         """Build the status, and pass it to the writer thread if it has changed."""
         try:
             self._reporter.logged_warnings = self._log.warnings.entries()
+            self._reporter.node_count = self._node_watcher.node_count
             public_key = self._configurator.key_chain.public_key
             report = self._reporter.next_untrusted(
                 self._rollout, self._handovers.results, public_key, write_time(time.time()), now

@@ -28,6 +28,8 @@ class CarpNode:
     generation: int
     spec: dict[str, Any]
     status: dict[str, Any]
+    size_bytes: int = 0
+    """The length of the object as JSON, which is about what etcd stores for each write."""
 
     @property
     def version(self) -> tuple[str, int]:
@@ -69,7 +71,19 @@ def parse_list_untrusted(data: bytes, name: str) -> tuple[CarpNode | None, str]:
         raise BadResponse(
             f"a list of one object has {len(items) if isinstance(items, list) else 'no'} items"
         )
-    return (_node_untrusted(items[0], name) if items else None), _version_untrusted(document)
+    node = _node_untrusted(items[0], name, len(data)) if items else None
+    return node, _version_untrusted(document)
+
+
+def parse_count_untrusted(data: bytes) -> int:
+    """Return the number of all CarpNodes, from the first page of their list. Raises BadResponse."""
+    document = _load_json_untrusted(data)
+    items = document.get("items") or []
+    metadata = document.get("metadata")
+    remaining = metadata.get("remainingItemCount", 0) if isinstance(metadata, dict) else None
+    if not isinstance(items, list) or type(remaining) is not int:
+        raise BadResponse("a list does not say how long it is")
+    return len(items) + remaining
 
 
 def parse_event_untrusted(line: bytes, name: str) -> WatchEvent:
@@ -89,7 +103,7 @@ def parse_event_untrusted(line: bytes, name: str) -> WatchEvent:
     if kind not in {"ADDED", "MODIFIED", "DELETED"}:
         # Skip event types that a later version of Kubernetes may add.
         return WatchEvent(version, None, bookmark=True)
-    node = _node_untrusted(content, name)
+    node = _node_untrusted(content, name, len(line))
     return WatchEvent(version, None if kind == "DELETED" else node)
 
 
@@ -111,7 +125,7 @@ def _version_untrusted(content: dict[str, Any]) -> str:
     return version
 
 
-def _node_untrusted(content: object, name: str) -> CarpNode:
+def _node_untrusted(content: object, name: str, size_bytes: int) -> CarpNode:
     metadata = content.get("metadata") if isinstance(content, dict) else None
     if (
         not isinstance(content, dict)
@@ -129,4 +143,4 @@ def _node_untrusted(content: object, name: str) -> CarpNode:
     status = content.get("status", {})
     if not isinstance(spec, dict) or not isinstance(status, dict):
         raise BadResponse("spec or status of the CarpNode is not an object")
-    return CarpNode(name, uid, generation, spec, status)
+    return CarpNode(name, uid, generation, spec, status, size_bytes)

@@ -3,7 +3,7 @@
 The status shows the operator what the sidecar is doing. ``report.py`` builds its content. We write
 the status whenever it differs from the stored one, and retry until that works. An agent that is
 cut off cannot say so. Therefore each report announces when the next one is due, and an unchanged
-status is written again as a heartbeat.
+status is written again as a heartbeat. ``heartbeat.py`` decides how often.
 
 One JSON patch replaces the whole status. So stale fields disappear, and there is no conflict with
 the operator, which writes the spec. A ``test`` operation on the UID keeps a report from reaching a
@@ -20,6 +20,7 @@ from carp_agent import __version__
 from carp_agent.carpnode import PATH, CarpNode
 from carp_agent.errors import ApiError
 from carp_agent.gateways import Gateways
+from carp_agent.heartbeat import Heartbeat
 from carp_agent.kube.kubeapi import Connection
 from carp_agent.report import StatusInput, build_untrusted, reported_faults, unreadable_status
 from carp_agent.rollout import RetryTimer, Rollout
@@ -31,9 +32,6 @@ _RETRY_S = (0.2, 30.0)
 """The first and the longest backoff after a failed write."""
 _UNREACHABLE_S = 5.0
 """The longest backoff while no connection is possible. Such attempts cost the server nothing."""
-_HEARTBEAT_S = 20
-_GROUPS_PER_S = 2
-"""A node with many groups has a slower heartbeat, because etcd rewrites the whole object."""
 _ACCEPT_ONLY_METADATA = (
     "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json"
 )
@@ -81,6 +79,11 @@ class Reporter:
         self._written: dict[str, Any] | None = None
         """The status that the API server has, as far as we know, without its heartbeat."""
         self._heartbeat_at = -math.inf
+        self._heartbeat = Heartbeat(groups=0, nodes=0, size_bytes=0)
+        """The heartbeat that the newest report announces."""
+        self._size_bytes = 0
+        self.node_count = 0
+        """The number of CarpNodes in the cluster, or 0 if it is not known."""
         self._accepted: Report | None = None
         """The last report that the API server has accepted."""
         self._retry = RetryTimer(*_RETRY_S)
@@ -157,6 +160,7 @@ class Reporter:
         # The stored status may differ from what we sent. etcd may have been restored from a backup,
         # or an old CRD may have dropped a field.
         self._written = _without_heartbeat(node.status)
+        self._size_bytes = node.size_bytes
 
     def next_untrusted(
         self,
@@ -229,12 +233,12 @@ class Reporter:
         # If the API server drops a field, a new time would make each write cause another one.
         if accepted and is_recent and _without_heartbeat(accepted.status) == self._latest:
             return accepted
-        heartbeat = {"time": time, "periodSeconds": self._heartbeat_s}
+        groups = len(self._latest.get("groups", ()))
+        self._heartbeat = Heartbeat(
+            groups=groups, nodes=self.node_count, size_bytes=self._size_bytes
+        )
+        heartbeat = {"time": time, "periodSeconds": self._heartbeat.period_s}
         return Report(node.name, node.uid, self._latest | {"heartbeat": heartbeat})
-
-    @property
-    def _heartbeat_s(self) -> int:
-        return max(_HEARTBEAT_S, len(self._latest.get("groups", ())) // _GROUPS_PER_S)
 
     def ended(self, report: Report, error: ApiError | None, now: float) -> None:
         """Record the result of writing ``report``."""
@@ -244,8 +248,15 @@ class Reporter:
             self._retry.reset()
             self._written = _without_heartbeat(report.status)
             if report is not self._accepted:
-                self._heartbeat_at = now + self._heartbeat_s
+                self._heartbeat_at = now + self._wait_after_s(report, now)
             self._accepted = report
+
+    def _wait_after_s(self, report: Report, now: float) -> float:
+        """Return the time from a report that has just been accepted to the next heartbeat."""
+        is_heartbeat = self._accepted is not None and now >= self._heartbeat_at
+        if is_heartbeat:
+            return self._heartbeat.period_s
+        return self._heartbeat.first_wait_s(report.name)
 
     def hurry(self) -> None:
         """Cancel the backoff, because the API server responds again."""

@@ -119,6 +119,20 @@ def status_of(pid: int, name: str) -> str:
     return next(line.partition(":")[2].strip() for line in lines if line.startswith(f"{name}:"))
 
 
+def test_the_heartbeat_slows_down_with_the_number_and_size_of_the_carp_nodes(
+    cluster: Cluster, member: KubeMember
+) -> None:
+    api = cluster.api
+    program(api, "a", entry())
+    member.kill_agent()
+    for number in range(24):
+        api.create({"apiVersion": "kubecarp.io/v1alpha1", "kind": "CarpNode", "metadata": {"name": f"n{number}"}})
+    api.annotate(CARP_NODE, "a", {"example.com/padding": "x" * 100_000})
+    member.start_agent()
+    # The first report may come before the count, and the next heartbeat then takes 20 s.
+    wait_status(api, "a", lambda one: 100 <= one["heartbeat"]["periodSeconds"] <= 110, "writes 1 kB a second", 60)
+
+
 def test_a_carp_node_entry_reaches_the_wire_and_is_reported_back(cluster: Cluster, member: KubeMember) -> None:
     api, sidecar = cluster.api, member.sidecar
     generation = program(api, "a", entry())

@@ -1,20 +1,30 @@
-"""Watches this node's CarpNode.
+"""Watches this node's CarpNode, and counts those of all nodes.
 
 The watcher reports either the current object, or that the API server says it does not exist. While
 the API server does not respond, the watcher reports nothing and keeps retrying. So an outage is
 never mistaken for a deletion.
 """
 
+import contextlib
 import threading
 from typing import Protocol
 
-from carp_agent.carpnode import PATH, CarpNode, parse_event_untrusted, parse_list_untrusted
+from carp_agent.carpnode import (
+    PATH,
+    CarpNode,
+    parse_count_untrusted,
+    parse_event_untrusted,
+    parse_list_untrusted,
+)
 from carp_agent.errors import ApiError, BadResponse
 from carp_agent.kube.kubeapi import Connection
 from carp_agent.kube.list_watch import WATCH_S, ListWatch
 from carp_common.logs import Log
 
 _HTTP_GONE = 410
+_ACCEPT_ONLY_METADATA = (
+    "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json"
+)
 
 
 class Listener(Protocol):
@@ -41,6 +51,8 @@ class Watcher(ListWatch):
         self._last_warning = ""
         self._wake_up = threading.Event()
         self._ended = threading.Event()
+        self.node_count = 0
+        """The number of CarpNodes when the current watch began, or 0 if it is not known."""
 
     def run(self) -> None:
         """List and watch until ``end()`` is called."""
@@ -81,6 +93,13 @@ class Watcher(ListWatch):
         self._last_warning = ""
         self._listener.reached()
         self._notify(node)
+        self._count_untrusted()
+
+    def _count_untrusted(self) -> None:
+        """Count the CarpNodes by listing one. Only the heartbeat needs that, so it may fail."""
+        with contextlib.suppress(ApiError, BadResponse):
+            data = self._connection.request("GET", f"{PATH}?limit=1", accept=_ACCEPT_ONLY_METADATA)
+            self.node_count = parse_count_untrusted(data)
 
     def _watch_untrusted(self) -> None:
         """Watch until the server ends it. The next attempt lists again, to catch missed changes."""

@@ -20,7 +20,7 @@ from carp_common.times import write_time
 from unit.fake_daemon import group_status, status_document
 
 PARTS = {
-    "Watcher": {},
+    "Watcher": {"node_count": 3},
     "StatusFollower": {},
     "ViewFile": {"backends": None},
     "DetourStatus": {},

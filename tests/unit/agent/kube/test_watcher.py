@@ -98,6 +98,24 @@ def test_the_watcher_reports_creation_change_and_deletion(api: FakeApi, followed
     assert "watch" not in listed.target
 
 
+@pytest.mark.parametrize(
+    "status, body, count",
+    [
+        (200, b'{"metadata":{"remainingItemCount":99},"items":[{}]}', 100),
+        (200, b'{"metadata":{},"items":null}', 0),
+        (200, b'{"metadata":{"remainingItemCount":"many"},"items":[{}]}', 0),
+        (429, b"", 0),
+    ],
+)
+def test_the_watch_begins_whether_or_not_the_carp_nodes_can_be_counted(
+    api: FakeApi, followed: Followed, status: int, body: bytes, count: int
+) -> None:
+    api.failures[f"GET {NODES}?limit=1"] = (status, body)
+    followed.start()
+    api.wait_watching()
+    assert followed.watcher.node_count == count
+
+
 def test_a_watch_that_ends_well_is_followed_by_a_list(api: FakeApi, followed: Followed) -> None:
     api.set_node(group())
     followed.start()
