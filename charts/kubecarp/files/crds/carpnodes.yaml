@@ -1058,7 +1058,8 @@ spec:
                             description: Whether the address is configured in the kernel.
                     master:
                       type: object
-                      description: The current master, as this member sees it.
+                      description: The current master, as this member sees it. In a cluster of more than ten nodes, a backup
+                        may report another master only with its next heartbeat.
                       properties:
                         source:
                           type: string
