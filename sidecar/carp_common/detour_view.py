@@ -208,9 +208,11 @@ class View(NamedTuple):
         spread = {packed(address) for group in self.spread for address in group.addresses}
         sources = {}
         for address in map(packed, self.addresses):
+            if address in spread:
+                sources[address] = ""
+                continue
             own_in_subnet = [subnet.address for subnet in self.subnets if subnet.has(address)]
-            shares_subnet_with_internal_ip = not internal.isdisjoint(own_in_subnet)
-            if address in spread or shares_subnet_with_internal_ip:
+            if not internal.isdisjoint(own_in_subnet):
                 sources[address] = ""
             elif own_in_subnet:
                 sources[address] = str(ip_address(own_in_subnet[0]))  # Any of them would do.
@@ -250,6 +252,7 @@ def address_length(address: str) -> int:
     return 16 if ":" in address else 4
 
 
+@lru_cache(2048)  # Each change of the view converts the same nodes and virtual IPs again.
 def packed(address: str) -> bytes:
     """Convert an IP address from text to bytes.
 

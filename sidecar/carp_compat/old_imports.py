@@ -349,6 +349,10 @@ MOVED_NAMES = {
     "carp_compat.agent_log": {
         "Log": "carp_agent.compat:Log",
     },
+    "carp_detour.avoid.translator": {
+        "target_of": "carp_detour.avoid.cleaner:target_of",
+        "connections_to": "carp_detour.avoid.cleaner:connections_to",
+    },
     "carp_detour.egress.connections": {
         "used_percent": "carp_detour.egress.compat:used_percent",
     },

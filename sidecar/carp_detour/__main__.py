@@ -16,6 +16,7 @@ from carp_common.output import printable
 from carp_detour import __version__
 from carp_detour.avoid.proxy_lag import ProxyLag
 from carp_detour.avoid.translator import Translator
+from carp_detour.background import BackgroundParts
 from carp_detour.egress.part import EgressPart
 from carp_detour.forward.drainer import Drainer
 from carp_detour.forward.spreader import Spreader
@@ -41,11 +42,11 @@ too long.
 
 def _parts(folder: Path, control_socket: str, reset_after_s: float) -> list[Part]:
     """Create the objects that each implement one feature, the most urgent one first."""
-    translator = Translator()
+    translator = Translator(cleans=False)
     drainer = Drainer(folder)
     waker = Waker(drainer, control_socket, reset_after_s)
-    resetter = Resetter(translator)
-    return [translator, Spreader(), drainer, resetter, waker, EgressPart(folder), ProxyLag()]
+    connections = BackgroundParts("connections", [translator.cleaner, Resetter(translator)])
+    return [translator, Spreader(), drainer, connections, waker, EgressPart(folder), ProxyLag()]
 
 
 def build_parser() -> argparse.ArgumentParser:

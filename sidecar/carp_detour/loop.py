@@ -19,6 +19,7 @@ to living pods, ``Spreader`` lets several nodes serve one address, ``Drainer`` f
 connections after an address has moved, ``Resetter`` resets this node's connections to dead pods,
 and ``Waker`` finds the clients whose connections were lost with another node.
 ``EgressPart`` gives pods a fixed source address, and ``ProxyLag`` reports an outdated kube-proxy.
+Whatever reads conntrack or the rules of kube-proxy runs in a thread, because those can be large.
 
 Once a second, the loop also renews the leases of the rules and writes the status. So if this
 process hangs or is killed, the node falls back to plain kube-proxy. An error in one step is
@@ -54,14 +55,16 @@ from carp_common.status.codes import Code
 from carp_common.status.detour import DetourFields
 from carp_common.times import write_time
 from carp_detour import STATUS_FILE
-from carp_detour.continuity import ProxyAbsence, deleted_hosts
-from carp_detour.kernel.proxy import REASON_CODES, check_proxy
+from carp_detour.background import BackgroundJob
+from carp_detour.continuity import deleted_hosts
+from carp_detour.kernel.proxy import REASON_CODES
 from carp_detour.kernel.uplink import own_subnets
 from carp_detour.liveness.hosts import RESET_AFTER_S
 from carp_detour.liveness.prober import HostProber
 from carp_detour.liveness.report import HostReport
 from carp_detour.liveness.snapshot import HostSnapshot
 from carp_detour.part import RENEW_S, Part
+from carp_detour.proxy_watch import ProxyWatch
 
 _WATCHDOG_S = 120
 """If the loop hangs for this long, the process exits, and Kubernetes restarts the container."""
@@ -71,11 +74,6 @@ _STALE_S = 4 * REWRITE_S
 Other pods may have their addresses by now, and the allowed source ranges may have changed.
 """
 _MISSED_HEARTBEATS = 3
-_PROXY_CHECK_S = 5.0
-"""How often the mode of kube-proxy is checked again once it has been found to be supported.
-
-With iptables-legacy, each check copies all its rules.
-"""
 _NO_VIEW = "the agent has not listed the Services; if this lasts, look at its log"
 
 
@@ -94,7 +92,6 @@ class DetourLoop:
         self._inbox = Inbox()
         self._prober = HostProber(partial(self._inbox.put, "snapshot"), reset_after_s)
         self._resets_by_default = math.isfinite(reset_after_s)
-        self._netfilter = Netfilter()
         self._report = HostReport()
         self._view: View | None = None
         self._full_view: View | None = None
@@ -106,13 +103,10 @@ class DetourLoop:
         """A cache for the decoder, so that only changed lines of the file are parsed."""
         self._file_version = (0, 0)
         self._stale_at = 0.0
-        self._unsupported_reason = "it is not known whether kube-proxy runs on this node"
-        """Why the detour's rules cannot work on this node. It is empty if they can."""
-        self._without_rules: tuple[int, ...] = ()
-        self._proxy_absence = ProxyAbsence(self._netfilter)
-        self._is_on = False
-        """Whether the parts have their rules, which they keep for a while without kube-proxy's."""
-        self._check_proxy_at = 0.0
+        self._proxy = ProxyWatch(Netfilter(), log)
+        self._proxy_job = BackgroundJob("proxy rules", self._refresh_proxy)
+        self._support = self._proxy.support
+        """The result of ``_proxy`` that all steps of one iteration use."""
         self._applied: tuple[View, HostSnapshot] | None = None
         self._problems: dict[object, str] = {}
         """The last error message of each step or part that is failing."""
@@ -153,10 +147,12 @@ class DetourLoop:
         """Apply any change at once. Do the periodic work only if it ``is_due``."""
         if is_due:
             self._attempt("proxy", "looking for kube-proxy", self._check_proxy)
+        has_new_support = self._proxy.support != self._support
+        self._support = self._proxy.support
         # A damaged file is retried only with the periodic work, not in every iteration.
         if is_due or "view" not in self._problems:
             self._attempt("view", f"reading {VIEW_FILE}", self._read_view)
-        if is_due or self._view is not self._full_view_source:
+        if is_due or has_new_support or self._view is not self._full_view_source:
             self._attempt("subnets", "reading the addresses of this node", self._complete_view)
         has_changed = self._apply()
         if is_due:
@@ -186,23 +182,17 @@ class DetourLoop:
             self._problems.pop(key, None)
 
     def _check_proxy(self) -> None:
-        if not self._unsupported_reason and time.monotonic() < self._check_proxy_at:
-            return
-        self._check_proxy_at = time.monotonic() + _PROXY_CHECK_S
-        view = self._view or View("")
-        own = [size for size in view.sizes() if view.node in view.node_addresses(size)]
-        reason, self._without_rules = check_proxy(self._netfilter, view.sizes(), own)
-        if not reason:
-            self._proxy_absence.reset(time.monotonic())
-        if reason == self._unsupported_reason:
-            return
-        self._unsupported_reason = reason
-        if reason and self._without_rules and self._is_on:
-            self._log.info(f"this node takes no new clients, because {reason}")
-        elif reason:
-            self._log.info(f"the detour only reports dead hosts, because {reason}")
+        """Look for the rules of kube-proxy: at once at the start, and then in the background."""
+        if self._applied is None:
+            self._refresh_proxy()
         else:
-            self._log.info("the detour is on")
+            self._proxy_job.request()
+
+    def _refresh_proxy(self) -> None:
+        before = self._proxy.support
+        self._proxy.refresh(self._view or View(""))
+        if self._proxy.support != before:
+            self._inbox.put("proxy")
 
     def _read_view(self) -> None:
         path = self._folder / VIEW_FILE
@@ -236,7 +226,7 @@ class DetourLoop:
         is_deleted = any(host.name == self._view.node for host in deleted)
         full_view = self._view._replace(
             hosts=self._view.hosts + deleted,
-            draining_sizes=(4, 16) if is_deleted else self._without_rules,
+            draining_sizes=(4, 16) if is_deleted else self._support.without_rules,
             subnets=own_subnets(self._service_addresses),
             resets_by_default=self._resets_by_default,
             is_followed=not (self._view.spread and self._misses_heartbeat()),
@@ -268,24 +258,23 @@ class DetourLoop:
         # results to mark the pods of dead hosts as not ready, which works with any proxy.
         self._prober.view = self._full_view
         view = self._full_view
-        self._is_on = not self._unsupported_reason or (
-            bool(self._without_rules) and self._proxy_absence.keeps_rules(view, time.monotonic())
-        )
-        if not self._is_on:
-            view = View(view.node, problem=self._unsupported_reason)
+        if not self._support.is_on:
+            view = View(view.node, problem=self._support.unsupported_reason)
         snapshot = self._prober.snapshot
         if snapshot is None or (view, snapshot) == self._applied:
             return False
         self._applied = view, snapshot
         for part in self._parts:
             self._attempt(part, "changing the rules", partial(self._update, part, view, snapshot))
-        messages = self._report.follow(snapshot, write_time(time.time()), has_rules=self._is_on)
+        messages = self._report.follow(
+            snapshot, write_time(time.time()), has_rules=self._support.is_on
+        )
         for host, message in messages.items():
             self._log.info(message, event="host", host=host)
         return True
 
     def _update(self, part: Part, view: View, snapshot: HostSnapshot) -> None:
-        self._update_part(part, view, snapshot if self._is_on else HostSnapshot())
+        self._update_part(part, view, snapshot if self._support.is_on else HostSnapshot())
 
     def _update_part(self, part: Part, view: View, snapshot: HostSnapshot) -> None:
         """Pass the inputs to one part. The adapter for earlier releases overrides this."""
@@ -302,7 +291,7 @@ class DetourLoop:
 
     def _write_status(self) -> None:
         """Write the status file, even if it is unchanged, as a sign of life for the agent."""
-        reason = self._unsupported_reason or (
+        reason = self._support.unsupported_reason or (
             self._applied[0].problem if self._applied else _NO_VIEW
         )
         is_probing = bool(self._applied and self._full_view and self._full_view.hosts)
@@ -315,8 +304,8 @@ class DetourLoop:
         if reason:
             status["reason"] = reason
             status["reasonCode"] = REASON_CODES.get(reason, Code.OTHER)
-        if self._without_rules:
-            status[WITHOUT_RULES] = self._without_rules
+        if self._support.without_rules:
+            status[WITHOUT_RULES] = self._support.without_rules
         if any(problems):
             status["problems"] = [problem for problem in dict.fromkeys(problems) if problem]
         replace_file(

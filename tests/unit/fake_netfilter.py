@@ -27,6 +27,8 @@ class FakeNetfilter(Netfilter):
         """By family and name."""
         self.commits = 0
         """How many transactions have changed more than the table in which the detour tries features."""
+        self.written_elements = 0
+        """How many elements the transactions have added to sets and maps."""
         self.refuses = lambda _transaction: None
         """Returns the error for the bytes of a transaction, if it has to fail."""
         self.read_error = None
@@ -44,12 +46,17 @@ class FakeNetfilter(Netfilter):
         requests = [_parse(message) for message in messages]
         self.commits += any(key[1] != "kubecarp-trial" for _, key, _, _ in requests)
         for kind, key, fields, body in requests:
+            if kind == nft.NEWELEMENT:
+                self.written_elements += len(list(netlink.attributes(fields[nft.SET_ELEM_LIST_ELEMENTS])))
             if kind == nft.NEWTABLE:
                 self.tables.setdefault(key, Table(self.commits))
             elif kind == nft.DELTABLE:
                 del self.tables[key]
             else:
                 _change(self.tables[key], kind, fields, body)
+
+    def generation(self):
+        return str(self.commits).encode()
 
     def dump(self, request, *, skip=4):
         if self.read_error:
@@ -82,6 +89,10 @@ def _change(table, kind, fields, body):
     elif kind == nft.DELRULE:
         for name in [decode.text(fields[nft.RULE_CHAIN])] if nft.RULE_CHAIN in fields else table.chains:
             table.chains[name] = []
+    elif kind == nft.DELELEMENT and nft.SET_ELEM_LIST_ELEMENTS in fields:
+        for _, item in netlink.attributes(fields[nft.SET_ELEM_LIST_ELEMENTS]):
+            key = decode.value(dict(netlink.attributes(item)), nft.SET_ELEM_KEY)
+            del table.sets[decode.text(fields[nft.SET_ELEM_LIST_SET])][key]
     elif kind == nft.DELELEMENT:
         table.sets[decode.text(fields[nft.SET_ELEM_LIST_SET])].clear()
     elif kind == nft.NEWELEMENT:

@@ -42,7 +42,7 @@ DECIDING_CODE = (
         "search sharing spread_requests",
     ),
     # The ring and the slots
-    *_within("sidecar/carp_detour/forward", "drainer own_pods ring slots spreader"),
+    *_within("sidecar/carp_detour/forward", "drainer own_pods ring routes slots spreader"),
     # The ports of egress
     *_within("operator/carp_operator/egress", "blocks planner"),
     *_within("sidecar/carp_detour/egress", "outdated part plan port_meter ports proofs"),

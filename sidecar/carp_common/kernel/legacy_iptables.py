@@ -5,6 +5,7 @@ import socket
 import struct
 from collections.abc import Iterator
 from functools import cache
+from itertools import takewhile
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -56,15 +57,26 @@ class LegacyRule(NamedTuple):
             remaining = remaining[size:]
 
 
-def legacy_rules(family: int, table: bytes) -> Iterator[LegacyRule]:
-    """Yield the rules in a result of ``legacy_table``.
+def legacy_chain(family: int, table: bytes, name: bytes) -> Iterator[LegacyRule]:
+    """Yield the entries of one user-defined chain, without decoding the rules before it."""
+    data_at = _RULE_HEADERS[family].size + _EXTENSION.size
+    position = data_at - 1
+    while (position := table.find(name + b"\0", position + 1)) >= 0:
+        _, target = _EXTENSION.unpack_from(table, position - _EXTENSION.size)
+        if target.startswith(b"ERROR\0"):
+            rules = legacy_rules(family, table, start=position - data_at)
+            yield from takewhile(lambda rule: rule.chain == name, rules)
+            return
+
+
+def legacy_rules(family: int, table: bytes, *, start: int = 0) -> Iterator[LegacyRule]:
+    """Yield the rules in a result of ``legacy_table``, from the one at the offset ``start``.
 
     The table is one flat list. Each user-defined chain begins with a pseudo-rule whose target is
     ``ERROR``, and whose target data are the name of the chain. Built-in chains have no name here.
     """
     header = _RULE_HEADERS[family]
     chain = b""
-    start = 0
     while start < len(table):
         fields = header.unpack_from(table, start)
         incoming, outgoing, in_mask, out_mask, protocol, negations, target_at, size = fields

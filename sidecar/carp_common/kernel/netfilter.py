@@ -1,6 +1,10 @@
 """A blocking netlink client, mainly for nftables and conntrack.
 
 A request may block while another program's transaction runs, so do not call it in an event loop.
+
+A dump of nftables is no snapshot. The kernel resumes it by position after each datagram, so a
+transaction in between can make it skip a rule that has never changed. What a dump shows has been
+there. Before you conclude that something is missing, compare ``generation()`` before and after.
 """
 
 import os
@@ -8,10 +12,11 @@ import socket
 from collections.abc import Iterator, Sequence
 
 from carp_common.kernel import netlink
-from carp_common.kernel.nft_encoding import transaction
+from carp_common.kernel.nft_encoding import ACK, GETGEN, message, transaction
 from carp_common.kernel.socket_buffers import enlarge_buffers
 
 _NETLINK_NETFILTER = 12
+_GENERATION_ID = 1
 _TIMEOUT_S = 5.0
 _READ_BYTES = 32_768  # The kernel puts no more than this into one datagram of a dump.
 _DEFAULT_SEND_BUFFER_BYTES = 65_536
@@ -50,6 +55,15 @@ class Netfilter:
             return False
         return True
 
+    def generation(self) -> bytes:
+        """Return a value that changes with each nftables transaction of any program.
+
+        Unlike the flag ``NLM_F_DUMP_INTR``, it also shows a change between two dumps, and one in a
+        dump of elements on an old kernel.
+        """
+        (reply,) = self.ask(message(GETGEN, ACK, socket.AF_UNSPEC))
+        return dict(netlink.attributes(reply))[_GENERATION_ID]
+
     def dump(self, request: bytes, *, skip: int = 4) -> Iterator[bytes]:
         """Send a request and yield the body of each reply. Consume all before the next request.
 
@@ -59,11 +73,11 @@ class Netfilter:
         try:
             sock = self._send(request)
             while True:
-                for message in netlink.messages(sock.recv(_READ_BYTES)):
-                    if message.kind not in (netlink.ERROR, netlink.DONE):
-                        yield message.body[skip:]
-                    elif message.errno:
-                        raise OSError(message.errno, os.strerror(message.errno))
+                for reply in netlink.messages(sock.recv(_READ_BYTES)):
+                    if reply.kind not in (netlink.ERROR, netlink.DONE):
+                        yield reply.body[skip:]
+                    elif reply.errno:
+                        raise OSError(reply.errno, os.strerror(reply.errno))
                     else:
                         return
         except BaseException:

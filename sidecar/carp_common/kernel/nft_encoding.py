@@ -355,9 +355,18 @@ class Table(NamedTuple):
 
     def elements(self, name: str, elements: Sequence[bytes]) -> Iterator[bytes]:
         """Yield the messages that add encoded elements to a set."""
+        return self._about_elements(NEWELEMENT, CREATE, name, elements)
+
+    def remove_elements(self, name: str, elements: Sequence[bytes]) -> Iterator[bytes]:
+        """Yield the messages that delete elements, all of which have to be in the set."""
+        return self._about_elements(DELELEMENT, 0, name, elements)
+
+    def _about_elements(
+        self, kind: int, flags: int, name: str, elements: Sequence[bytes]
+    ) -> Iterator[bytes]:
         for start in range(0, len(elements), _ELEMENTS_PER_MESSAGE):
             chunk = nested(SET_ELEM_LIST_ELEMENTS, *elements[start : start + _ELEMENTS_PER_MESSAGE])
-            yield self.request(NEWELEMENT, CREATE, text(SET_ELEM_LIST_SET, name), chunk)
+            yield self.request(kind, flags, text(SET_ELEM_LIST_SET, name), chunk)
 
     def list_elements(self, name: str) -> bytes:
         """Dump the elements of a set."""

@@ -50,8 +50,11 @@ class ProxyLag:
         if result := self._proxy.poll(frozenset(self._sought_since), now):
             for pod in result.found:
                 self._sought_since.pop(pod, None)
-            self._overdue = frozenset(
-                pod for pod in result.sought if now - self._sought_since.get(pod, now) >= _MAX_LAG_S
+            # An incomplete search neither raises the alarm nor ends it.
+            self._overdue = (self._overdue - result.found).union(
+                pod
+                for pod in result.missing
+                if now - self._sought_since.get(pod, now) >= _MAX_LAG_S
             )
 
     def status(self) -> DetourFields:

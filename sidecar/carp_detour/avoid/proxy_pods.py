@@ -34,6 +34,13 @@ class Search(NamedTuple):
 
     sought: frozenset[bytes]
     found: frozenset[bytes]
+    is_complete: bool = True
+    """False if the rules changed during the search, which may then have skipped any pod."""
+
+    @property
+    def missing(self) -> frozenset[bytes]:
+        """The pods that the rules are known to lack."""
+        return self.sought - self.found if self.is_complete else frozenset()
 
 
 class ProxyReader:
@@ -69,8 +76,15 @@ class ProxyReader:
 
     def _search(self, pods: frozenset[bytes], began: float) -> None:
         with contextlib.closing(self._kernel.connect()) as netfilter, contextlib.suppress(OSError):
-            self._result = Search(pods, pods_in_rules(netfilter, pods))
+            self._result = search_rules(netfilter, pods)
         self._read_at = max(self._read_at, began + self._pause_factor * time.thread_time())
+
+
+def search_rules(netfilter: Netfilter, pods: frozenset[bytes]) -> Search:
+    """Look for the packed addresses in the rules of kube-proxy. Raises OSError."""
+    generation = netfilter.generation()
+    found = pods_in_rules(netfilter, pods)
+    return Search(pods, found, is_complete=netfilter.generation() == generation)
 
 
 def pods_in_rules(netfilter: Netfilter, pods: frozenset[bytes]) -> frozenset[bytes]:
@@ -97,7 +111,8 @@ def _rule_chunks(netfilter: Netfilter, family: int) -> Iterator[bytes]:
     if netfilter.finds(own.find()):
         yield from netfilter.dump(own.list_rules())
         for map_name in _maps_with_values(netfilter, own):
-            yield from netfilter.dump(own.list_elements(map_name))
+            with contextlib.suppress(FileNotFoundError):  # A sync has just replaced the map.
+                yield from netfilter.dump(own.list_elements(map_name))
     nat = nft.Table(family, "nat")
     if netfilter.finds(nat.find()):
         yield from (rule for rule in netfilter.dump(nat.list_rules()) if _ENDPOINT_CHAINS in rule)

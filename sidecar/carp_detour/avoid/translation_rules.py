@@ -148,6 +148,22 @@ def renew() -> list[bytes]:
     return [message for lease in leases() for message in lease.grant(ip.VERSIONS)]
 
 
+def add_moved(clients: Collection[bytes]) -> list[bytes]:
+    """Return the messages that add these keys to the sets ``MOVED``."""
+    return [message for version in ip.VERSIONS.values() for message in _moved(version, clients)]
+
+
+def _moved(version: ip.Version, clients: Collection[bytes]) -> Iterator[bytes]:
+    key_size = _client_type(version).size
+    keys = [key for key in clients if len(key) == key_size][:_MAX_MOVED]
+    elements = [element(key, lasts_ms=1000 * _MOVED_S) for key in keys]
+    return TABLE.elements(f"moved{version.number}", elements)
+
+
+def _client_type(version: ip.Version) -> nft.Type:
+    return version.address.then(version.address).then(nft.PROTOCOL).then(nft.PORT)
+
+
 def end_lease() -> list[bytes]:
     """Return the messages that stop the translation of new connections."""
     translating, _ = leases()
@@ -261,15 +277,13 @@ def _affinity(
     affinity = f"affinity{version.number}"
     failed = f"failed{version.number}"
     moved = f"moved{version.number}"
-    client = version.address.then(version.address).then(nft.PROTOCOL).then(nft.PORT)
-    clients = [key for key in moved_clients if len(key) == client.size][:_MAX_MOVED]
     pods = version.select(failed_pods)
     yield TABLE.set(affinity, version.frontend_type)
     yield from TABLE.elements(affinity, [element(encode_key(one.key)) for one in frontends])
     yield TABLE.set(failed, version.address)
     yield from TABLE.elements(failed, list(map(element, pods)))
-    yield TABLE.set(moved, client, flags=nft.TIMEOUT | nft.DYNAMIC, size=_MAX_MOVED)
-    yield from TABLE.elements(moved, [element(key, lasts_ms=1000 * _MOVED_S) for key in clients])
+    yield TABLE.set(moved, _client_type(version), flags=nft.TIMEOUT | nft.DYNAMIC, size=_MAX_MOVED)
+    yield from _moved(version, moved_clients)
 
     has_affinity = _load_key(version) + lookup(affinity)
     load_client = _load_key(version, with_client=True)

@@ -18,7 +18,7 @@ from carp_detour.departure import is_replaced
 from carp_detour.forward import ring_rules
 from carp_detour.forward.draining_counter import DrainingCounter
 from carp_detour.forward.ring import Ring, handover_warnings, ring_of
-from carp_detour.forward.slots import spread_candidates
+from carp_detour.forward.slots import CandidateCache
 from carp_detour.kernel.access import LINUX, Kernel
 from carp_detour.kernel.features import Feature, Features
 from carp_detour.kernel.table import KernelTable
@@ -55,6 +55,7 @@ class Drainer:
         self._inputs = View(""), HostSnapshot()
         self._planned = self._inputs
         self._rings: dict[int, Ring] = {}
+        self._candidates = CandidateCache()
         self._services = frozenset[bytes]()
         self._shared_addresses = set[bytes]()
         """The addresses that several nodes serve, and of whose clients this node may get a share.
@@ -175,7 +176,7 @@ class Drainer:
             return
         self._rings = _rings_of(view, snapshot)
         self._services = frozenset().union(*(ring.services for ring in self._rings.values()))
-        self._shared_addresses = _addresses_shared_with_this_node(view)
+        self._shared_addresses = _addresses_shared_with_this_node(view, self._candidates)
         self._planned = view, snapshot
 
     def _reconcile_tables(
@@ -226,13 +227,13 @@ def _rings_of(view: View, snapshot: HostSnapshot, *, is_last: bool = False) -> d
     }
 
 
-def _addresses_shared_with_this_node(view: View) -> set[bytes]:
+def _addresses_shared_with_this_node(view: View, cache: CandidateCache) -> set[bytes]:
     """Return the addresses for which the master may give this node a share of the clients."""
     if view.problem:  # Without the pods, this node cannot know whether it gets a share.
         return {packed(address) for spread in view.spread for address in spread.addresses}
     return {
         packed(candidates.address)
-        for candidates in spread_candidates(view)
+        for candidates in cache.follow(view)
         if view.node in candidates.nodes
     }
 

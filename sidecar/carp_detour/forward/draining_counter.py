@@ -101,7 +101,7 @@ class DrainingCounter:
         draining: dict[int, bytes] = {}
         closed: list[conntrack.Connection] = []
         for connection in conntrack.connections(
-            self._netfilter, status=conntrack.TRANSLATED, mask=conntrack.TRANSLATED
+            self._netfilter, status=conntrack.TRANSLATED, mask=conntrack.TRANSLATED, hints=elsewhere
         ):
             address = connection.original.destination
             identity = hash(connection.identity)

@@ -107,7 +107,7 @@ class OwnPodsFilter:
 
     def _search(self, pods: frozenset[bytes], now: float) -> None:
         if result := self._proxy.poll(pods, now):
-            self._missing = (self._sought & result.sought) - result.found
+            self._missing = (self._missing - result.found) | (self._sought & result.missing)
             self._sought = result.sought
             self._once_found |= result.found
         self._sought &= pods

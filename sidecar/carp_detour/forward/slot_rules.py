@@ -34,6 +34,7 @@ __all__ = [
     "Route",
     "add_chain",
     "add_gateway",
+    "change_frontends",
     "create_table",
     "set_frontends",
 ]
@@ -199,3 +200,17 @@ def set_frontends(size: int, chains: Mapping[FrontendKey, str]) -> list[bytes]:
     """Return the messages that map exactly these Service ports to their chains."""
     elements = [nft.element(encode_key(key), chain=chain) for key, chain in chains.items()]
     return [TABLES[size].flush_set("frontends"), *TABLES[size].elements("frontends", elements)]
+
+
+def change_frontends(
+    size: int, before: Mapping[FrontendKey, str], chains: Mapping[FrontendKey, str]
+) -> list[bytes]:
+    """Return the messages that turn the map ``before`` into ``chains``, leaving the rest alone."""
+    removed = [nft.element(encode_key(key)) for key in before if chains.get(key) != before[key]]
+    added = [
+        nft.element(encode_key(key), chain=chain)
+        for key, chain in chains.items()
+        if before.get(key) != chain
+    ]
+    table = TABLES[size]
+    return [*table.remove_elements("frontends", removed), *table.elements("frontends", added)]

@@ -14,6 +14,7 @@ the equal shares, which do not change with the number of pods.
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
 from enum import StrEnum
+from itertools import compress, repeat
 from typing import NamedTuple
 
 from carp_common.detour_view import (
@@ -91,9 +92,50 @@ class SlotAssignment(NamedTuple):
         """For each slot, the index of the node that serves its TCP clients."""
         return weighted_owners(self.nodes, self.weights) if self.weights else owners(self.nodes)
 
+    @property
+    def for_tcp(self) -> "SlotAssignment":
+        """The nodes that get TCP clients, with their weights.
+
+        They own the same slots as here, but the value does not depend on the nodes without pods.
+        """
+        if not self.weights:
+            return SlotAssignment(self.nodes)
+        nodes = tuple(compress(self.nodes, self.weights))
+        return SlotAssignment(nodes, weights=tuple(filter(None, self.weights)))
+
 
 def spread_candidates(view: View) -> Iterator[SpreadCandidates]:
     """Yield the candidates of each spread address that a Service uses."""
+    yield from CandidateCache().follow(view)
+
+
+class CandidateCache:
+    """Computes the candidates of an address again only if its frontends or nodes have changed."""
+
+    def __init__(self) -> None:
+        self._view = View("")
+        self._known: dict[bytes, tuple[_SpreadAddress, SpreadCandidates]] = {}
+
+    def follow(self, view: View) -> list[SpreadCandidates]:
+        """Return the candidates of each spread address that a Service uses."""
+        if view is not self._view:
+            known = self._known
+            self._known = {
+                key: known[key] if key in known and known[key][0] == one else (one, _offer(one))
+                for key, one in _spread_addresses(view)
+            }
+            self._view = view
+        return [candidates for _, candidates in self._known.values()]
+
+
+class _SpreadAddress(NamedTuple):
+    address: str
+    nodes: tuple[str, ...]
+    frontends: list[Frontend]
+    is_tcp_only: bool
+
+
+def _spread_addresses(view: View) -> Iterator[tuple[bytes, _SpreadAddress]]:
     spread = {
         packed(address): (address, group) for group in view.spread for address in group.addresses
     }
@@ -103,12 +145,16 @@ def spread_candidates(view: View) -> Iterator[SpreadCandidates]:
             frontends_by_address[frontend.address].append(frontend)
     for key, frontends in frontends_by_address.items():
         address, group = spread[key]
-        if address not in group.tcp_only:
-            yield _candidates_of(address, group.nodes, frontends)
-        elif plain := [frontend for frontend in frontends if frontend.is_plain_tcp]:
-            yield _candidates_of(address, group.nodes, plain)
-        else:
-            yield SpreadCandidates(address, problem="it has no TCP port without session affinity")
+        yield key, _SpreadAddress(address, group.nodes, frontends, address in group.tcp_only)
+
+
+def _offer(spread: _SpreadAddress) -> SpreadCandidates:
+    address, nodes, frontends, is_tcp_only = spread
+    if not is_tcp_only:
+        return _candidates_of(address, nodes, frontends)
+    if plain := [frontend for frontend in frontends if frontend.is_plain_tcp]:
+        return _candidates_of(address, nodes, plain)
+    return SpreadCandidates(address, problem="it has no TCP port without session affinity")
 
 
 def _candidates_of(
@@ -196,9 +242,20 @@ def assign_slots(
     ``offer`` has the candidates. ``addresses`` maps the name of each node to its InternalIP in the
     family of the spread address. ``is_draining`` says that ``node`` takes no new clients.
     """
-    probes = verdicts.probes
-    if offer.problem:
-        return SlotAssignment(problem=offer.problem)
+    serving = choose_nodes(offer.nodes, node, addresses, verdicts, is_draining=is_draining)
+    return weigh_nodes(offer, serving, verdicts)
+
+
+def choose_nodes(
+    candidates: tuple[str, ...],
+    node: str,
+    addresses: Mapping[str, str],
+    snapshot: HostSnapshot,
+    *,
+    is_draining: bool,
+) -> SlotAssignment:
+    """Return the first half of ``assign_slots``, which is the same for all addresses of a pool."""
+    probes = snapshot.probes
     if node not in addresses:
         return SlotAssignment(
             problem=f"{node} has no InternalIP in the IP version of the address; give the nodes one"
@@ -217,9 +274,9 @@ def assign_slots(
         )
     serving = []
     left_out = []
-    for name in offer.nodes:
+    for name in candidates:
         address = addresses.get(name)
-        host = verdicts.status_of(name)
+        host = snapshot.status_of(name)
         # A host that stops answering is not always considered faulty (``is_avoided``), because it
         # may ignore pings, or this node may be cut off. It gets no slots either way.
         has_stopped_answering = address in probes.in_ring and not host.is_responsive
@@ -239,15 +296,24 @@ def assign_slots(
         elif address in probes.reached:
             # A node is in neither list until its first path probe has ended.
             serving.append(name)
-    weights, note = _weigh(offer, serving, verdicts)
+    return SlotAssignment(tuple(serving), tuple(left_out))
+
+
+def weigh_nodes(
+    candidates: SpreadCandidates, serving: SlotAssignment, snapshot: HostSnapshot
+) -> SlotAssignment:
+    """Complete a result of ``choose_nodes`` with the pods of one address."""
+    if problem := candidates.problem or serving.problem:
+        return SlotAssignment(problem=problem)
+    weights, note = _weigh(candidates, serving.nodes, snapshot)
     # With the policy Local, a node uses its own pods whatever its share is.
-    is_noted = note and not offer.policy_local
+    is_noted = note and not candidates.policy_local
     note = f"a connection can depend on two nodes, because {note}" if is_noted else ""
-    return SlotAssignment(tuple(serving), tuple(left_out), weights=weights, note=note)
+    return SlotAssignment(serving.nodes, serving.left_out, weights=weights, note=note)
 
 
 def _weigh(
-    candidates: SpreadCandidates, serving: list[str], snapshot: HostSnapshot
+    candidates: SpreadCandidates, serving: tuple[str, ...], snapshot: HostSnapshot
 ) -> tuple[tuple[int, ...], str]:
     """Return ``SlotAssignment.weights``, or else the reason why the nodes get equal shares."""
     pods = dict(candidates.pods)
@@ -255,7 +321,7 @@ def _weigh(
         host = snapshot.status_of(name)
         if not (host.is_avoided or host.state is HostState.OUT_OF_REACH):
             return (), f"a ready pod runs on {name or 'another host'}, which can have no share"
-    weights = tuple(pods.get(name, 0) for name in serving)
+    weights = tuple(map(pods.get, serving, repeat(0)))
     if not any(weights):
         return (), candidates.note
     if min(filter(None, weights)) * SLOTS < _MIN_SLOTS * sum(weights):

@@ -9,9 +9,10 @@ import sys
 
 from carp_common.kernel import nft_decoding as decode
 from carp_common.kernel import nft_encoding as nft
-from carp_common.kernel.legacy_iptables import legacy_rules, legacy_table
+from carp_common.kernel.legacy_iptables import legacy_chain, legacy_table
 from carp_common.kernel.netfilter import Netfilter
 
+_CHAIN = "KUBE-FORWARD"
 _COMMENT = b"kubernetes forwarding rules\0"
 _MARK_BYTES = 4
 
@@ -25,7 +26,7 @@ def forward_mark(netfilter: Netfilter) -> int:
 
 
 def _in_nftables(netfilter: Netfilter, family: int) -> bytes | None:
-    request = nft.Table(family, "filter").list_rules("KUBE-FORWARD")
+    request = nft.Table(family, "filter").list_rules(_CHAIN)
     commented = [rule for rule in netfilter.dump(request) if _COMMENT in rule]
     for rule in commented:
         for name, fields in decode.expressions(rule):
@@ -38,7 +39,7 @@ def _in_nftables(netfilter: Netfilter, family: int) -> bytes | None:
 
 
 def _in_legacy_iptables(family: int) -> bytes | None:
-    for rule in legacy_rules(family, legacy_table(family, "filter")):
+    for rule in legacy_chain(family, legacy_table(family, "filter"), _CHAIN.encode()):
         if _COMMENT in rule.encoded_matches:
             for data in rule.matches(b"mark"):
                 return data[:_MARK_BYTES]

@@ -10,7 +10,7 @@ from itertools import islice
 from typing import NamedTuple
 
 from carp_common.kernel import nft_encoding as nft
-from carp_common.kernel.legacy_iptables import legacy_rules, legacy_table
+from carp_common.kernel.legacy_iptables import legacy_chain, legacy_table
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.netlink import attributes
 from carp_common.kernel.nft_decoding import text
@@ -149,8 +149,7 @@ def _has_legacy_rules(_netfilter: Netfilter, family: int) -> bool | None:
     # After a flush, any change of a Service fills the chain again, but does not restore the jumps.
     if _JUMP_COMMENT not in table:
         return False
-    chain = _SERVICES_CHAIN.encode()
-    entries = (rule for rule in legacy_rules(family, table) if rule.chain == chain)
+    entries = legacy_chain(family, table, _SERVICES_CHAIN.encode())
     # Even an empty chain has two entries: its name, and the final return.
     return len(list(islice(entries, 3))) == 3
 

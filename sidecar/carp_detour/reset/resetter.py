@@ -15,8 +15,9 @@ from carp_common.detour_view import View, packed
 from carp_common.kernel import conntrack
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.status.detour import DetourFields
+from carp_detour.avoid.cleaner import connections_to
 from carp_detour.avoid.translation import Target
-from carp_detour.avoid.translator import Translator, connections_to
+from carp_detour.avoid.translator import Translator
 from carp_detour.kernel.access import LINUX, Kernel
 from carp_detour.kernel.features import Feature, Features
 from carp_detour.kernel.table import KernelTable

@@ -129,13 +129,17 @@ class RingRules(AwaitedRules):
     async def prepare(self) -> None:
         with contextlib.suppress(OSError, ValueError, TypeError, RecursionError):
             self._recorded = await asyncio.to_thread(self._read)
-            self.lacking = _of_other_families(self._recorded, await asyncio.to_thread(_in_ring))
+            self._covered = await asyncio.to_thread(_in_ring)
+            self.lacking = _of_other_families(self._recorded, self._covered)
 
     async def refresh(self) -> None:
         is_late = time.monotonic() > self._gives_up_at
-        self._covered = frozenset()
-        with contextlib.suppress(OSError):  # The next poll tries again.
+        try:
             self._covered = await asyncio.to_thread(_in_ring)
+        except InterruptedError:
+            pass  # The last result stays until the next poll.
+        except OSError:
+            self._covered = frozenset()
         self.lacking = frozenset() if is_late else _of_other_families(self.lacking, self._covered)
 
     async def record(self) -> None:
@@ -213,13 +217,19 @@ class EgressRules(AwaitedRules):
 
 
 def _covered(table_name: str, set_name: str, address_lengths: set[int]) -> frozenset[bytes]:
-    """Return the addresses in a set of the detour, if its lease is running. Raises OSError."""
+    """Return the addresses in a set of the detour, if its lease is running.
+
+    Raises OSError, which is an InterruptedError if a transaction may have hidden some addresses.
+    """
     covered = set[bytes]()
     with contextlib.closing(Netfilter()) as netfilter:
         for length in address_lengths:
             table = nft.Table(ip.VERSIONS[length].family, table_name)
             if read_elements(netfilter, table, "lease"):
+                generation = netfilter.generation()
                 covered.update(read_elements(netfilter, table, set_name))
+                if netfilter.generation() != generation:
+                    raise InterruptedError
     return frozenset(covered)
 
 

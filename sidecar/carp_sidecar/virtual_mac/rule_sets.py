@@ -96,7 +96,6 @@ _MAY_LOAD_INTERFACE = re.compile(
 Only matching rules are decoded, which excludes most of kube-proxy's thousands of rules.
 """
 _FIB_EXPRESSION = nft.text(nft.EXPR_NAME, "fib")
-_GENERATION_ID = 1
 _INTERVAL_END = 1
 _NAME_SIZE = 16
 _INDEX = struct.Struct("=I")
@@ -130,15 +129,29 @@ class Nftables:
     def read(self) -> list[RuleSet]:
         """Return the interfaces that the tables of other programs refer to."""
         with contextlib.closing(Netfilter()) as kernel:
-            (reply,) = kernel.ask(nft.message(nft.GETGEN, nft.ACK, socket.AF_UNSPEC))
-            generation = dict(attributes(reply))[_GENERATION_ID]
-            if generation != self._generation:
-                self._rule_sets = [
-                    _rule_set(kernel, table, references)
-                    for table, references in _references_by_table(kernel).items()
-                ]
-                self._generation = generation
+            generation = kernel.generation()
+            if generation == self._generation:
+                return self._rule_sets
+            found = [
+                _rule_set(kernel, table, references)
+                for table, references in _references_by_table(kernel).items()
+            ]
+            # A transaction may have made the dump skip a rule, so nothing is forgotten then.
+            is_complete = kernel.generation() == generation
+        self._rule_sets = found if is_complete else _merged([*self._rule_sets, *found])
+        self._generation = generation
         return self._rule_sets
+
+
+def _merged(rule_sets: list[RuleSet]) -> list[RuleSet]:
+    """Join the rule sets that have the same title."""
+    by_title: dict[str, RuleSet] = {}
+    for rules in rule_sets:
+        merged = by_title.setdefault(rules.title, RuleSet(rules.title, rules.versions))
+        merged.incoming |= rules.incoming
+        merged.outgoing |= rules.outgoing
+        merged.strict_versions |= rules.strict_versions
+    return list(by_title.values())
 
 
 def _references_by_table(kernel: Netfilter) -> dict[nft.Table, _References]:

@@ -43,7 +43,7 @@ def test_the_old_monitor_and_prober_offer_findings():
 
 
 def test_the_old_loop_passes_verdicts_to_its_parts(tmp_path, monkeypatch):
-    monkeypatch.setattr(loop, "check_proxy", lambda *_: ("", ()))
+    monkeypatch.setattr(loop.ProxyWatch, "_check", lambda *_: ("", ()))
     monkeypatch.setattr(loop, "own_subnets", lambda _: ())
     monkeypatch.setattr(loop, "HostProber", lambda *_: SimpleNamespace(snapshot=SILENT, problem=""))
     (tmp_path / VIEW_FILE).write_bytes(encode(View("a")))

@@ -33,7 +33,7 @@ class Part:
 
 @pytest.fixture(autouse=True)
 def node_with_kube_proxy(monkeypatch):
-    monkeypatch.setattr(loop, "check_proxy", lambda *_: ("", ()))
+    monkeypatch.setattr(loop.ProxyWatch, "_check", lambda *_: ("", ()))
     monkeypatch.setattr(loop, "own_subnets", lambda _: ())
     monkeypatch.setattr(loop, "HostProber", lambda *_: SimpleNamespace(snapshot=HostSnapshot(), problem=""))
 

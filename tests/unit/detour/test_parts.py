@@ -61,6 +61,9 @@ class Tables(Netfilter):
             elif kind == nft.DELTABLE:
                 del self.handles[table]
 
+    def generation(self):
+        return b""
+
     def dump(self, request, *, skip=4):
         kind, table = _parse(request)
         if kind == nft.GETTABLE:

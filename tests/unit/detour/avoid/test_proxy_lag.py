@@ -15,12 +15,13 @@ class Proxy(Node):
     def __init__(self, monkeypatch):
         super().__init__(monkeypatch)
         self.pods = {KNOWN.address}
+        self.is_complete = True
         self.part = ProxyLag(self.kernel)
         monkeypatch.setattr(ProxyReader, "poll", self._poll)
 
     def _poll(self, pods, _now):
         self.sought = pods
-        return Search(pods, pods & self.pods) if pods else None
+        return Search(pods, pods & self.pods, self.is_complete) if pods else None
 
     def message_after(self, seconds, web=WEB, draining_sizes=(), **fields):
         view = decode_untrusted(encode(View("a", frontends=(web,), **fields)))
@@ -64,3 +65,14 @@ def test_an_outage_of_the_api_server_neither_begins_nor_ends_the_warning(proxy):
     assert proxy.message_after(1)
     assert proxy.message_after(30, is_current=False)
     assert proxy.sought == {NEW.address}
+
+
+def test_an_interrupted_search_proves_only_what_it_finds(proxy):
+    proxy.is_complete = False
+    assert proxy.message_after(100) == ""
+    proxy.is_complete = True
+    assert proxy.message_after(1)
+    proxy.is_complete = False
+    assert proxy.message_after(1)
+    proxy.pods.add(NEW.address)
+    assert proxy.message_after(1) == ""

@@ -117,6 +117,13 @@ def test_addresses_with_the_same_owners_share_a_chain_and_a_report_and_a_new_one
     assert (table.chains[chain], master.report["addresses"]) == (rules, [VIP, "10.0.0.101"])
 
 
+def test_clients_follow_a_node_to_its_new_address(master):
+    master.show(frontend("b"))
+    hosts = Host("a", NODES["a"]), Host("b", NODES["c"])
+    master.show(frontend("b"), hosts=hosts, snapshot=alive(b=NODES["c"]))
+    assert set(master.owners(frontend())) == {"c"}
+
+
 def test_a_backup_has_the_rules_and_reports_as_soon_as_it_is_master(master):
     master.remove_address(VIP)
     master.show(frontend())
@@ -208,6 +215,17 @@ def test_a_node_leaves_out_an_own_pod_that_kube_proxy_lacks(master, monkeypatch,
         master.show(frontend(), is_current=is_current)
         served.append(master.own_pods == {"10.244.0.1"})
     assert served == is_served
+
+
+def test_an_interrupted_search_neither_drops_an_own_pod_nor_brings_it_back(master, monkeypatch):
+    def pods_after(*, finds, is_complete):
+        monkeypatch.setattr(ProxyReader, "poll", lambda _, pods, _now: Search(pods, pods & finds, is_complete))
+        return settled(master, frontend())
+
+    pod = {packed("10.244.0.1")}
+    assert pods_after(finds=pod, is_complete=True) == pods_after(finds=set(), is_complete=False) == {"10.244.0.1"}
+    assert pods_after(finds=set(), is_complete=True) == pods_after(finds=set(), is_complete=False) == set()
+    assert pods_after(finds=pod, is_complete=False) == {"10.244.0.1"}
 
 
 def test_with_the_policy_local_a_node_translates_only_until_kube_proxy_has_its_pods(master, monkeypatch):

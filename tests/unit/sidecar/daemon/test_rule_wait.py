@@ -2,6 +2,7 @@
 
 import asyncio
 import importlib
+import itertools
 import json
 from ipaddress import ip_address
 from types import SimpleNamespace
@@ -24,12 +25,16 @@ class Kernel:
     def __init__(self):
         self.commits = []
         self.has_rules = False
+        self.generations = itertools.repeat(0)
 
     def commit(self, messages):
         self.commits.append(b"".join(messages))
 
     def elements(self, table, name):
         return [ADDRESS.packed] if self.has_rules else []
+
+    def generation(self):
+        return next(self.generations)
 
     def finds(self, request):
         return True
@@ -141,6 +146,20 @@ async def test_a_node_records_the_addresses_of_a_ring_that_comes_later(tmp_path,
     kernel.has_rules = True
     await asyncio.sleep(31)
     assert (runner.demotions, json.loads((tmp_path / "detour.json").read_text())) == ({}, [str(ADDRESS)])
+
+
+@pytest.mark.parametrize("rules", [ring_rules, egress_rules])
+async def test_an_interrupted_dump_does_not_count_as_missing_rules(tmp_path, kernel, start, monkeypatch, rules):
+    kernel.has_rules = True
+    runner = await start(rules(tmp_path))
+    recorded = {file: file.read_text() for file in tmp_path.iterdir()}
+    await asyncio.sleep(1)
+    kernel.commits.clear()
+    kernel.generations = itertools.count()
+    monkeypatch.setattr(rule_wait, "read_elements", lambda _kernel, _table, name: [b"running"] * (name == "lease"))
+    await asyncio.sleep(100)
+    assert (runner.demotions, kernel.commits) == ({}, [])
+    assert {file: file.read_text() for file in tmp_path.iterdir()} == recorded
 
 
 @pytest.mark.parametrize("rules, remaining", [(ring_rules, {}), (egress_rules, {"egress": 1})])

@@ -1,0 +1,85 @@
+"""Moves work that grows with the node or the cluster out of the detour's main loop.
+
+Reading a large conntrack table takes seconds. In that time, the main loop has to follow the next
+death, and to renew the leases of its rules.
+"""
+
+from collections.abc import Callable, Sequence
+
+from carp_common.detour_view import View
+from carp_common.status.detour import DetourFields
+from carp_detour.liveness.snapshot import HostSnapshot
+from carp_detour.part import Part
+from carp_detour.worker import Worker
+
+
+class BackgroundJob:
+    """Runs a function in a thread on request. Requests that arrive during a run share the next."""
+
+    def __init__(self, name: str, job: Callable[[], None]) -> None:
+        self._job = job
+        self._error: Exception | None = None
+        self._worker = Worker(name, self._step)
+
+    def request(self) -> None:
+        """Let another run begin. Raises the error of the last run, so that the loop reports it."""
+        self._worker.wake()
+        if error := self._error:
+            raise error
+
+    def stop(self) -> None:
+        """End the thread."""
+        self._worker.stop()
+
+    def _step(self) -> None:
+        try:
+            self._job()
+        except Exception as error:  # noqa: BLE001 - ``request`` raises it
+            self._error = error
+        else:
+            self._error = None
+
+
+class BackgroundParts:
+    """The ``Part`` that updates other parts in a thread, one after the other.
+
+    A renewal updates them too, so their ``update`` has to include the work of ``renew``.
+    """
+
+    def __init__(self, name: str, parts: Sequence[Part]) -> None:
+        self._parts = parts
+        self._inputs = View(""), HostSnapshot()
+        self._job = BackgroundJob(name, self._update_parts)
+
+    def update(self, view: View, verdicts: HostSnapshot) -> None:
+        """Pass a new view or new states of the hosts to the thread."""
+        self._inputs = view, verdicts
+        self._job.request()
+
+    def renew(self) -> None:
+        """Wake the thread."""
+        self._job.request()
+
+    def status(self) -> DetourFields:
+        """Return the fields of all parts."""
+        status: DetourFields = {}
+        for part in self._parts:
+            status |= part.status()
+        return status
+
+    def close(self, view: View | None) -> None:
+        """Stop the thread, and close the parts."""
+        self._job.stop()
+        for part in self._parts:
+            part.close(view)
+
+    def _update_parts(self) -> None:
+        view, snapshot = self._inputs
+        errors = []
+        for part in self._parts:
+            try:
+                part.update(view, snapshot)
+            except OSError as error:  # As in the main loop, that does not stop the next part.
+                errors.append(error)
+        if errors:
+            raise errors[0]
