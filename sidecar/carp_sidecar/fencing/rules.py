@@ -24,22 +24,8 @@ A set belongs to one family, so there are two tables of the same name, and each 
   drops all MLD reports from a virtual MAC. The kernel sends them whether the daemon is alive or
   not, and switches would learn from them that the MAC is on this host.
 
-The table ``inet`` also closes ports. For a group with closed host ports, it rejects the packets
-that would reach the programs of this host, and ``nft_portmap`` keeps those packets from reaching
-the hostPorts of pods. Packets for closed NodePorts are dropped before kube-proxy translates them.
-
-The table ``inet`` also carries out the *hold* of a new master. While a group is in the set
-``hold``, no reset for an unknown connection leaves from its addresses. Such a reset lacks the flag
-ACK, unlike one that refuses or aborts a connection (RFC 9293, 3.10.7.1). Holding only the resets
-lets all traffic flow that can continue, whether a socket, a container or another node serves it.
-
-On a gateway, such a reset has another source: a server that sees a different translation sends it,
-or the firewall does in the name of a client. So the hold also drops those resets that leave through
-the group's interface from an address that this host does not have.
-
-For a UDP flow, the ICMP error "port unreachable" has the effect of a reset, so a gateway holds it
-in the same two places. From the group's own addresses, it holds only the errors about the ports
-that NAT assigns. The clients of a server that is down, such as DNS, should learn that at once.
+The table ``inet`` also has the chains of ``hold_rules.py``, ``port_rules.py`` and
+``reply_rules.py``.
 
 A backup has a lease that never ends, so that it can route packets to the addresses as if there were
 no fence. During a handover, the old master still answers IP packets, but neither ARP nor neighbor
@@ -62,7 +48,15 @@ from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel import priorities
 from carp_common.kernel.netlink import acknowledgements
 from carp_protocol.election.timing import HANDOVER_LIMIT_S, PARKED_S
-from carp_protocol.settings.ports import PROTOCOL_NUMBERS, PortRange
+from carp_sidecar.fencing import hold_rules, port_rules, reply_rules
+from carp_sidecar.fencing.rule_parts import (
+    COUNT_AND_DROP,
+    LOOPBACK_NAME,
+    encode_mark,
+    groups_map,
+    load_constant,
+    to_group_chain,
+)
 from carp_sidecar.kernel.fenced_group import FencedGroup
 from carp_sidecar.kernel.macvlan import DEVICE_PREFIX
 from carp_sidecar.kernel.requests import PROTOCOL_CARP
@@ -92,20 +86,8 @@ _RENEWAL = struct.Struct("!BBHHHBBH4s4sI")
 # linux/netfilter.h, linux/netfilter/nf_tables.h
 _INGRESS = {nft.NETDEV: 0, nft.INET: 5}  # NF_NETDEV_INGRESS, NF_INET_INGRESS
 _INGRESS_PRIORITY = {nft.NETDEV: priorities.FENCE_NETDEV, nft.INET: priorities.FENCE_INET}
-# The types of the expression "reject".
-_TCP_RESET = 1
-_ICMPX_UNREACHABLE = 2
-_ICMPX_PORT = 1  # the ICMP code for _ICMPX_UNREACHABLE
 
-# Attribute types that only these rules need.
-_REJECT_TYPE = 1
-_REJECT_ICMP_CODE = 2
-# NFTNL_UDATA_SET_DATABYTEORDER, so that "nft list" shows marks correctly.
-_VALUES_IN_HOST_ORDER = struct.pack("=BBI", 1, 4, 1)
-
-_DROP = ip.COUNT + ip.DROP
 _IS_ARP = nft.match(ip.LOAD_ETHER_TYPE, b"\x08\x06")
-_LOOPBACK_NAME = b"lo".ljust(16, b"\0")
 _ARP_SENDER_AT = 14
 _ARP_TARGET_AT = 24
 # ICMPv6 types (RFC 4861, 4.2 to 4.4).
@@ -115,12 +97,6 @@ _NEIGHBOR_ADVERTISEMENT = 136
 _NEIGHBOR_TARGET_AT = 8
 _LISTENER_REPORT = 143  # RFC 3810, 5.2
 _ALL_NODES = IPv6Address("ff02::1").packed
-_PORT_UNREACHABLE = {ip.IPV4: bytes([3, 3]), ip.IPV6: bytes([1, 4])}
-"""The ICMP type and code."""
-# Offsets in an ICMP error, which quotes a packet after 8 bytes. We assume that it has no options.
-_QUOTED_PROTOCOL_AT = {ip.IPV4: 8 + 9, ip.IPV6: 8 + 6}
-_QUOTED_DESTINATION_PORT_AT = {ip.IPV4: 8 + 20 + 2, ip.IPV6: 8 + 40 + 2}
-_FIRST_NAT_PORT = 1024
 
 
 def errnos(data: bytes) -> Iterator[int]:
@@ -181,7 +157,7 @@ class Tables:
         for group in groups:
             lease_ends = group.lease_ms and group.number in masters
             lasts_ms = group.lease_ms if lease_ends else _ENDLESS_MS
-            leases.append(nft.element(_mark(group.number), lasts_ms=lasts_ms))
+            leases.append(nft.element(encode_mark(group.number), lasts_ms=lasts_ms))
         additions = [
             message for table in self._tables for message in self._table(table, groups, leases)
         ]
@@ -196,7 +172,7 @@ class Tables:
         """
         chain = f"parked-{group.number}"
         # update @handover { meta mark & NUMBER | NUMBER timeout 1m }
-        hand_over = _load_constant(group.number) + ip.add_to_set("handover", PARKED_S)
+        hand_over = load_constant(group.number) + ip.add_to_set("handover", PARKED_S)
         messages = [_at_ingress(table, chain, interface) for table in self._tables]
         for address in ip.IPV4.select(group.addresses):
             is_sender = nft.match(_arp_address(_ARP_SENDER_AT), address)
@@ -217,7 +193,7 @@ class Tables:
 
         The requests never wait for another program's transaction.
         """
-        keys = [_mark(number) for number in numbers]
+        keys = [encode_mark(number) for number in numbers]
         return [_find_elements(table, "lease", keys) for table in self._tables]
 
     def find_address(self, address: bytes) -> bytes:
@@ -225,7 +201,7 @@ class Tables:
 
         It never waits for a transaction.
         """
-        return _find_elements(self._inet, _groups_map(ip.VERSIONS[len(address)]), [address])
+        return _find_elements(self._inet, groups_map(ip.VERSIONS[len(address)]), [address])
 
     def renewal(self, length_ms: int) -> bytes:
         """Return the packet that sets a lease to ``length_ms``, or carries a special value.
@@ -263,18 +239,20 @@ class Tables:
         for name in ("lease", "handover", *(("hold",) if table == self._inet else ())):
             yield table.set(name, nft.MARK, flags=nft.TIMEOUT | nft.DYNAMIC, size=_MAX_LEASES)
         for version in ip.VERSIONS.values():
-            yield table.set(_groups_map(version), version.address, nft.VERDICT)
+            yield table.set(groups_map(version), version.address, nft.VERDICT)
         yield from self._renewals(table, sorted({group.lease_ms for group in groups} - {0}))
         encoded = [self._encoded[group][table] for group in groups]
         yield from (encoded_group.chain for encoded_group in encoded)
         if table == self._netdev:
             yield from _rules_of_netdev(table, groups)
         else:
-            yield from _rules_of_inet(table, groups)
+            yield from _output(table)
+            for rules in (hold_rules, reply_rules, port_rules):
+                yield from rules.build(table, groups)
         yield from table.elements("lease", leases)
         for version in ip.VERSIONS.values():
             yield from table.elements(
-                _groups_map(version),
+                groups_map(version),
                 [element for group in encoded for element in group.elements[version]],
             )
 
@@ -320,19 +298,21 @@ def _group_chain(table: nft.Table, number: int) -> Iterator[bytes]:
     chain = _chain(number)
     yield table.chain(chain)
     # meta mark & NUMBER | NUMBER != @lease counter drop
-    yield table.rule(chain, _load_constant(number), nft.lookup("lease", inverted=True), _DROP)
+    yield table.rule(
+        chain, load_constant(number), nft.lookup("lease", inverted=True), COUNT_AND_DROP
+    )
     # meta protocol arp meta mark & NUMBER | NUMBER == @handover counter drop
     # icmpv6 type >= nd-neighbor-solicit meta mark & NUMBER | NUMBER == @handover counter drop
     is_about_neighbors = (
         _IS_ARP if table.family == nft.NETDEV else _is_icmpv6(table, _SOLICITATION, ip.AT_LEAST)
     )
     yield table.rule(
-        chain, is_about_neighbors, _load_constant(number), nft.lookup("handover"), _DROP
+        chain, is_about_neighbors, load_constant(number), nft.lookup("handover"), COUNT_AND_DROP
     )
     if table.family == nft.INET:
         # tcp flags rst tcp flags ! ack meta priority != ca7d:0
         #     meta mark & NUMBER | NUMBER == @hold counter drop
-        yield table.rule(chain, _is_bare_reset(), _drop_in_hold(number))
+        yield table.rule(chain, hold_rules.is_bare_reset(), hold_rules.drop_in_hold(number))
 
 
 def _rules_of_netdev(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterator[bytes]:
@@ -340,10 +320,13 @@ def _rules_of_netdev(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterato
     for version in ip.VERSIONS.values():
         # ip daddr vmap @groups4
         yield table.rule(
-            "received", version.matches(table.family), version.destination(), _to_group(version)
+            "received",
+            version.matches(table.family),
+            version.destination(),
+            to_group_chain(version),
         )
     # arp daddr ip vmap @groups4
-    yield table.rule("received", _IS_ARP, _arp_address(_ARP_TARGET_AT), _to_group(ip.IPV4))
+    yield table.rule("received", _IS_ARP, _arp_address(_ARP_TARGET_AT), to_group_chain(ip.IPV4))
     no_routers = _is_icmpv6(table, _ROUTER_ADVERTISEMENT) + ip.DROP
     received = nft.goto("received")
     for device, is_own in sorted({(group.device, group.has_own_device) for group in groups}):
@@ -356,191 +339,24 @@ def _rules_of_netdev(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterato
         yield table.rule(chain, received)
 
 
-def _rules_of_inet(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterator[bytes]:
-    """Yield the chains of the table ``inet``.
-
-    The rules for replies and for closed ports turn connection tracking on, so we write them only if
-    a group needs them.
-    """
-    yield from _output(table)
-    yield from _resets(table)
-    if gateways := [group for group in groups if group.may_be_gateway]:
-        yield from _forwarded_resets(table, gateways)
-        yield from _udp_errors(table, gateways)
-    marks = {
-        address: group.reply_mark
-        for group in groups
-        if group.reply_mark
-        for address in group.addresses
-    }
-    if marks:
-        yield from _replies(table, marks)
-    if closed := [address for group in groups if group.closed for address in group.addresses]:
-        yield from _input(table, closed)
-    if with_closed_ports := [group for group in groups if group.closed_ports]:
-        yield from _node_ports(table, with_closed_ports)
-
-
 def _output(table: nft.Table) -> Iterator[bytes]:
     yield table.base_chain("sent", nft.LOCAL_OUT, priorities.FENCE_SENT)
     # oifname "lo" accept
-    yield table.rule("sent", nft.match(nft.meta(nft.META_OIFNAME), _LOOPBACK_NAME), ip.ACCEPT)
+    yield table.rule("sent", nft.match(nft.meta(nft.META_OIFNAME), LOOPBACK_NAME), ip.ACCEPT)
     # The chain "resets" drops these later. Conntrack has to see them first, so that it deletes the
     # entry of the unknown connection. Otherwise that entry would keep NAT from using its port.
     # tcp flags rst tcp flags ! ack accept
-    yield table.rule("sent", _is_bare_reset(), ip.ACCEPT)
+    yield table.rule("sent", hold_rules.is_bare_reset(), ip.ACCEPT)
     for version in ip.VERSIONS.values():
         # ip saddr vmap @groups4
-        yield table.rule("sent", version.matches(), version.source(), _to_group(version))
+        yield table.rule("sent", version.matches(), version.source(), to_group_chain(version))
     # icmpv6 type mld2-listener-report oifname "carp*" counter drop
     yield table.rule(
         "sent",
         _is_icmpv6(table, _LISTENER_REPORT),
         nft.match(nft.meta(nft.META_OIFNAME), DEVICE_PREFIX.encode()),
-        _DROP,
+        COUNT_AND_DROP,
     )
-
-
-def _resets(table: nft.Table) -> Iterator[bytes]:
-    """Apply the lease and the hold to the resets of this host and of its containers."""
-    yield table.base_chain("resets", nft.POST_ROUTING, priorities.HELD_RESETS)
-    # Nearly all traffic of the host leaves the chain by these two rules.
-    is_no_reset = ip.has_tcp_flags(ip.RST, any_of_them=False)
-    # tcp flags ! rst accept
-    yield table.rule("resets", ip.is_protocol(PROTOCOL_NUMBERS["TCP"]), is_no_reset, ip.ACCEPT)
-    # meta l4proto udp accept
-    yield table.rule("resets", ip.is_protocol(PROTOCOL_NUMBERS["UDP"]), ip.ACCEPT)
-    for version in ip.VERSIONS.values():
-        from_group = version.matches() + version.source() + _to_group(version)
-        # tcp flags rst tcp flags ! ack ip saddr vmap @groups4
-        yield table.rule("resets", _is_bare_reset(), from_group)
-
-
-def _forwarded_resets(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterator[bytes]:
-    """Apply the hold to the resets from other addresses that leave through a group's interface."""
-    chain = "forwarded-resets"
-    yield table.chain(chain)
-    # fib saddr type local accept
-    yield table.rule(chain, ip.is_from_local(), ip.ACCEPT)
-    for group in groups:
-        # oif INTERFACE meta priority != ca7d:0 meta mark & NUMBER | NUMBER == @hold counter drop
-        interfaces = [nft.match(nft.meta(nft.META_OIF), struct.pack("=I", group.number // 256))]
-        if group.has_own_device:
-            name = group.device.encode().ljust(len(_LOOPBACK_NAME), b"\0")
-            interfaces.append(nft.match(nft.meta(nft.META_OIFNAME), name))
-        yield from (table.rule(chain, one, _drop_in_hold(group.number)) for one in interfaces)
-    # tcp flags rst tcp flags ! ack goto forwarded-resets
-    yield table.rule("resets", _is_bare_reset(), nft.goto(chain))
-
-
-def _udp_errors(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterator[bytes]:
-    """Apply the hold to the ICMP errors that would end the UDP flows of a former master."""
-    chains = {group: f"hold-{group.number}" for group in groups}
-    for group, chain in chains.items():
-        yield table.chain(chain)
-        # meta priority != ca7d:0 meta mark & NUMBER | NUMBER == @hold counter drop
-        yield table.rule(chain, _drop_in_hold(group.number))
-    for version in ip.VERSIONS.values():
-        name = f"holds{version.number}"
-        yield from _map_to_chains(table, name, version, chains)
-        port = nft.payload(nft.TRANSPORT_HEADER, _QUOTED_DESTINATION_PORT_AT[version], 2)
-        is_nat_port = nft.match(port, _FIRST_NAT_PORT.to_bytes(2), ip.AT_LEAST)
-        from_group = version.source() + nft.lookup(name, into=nft.VERDICT_REGISTER)
-        # icmp type destination-unreachable icmp code port-unreachable @th,136,8 0x11
-        #     @th,240,16 >= 0x400 ip saddr vmap @holds4
-        yield table.rule("resets", _refuses_udp(version), is_nat_port, from_group)
-        # icmp type destination-unreachable icmp code port-unreachable @th,136,8 0x11
-        #     goto forwarded-resets
-        yield table.rule("resets", _refuses_udp(version), nft.goto("forwarded-resets"))
-
-
-def _input(table: nft.Table, closed: Sequence[bytes]) -> Iterator[bytes]:
-    """Reject packets for programs of this host at these addresses.
-
-    Packets that kube-proxy has redirected to a pod do not reach this hook.
-    """
-    yield table.base_chain("local", nft.LOCAL_IN, priorities.CLOSED_HOST_PORTS)
-    yield table.chain("closed")
-    for version in ip.VERSIONS.values():
-        name = f"closed{version.number}"
-        yield table.set(name, version.address)
-        yield from table.elements(
-            name, [nft.element(address) for address in version.select(closed)]
-        )
-        is_closed = version.matches() + version.destination() + nft.lookup(name)
-        # ip daddr @closed4 goto closed
-        yield table.rule("local", is_closed, nft.goto("closed"))
-    # If this host connects to a Service at one of its own addresses, that address is also the
-    # source, and the replies arrive here.
-    # ct direction reply accept
-    yield table.rule("closed", ip.is_reply(), ip.ACCEPT)
-    # So do the tickles for such a client, which connection tracking does not see.
-    is_own = nft.match(nft.meta(nft.META_IIFNAME), _LOOPBACK_NAME)
-    is_tickle = ip.has_priority(priorities.TICKLE_PRIORITY)
-    # iifname "lo" meta priority ca7b:0 accept
-    yield table.rule("closed", is_own, is_tickle, ip.ACCEPT)
-    for protocol in (ip.IPV4.icmp, ip.IPV6.icmp):
-        # meta l4proto icmp accept
-        yield table.rule("closed", ip.is_protocol(protocol), ip.ACCEPT)
-    # meta l4proto tcp counter reject with tcp reset
-    yield table.rule("closed", ip.is_protocol(PROTOCOL_NUMBERS["TCP"]), _reject(_TCP_RESET))
-    # counter reject
-    yield table.rule("closed", _reject(_ICMPX_UNREACHABLE))
-
-
-def _node_ports(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterator[bytes]:
-    """Drop packets for closed NodePorts, as kube-proxy does with clients outside source ranges."""
-    yield table.base_chain("node-ports", nft.PRE_ROUTING, priorities.CLOSED_NODE_PORTS)
-    # ct direction reply accept
-    yield table.rule("node-ports", ip.is_reply(), ip.ACCEPT)
-    chains = {group: f"node-ports-{group.number}" for group in groups}
-    for group, chain in chains.items():
-        yield from _node_ports_of_group(table, group, chain)
-    for version in ip.VERSIONS.values():
-        name = f"nodeports{version.number}"
-        yield from _map_to_chains(table, name, version, chains)
-        to_group = nft.lookup(name, into=nft.VERDICT_REGISTER)
-        # ip daddr vmap @nodeports4
-        yield table.rule("node-ports", version.matches(), version.destination(), to_group)
-
-
-def _node_ports_of_group(table: nft.Table, group: FencedGroup, chain: str) -> Iterator[bytes]:
-    yield table.chain(chain)
-    for address, protocol, ports in group.service_ports:
-        version = ip.VERSIONS[len(address.packed)]
-        has_address = version.matches() + nft.match(version.destination(), address.packed)
-        # ip daddr ADDRESS tcp dport 32400-32400 accept
-        yield table.rule(chain, has_address, _has_port(protocol, ports), ip.ACCEPT)
-    for ports in group.closed_ports:
-        for protocol in PROTOCOL_NUMBERS:
-            # tcp dport 30000-32767 counter drop
-            yield table.rule(chain, _has_port(protocol, ports), _DROP)
-
-
-def _replies(table: nft.Table, marks: dict[bytes, int]) -> Iterator[bytes]:
-    """Mark the replies in connections to these addresses.
-
-    This includes connections that kube-proxy has redirected to a pod or to this host.
-    """
-    yield table.base_chain("replies-of-pods", nft.PRE_ROUTING, priorities.REPLY_MARKS)
-    yield table.base_chain("replies-of-host", nft.LOCAL_OUT, priorities.REPLY_MARKS, kind="route")
-    set_mark = ip.set_meta(nft.META_MARK)
-    for version in ip.VERSIONS.values():
-        name = f"marks{version.number}"
-        yield _map_to_marks(table, name, version.address)
-        yield from table.elements(
-            name, [nft.element(address, _mark(marks[address])) for address in version.select(marks)]
-        )
-        original_destination = version.original_destination()
-        for chain in ("replies-of-pods", "replies-of-host"):
-            # ct direction reply meta mark set ct original ip daddr map @marks4
-            yield table.rule(
-                chain,
-                ip.is_reply(),
-                original_destination,
-                nft.lookup(name, into=nft.REGISTER),
-                set_mark,
-            )
 
 
 # ---- messages ----
@@ -549,35 +365,6 @@ def _replies(table: nft.Table, marks: dict[bytes, int]) -> Iterator[bytes]:
 def _find_elements(table: nft.Table, name: str, keys: Iterable[bytes]) -> bytes:
     elements = nft.nested(nft.SET_ELEM_LIST_ELEMENTS, *map(nft.element, keys))
     return table.request(nft.GETELEMENT, nft.ACK, nft.text(nft.SET_ELEM_LIST_SET, name), elements)
-
-
-def _map_to_chains(
-    table: nft.Table, name: str, version: ip.Version, chains: dict[FencedGroup, str]
-) -> Iterator[bytes]:
-    """Yield a verdict map from each address of these groups to the group's chain."""
-    elements = [
-        nft.element(address, chain=chain)
-        for group, chain in chains.items()
-        for address in version.select(group.addresses)
-    ]
-    yield table.set(name, version.address, nft.VERDICT)
-    yield from table.elements(name, elements)
-
-
-def _map_to_marks(table: nft.Table, name: str, key: nft.Type) -> bytes:
-    numbers = {
-        nft.SET_ID: 1,
-        nft.SET_FLAGS: nft.MAP,
-        nft.SET_KEY_TYPE: key.code,
-        nft.SET_KEY_LEN: key.size,
-        nft.SET_DATA_TYPE: nft.MARK.code,
-        nft.SET_DATA_LEN: nft.MARK.size,
-    }
-    attributes = [nft.number(kind, value) for kind, value in numbers.items()]
-    byte_order = nft.attribute(nft.SET_USERDATA, _VALUES_IN_HOST_ORDER)
-    return table.request(
-        nft.NEWSET, nft.CREATE, nft.text(nft.SET_NAME, name), *attributes, byte_order
-    )
 
 
 def _at_ingress(table: nft.Table, chain: str, device: str) -> bytes:
@@ -590,15 +377,6 @@ def _chain(number: int) -> str:
     return f"group-{number}"
 
 
-def _groups_map(version: ip.Version) -> str:
-    """Return the name of the verdict map from each address to the chain of its group."""
-    return f"groups{version.number}"
-
-
-def _mark(number: int) -> bytes:
-    return struct.pack("=I", number)
-
-
 # ---- parts of rules ----
 
 
@@ -607,68 +385,10 @@ def _carries(value: int) -> bytes:
     return nft.match(nft.payload(nft.TRANSPORT_HEADER, 0, 4), struct.pack("!I", value))
 
 
-def _is_bare_reset() -> bytes:
-    is_tcp = ip.is_protocol(PROTOCOL_NUMBERS["TCP"])
-    return is_tcp + ip.has_tcp_flags(ip.RST) + ip.has_tcp_flags(ip.ACK, any_of_them=False)
-
-
-def _refuses_udp(version: ip.Version) -> bytes:
-    """Match the ICMP error "port unreachable" if it is about a UDP datagram."""
-    type_and_code = nft.payload(nft.TRANSPORT_HEADER, 0, 2)
-    quoted_protocol = nft.payload(nft.TRANSPORT_HEADER, _QUOTED_PROTOCOL_AT[version], 1)
-    return (
-        version.matches()
-        + ip.is_protocol(version.icmp)
-        + nft.match(type_and_code, _PORT_UNREACHABLE[version])
-        + nft.match(quoted_protocol, bytes([PROTOCOL_NUMBERS["UDP"]]))
-    )
-
-
-def _drop_in_hold(number: int) -> bytes:
-    """Drop a reset while this group holds, unless the detour has sent it for a dead pod."""
-    priority = nft.meta(ip.META_PRIORITY)
-    is_ordinary = nft.match(priority, priorities.DEAD_POD_PRIORITY, nft.NOT_EQUAL)
-    return is_ordinary + _load_constant(number) + nft.lookup("hold") + _DROP
-
-
 def _arp_address(offset: int) -> bytes:
     return nft.payload(nft.NETWORK_HEADER, offset, ip.IPV4.address.size)
-
-
-def _has_port(protocol: str, ports: PortRange) -> bytes:
-    port = ip.load_port(ip.DESTINATION_PORT_AT)
-    return (
-        ip.is_protocol(PROTOCOL_NUMBERS[protocol])
-        + nft.match(port, ports.first.to_bytes(2), ip.AT_LEAST)
-        + nft.match(port, ports.last.to_bytes(2), ip.AT_MOST)
-    )
 
 
 def _is_icmpv6(table: nft.Table, kind: int, comparison: int = nft.EQUAL) -> bytes:
     """Match ICMPv6 messages of this type, or with ``ip.AT_LEAST``, of this or a higher type."""
     return ip.IPV6.matches(table.family) + ip.IPV6.is_icmp(kind, comparison)
-
-
-def _load_constant(number: int) -> bytes:
-    """Load a number into the register, in a way that the ``nft`` command can print and parse.
-
-    It appears as ``meta mark & NUMBER | NUMBER``.
-    """
-    return nft.masked(nft.meta(nft.META_MARK), bytes(4), _mark(number))
-
-
-def _to_group(version: ip.Version) -> bytes:
-    return nft.lookup(_groups_map(version), into=nft.VERDICT_REGISTER)
-
-
-def _reject(kind: int) -> bytes:
-    """Reject a packet, so that the client gets "connection refused" at once.
-
-    The kernel limits the rate of its ICMP errors, so TCP clients should get a reset instead.
-    """
-    reject = nft.expression(
-        "reject",
-        nft.number(_REJECT_TYPE, kind),
-        nft.attribute(_REJECT_ICMP_CODE, bytes([_ICMPX_PORT])),
-    )
-    return ip.COUNT + reject

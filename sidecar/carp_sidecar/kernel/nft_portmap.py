@@ -11,10 +11,10 @@ address stop being local, because NodePorts and our own steering of Service traf
 ``carp_detour``) need a local address too.
 
 So we insert ``return`` rules for our addresses at the top of portmap's chains. kube-proxy then
-translates the ports of its Services, and the rules in ``carp_sidecar.fencing.rules`` reject the
-rest. portmap appends its rules and deletes only its own, so ours stay first. Our rules contain only
-an address and a comment, because iptables refuses a whole table if it cannot parse one rule in it.
-We create no table and no chain.
+translates the ports of its Services, and the rules in ``carp_sidecar.fencing.port_rules`` reject
+the rest. portmap appends its rules and deletes only its own, so ours stay first. Our rules contain
+only an address and a comment, because iptables refuses a whole table if it cannot parse one rule in
+it. We create no table and no chain.
 """
 
 import contextlib

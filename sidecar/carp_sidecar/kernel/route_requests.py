@@ -8,7 +8,7 @@ The routes in a group's ``network`` setting are only for replies to its clients,
 routing table of that group. Policy rules send a reply to this table if the main table has only a
 default route for it. The rules recognise a reply by its source address. But the reply of a
 Kubernetes Service still has the address of its pod when it is routed. So nftables (see
-``carp_sidecar.fencing.rules``) gives such a reply the number of the table as its firewall mark.
+``fencing/reply_rules.py``) gives such a reply the number of the table as its firewall mark.
 """
 
 import errno
