@@ -3,6 +3,7 @@
 import ctypes.util
 import functools
 import gc
+import json
 import os
 import shutil
 import signal
@@ -10,13 +11,14 @@ import socket
 import subprocess
 import time
 from collections.abc import Generator
+from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
 from lab.machines.machine import NEW as NEW_MACHINE
-from lab.sampling import mark_the_rest_slow
+from lab.sampling import LEFT_OUT, count_left_out, mark_the_rest_slow
 from tools.programs import CONTROL_PLANE, NO_TRAEFIK, PROGRAMS, find, provide_traefik
 
 # Deadlines and the check for slow generators look at the wall clock, so a busy machine would fail them.
@@ -130,6 +132,8 @@ def pytest_collection():
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Apply the mark ``sampled``, before pytest selects tests by their marks."""
     mark_the_rest_slow(items)
+    if path := os.environ.pop(LEFT_OUT, ""):
+        Path(path).write_text(json.dumps(count_left_out(items)))
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

@@ -6,6 +6,8 @@ them together.
 """
 
 import argparse
+import contextlib
+import json
 import os
 import subprocess
 import sys
@@ -17,7 +19,8 @@ from pathlib import Path
 from typing import IO
 
 from lab.isolation import folders_to_hide, isolated
-from lab.run_report import Row, load_rows, report, save_rows
+from lab.run_report import Row, left_out, load_rows, report, save_rows
+from lab.sampling import LEFT_OUT
 
 ROOT = Path(__file__).resolve().parent.parent
 BIN = Path(sys.executable).parent
@@ -121,7 +124,8 @@ def main() -> int:
             return 130
         if results:
             save_rows(rows, Path(results))
-    print(report(rows, slowest=SLOWEST_CASES if options.summary else 0))
+    note = left_out(rows) if options.part == "quick" else ""
+    print(report(rows, slowest=SLOWEST_CASES if options.summary else 0, note=note))
     return 1 if any(row.failures for row in rows) else 0
 
 
@@ -227,11 +231,16 @@ def run_pytest(name: str, row: Row, options: list[str], limit_s: int, output: IO
         # The default temporary folder is shared by all who call themselves root.
         options = [f"--junitxml={junit_report}", f"--basetemp={folder}/tests", *options]
         command = [*prefix, sys.executable, "-m", "pytest", "-q", *options, f"tests/{name}"]
+        counts = Path(folder) / "left-out.json"
+        environment = os.environ | {LEFT_OUT: str(counts)}
         try:
-            code = subprocess.run(command, cwd=ROOT, stdout=output, timeout=limit_s, check=False).returncode
+            done = subprocess.run(command, cwd=ROOT, env=environment, stdout=output, timeout=limit_s, check=False)
+            code = done.returncode
             ending = "" if code in (PASSED, NO_TESTS) else PYTEST_ENDS.get(code, f"ended with code {code}")
         except subprocess.TimeoutExpired:
             ending = f"was ended after {limit_s} s, because something hangs"
+        with contextlib.suppress(OSError, ValueError):  # pytest has ended before it had collected the tests.
+            row.slow_cases, row.acceptance_cases = json.loads(counts.read_text())
         if junit_report.exists():
             row.add_cases(junit_report)
         elif not ending:

@@ -17,6 +17,9 @@ class Row:
     failures: list[str] = field(default_factory=list)
     skips: list[str] = field(default_factory=list)
     """The reason of each test that could not run."""
+    slow_cases: int = 0
+    acceptance_cases: int = 0
+    """How many cases the other two parts of the layer have, whether they ran or not."""
     durations: dict[str, float] = field(default_factory=dict)
 
     def add_cases(self, junit_report: Path) -> None:
@@ -58,8 +61,16 @@ def load_rows(path: Path) -> list[Row]:
     return [Row(**json.loads(line)) for line in path.read_text().splitlines()]
 
 
-def report(rows: list[Row], *, slowest: int = 0) -> str:
-    """Return the failures, the skips, a table of the layers, the slowest cases, and the sum."""
+def left_out(rows: list[Row]) -> str:
+    """Say what the quick part of these layers has not run."""
+    slow = [f"{row.slow_cases} in {row.name}" for row in rows if row.slow_cases]
+    long = [f"{row.acceptance_cases} in {row.name}" for row in rows if row.acceptance_cases]
+    parts = {"`make test-slow` and CI": slow, "`make acceptance`": long}
+    return _listing("Cases left out:", [f"for {who}: {', '.join(counts)}" for who, counts in parts.items() if counts])
+
+
+def report(rows: list[Row], *, slowest: int = 0, note: str = "") -> str:
+    """Return the failures, the skips, a table of the layers, the slowest cases, the note, and the sum."""
     failures = [f"{row.name}: {failure}" for row in rows for failure in row.failures]
     skips = [f"{row.name}: {row.skips.count(why)} x {why}" for row in rows for why in sorted(set(row.skips))]
     durations = [(seconds, name) for row in rows for name, seconds in row.durations.items()]
@@ -72,6 +83,7 @@ def report(rows: list[Row], *, slowest: int = 0) -> str:
         _listing("Could not run on this machine:", skips),
         _table(rows),
         _listing("The slowest cases:", slow),
+        note,
         total,
     ]
     return "\n" + "\n\n".join(filter(None, paragraphs))

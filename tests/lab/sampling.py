@@ -1,38 +1,70 @@
 """The mark ``sampled(count)``: `make test` runs so many cases of a parametrized test, and the others are slow."""
 
-from collections import defaultdict
+import re
+from collections import Counter, defaultdict
 
 import pytest
 
 DEFAULT_COUNTS = {"virtual": 1, "simulation": 2}
 """In these folders every case plays a whole scenario, so their tests are sampled without the mark."""
-_NOT_QUICK = ("slow", "acceptance", "timing")
+LEFT_OUT = "KUBECARP_LEFT_OUT"
+"""The variable that names a file, in which a run of pytest notes the result of ``count_left_out``."""
+_NOT_IN_CI = ("acceptance", "timing")
+_NOT_QUICK = ("slow", *_NOT_IN_CI)
 
 
-def choose(cases, count):
-    """Return the positions of ``count`` cases. Each one has the most values that no earlier choice has.
+def choose(cases, count, first=0):
+    """Return the positions of ``count`` cases. After ``first``, each has the most values that no earlier choice has.
 
     A case is a dictionary of parameters. Among equals the first one wins, so the choice is the same in each run.
     """
     # pytest passes the same object to all cases that share a value, and not every value can be hashed.
     left = {place: {(name, id(value)) for name, value in case.items()} for place, case in enumerate(cases)}
-    chosen, seen = [], set()
+    chosen, seen = [first], left.pop(first)
     while left and len(chosen) < count:
         chosen.append(max(left, key=lambda place: len(left[place] - seen)))
         seen.update(left.pop(chosen[-1]))
     return chosen
 
 
+def kinds_of(case):
+    """Return the words in the ID of a case, such as ``Compatible`` or ``IPv6``, without those that pytest made up."""
+    made_up = "|".join(["True", "False", "None", *(rf"{name}\d+" for name in case.callspec.params)])
+    return {word for word in case.callspec.id.split("-") if word[:1].isalpha() and not re.fullmatch(made_up, word)}
+
+
 def mark_the_rest_slow(items):
-    """Give the mark ``slow`` to the cases that are not in the sample of their test."""
+    """Give the mark ``slow`` to the cases that are not in the sample of their test.
+
+    In the folders of ``DEFAULT_COUNTS``, the tests take turns with the kinds that they share, and every kind is kept.
+    """
     by_test = defaultdict(list)
     for item in items:
         mark = item.get_closest_marker("sampled")
         count = mark.args[0] if mark else DEFAULT_COUNTS.get(item.path.parent.name)
         if count and hasattr(item, "callspec") and not any(map(item.get_closest_marker, _NOT_QUICK)):
             by_test[item.function, count].append(item)
+    uses = defaultdict(Counter)
+    rest = []
     for (_, count), cases in by_test.items():
-        chosen = choose([case.callspec.params for case in cases], count)
-        for place, case in enumerate(cases):
-            if place not in chosen:
-                case.add_marker(pytest.mark.slow)
+        folder = cases[0].path.parent.name
+        first = _least_used(cases, uses[folder]) if folder in DEFAULT_COUNTS else 0
+        chosen = choose([case.callspec.params for case in cases], count, first)
+        uses[folder].update(kind for place in chosen for kind in kinds_of(cases[place]))
+        rest += [case for place, case in enumerate(cases) if place not in chosen]
+    for case in rest:
+        folder = case.path.parent.name
+        if folder in DEFAULT_COUNTS and not kinds_of(case) <= uses[folder].keys():
+            uses[folder].update(kinds_of(case))
+        else:
+            case.add_marker(pytest.mark.slow)
+
+
+def _least_used(cases, uses):
+    return min(range(len(cases)), key=lambda place: sum(uses[kind] for kind in kinds_of(cases[place])))
+
+
+def count_left_out(items):
+    """Return how many cases `make test` leaves to `make test-slow`, and how many to `make acceptance`."""
+    in_ci = [item for item in items if not any(map(item.get_closest_marker, _NOT_IN_CI))]
+    return sum(bool(item.get_closest_marker("slow")) for item in in_ci), len(items) - len(in_ci)

@@ -240,7 +240,7 @@ def test_one_of_two_equal_compatible_masters_steps_down(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", FEW_SEEDS)
-@pytest.mark.acceptance
+@pytest.mark.slow
 def test_a_storm_of_replays_moves_no_election_and_keeps_nobody_out(seed: int) -> None:
     """Everything ever said is sent again, 5000 packets a second, while a member dies and one starts."""
     world = settled(seed, 4)
@@ -273,7 +273,7 @@ def test_a_storm_of_replays_moves_no_election_and_keeps_nobody_out(seed: int) ->
 
 
 @pytest.mark.parametrize("seed", FEW_SEEDS)
-@pytest.mark.acceptance
+@pytest.mark.slow
 def test_a_member_starts_although_its_own_packets_are_replayed_in_a_flood(seed: int) -> None:
     """The hardest of replays: the challenges that a member sent in its former run, while it sends new ones."""
     world = settled(seed, 2)
