@@ -1,6 +1,6 @@
 # syntax=docker/dockerfile:1
-# One image for operator, agent, sidecar and kubectl-carp, on amd64 and arm64: Debian's Python, and a virtual environment in which nothing was
-# installed without its hash. Two layers of it: the packages, which a new version of kubecarp seldom changes, and kubecarp itself.
+# One image for the operator, the agent, the sidecar and kubectl-carp, on amd64 and arm64. It has Debian's Python and a virtual environment
+# whose packages were all checked against their hashes. The dependencies change seldom, so they have a layer of their own.
 
 FROM debian:trixie-slim AS build
 # For a mirror of PyPI: --build-arg PIP_INDEX_URL=https://...
@@ -39,10 +39,10 @@ LABEL org.opencontainers.image.title="kubecarp" \
       org.opencontainers.image.version="0.8.0" \
       org.opencontainers.image.licenses="Apache-2.0"
 ENV PATH=/opt/kubecarp/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1
-# Python's threads take turns anyway: a heap for each of them would be 0.9 MB more in the sidecar, and what each keeps back for itself
-# fills for an hour and more (0.6 MB of heap, seven threads). Large buffers come from the kernel and go back to it: in the heap, where they are cut
-# down to the few bytes that came, they leave holes (0.3 MB of what is mapped).
+# These settings of malloc save memory. Python's threads never run at the same time, so they share one arena, which saves 0.9 MB in the sidecar.
+# The caches of its seven threads would grow to 0.6 MB. Large buffers are mapped separately, because Python shrinks them to the bytes
+# that it has received, which would leave 0.3 MB of holes in the heap.
 ENV GLIBC_TUNABLES=glibc.malloc.arena_max=1:glibc.malloc.tcache_count=0:glibc.malloc.mmap_threshold=65536:glibc.malloc.trim_threshold=65536
-# The sidecar needs uid 0 for its two capabilities; operator and agent run with any other: the image names no user.
+# The image names no user. The sidecar needs uid 0 for its two capabilities, and the operator and the agent run with any other.
 ENTRYPOINT ["carp-sidecar"]
 CMD ["run"]

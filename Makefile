@@ -19,7 +19,11 @@ endif
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help demo test test-slow test-kubernetes test-upstream acceptance check lint format fuzz mutate bench bench-clients bench-overload bench-interruptions bench-goals bench-scale bench-simulation bench-apply bench-hosts bench-detour bench-costs bench-micro bench-cluster bench-cni soak chaos cluster cluster-down cluster-shell cluster-kill cluster-boot pages pictures coverage release deb rpm site lock clean programs cluster-programs
+.PHONY: help demo check test test-slow test-kubernetes lint format pages site clean
+.PHONY: cluster cluster-down cluster-shell cluster-kill cluster-boot
+.PHONY: test-upstream acceptance coverage fuzz mutate chaos kubernetes release deb rpm pictures lock
+.PHONY: bench bench-clients bench-overload bench-interruptions bench-goals bench-cluster bench-cni bench-apply
+.PHONY: bench-scale bench-simulation bench-hosts bench-detour bench-costs bench-micro soak programs cluster-programs
 
 help:
 	@echo "kubecarp: virtual IP addresses that survive the death of their host"
@@ -40,7 +44,7 @@ test-slow: $(VENV)/.all programs ## run the slow tests of the same layers
 	@tests/setup.sh programs cc
 	@$(RUN) --part slow $(PURE_LAYERS) $(HOST_LAYERS)
 
-test-kubernetes: $(VENV)/.all programs cluster-programs ## run the tests that need a real API server or cluster (without micromamba, the first run builds Kubernetes)
+test-kubernetes: $(VENV)/.all programs cluster-programs ## run the tests that need a real API server or cluster
 	-@$(PROVIDE)
 	@$(RUN) --part quick $(KUBE_LAYERS)
 
@@ -55,7 +59,7 @@ pages: $(VENV)/.all ## write the pages of docs/ that are made from code
 	@PYTHONPATH=operator:sidecar $(PY) -m tools.pages
 	@PYTHONPATH=operator:sidecar $(PY) -m tools.chart_files
 
-site: $(VENV)/.all ## build the documentation as a website in build/site, and check the links of pages, messages, alerts and chart
+site: $(VENV)/.all ## build the manual as a website in build/site, and check all links
 	@rm -rf build/pages && mkdir -p build/pages
 	@cp -r --parents README.md CHANGELOG.md CONTRIBUTING.md LICENSE docs examples charts/kubecarp/README.md charts/kubecarp/files build/pages
 	@$(VENV)/bin/mkdocs build --quiet --strict --config-file docs/mkdocs.yml
@@ -65,9 +69,9 @@ clean: ## remove everything that the other commands made here
 	@rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .import_linter_cache .hypothesis .coverage build dist
 	@find operator sidecar tests tools -name __pycache__ -type d -prune -exec rm -rf {} + 2>/dev/null || true
 
-## Try a cluster
+## Try a cluster (without micromamba, the first run builds Kubernetes)
 
-cluster: $(VENV)/.all programs cluster-programs ## start a Kubernetes cluster of three nodes with kubecarp (root; without micromamba, the first run builds Kubernetes)
+cluster: $(VENV)/.all programs cluster-programs ## start a Kubernetes cluster of three nodes with kubecarp (root)
 	@$(PROVIDE)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m lab.clusters.cluster_command up $(CNI_OPTIONS)
 
@@ -80,14 +84,14 @@ cluster-shell: ## open a shell on a client of that cluster, with kubectl
 cluster-kill cluster-boot: ## cut or restore the power of a node: NODE=node-1
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m lab.clusters.cluster_command $(@:cluster-%=%) $(NODE)
 
-## Test more
+## Test more (ARGS=--help lists the options of test-upstream, fuzz, mutate and chaos)
 
-test-upstream: $(VENV)/.all programs cluster-programs ## run Kubernetes' own tests of load balancers and Services, also with MetalLB (root; over an hour; ARGS=--help shows how to run a part)
+test-upstream: $(VENV)/.all programs cluster-programs ## run Kubernetes' own tests, also with MetalLB (root; over an hour)
 	@$(UPSTREAM) $(ARGS)
 
 # The Kubernetes layers run whole here, because they get the newest Kubernetes, which is built from source.
 acceptance: export KUBECARP_FROM_SOURCE := 1
-acceptance: $(VENV)/.all programs cluster-programs ## run the tests that take over an hour: kubeadm, upgrades, Kubernetes 1.31 and Traefik (both need micromamba), moves from MetalLB and kube-vip, random faults, the sweep, Kubernetes' own tests
+acceptance: $(VENV)/.all programs cluster-programs ## run the long proofs: upgrades, kubeadm, old kernels, random faults (hours)
 	@tests/setup.sh programs chromium qemu-system-x86_64 qemu-system-aarch64 cpio lintian ansible-playbook zsh curl cc
 	@tests/setup.sh mutate $(VENV)
 	-@$(PROVIDE) --all
@@ -104,17 +108,17 @@ coverage: $(VENV)/.all ## show which lines and branches the unit tests do not re
 	@$(VENV)/bin/coverage run -m pytest -q tests/unit
 	@$(VENV)/bin/coverage report
 
-fuzz: $(VENV)/.all ## search for inputs that break a parser (ARGS="--target NAME --minutes M", --list, --replay FILE, --hypothesis)
+fuzz: $(VENV)/.all ## search for inputs that break a parser
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m fuzz $(ARGS)
 
-mutate: $(VENV)/.all ## break the code in random places, and list the breaks that no quick test notices (ARGS="MODULE... --count N --seed N", --survivors, --help)
+mutate: $(VENV)/.all ## break the code in random places, and list what no quick test notices
 	@tests/setup.sh mutate $(VENV)
 	@$(PY) -m tools.mutate $(ARGS)
 
-chaos: $(VENV)/.all programs ## cause random faults for ten minutes and check addresses and connections (ARGS="--seed N --minutes M --parts PART --replay SEED:ROUND"; ARGS=--sweep: compare every setup of hosts in every fault with the last release)
+chaos: $(VENV)/.all programs ## cause random faults (ten minutes; ARGS=--sweep compares with the last release)
 	@PYTHONPATH=sidecar:tests $(PY) -m chaos.run $(ARGS)
 
-kubernetes: $(VENV)/.all programs cluster-programs ## install or build Kubernetes, etcd and Helm for the tests, once for each version, outside this folder
+kubernetes: $(VENV)/.all programs cluster-programs ## install or build Kubernetes, etcd and Helm for the tests
 	@$(PROVIDE)
 
 ## Package
@@ -124,11 +128,11 @@ release: $(VENV)/.all ## write image, chart, manifest and packages to dist/ (roo
 	@PYTHONPATH=operator:sidecar $(PY) -m tools.release
 	@tests/setup.sh owner
 
-deb: ## write only the Debian package and the wheel for plain hosts to dist/ (needs dpkg-deb, but no root)
+deb: ## write only the Debian package and the wheel to dist/ (needs dpkg-deb)
 	@tests/setup.sh build $(VENV)
 	@PYTHONPATH=sidecar $(PY) -m tools.release --only deb
 
-rpm: ## write only the RPM and the wheel for plain hosts to dist/ (needs rpmbuild, but no root)
+rpm: ## write only the RPM and the wheel to dist/ (needs rpmbuild)
 	@tests/setup.sh programs rpmbuild
 	@tests/setup.sh build $(VENV)
 	@PYTHONPATH=sidecar $(PY) -m tools.release --only rpm
@@ -141,36 +145,36 @@ lock: ## write requirements.lock again after a change of dependencies (needs uv)
 	@uv pip compile --quiet --universal --generate-hashes --all-extras --python-version 3.11 \
 		--no-header --no-emit-index-url --output-file requirements.lock pyproject.toml
 
-## Measure
+## Measure, on a quiet machine (most take options, which ARGS=--help lists)
 
-bench: $(VENV)/.all programs ## measure outages beside keepalived and ucarp (six hours on a quiet machine; ARGS=--quick: 15 minutes)
+bench: $(VENV)/.all programs ## outages beside keepalived and ucarp (six hours; ARGS=--quick: 15 minutes)
 	@PYTHONPATH=sidecar:tests $(PY) -m bench.outages $(ARGS)
 ifeq ($(filter -h --help --list --only,$(ARGS)),)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.silent_clients $(if $(findstring --quick,$(ARGS)),--runs=1)
 endif
 
-bench-clients: $(VENV)/.all programs ## measure how long psql, curl, mosquitto_sub and kubectl wait for a former master, beside keepalived (nine minutes)
+bench-clients: $(VENV)/.all programs ## how long psql, curl and others wait for a former master (nine minutes)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.silent_clients $(ARGS)
 
-bench-overload: $(VENV)/.all programs ## count the moves under a check that times out on every master, beside keepalived (ten minutes)
+bench-overload: $(VENV)/.all programs ## moves under a check that times out on every master (ten minutes)
 	@PYTHONPATH=sidecar:tests $(PY) -m bench.overload $(ARGS)
 
-bench-interruptions: $(VENV)/.all programs ## count the older and new connections that a pause, a lost carrier or a death costs hosts, hooks and gateways, beside the last release and keepalived (twelve minutes)
+bench-interruptions: $(VENV)/.all programs ## connections that a pause, a lost carrier or a death costs (twelve minutes)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.host_interruptions $(ARGS)
 
-bench-goals: $(VENV)/.all programs ## judge the times that tests record, on a quiet machine (root; ARGS="tests/api tests/cluster" for those layers)
+bench-goals: $(VENV)/.all programs ## the times that tests record (root; ARGS="tests/api tests/cluster" for those)
 	@PYTHONPATH=tests $(PY) -m bench.goals $(ARGS)
 
-bench-cluster: $(VENV)/.all programs cluster-programs ## measure what faults of a cluster cost (an hour; ARGS=--stacked: on three kubeadm nodes; ARGS=--beside: MetalLB and kube-vip as well, two hours; ARGS=--survival: lost connections; ARGS=--resets: clients of a dead node; ARGS=--interruptions: short faults; ARGS=--spread: all nodes serve; ARGS=--ingress: behind Traefik; ARGS=--egress: pods as clients)
+bench-cluster: $(VENV)/.all programs cluster-programs ## what the faults of a cluster cost (an hour; ARGS=--help lists the variants)
 	@$(PROVIDE)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.cluster $(CNI_OPTIONS) $(ARGS)
 
-bench-cni: $(VENV)/.all programs cluster-programs ## count failed connections beside a CNI plugin (ten minutes; CNI=flannel|calico|cilium CNI_FOLDER=DIR, as for make cluster)
+bench-cni: $(VENV)/.all programs cluster-programs ## failed connections beside a CNI plugin (ten minutes; CNI=NAME CNI_FOLDER=DIR)
 	@$(PROVIDE)
 	@$(PROVIDE) kube-router
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.cni $(CNI_OPTIONS) $(ARGS)
 
-bench-apply: $(VENV)/.all programs ## measure the time from kubectl apply to the first reply (two minutes)
+bench-apply: $(VENV)/.all programs ## the time from kubectl apply to the first reply (two minutes)
 	@$(PROVIDE)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.apply
 
@@ -178,27 +182,27 @@ bench-scale: $(VENV)/.all programs ## measure the operator with 1000 groups on 1
 	@$(PROVIDE)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.scale $(ARGS)
 
-bench-simulation: $(VENV)/.all ## simulate 1000 networks of 100 nodes and 255 groups (seven minutes)
+bench-simulation: $(VENV)/.all ## 1000 simulated networks of 100 nodes and 255 groups (seven minutes)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.simulation
 
-bench-hosts: $(VENV)/.all programs ## measure hosts with 8160 addresses or 1000 interfaces (three minutes; ARGS=--help names the cases)
+bench-hosts: $(VENV)/.all programs ## hosts with 8160 addresses or 1000 interfaces (three minutes)
 	@PYTHONPATH=sidecar:tests $(PY) -m bench.hosts $(ARGS)
 
-bench-detour: $(VENV)/.all programs ## measure the detour with 1000 Services and 10 000 pods on 100 nodes, and with egress (three minutes)
+bench-detour: $(VENV)/.all programs ## the detour with 1000 Services and 10 000 pods on 100 nodes (three minutes)
 	@$(PROVIDE)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.detour $(ARGS)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.detour_probes
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.detour_slots
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.detour_egress
 
-bench-costs: $(VENV)/.all programs cluster-programs ## measure what idling and traffic cost, beside the last release, keepalived and MetalLB (an hour; ARGS="--parts hosts pods traffic idle deaths full", or some of them)
+bench-costs: $(VENV)/.all programs cluster-programs ## what idling and traffic cost, beside the last release and peers (an hour)
 	@$(PROVIDE)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.load $(ARGS)
 
-bench-micro: $(VENV)/.all ## measure the packet path and the engine alone (seconds)
+bench-micro: $(VENV)/.all ## the packet path and the engine alone (seconds)
 	@PYTHONPATH=sidecar:tests $(PY) -m bench.micro
 
-soak: $(VENV)/.all programs ## run failovers for an hour and check that nothing grows (ARGS="--hours H --hosts N --output DIR")
+soak: $(VENV)/.all programs ## whether anything grows in an hour of failovers
 	@PYTHONPATH=sidecar:tests $(PY) -m bench.soak $(ARGS)
 
 # What the commands above need

@@ -1,4 +1,4 @@
-"""The house keeps its plan: layout, names, versions, and what each part may import."""
+"""Checks the layout of the project, its versions and dependencies, and what each part may import."""
 
 import ast
 import re

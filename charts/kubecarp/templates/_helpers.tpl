@@ -67,7 +67,7 @@ app.kubernetes.io/part-of: kubecarp
 {{- default (printf "%s-%s" (include "kubecarp.fullname" .) .Values.layout) .Values.agent.serviceAccount.name -}}
 {{- end -}}
 
-{{/* The variables that every Kubernetes client reads to find the API server; kubelet sets them to the Service's address, these come after. */}}
+{{/* The variables from which Kubernetes clients take the address of the API server. They override those that the kubelet sets. */}}
 {{- define "kubecarp.apiServerEnv" -}}
 {{- with .Values.apiServer -}}
 {{- if .host -}}
@@ -79,7 +79,7 @@ app.kubernetes.io/part-of: kubecarp
 {{- end -}}
 {{- end -}}
 
-{{/* The cluster's DNS is behind the Service network too: who goes round that by a name asks the resolver of the node. */}}
+{{/* Whether apiServer.host is a name. The node resolves it then, because the DNS of the cluster needs the Service network too. */}}
 {{- define "kubecarp.asksNodeResolver" -}}
 {{- $host := .Values.apiServer.host -}}
 {{- if and $host (not (regexMatch "^[0-9.]+$" $host)) (not (contains ":" $host)) -}}
@@ -87,7 +87,7 @@ true
 {{- end -}}
 {{- end -}}
 
-{{/* Where the operator lives, and whom it asks for names. */}}
+{{/* The network and the DNS policy of the operator's pod. */}}
 {{- define "kubecarp.operatorNetwork" -}}
 {{- $resolver := eq (include "kubecarp.asksNodeResolver" .) "true" -}}
 {{- if .Values.operator.hostNetwork -}}
@@ -112,7 +112,7 @@ true
 {{- printf (ternary "[%s]:%v" "%s:%v" (contains ":" $host)) $host .port -}}
 {{- end -}}
 
-{{/* Where kubelet asks: on the node itself. A listener of one family is asked in that family. */}}
+{{/* The loopback address at which the kubelet probes the agent, in the address family of the agent's listener. */}}
 {{- define "kubecarp.agentProbeHost" -}}
 {{- ternary "::1" "127.0.0.1" (eq .Values.agent.metricsHost "::") -}}
 {{- end -}}
@@ -152,7 +152,7 @@ runAsNonRoot: true
 runAsUser: 65532
 {{- end -}}
 
-{{/* What the schema cannot say in a sentence. */}}
+{{/* Refuses the values for which the schema could not give a helpful message. */}}
 {{- define "kubecarp.check" -}}
 {{- if and .Values.prometheus.podMonitor.enabled .Values.prometheus.serviceMonitor.enabled -}}
 {{- fail "prometheus.podMonitor and prometheus.serviceMonitor would scrape everything twice, and every master would look like two: switch one of them off" -}}
@@ -164,7 +164,7 @@ runAsUser: 65532
 {{- include "kubecarp.checkOnlyOne" . -}}
 {{- end -}}
 
-{{/* Two operators would undo each other's work. Whose the CRDs are is written on them; whether that release still runs, its namespace tells. */}}
+{{/* Refuses a second release, because two operators would undo each other's work. The CRD names its release, and a Deployment shows that it still runs. */}}
 {{- define "kubecarp.checkOnlyOne" -}}
 {{- $crd := lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" "carpgroups.kubecarp.io" -}}
 {{- $owner := dig "metadata" "annotations" dict $crd -}}

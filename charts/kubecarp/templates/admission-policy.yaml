@@ -3,8 +3,8 @@
 {{- $name := include "kubecarp.clusterName" (dict "root" . "component" $.Values.layout) }}
 {{- $labels := include "kubecarp.labels" (dict "root" . "component" $.Values.layout) }}
 {{- $crd := .Files.Get "files/crds/carpnodes.yaml" | fromYaml }}
-# The token of an agent is bound to its pod, and the API server adds to every request with it the node on which that pod runs. So a node that
-# falls into strange hands can speak for itself and for no other.
+# The token of an agent is bound to its pod, so the API server knows from which node each request comes.
+# With this policy, a compromised node can write only its own CarpNode.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:

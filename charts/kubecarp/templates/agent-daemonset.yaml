@@ -26,7 +26,7 @@ spec:
         {{- end }}
     spec:
       serviceAccountName: {{ include "kubecarp.agentServiceAccount" . | quote }}
-      # The sidecar parses what comes from the network and shall hold no token: the agent mounts one for itself.
+      # The sidecar parses packets from the network, so it gets no token. The agent mounts its own.
       automountServiceAccountToken: false
       enableServiceLinks: false
       {{- with .Values.imagePullSecrets }}
@@ -41,7 +41,7 @@ spec:
       {{- end }}
       terminationGracePeriodSeconds: {{ .Values.agent.terminationGracePeriodSeconds }}
       securityContext:
-        # The group in which the agent leaves the configuration for the sidecar, and the sidecar its control socket for the agent.
+        # The agent and the sidecar share the configuration file and the control socket through this group.
         supplementalGroups: [65532]
         seccompProfile: {type: RuntimeDefault}
         {{- with .Values.agent.seLinuxOptions }}
@@ -75,21 +75,21 @@ spec:
               protocol: UDP
           startupProbe:
             {{- include "kubecarp.startupProbe" (dict "root" . "host" (include "kubecarp.agentProbeHost" .) "port" .Values.sidecar.metricsPort "path" "/healthz") | nindent 12 }}
-          # A restart costs every group of this node a handover: only a minute of silence, while /healthz waits 2 s for the event loop, says that
-          # the process hangs and not that the node is busy. A master that hangs has lost its addresses long before.
+          # A restart moves every group of this node, so only a minute of failures counts as a hang and not as a busy node.
+          # Each request to /healthz waits 2 s for the event loop. A master that hangs has lost its addresses long before.
           livenessProbe:
             httpGet: {host: {{ include "kubecarp.agentProbeHost" . | quote }}, port: metrics, path: /healthz}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # Not /readyz: a node that misses one group's interface would hold up the upgrade of all others. The CarpNode tells of that.
+          # With /readyz, a node that lacks one group's interface would halt the upgrade of all others. The CarpNode reports that fault.
           readinessProbe:
             httpGet: {host: {{ include "kubecarp.agentProbeHost" . | quote }}, port: metrics, path: /healthz}
             {{- include "kubecarp.readinessTimers" . | nindent 12 }}
           resources:
             {{- toYaml .Values.sidecar.resources | nindent 12 }}
           securityContext:
-            # Kubernetes gives added capabilities to uid 0 alone. Of root's own none is left: files it reads like any user.
+            # Kubernetes gives added capabilities only to uid 0. All others are dropped, so file permissions apply as for any user.
             runAsUser: 0
             runAsGroup: 0
             allowPrivilegeEscalation: false
@@ -210,7 +210,7 @@ spec:
         - name: detour
           emptyDir: {medium: Memory, sizeLimit: 64Mi}
         {{- end }}
-        # What a mounted token consists of, so that clients find it where they look.
+        # The same files as in an automatically mounted token, so that clients find them in the usual place.
         - name: token
           projected:
             sources:

@@ -29,7 +29,7 @@ rules:
     resources: [carpgroups]
     verbs: [list, watch]
   {{- end }}
-  # A pod that ends looks whether another one follows, to which it can leave its rules and addresses.
+  # A pod that stops checks whether another one will replace it and take over its rules and addresses.
   - apiGroups: [apps]
     resources: [daemonsets]
     resourceNames: [{{ printf "%s-%s" (include "kubecarp.fullname" .) .Values.layout | quote }}]

@@ -2,7 +2,7 @@
 {{- $name := include "kubecarp.clusterName" (dict "root" . "component" "mark-pods") }}
 {{- $labels := include "kubecarp.labels" (dict "root" . "component" "operator") }}
 {{- if and .Values.found.marksPods .Values.rbac.create }}
-# After a verdict, the operator reads the pods of the silent host, and whether their Services can use others.
+# The operator reads the pods of a silent host, and whether their Services have other pods.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

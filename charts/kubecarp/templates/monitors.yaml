@@ -50,7 +50,7 @@ metadata:
     {{- include "kubecarp.labels" (dict "root" $ "component" $component) | nindent 4 }}
 spec:
   clusterIP: None
-  # A pod that is not ready is the one to look at.
+  # Unready pods are scraped too, because their metrics show the fault.
   publishNotReadyAddresses: true
   selector:
     {{- $selector | nindent 4 }}

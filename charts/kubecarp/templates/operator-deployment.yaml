@@ -8,7 +8,7 @@ metadata:
     {{- include "kubecarp.labels" (dict "root" . "component" "operator") | nindent 4 }}
 spec:
   replicas: {{ .Values.operator.replicas }}
-  # An old one goes before a new one comes: one that waits is enough, and ports of the host are not needed twice.
+  # An old pod stops before a new one starts, because both could need the same port of the host.
   strategy:
     type: RollingUpdate
     rollingUpdate: {maxSurge: 0, maxUnavailable: 1}
@@ -90,7 +90,7 @@ spec:
             {{- toYaml .Values.operator.resources | nindent 12 }}
           securityContext:
             {{- include "kubecarp.restricted" . | nindent 12 }}
-      # Not on one node if there are two: a node that dies should not take all of them.
+      # The replicas prefer different nodes, so that the death of one node leaves an operator.
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname

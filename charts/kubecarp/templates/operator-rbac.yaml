@@ -2,7 +2,7 @@
 {{- if .Values.rbac.create }}
 {{- $name := include "kubecarp.clusterName" (dict "root" . "component" "operator") }}
 {{- $labels := include "kubecarp.labels" (dict "root" . "component" "operator") }}
-# In the whole cluster the operator reads what it plans with, and writes its own kinds and the status of Services. It makes no pods.
+# Across the cluster, the operator reads the inputs of its plan, and writes its own kinds and the status of Services. It creates no pods.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -23,7 +23,7 @@ rules:
     resources: [nodes]
     verbs: [get, list, watch]
   {{- if .Values.loadBalancer.enabled }}
-  # For Services of type LoadBalancer: it makes CarpGroups from CarpPools, and says in the status of a Service which address it has.
+  # For Services of type LoadBalancer, the operator creates CarpGroups from CarpPools, and writes the address into the status of the Service.
   - apiGroups: [kubecarp.io]
     resources: [carpgroups]
     verbs: [create, patch, delete]
@@ -59,8 +59,8 @@ subjects:
     name: {{ include "kubecarp.operatorServiceAccount" . | quote }}
     namespace: {{ .Release.Namespace | quote }}
 ---
-# Events about objects without a namespace, such as CarpGroups, belong into the namespace "default". There the API servers enter their
-# own addresses, too, which no Service may get.
+# Events about cluster-scoped objects, such as CarpGroups, go to the namespace "default". The API servers also publish their
+# own addresses there, which no Service may get.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

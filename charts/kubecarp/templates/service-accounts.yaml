@@ -29,7 +29,7 @@ metadata:
   annotations:
     {{- toYaml . | nindent 4 }}
   {{- end }}
-# The token is mounted into the agent alone, by name; nothing that runs under this account gets it unasked.
+# Only the container of the agent gets the token, through a volume of its own.
 automountServiceAccountToken: false
 {{- end }}
 {{- end }}

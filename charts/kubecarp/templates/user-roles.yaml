@@ -1,6 +1,6 @@
 {{- include "kubecarp.completeValues" . }}
 {{- if and .Values.rbac.create .Values.rbac.aggregate }}
-# CarpGroups are cluster-scoped: who has `edit` by a RoleBinding in a namespace gains nothing here, only who has it in the whole cluster.
+# CarpGroups are cluster-scoped, so only a ClusterRoleBinding grants these rights. A RoleBinding to `edit` does not.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -15,8 +15,8 @@ rules:
     resources: [carpgroups, carpnodes, carppools]
     verbs: [get, list, watch]
 ---
-# Covers what `kubectl carp` does to groups: handover and key rotation are annotations on a CarpGroup. Maintenance is an annotation on a Node,
-# and a role that may patch Nodes may do much else: whoever puts nodes into maintenance may do that already, or is given it on purpose.
+# This role covers handovers and key rotations, which are annotations on a CarpGroup.
+# It omits maintenance, which is an annotation on a Node, because the right to patch Nodes allows much more.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
