@@ -474,8 +474,12 @@ MOVED_NAMES = {
     },
     "carp_operator.cli.findings": {
         "Verdict": "carp_operator.cli.findings:ClusterStatus",
-        "judge": "carp_operator.cli.findings:evaluate",
-        "judge_pods": "carp_operator.cli.findings:evaluate_pods",
+        "judge": "carp_operator.cli.evaluation:evaluate",
+        "judge_pods": "carp_operator.cli.evaluation:evaluate_pods",
+        "evaluate": "carp_operator.cli.evaluation:evaluate",
+        "evaluate_pods": "carp_operator.cli.evaluation:evaluate_pods",
+        "warning_findings": "carp_operator.cli.node_findings:warning_findings",
+        "egress_findings": "carp_operator.cli.service_findings:egress_findings",
     },
     "carp_operator.cli.pending_services": {
         "waits_for_anybody": "carp_operator.cli.pending_services:is_unclaimed",
@@ -583,8 +587,10 @@ MOVED_NAMES = {
         "sharing_of": "carp_operator.groups.shares:evaluate_spread",
     },
     "carp_operator.groups.status": {
-        "Complaint": "carp_operator.groups.status:WarningKey",
-        "complaints_of": "carp_operator.groups.status:member_warnings",
+        "Complaint": "carp_operator.groups.member_status:WarningKey",
+        "WarningKey": "carp_operator.groups.member_status:WarningKey",
+        "complaints_of": "carp_operator.groups.member_status:member_warnings",
+        "member_warnings": "carp_operator.groups.member_status:member_warnings",
     },
     "carp_operator.groups.stored": {
         "Altered": "carp_operator.groups.stored:AlteredWrite",

@@ -150,6 +150,28 @@ class Reason(StrEnum):
     """There is no second master."""
 
 
+class MemberReason(StrEnum):
+    """Why a member in the status of a CarpGroup is not ready."""
+
+    NODE_NOT_READY = "NodeNotReady"
+    """Kubernetes says that the node is not ready. Remedy: Check the node and its kubelet."""
+    SIDECAR_NOT_RUNNING = "SidecarNotRunning"
+    """The sidecar of the node does not run. Remedy: Look at its pod."""
+    NOT_REPORTING = "NotReporting"
+    """The agent ignores changes, or has not reported since its node came back. Remedy: Read its
+    log."""
+    SILENT = "Silent"
+    """The former master has stopped responding. Remedy: Check that the host runs."""
+    NOT_PROGRAMMED = "NotProgrammed"
+    """The sidecar does not run the group yet, or the message says why it cannot."""
+    EXCLUDED = "Excluded"
+    """The member is out of the election, for example because a health check fails."""
+    STARTING = "Starting"
+    """The member has not joined the election yet."""
+    PRIORITY_ZERO = "PriorityZero"
+    """The member has the priority 0, and never becomes master."""
+
+
 class PoolReason(StrEnum):
     """The reasons in the conditions of a CarpPool."""
 

@@ -32,10 +32,12 @@ from carp_operator.kube import paths
 
 from . import client_checks, cni_checks
 from .cluster import Cluster
-from .findings import Finding, Level, egress_findings, evaluate, evaluate_pods, worst
+from .evaluation import evaluate, evaluate_pods
+from .findings import Finding, Level, worst
 from .platform_checks import check_platform
 from .pod_exec import error_output, run_sidecar
 from .proxy_checks import check_service_proxy
+from .service_findings import egress_findings
 from .session import DONE, FAILED, Session, cluster_options
 from .show.protections import ingress_remedy
 from .snapshot import GroupSnapshot, Snapshot

@@ -15,6 +15,7 @@ from carp_operator.api.node import Interface
 from carp_operator.api.reasons import Reason
 from carp_protocol.settings.config import PeerMode
 
+from .doubts import Effect, find_doubts, with_effect
 from .entries import demotion_of
 from .membership import Membership
 from .networks import find_interface, networks_of, placement_of_entry
@@ -45,13 +46,12 @@ def working_nodes(world: World) -> set[str]:
 
 
 def _works(world: World, node: str) -> bool:
-    carp_node = world.carp_nodes.get(node)
-    return (
-        carp_node is not None
-        and carp_node.sidecar_running
-        and world.nodes[node].ready
-        and node not in world.unreadable_nodes
+    doubts = find_doubts(
+        world.nodes.get(node),
+        world.carp_nodes.get(node),
+        is_unreadable=node in world.unreadable_nodes,
     )
+    return not (doubts and with_effect(doubts, Effect.NO_NEW_GROUPS))
 
 
 def _health(world: World, group: CarpGroup, node: str) -> _Health:

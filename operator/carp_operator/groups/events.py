@@ -14,7 +14,7 @@ from carp_operator.api.names import key_ring_name
 from carp_operator.api.node import GroupReport
 from carp_operator.api.reasons import ConditionType, EventReason, Reason
 
-from .status import WarningKey
+from .member_status import WarningKey
 from .world import KeyRing, key_number
 
 _HANDOVER_CAUSES = {

@@ -14,7 +14,7 @@ from carp_protocol.settings.config import Mode
 from .entries import source_address, with_handover
 from .events import Event, handover_events
 from .history import GroupHistory
-from .status import StatusInput
+from .member_status import StatusInput
 
 
 @dataclass(frozen=True, slots=True)

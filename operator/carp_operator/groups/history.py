@@ -12,9 +12,9 @@ from dataclasses import dataclass, field
 from .avoided_hosts import Avoidance
 from .decision import Decision
 from .masters import MasterClaims
+from .member_status import WarningKey
 from .ranks import RankBalancer
 from .silent_agents import SilentAgents
-from .status import WarningKey
 from .unserved import OutageDebouncer
 
 

@@ -37,11 +37,12 @@ from .handover import plan_handover
 from .history import History
 from .keys import keys_for, source_key
 from .masters import claims_from_status, find_masters
+from .member_status import StatusInput
 from .membership import Membership, runs_here, select_members
 from .networks import find_interface, networks_of, placement_of, placement_of_entry
 from .planner_cache import CachedGroup, PlannerCache, lacks_status
 from .spec_warnings import spec_warnings
-from .status import StatusInput, build_status, outages_of
+from .status import build_status, outages_of
 from .world import Changes, KeyRing, Refusal, World
 
 _AFTER_EVERY_ADVSKEW = 256

@@ -20,7 +20,7 @@ from carp_common.output import shell_quote, write_document
 from carp_operator.api.errors import OperatorError
 from carp_operator.api.node import CarpNode, DetourReport
 from carp_operator.cli.arguments import complete_nodes
-from carp_operator.cli.findings import evaluate
+from carp_operator.cli.evaluation import evaluate
 from carp_operator.cli.session import (
     DONE,
     FAILED,

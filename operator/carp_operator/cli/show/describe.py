@@ -9,8 +9,9 @@ import click
 
 from carp_common.output import write_document
 from carp_operator.cli.arguments import complete_groups
-from carp_operator.cli.findings import evaluate, warning_findings
+from carp_operator.cli.evaluation import evaluate
 from carp_operator.cli.lookup import GROUP_HELP, find_group
+from carp_operator.cli.node_findings import warning_findings
 from carp_operator.cli.rotation_progress import read_rotation
 from carp_operator.cli.session import DONE, Session, cluster_options, output_option
 from carp_operator.cli.terminal import Screen

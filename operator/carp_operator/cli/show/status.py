@@ -16,7 +16,8 @@ from rich.text import Text
 from carp_common.output import json_text, write_document
 from carp_operator.api.errors import OperatorError
 from carp_operator.cli.arguments import complete_groups
-from carp_operator.cli.findings import ClusterStatus, evaluate
+from carp_operator.cli.evaluation import evaluate
+from carp_operator.cli.findings import ClusterStatus
 from carp_operator.cli.lookup import GROUP_HELP, groups_for, services_for
 from carp_operator.cli.session import DONE, FAILED, Session, cluster_options, output_option
 from carp_operator.cli.snapshot import Snapshot

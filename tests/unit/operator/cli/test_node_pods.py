@@ -9,7 +9,7 @@ from carp_common.logged_warnings import LoggedWarnings
 from carp_common.status.node import NODE_STATUS
 from carp_operator.api.group import format_time
 from carp_operator.api.node import read_carp_node
-from carp_operator.cli.findings import evaluate
+from carp_operator.cli.evaluation import evaluate
 from carp_operator.cli.node_pods import read_node_pods
 from carp_operator.cli.snapshot import Snapshot, read_group_snapshot, read_operator
 from carp_operator.cli.stuck_pods import PodProblem, Workload

@@ -1,0 +1,101 @@
+"""Evaluates a snapshot of the cluster, and lists what is wrong. No IO.
+
+The result is a ``ClusterStatus`` with findings about groups, nodes, Services, pools, kubecarp's own
+pods and the operator. ``kubectl carp status``, ``describe`` and ``drain`` all start from it.
+"""
+
+from collections.abc import Iterable, Sequence
+
+from carp_operator.api.reasons import (
+    Note,
+)
+from carp_operator.api.service import Service
+
+from .findings import ClusterStatus, Finding, Level
+from .group_findings import evaluate_groups
+from .node_findings import RECENT_S, evaluate_nodes, has_reported
+from .service_findings import findings_by_service, findings_of_pool, is_not_spread
+from .snapshot import Snapshot
+from .stuck_pods import PodProblem
+from .text import format_duration
+
+_LEASE_STALE_S = 20.0
+"""The operator counts as silent if its Lease is this old.
+
+It renews the Lease every 5 s, and another replica takes it over after 15 s.
+"""
+_UNINSTALLED_S = 10.0
+"""The same if no workload of kubecarp exists, so that the operator could only run elsewhere."""
+
+
+def evaluate(
+    snapshot: Snapshot,
+    now: float,
+    names: Iterable[str] = (),
+    services: Sequence[Service] = (),
+    recent_s: float = RECENT_S,
+) -> ClusterStatus:
+    """Evaluate the snapshot at the time ``now``, in seconds since 1970.
+
+    With ``names``, only these groups, their nodes and ``services`` are evaluated, and no pools.
+    The caller chooses the Services, so that a fault of one does not fail the check of its siblings.
+    A warning that was logged once counts for ``recent_s``.
+    """
+    selected = set(names)
+    silent = snapshot.silent_hosts()
+    replaced = snapshot.nodes_being_updated(now)
+    groups, group_findings = evaluate_groups(snapshot, selected, silent, replaced, now)
+    node_findings = evaluate_nodes(snapshot, selected, groups, now, recent_s)
+    services = services if selected else snapshot.services
+    pools = () if selected else snapshot.pools
+    pool_findings = {pool.name: tuple(findings_of_pool(pool)) for pool in pools}
+    without_address = [service.key for service in snapshot.services if not service.addresses]
+    unreported = [
+        name for name in snapshot.nodes or () if not has_reported(snapshot.carp_nodes.get(name))
+    ]
+    return ClusterStatus(
+        groups=tuple(groups),
+        group_findings=group_findings,
+        node_findings=node_findings,
+        operator_findings=tuple(_operator_findings(snapshot, now)),
+        service_findings=findings_by_service(services, has_pools=bool(snapshot.pools)),
+        without_address=frozenset(without_address),
+        not_spread=sum(map(is_not_spread, services)),
+        pool_findings={name: findings for name, findings in pool_findings.items() if findings},
+        pod_findings=evaluate_pods(snapshot.obstacles),
+        unreported=tuple(sorted(unreported)),
+        hidden=frozenset({"nodes"}) if snapshot.nodes is None else frozenset(),
+    )
+
+
+def evaluate_pods(obstacles: Iterable[PodProblem]) -> dict[str, tuple[Finding, ...]]:
+    """Turn the problems of kubecarp's own pods into findings, by workload.
+
+    If the workload also has ready pods, a problem is only a note. A node or a group that is
+    affected gets a finding of its own.
+    """
+    findings: dict[str, tuple[Finding, ...]] = {}
+    for problem in obstacles:
+        name = problem.workload.name
+        level = Level.NOTE if problem.workload.ready else Level.LOOK
+        findings[name] = (*findings.get(name, ()), Finding(level, problem.word, problem.sentence))
+    return findings
+
+
+def _operator_findings(snapshot: Snapshot, now: float) -> Iterable[Finding]:
+    operator = snapshot.operator
+    stale_s = _UNINSTALLED_S if snapshot.uninstalled else _LEASE_STALE_S
+    if operator and now - operator.renewed < stale_s:
+        return
+    if snapshot.uninstalled:
+        message = (
+            "it is gone with the agents, so the groups show their last status; "
+            "install the chart again, or delete them"
+        )
+        yield Finding(Level.LOOK, Note.UNINSTALLED, message)
+    elif operator:
+        message = (
+            f"the operator has been silent for {format_duration(now - operator.renewed)}: "
+            "what is shown may be old. Failover does not need it; look at its pod"
+        )
+        yield Finding(Level.LOOK, Note.OPERATOR_SILENT, message)

@@ -1,0 +1,256 @@
+"""Lists what is wrong with each CarpGroup. No IO.
+
+The status of a group can be out of date, because the operator may be slow or dead. So it is first
+corrected with fresher evidence: the reports of the nodes, and the pings of the detour.
+"""
+
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import replace
+from typing import NamedTuple
+
+from carp_operator.api.group import parse_time
+from carp_operator.api.node import CarpNode, Node
+from carp_operator.api.reasons import (
+    ConditionType,
+    MemberReason,
+    Note,
+    Reason,
+)
+from carp_operator.groups.masters import find_masters
+
+from .findings import Finding, Level, worst
+from .node_findings import RESET_SUFFIX
+from .snapshot import GroupSnapshot, MemberSnapshot, Snapshot
+from .text import age, listed
+
+_STATUS_LAG_S = 10.0
+"""How long a group's status may differ from the nodes' reports before we report that.
+
+A report normally reaches the status within a second.
+"""
+_RESTART_REASONS = (
+    MemberReason.SIDECAR_NOT_RUNNING,
+    MemberReason.NOT_REPORTING,
+    MemberReason.SILENT,
+    MemberReason.NOT_PROGRAMMED,
+    MemberReason.STARTING,
+)
+"""The reasons in ``status.members`` through which a member can pass while its pod is replaced."""
+
+
+class _Master(NamedTuple):
+    """A node that reports that it is master, and since when."""
+
+    node: str
+    since: str
+
+
+def evaluate_groups(
+    snapshot: Snapshot,
+    selected: set[str],
+    silent: Mapping[str, str],
+    replaced: set[str],
+    now: float,
+) -> tuple[list[GroupSnapshot], dict[str, tuple[Finding, ...]]]:
+    """Return the corrected groups, the most urgent first, and the findings of each."""
+    # A detour that is off still reports silent hosts, but it resets no connections.
+    resets = any(
+        node.detour.avoided and not node.detour.reason for node in snapshot.carp_nodes.values()
+    )
+    drained = {
+        name for name, node in (snapshot.nodes or {}).items() if node.cordoned or node.maintenance
+    }
+    restarting = {name: snapshot.carp_nodes[name] for name in replaced & snapshot.carp_nodes.keys()}
+    groups = []
+    findings: dict[str, tuple[Finding, ...]] = {}
+    for stored in snapshot.groups:
+        if selected and stored.name not in selected:
+            continue
+        group = _exclude_dead_members(stored, snapshot.nodes or {}, silent, resets=resets)
+        master = _newer_master(group, snapshot, now)
+        findings[group.name] = tuple(
+            _excuse_update(finding, group, restarting, drained)
+            for finding in _group_findings(group, master, drained, now)
+        )
+        if master:
+            # The status names the successor of the previous master, so we show none.
+            group = replace(group, master=master.node, since=master.since, successor="")
+        groups.append(group)
+    groups.sort(key=lambda group: (-worst(findings[group.name]), group.name))
+    return groups, findings
+
+
+def _excuse_update(
+    finding: Finding, group: GroupSnapshot, restarting: Mapping[str, CarpNode], drained: set[str]
+) -> Finding:
+    """Turn the finding into a note if members are missing only because their pods are replaced."""
+    if finding.word != Reason.MEMBER_NOT_READY:
+        return finding
+    unready = [member for member in group.members if not member.ready]
+    excused = {
+        member.node
+        for member in unready
+        if member.node in restarting and _is_restarting(member, group.name, restarting[member.node])
+    }
+    # The finding is not about the members that the user has taken out of service.
+    resting = (drained - {group.master}) | {one.node for one in unready if not one.priority}
+    explained = sum(member.node in excused | resting for member in unready)
+    # The counts include the members for which the status has no room.
+    if not excused or explained < group.member_count - group.ready_count:
+        return finding
+    message = f"the pod of kubecarp on {listed(sorted(excused))} is being replaced"
+    return Finding(Level.NOTE, Note.UPDATING, message)
+
+
+def _is_restarting(member: MemberSnapshot, group: str, carp_node: CarpNode) -> bool:
+    """Whether a restart of its pod explains why a member is not ready."""
+    if member.reason == MemberReason.EXCLUDED and (report := carp_node.groups.get(group)):
+        # A new sidecar counts a health check as failed until its first result.
+        awaits_checks = None in report.checks.values() and not report.failing_checks
+        return awaits_checks or not report.excluded
+    return member.reason in _RESTART_REASONS
+
+
+def _exclude_dead_members(
+    group: GroupSnapshot, nodes: Mapping[str, Node], silent: Mapping[str, str], *, resets: bool
+) -> GroupSnapshot:
+    """Set a member to not ready if its node is not ready or does not answer pings.
+
+    The status of the group can take up to 60 s to show that. ``silent`` maps each host that does
+    not answer to ``Silent`` or ``Dead``. ``resets`` says whether the detour resets the connections
+    to pods on a dead host.
+    """
+    members = tuple(
+        _correct_member(member, nodes, silent, resets=resets) for member in group.members
+    )
+    lost = sum(member.ready for member in group.members) - sum(member.ready for member in members)
+    group = replace(group, members=members, ready_count=max(0, group.ready_count - lost))
+    if group.successor in silent or (group.successor in nodes and not nodes[group.successor].ready):
+        return replace(group, successor=group.best({group.master, group.successor}))
+    return group
+
+
+def _correct_member(
+    member: MemberSnapshot, nodes: Mapping[str, Node], silent: Mapping[str, str], *, resets: bool
+) -> MemberSnapshot:
+    if member.ready and member.node in nodes and not nodes[member.node].ready:
+        member = replace(member, ready=False, message="Kubernetes says that the node is not ready")
+    if member.node not in silent:
+        return member
+    if member.ready:
+        message = "it does not answer pings"
+        if resets and silent[member.node] == "Dead":
+            message += RESET_SUFFIX
+        member = replace(member, ready=False, reason=Note.AVOIDED, message=message)
+    return replace(member, state=silent[member.node], since="")
+
+
+def _group_findings(
+    group: GroupSnapshot, newer_master: _Master | None, drained: Collection[str], now: float
+) -> Iterable[Finding]:
+    if newer_master:
+        yield Finding(
+            Level.LOOK, Note.OPERATOR_LATE, _newer_master_message(group, newer_master, now)
+        )
+    # Until the operator has processed a group, it runs nowhere and has no status to evaluate.
+    if not group.looked_at:
+        yield Finding(
+            Level.DOWN, Note.NOT_SEEN, "the operator has not looked at it yet; does it run?"
+        )
+        return
+    if group.observed_generation < group.generation:
+        yield Finding(
+            Level.LOOK,
+            Note.NOT_SEEN,
+            "the operator has not looked at its newest version yet; does it run?",
+        )
+    findings = [*_condition_findings(group)]
+    avoided = [member.node for member in group.members if member.reason == Note.AVOIDED]
+    # A drained node may reboot. That concerns a group only if it has no other backup.
+    if group.ready_count > 1:
+        avoided = [name for name in avoided if name not in drained or name == group.master]
+    if avoided:
+        verb = "do" if len(avoided) > 1 else "does"
+        message = f"{listed(avoided)} {verb} not answer pings; check the host and its network"
+        findings.append(
+            Finding(Level.LOOK if group.ready_count else Level.DOWN, Note.AVOIDED, message)
+        )
+    # If all nodes die, the operator may die with them. The status then still names a master, and
+    # all its conditions look good.
+    has_only_dead_members = group.members and not group.ready_count
+    if group.master and has_only_dead_members and not findings:
+        message = (
+            "Kubernetes calls none of its nodes ready, "
+            f"so its addresses are probably offline; {group.master} had them last"
+        )
+        findings.append(Finding(Level.DOWN, Reason.NO_READY_NODE, message))
+    yield from sorted(findings, key=lambda finding: -finding.level)
+
+
+def _condition_findings(group: GroupSnapshot) -> Iterable[Finding]:
+    """Yield the findings from the group's conditions, without reporting one cause twice."""
+    accepted = group.conditions.get(ConditionType.ACCEPTED)
+    programmed = group.conditions.get(ConditionType.PROGRAMMED)
+    ready = group.conditions.get(ConditionType.READY)
+    split = group.conditions.get(ConditionType.SPLIT_BRAIN)
+    degraded = group.conditions.get(ConditionType.DEGRADED)
+    is_rejected = accepted is not None and accepted.status == "False"
+    newest_is_held_back = (
+        programmed is not None
+        and programmed.status == "False"
+        and programmed.reason == Reason.NOT_ACCEPTED
+    )
+    runs_nowhere = newest_is_held_back and not group.members
+    if accepted is not None and is_rejected:
+        # Clients notice a rejected spec only if no earlier version of the group keeps running.
+        yield Finding(Level.DOWN if runs_nowhere else Level.LOOK, accepted.reason, accepted.message)
+    # A split brain already explains why the group is not ready, and so does a rejected spec.
+    if split is not None and split.status == "True":
+        yield Finding(Level.DOWN, Note.SPLIT_BRAIN, split.message)
+    elif ready is not None and ready.status != "True" and not (is_rejected and runs_nowhere):
+        yield Finding(
+            Level.DOWN if ready.status == "False" else Level.LOOK, ready.reason, ready.message
+        )
+    # The condition Ready already says that there is no master.
+    if group.outage and group.outage.reason != Reason.NO_MASTER:
+        yield Finding(Level.DOWN, group.outage.reason, group.outage.message)
+    if (
+        programmed is not None
+        and programmed.status == "False"
+        and programmed.reason in {Reason.REFUSED, Reason.NOT_STORED}
+    ):
+        yield Finding(Level.LOOK, programmed.reason, programmed.message)
+    elif programmed is not None and programmed.reason in {Reason.PENDING, Reason.KEY_ROTATION}:
+        yield Finding(Level.NOTE, programmed.reason, programmed.message)
+    if degraded is not None and degraded.status == "True":
+        yield Finding(Level.LOOK, degraded.reason, degraded.message)
+
+
+def _newer_master(group: GroupSnapshot, snapshot: Snapshot, now: float) -> _Master | None:
+    """Return the master that the nodes report, if the group's status lags behind."""
+    if snapshot.nodes is None or not group.looked_at:
+        return None
+    reports = {
+        name: node.groups[group.name]
+        for name, node in snapshot.carp_nodes.items()
+        if group.name in node.groups
+    }
+    master = find_masters(reports, snapshot.nodes, snapshot.carp_nodes, now).node
+    since = reports[master].since if master else ""
+    changed = parse_time(since)
+    if not master or master == group.master or changed is None or now - changed < _STATUS_LAG_S:
+        return None
+    return _Master(master, since)
+
+
+def _newer_master_message(group: GroupSnapshot, newer_master: _Master, now: float) -> str:
+    before = (
+        f"the status still says {group.master}"
+        if group.master
+        else "the status names no master yet"
+    )
+    return (
+        f"{newer_master.node} reports that it has the addresses, for "
+        f"{age(newer_master.since, now)}, and {before}: the operator does not keep up; does it "
+        "run?"
+    )

@@ -1,0 +1,261 @@
+"""Lists what is wrong with each node, and with its programs. No IO.
+
+``carp_operator.groups.doubts`` decides which reports may be outdated.
+"""
+
+import functools
+from collections.abc import Collection, Iterable, Mapping
+
+from carp_operator.api.group import parse_time
+from carp_operator.api.node import CarpNode, Node
+from carp_operator.api.reasons import (
+    Note,
+)
+from carp_operator.groups.avoided_hosts import find_avoided
+from carp_operator.groups.doubts import Doubt, Effect, find_doubts, with_effect
+from carp_operator.groups.node_warnings import NodeWarning, warnings_of
+from carp_protocol.errors import group_of_problem
+
+from .findings import Finding, Level
+from .node_pods import NodePod
+from .snapshot import GroupSnapshot, Snapshot
+from .text import age, count, listed
+
+RECENT_S = 900.0
+"""For how long the status shows a warning that was logged once."""
+RESET_SUFFIX = ", and its clients are reset as resetAfter says"
+
+
+def evaluate_nodes(
+    snapshot: Snapshot,
+    selected: set[str],
+    groups: Iterable[GroupSnapshot],
+    now: float,
+    recent_s: float,
+) -> dict[str, tuple[Finding, ...]]:
+    """Return the findings of the nodes that have any.
+
+    If names are ``selected``, only the members of ``groups`` are evaluated.
+    """
+    silent = snapshot.silent_hosts()
+    live = _live_nodes(snapshot).difference(silent)
+    nodes = _member_nodes(groups, snapshot) if selected else snapshot.nodes or {}
+    replaced = snapshot.nodes_being_updated(now)
+    starting = {name for name in replaced if not snapshot.node_pods[name].has_started(now)}
+    findings: dict[str, list[Finding]] = {}
+    for name, node in sorted(nodes.items()):
+        carp_node = snapshot.carp_nodes.get(name)
+        pod = snapshot.node_pods.get(name)
+        has_unready_agent = bool(pod and pod.has_unready_agent(now))
+        doubts = find_doubts(node, carp_node, has_unready_agent=has_unready_agent, now=now)
+        doubts = with_effect(doubts, Effect.FINDING)
+        findings[name] = [
+            *_report_findings(carp_node, doubts, selected, is_replaced=name in starting),
+            *_out_of_service_findings(node),
+        ]
+        # On a dead node, or after an uninstallation, the agent is not the cause.
+        if name in live and not snapshot.uninstalled:
+            findings[name] += _silent_agent_findings(doubts, pod)
+    for name, finding in (
+        *_avoided_host_findings(snapshot, silent, now),
+        *warning_findings(snapshot, now, selected, recent_s),
+        *_detour_off_findings(snapshot),
+    ):
+        if name in findings:
+            findings[name].append(finding)
+    return {name: tuple(of_node) for name, of_node in findings.items() if of_node}
+
+
+def has_reported(carp_node: CarpNode | None) -> bool:
+    """Return whether an agent has ever written the status of this CarpNode."""
+    return carp_node is not None and carp_node.reported
+
+
+def _member_nodes(groups: Iterable[GroupSnapshot], snapshot: Snapshot) -> dict[str, Node]:
+    """Return the members of the groups. A status lists only 64, so we check the CarpNodes too."""
+    members: set[str] = set()
+    for group in groups:
+        members.update(member.node for member in group.members)
+        members.update(
+            name
+            for name, carp_node in snapshot.carp_nodes.items()
+            if group.name in carp_node.spec_groups
+        )
+    return {name: node for name, node in (snapshot.nodes or {}).items() if name in members}
+
+
+def _concerns(problem: str, groups: Iterable[str]) -> bool:
+    """Whether a node's problem concerns the whole node or one of ``groups`` (all, if empty)."""
+    names = tuple(groups)
+    return not names or group_of_problem(problem) in (*names, None)
+
+
+def _report_findings(
+    carp_node: CarpNode | None, doubts: list[Doubt], groups: Iterable[str], *, is_replaced: bool
+) -> Iterable[Finding]:
+    # Only a node that runs our pod can have virtual IPs, so we ignore the state of the others.
+    if carp_node is not None and carp_node.reported:
+        if Doubt.NODE_NOT_READY in doubts:
+            message = (
+                "Kubernetes says that the node is not ready; check that it has power, that its "
+                "kubelet runs, and that it reaches the API server"
+            )
+            yield Finding(Level.LOOK, Note.NOT_READY, message)
+        if is_replaced and Doubt.SIDECAR_NOT_RUNNING in doubts:
+            yield Finding(Level.NOTE, Note.UPDATING, "its pod of kubecarp is being replaced")
+        elif Doubt.SIDECAR_NOT_RUNNING in doubts:
+            yield Finding(
+                Level.LOOK,
+                Note.SIDECAR_NOT_RUNNING,
+                "the sidecar does not run; look at the node's pod",
+            )
+        if Doubt.OUTDATED_VIEW in doubts:
+            yield Finding(
+                Level.LOOK,
+                Note.OUTDATED_VIEW,
+                f"its view of the Services is old, because {carp_node.outdated_view}",
+            )
+        for problem in carp_node.problems:
+            if _concerns(problem, groups):
+                yield Finding(Level.LOOK, Note.PROBLEM, problem)
+    elif carp_node is not None and carp_node.spec_groups:
+        # A node may lack our pod on purpose, so this is a fault only if groups should run there.
+        yield Finding(
+            Level.LOOK,
+            Note.NOT_REPORTING,
+            f"no agent has reported, but {count(len(carp_node.spec_groups), 'group')} should run; "
+            "look at the node's pod",
+        )
+
+
+def _out_of_service_findings(node: Node) -> Iterable[Finding]:
+    if node.maintenance:
+        yield Finding(
+            Level.NOTE, Note.MAINTENANCE, "it takes no addresses while another member can"
+        )
+    if node.cordoned:
+        yield Finding(
+            Level.NOTE,
+            Note.CORDONED,
+            "it hands over what it has, except groups with onCordon: Keep",
+        )
+
+
+def _silent_agent_findings(doubts: list[Doubt], pod: NodePod | None) -> list[Finding]:
+    """Say that the agent has missed its heartbeat, or does not become ready."""
+    if Doubt.AGENT_NOT_READY in doubts:
+        fault = "its agent is not ready: it does not reach the API server, or its pod fails"
+    elif Doubt.MISSED_HEARTBEAT in doubts:
+        fault = "its agent does not reach the API server, so its report may be outdated"
+    else:
+        return []
+    log = f"`kubectl -n {pod.namespace} logs {pod.name} -c agent`" if pod else "its log"
+    return [Finding(Level.LOOK, Note.NOT_REPORTING, f"{fault}; {log} says why")]
+
+
+def _avoided_host_findings(
+    snapshot: Snapshot, silent: Mapping[str, str], now: float
+) -> Iterable[tuple[str, Finding]]:
+    """Yield the findings about hosts that stopped answering pings, and whose pods are avoided."""
+    nodes = snapshot.nodes or {}
+    # ``first`` is the node that first noticed the silence. A detour without ``has_rules``, as in a
+    # cluster without kube-proxy, only reports a host and does not avoid it.
+    for name, (since, first, has_rules) in find_avoided(nodes, snapshot.carp_nodes).items():
+        is_returning = (
+            name not in silent
+            and snapshot.carp_nodes[first].detour.host_states[name] == "Returning"
+        )
+        if is_returning and not has_rules:
+            continue  # The host is back, and the detour has no rules that would still avoid it.
+        message = f"it stopped answering {first} {age(since, now)} ago"
+        if is_returning:
+            message = (
+                "it answers again, but new connections still avoid its pods until Kubernetes has "
+                "dropped the former ones"
+            )
+        elif has_rules:
+            message += ", so new connections avoid its pods"
+            if silent.get(name) == "Dead":
+                message += RESET_SUFFIX
+        if not is_returning:
+            message += "; check the host and its network"
+        # A host that is back needs no attention, because its pods get connections within a minute.
+        yield name, Finding(Level.NOTE if is_returning else Level.LOOK, Note.AVOIDED, message)
+        if name in silent and (mark := snapshot.mark_of(name, since)):
+            yield name, Finding(Level.NOTE, mark.reason, mark.note)
+
+
+def warning_findings(
+    snapshot: Snapshot, now: float, groups: Collection[str] = (), recent_s: float = RECENT_S
+) -> Iterable[tuple[str, Finding]]:
+    """Yield the warnings of the nodes' programs, each with its node.
+
+    Most are only notes, because the addresses are served. With ``groups``, the warnings about other
+    groups are left out. Those that were logged once count for ``recent_s``.
+    """
+    ready = _live_nodes(snapshot)
+    by_name = {group.name: group for group in snapshot.groups}
+
+    @functools.cache
+    def subjects(group: str) -> list[str]:
+        return _subjects(snapshot, by_name[group]) if group in by_name else []
+
+    for name in sorted(ready & snapshot.carp_nodes.keys()):
+        carp_node = snapshot.carp_nodes[name]
+        # One fault of a host often gives all its groups the same warning.
+        affected: dict[NodeWarning, list[str]] = {}
+        for warning in warnings_of(carp_node, ready):
+            if not (groups and warning.group) or warning.group in groups:
+                entry = affected.setdefault(warning._replace(group=""), [])
+                entry += subjects(warning.group)
+        for warning, names in affected.items():
+            suffix = f" (affects {listed(names)})" if names else ""
+            level = Level.LOOK if warning.is_urgent else Level.NOTE
+            yield name, Finding(level, warning.code, warning.message + suffix, warning.is_risk)
+        shown = " ".join(warning.message for warning in affected)
+        for logged in carp_node.logged_warnings:
+            is_recent = now - (parse_time(logged.time) or 0.0) < recent_s
+            is_selected = not (groups and logged.group) or logged.group in groups
+            if is_recent and is_selected and logged.message not in shown:
+                about = f" about {logged.group}" if logged.group else ""
+                message = (
+                    f"{age(logged.time, now)} ago, its {logged.program} logged{about}: "
+                    f"{logged.message}"
+                )
+                yield name, Finding(Level.NOTE, Note.LOGGED, message)
+
+
+def _live_nodes(snapshot: Snapshot) -> set[str]:
+    """Return the nodes whose warnings count."""
+    if snapshot.nodes is None:
+        return set(snapshot.carp_nodes)
+    return {
+        name
+        for name, node in snapshot.nodes.items()
+        if not with_effect(
+            find_doubts(node, snapshot.carp_nodes.get(name)), Effect.NO_OTHER_FINDINGS
+        )
+    }
+
+
+def _subjects(snapshot: Snapshot, group: GroupSnapshot) -> list[str]:
+    """Return each address of the group, with the Services that use it."""
+    services = snapshot.services_of(group)
+    return [
+        f"{address} of {', '.join(services.get(address) or [group.name])}"
+        for address in group.addresses
+    ]
+
+
+def _detour_off_findings(snapshot: Snapshot) -> Iterable[tuple[str, Finding]]:
+    """Say where the detour cannot work. That matters only in a cluster with Services."""
+    ready = _live_nodes(snapshot)
+    nodes_by_off_reason: dict[str, list[str]] = {}
+    for name in sorted(ready & snapshot.carp_nodes.keys()) if snapshot.services else ():
+        detour = snapshot.carp_nodes[name].detour
+        if detour.reason and not detour.hangs:  # That one is a warning of its node.
+            nodes_by_off_reason.setdefault(detour.reason, []).append(name)
+    # One reason usually applies to all nodes, so it is reported only for the first node.
+    for reason, (name, *others) in nodes_by_off_reason.items():
+        message = f"{reason} (also on {listed(others)})" if others else reason
+        yield name, Finding(Level.NOTE, Note.DETOUR_OFF, message)

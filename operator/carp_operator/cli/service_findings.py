@@ -1,0 +1,95 @@
+"""Lists what is wrong with the Services and the CarpPools. No IO."""
+
+from collections.abc import Iterable, Sequence
+
+from carp_common.egress import EgressReason
+from carp_operator.api.pool import CarpPool
+from carp_operator.api.reasons import (
+    ConditionType,
+    Note,
+    PoolReason,
+    ServiceReason,
+    SpreadReason,
+)
+from carp_operator.api.service import Service
+
+from .findings import Finding, Level
+from .pending_services import NO_POOL, is_unclaimed
+from .text import listed
+
+_HARMLESS_SPREAD_REASONS = (
+    SpreadReason.PENDING,
+    SpreadReason.ONE_NODE,
+    SpreadReason.MASTER_SERVES,
+    SpreadReason.OUTDATED,
+)
+"""These need no finding, because nothing is wrong, or because a node has the finding."""
+
+
+def findings_by_service(
+    services: Sequence[Service], *, has_pools: bool
+) -> dict[str, tuple[Finding, ...]]:
+    """Return the findings of the Services that have any, by namespace/name."""
+    findings = {service.key: tuple(_service_findings(service)) for service in services}
+    findings = {key: entries for key, entries in findings.items() if entries}
+    if not has_pools:
+        # This is only a note, because kubecarp may serve only CarpGroups, while another load
+        # balancer serves the Services.
+        for service in filter(is_unclaimed, services):
+            findings[service.key] = (Finding(Level.NOTE, Note.NO_POOL, NO_POOL),)
+    # One fault usually keeps all Services of a pool from being spread, so it is reported only for
+    # the first Service. It is only a note, because the master still serves the address.
+    services_by_fault: dict[str, list[str]] = {}
+    for service in filter(is_not_spread, services):
+        fault = str(service.spread_condition.get("message", ""))
+        services_by_fault.setdefault(fault, []).append(service.key)
+    for fault, (key, *others) in services_by_fault.items():
+        also = f" (also {listed(others)})" if others else ""
+        finding = Finding(Level.NOTE, Note.NOT_SPREAD, f"one node serves it alone: {fault}{also}")
+        findings[key] = (*findings.get(key, ()), finding)
+    return findings
+
+
+def is_not_spread(service: Service) -> bool:
+    """Return whether a fault keeps several nodes from serving the Service."""
+    return (
+        service.spread_condition.get("status") == "False"
+        and service.spread_condition.get("reason") not in _HARMLESS_SPREAD_REASONS
+    )
+
+
+def _service_findings(service: Service) -> Iterable[Finding]:
+    condition = service.condition
+    is_assigned = condition.get("reason", ServiceReason.ASSIGNED) == ServiceReason.ASSIGNED
+    if not is_assigned and condition.get("message"):
+        yield Finding(Level.LOOK, str(condition["reason"]), str(condition["message"]))
+    if service.addresses:
+        yield from egress_findings(service)
+
+
+def egress_findings(service: Service) -> Iterable[Finding]:
+    """Say why pods of the Service do not connect from its address, if they should."""
+    condition = service.egress.condition
+    if condition.get("status") == "False":
+        reason = str(condition.get("reason"))
+        level = Level.NOTE if reason == EgressReason.NO_PODS else Level.LOOK
+        waits_for_address = reason == EgressReason.PENDING and not service.addresses
+        cause = service.condition if waits_for_address else condition
+        yield Finding(level, reason, f"egress: {cause.get('message')}")
+
+
+def findings_of_pool(pool: CarpPool) -> Iterable[Finding]:
+    """Yield why the pool does not serve."""
+    conditions = pool.status.get("conditions") or ()
+    if not conditions:
+        yield Finding(
+            Level.LOOK,
+            Note.NOT_SEEN,
+            "the operator has not looked at it yet; "
+            "does it run, and with loadBalancer.enabled=true?",
+        )
+    for condition in conditions:
+        if condition["type"] == ConditionType.READY and condition["reason"] != PoolReason.SERVING:
+            # Such a pool works, and earlier releases accepted it without a word.
+            level = Level.NOTE if condition["reason"] == PoolReason.REVERSED else Level.LOOK
+            yield Finding(level, str(condition["reason"]), str(condition["message"]))

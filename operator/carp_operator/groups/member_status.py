@@ -1,0 +1,208 @@
+"""Evaluates the report of each member of a group: whether it is ready, and what it warns of.
+
+``doubts.py`` decides how far a report is trusted.
+"""
+
+import functools
+from collections.abc import Container, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from carp_common.group_entry import GroupEntry
+from carp_operator.api.group import CarpGroup
+from carp_operator.api.group_status import REPORTED_FIELDS
+from carp_operator.api.names import ENDPOINT_CHECK
+from carp_operator.api.node import CarpNode, GroupReport, Node
+from carp_operator.api.reasons import MemberReason, Reason
+from carp_protocol.settings.config import Fence
+
+from .decision import Decision
+from .doubts import MEMBER_REASONS, Doubt, Effect, find_doubts, with_effect
+from .masters import MasterStatus
+from .stored import AlteredWrite
+from .unserved import fitness_of
+from .world import Member, Refusal
+
+WarningKey = tuple[Reason, str, str]
+"""The reason code, the node and the subject of a warning. Equal keys mean the same warning."""
+
+_READY_STATES = {"Master", "Backup", "Handover"}
+_DOUBT_MESSAGES = {
+    Doubt.NODE_NOT_READY: "the node is not ready",
+    Doubt.SIDECAR_NOT_RUNNING: "the sidecar does not run; look at its pod",
+    Doubt.NO_REPORT_SINCE_READY: (
+        "its agent has not reported since the node came back; check that kube-proxy and the "
+        "kubecarp pod run there"
+    ),
+    Doubt.MISSED_ROLL_CALL: (
+        "it was master until {master} took over, and has stopped responding; check that the host "
+        "runs and reaches the API server, then read its agent's log"
+    ),
+    Doubt.IGNORES_CHANGES: (
+        "its agent does not react to changes; read its log, and check that the node reaches the "
+        "API server"
+    ),
+}
+
+
+@dataclass(frozen=True, kw_only=True)
+class StatusInput:
+    """Everything from which the status of one group is computed."""
+
+    group: CarpGroup
+    decision: Decision
+    reports: Mapping[str, GroupReport]
+    """The last report of each node about this group."""
+    masters: MasterStatus
+    nodes: Mapping[str, Node]
+    carp_nodes: Mapping[str, CarpNode]
+    altered: Mapping[str, AlteredWrite]
+    """By node: entries of the group that the API server did not store as they were sent."""
+    silent_agents: Container[str] = ()
+    """The nodes that have long ignored a change of their CarpNode."""
+
+    @functools.cached_property
+    def _doubts(self) -> dict[str, list[Doubt]]:
+        return {}
+
+    def doubts(self, name: str, effect: Effect) -> list[Doubt]:
+        """Return the doubts about the report of a node that have this effect."""
+        if name not in self._doubts:
+            self._doubts[name] = find_doubts(
+                self.nodes.get(name),
+                self.carp_nodes.get(name),
+                missed_roll_call=name in self.masters.unresponsive,
+                ignores_changes=name in self.silent_agents,
+            )
+        return self._doubts[name] and with_effect(self._doubts[name], effect)
+
+    def is_alive(self, name: str) -> bool:
+        """Return whether the report of a node counts."""
+        # Other members receive the adverts of the master, even if Kubernetes calls it not ready.
+        return name == self.masters.node or not self.doubts(name, Effect.REPORT_IGNORED)
+
+    @functools.cached_property
+    def unready(self) -> Mapping[str, tuple[str, str]]:
+        """The members that could not take the addresses now, with a reason code and a message."""
+        reasons = {name: _why_not_ready(self, name) for name in self.members}
+        return {name: reason for name, reason in reasons.items() if reason}
+
+    @functools.cached_property
+    def warnings(self) -> dict[WarningKey, str]:
+        """The result of ``member_warnings``, which both the status and the Events need."""
+        return member_warnings(self)
+
+    @property
+    def refusal(self) -> Refusal | None:
+        """Why the newest version of the group is refused, or None if it is accepted."""
+        return self.decision.refusal
+
+    @functools.cached_property
+    def members(self) -> Mapping[str, Member]:
+        """The members by node, best rank first."""
+        return self.decision.members
+
+    @property
+    def running(self) -> GroupEntry:
+        """The entry of any one member. Empty if the group runs nowhere."""
+        return next(iter(self.decision.entries.values()), GroupEntry())
+
+
+def member_status(inputs: StatusInput, name: str) -> dict[str, Any]:
+    """Return the values for one item of ``status.members``."""
+    member = inputs.members[name]
+    why_not_ready = inputs.unready.get(name)
+    status: dict[str, Any] = {
+        "node": name,
+        "state": "Unknown",
+        "ready": not why_not_ready,
+        "priority": member.priority,
+        "advskew": member.advskew,
+        "demotion": member.demotion,
+    }
+    if report := inputs.reports.get(name):
+        for field in REPORTED_FIELDS:
+            status[field] = getattr(report, field)
+        fitness = fitness_of(inputs.group, report)
+        status["fitness"] = fitness.name.capitalize() if fitness.level else None
+        if notes := _notes(inputs, report):
+            status["message"] = "; ".join(notes)
+    if why_not_ready:
+        # This matters more to a user than anything that the member reports.
+        status["reason"], status["message"] = why_not_ready
+        if not inputs.is_alive(name):  # Its last report may still call it the master.
+            status |= {"state": "Unknown", "since": None}
+    return status
+
+
+def _notes(inputs: StatusInput, report: GroupReport) -> list[str]:
+    notes = []
+    if report.demotion:
+        notes.append(f"demoted by {report.demotion} ({', '.join(report.demoted_by)})")
+    if report.unfenced and inputs.group.config.fence is not Fence.LIFETIME:
+        notes.append(
+            "if it hangs as master, only the lifetime of its addresses silences it: "
+            f"{report.unfenced}"
+        )
+    notes += report.warnings
+    return notes
+
+
+def _why_not_ready(inputs: StatusInput, name: str) -> tuple[str, str] | None:
+    """Return a reason code and a message if the member could not take the addresses.
+
+    The checks go from the node up to the election, and the first failure is reported, because it
+    may be the cause of all later ones.
+    """
+    if doubts := inputs.doubts(name, Effect.MEMBER_NOT_READY):
+        message = _DOUBT_MESSAGES[doubts[0]].format(master=inputs.masters.node)
+        return MEMBER_REASONS[doubts[0]].value, message
+    report = inputs.reports.get(name)
+    if report is None:
+        problem = inputs.carp_nodes[name].problem_of(inputs.group.name)
+        return (
+            MemberReason.NOT_PROGRAMMED.value,
+            problem or "the sidecar does not run the group yet",
+        )
+    if report.interface_state != "Up":
+        where = f"interface {report.interface}" if report.interface else "the interface"
+        return f"Interface{report.interface_state}", f"{where} is {report.interface_state.lower()}"
+    if report.excluded:
+        return MemberReason.EXCLUDED.value, f"out of the election ({', '.join(report.demoted_by)})"
+    if report.state not in _READY_STATES:
+        return MemberReason.STARTING.value, f"the sidecar is in state {report.state}"
+    if inputs.members[name].advskew == 255:  # The advskew is 255 minus the priority.
+        return MemberReason.PRIORITY_ZERO.value, "priority 0: it never becomes master"
+    if report.forwarding_fault:
+        return Reason.PODS_UNREACHABLE.value, report.forwarding_fault
+    return None
+
+
+def member_warnings(given: StatusInput) -> dict[WarningKey, str]:
+    """Return the messages for the problems that live members report."""
+    warnings: dict[WarningKey, str] = {}
+    for name, report in given.reports.items():
+        if name not in given.members or (name in given.unready and not given.is_alive(name)):
+            continue
+        if mac := report.conflicting_mac:
+            warnings[Reason.ADDRESS_TAKEN, name, mac] = (
+                f"{name} sees another host with an address of the group, the one with the MAC "
+                f"{mac}; remove the address there"
+            )
+        if report.authentication_failed:
+            warnings[Reason.AUTHENTICATION_FAILED, name, ""] = (
+                f"{name} receives adverts with a wrong signature; "
+                f"another group or router uses VHID {given.running['vhid']}, or its key differs"
+            )
+        if fault := report.forwarding_fault:
+            warnings[Reason.PODS_UNREACHABLE, name, ""] = f"{name} cannot reach the pods: {fault}"
+        for check, message in report.failing_checks.items():
+            if check == ENDPOINT_CHECK and given.group.made:
+                # Most nodes have no pod of a Service. If the master has none, the module
+                # ``unserved`` reports an outage.
+                continue
+            detail = f": {message}" if message else ""
+            warnings[Reason.HEALTH_CHECK_FAILED, name, check] = (
+                f"health check {check} fails on {name}{detail}"
+            )
+    return warnings
