@@ -13,7 +13,7 @@ from carp_operator.api.names import HANDOVER_ANNOTATION, HANDOVER_TO_ANNOTATION
 from lab.clusters import one_pod, spread, survival
 from lab.clusters.real_cluster import READY_S, VIP
 from lab.hosts.namespace import wait_until
-from lab.hosts.short_faults import pause
+from lab.hosts.short_faults import die, pause
 from lab.kube.groups import GROUP
 from lab.kube.services import SERVICE, addresses_of, assigned, carp_pool
 from lab.traffic import losses
@@ -131,8 +131,7 @@ def _interruption(fault, cluster, clients):
 
 def _death(cluster, clients, began=None):
     victim = cluster[VICTIM]
-    cluster.lab.cut(victim.host)
-    return losses.outlive(clients, victim.host, time.monotonic(), victim.power_off, began)
+    return losses.outlive(clients, victim.host, die(cluster.lab, victim.host), victim.power_off, began)
 
 
 def _death_without_api(cluster, clients):

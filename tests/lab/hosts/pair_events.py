@@ -61,8 +61,7 @@ def flapping_carrier(site, phase, period_s, count):
 
 def death(site, phase):
     with _under_traffic(site, phase) as (master, clients, clock):
-        site.lab.cut(master)
-        died = time.monotonic()
+        died = short_faults.die(site.lab, master)
         found = losses.outlive(clients, master, died, master.namespace.kill_all)
         silent_s = died - clock.last_before(died)
     if len(found) == 1:

@@ -1,4 +1,4 @@
-"""Faults of one host that end by themselves. A function with a length returns when its fault is over."""
+"""Faults of one host that end by themselves, and its death. A function with a length returns when its fault is over."""
 
 import contextlib
 import os
@@ -44,6 +44,18 @@ def paused(lab, host):
         _signal(filter(_is_stoppable, pids), signal.SIGSTOP)
         yield
     _signal(pids, signal.SIGCONT)
+
+
+def die(lab, host):
+    """Silence the host for good, and return that moment. Remove its processes only after the measurement.
+
+    Their removal needs the processors and the network lock of the kernel, which the surviving hosts share.
+    """
+    pids = list(filter(_is_stoppable, host.namespace.processes()))
+    lab.cut(host)
+    died = time.monotonic()
+    _signal(pids, signal.SIGSTOP)
+    return died
 
 
 def cut(lab, host, length_s):

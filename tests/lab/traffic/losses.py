@@ -8,7 +8,6 @@ import contextlib
 import selectors
 import socket
 import time
-from concurrent.futures import ThreadPoolExecutor
 
 from lab.traffic.mixed_clients import BUSY, IDLE
 
@@ -38,14 +37,15 @@ def outlive(clients, victim, died, power_off, began=None):
     """Return the counts and times of each address. Call this as soon as the host ``victim`` is cut off for good.
 
     Losses count from ``began``, if something has led up to the death. Times always count from ``died``.
+    ``power_off`` is called after the measurement, which it would slow down.
     """
     began = began or died
-    with ThreadPoolExecutor(1) as thread:
-        knocking = thread.submit(clients.namespace.call, _knock, clients.addresses)
+    try:
+        connected = clients.namespace.call(_knock, clients.addresses)
+        time.sleep(max(0.0, died + DEATH_S - time.monotonic()))
+        connections = clients.finish(2.0)
+    finally:
         power_off()
-    connected = knocking.result()
-    time.sleep(max(0.0, died + DEATH_S - time.monotonic()))
-    connections = clients.finish(2.0)
     found = {}
     for address in clients.addresses:
         older, _ = _split(connections, address, began)
@@ -95,13 +95,13 @@ def _knock(addresses):
                 attempt.setblocking(False)
                 attempt.connect_ex((address, 80))
                 selector.register(attempt, selectors.EVENT_WRITE, (address, now))
-            time.sleep(KNOCK_S)
-            ended = [key for key, _ in selector.select(0)]
-            for key in ended:
-                with contextlib.suppress(OSError):
-                    key.fileobj.getpeername()
-                    connected.setdefault(key.data[0], time.monotonic())
-            for key in {*ended, *(key for key in selector.get_map().values() if key.data[1] < now - 0.5)}:
+            next_at = time.monotonic() + KNOCK_S
+            while ended := selector.select(next_at - time.monotonic()):
+                for key, _ in ended:
+                    with selector.unregister(key.fileobj).fileobj as attempt, contextlib.suppress(OSError):
+                        attempt.getpeername()
+                        connected.setdefault(key.data[0], time.monotonic())
+            for key in [key for key in selector.get_map().values() if key.data[1] < now - 0.5]:
                 selector.unregister(key.fileobj).fileobj.close()
         for key in list(selector.get_map().values()):
             key.fileobj.close()
