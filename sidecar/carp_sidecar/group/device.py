@@ -23,6 +23,7 @@ from carp_sidecar.kernel.address_plan import AddressPlan, plan_addresses
 from carp_sidecar.kernel.links import Link
 from carp_sidecar.kernel.macvlan import DeviceAlias
 from carp_sidecar.kernel.netlink import Netlink
+from carp_sidecar.kernel.poll import Poll
 from carp_sidecar.kernel.requests import Sysctl, encode_device_sysctls, encode_link_mtu
 from carp_sidecar.kernel.sysctls import read_sysctl
 
@@ -107,27 +108,28 @@ class Device:
         self._services.arp_sysctls.yield_back(self._group, keep=self._silenced)
         return self._services.arp_sysctls.put_back()
 
-    def restore_sysctls(self) -> None:
+    def restore_sysctls(self, poll: Poll | None = None) -> None:
         """Write our sysctls again if another program has overwritten them.
 
         ``sysctl --system`` overwrites them if a file has a pattern such as
         ``net.ipv4.conf.*.arp_ignore``.
         """
+        poll = poll or Poll()
         for link in filter(None, map(self._netlink.snapshot.get, self._silenced)):
-            ignore = _read_setting(link, Sysctl.ARP_IGNORE)
-            announce = _read_setting(link, Sysctl.ARP_ANNOUNCE)
+            ignore = _read_setting(poll, link, Sysctl.ARP_IGNORE)
+            announce = _read_setting(poll, link, Sysctl.ARP_ANNOUNCE)
             if ignore is not None and announce is not None:
                 actual = replace(link, arp_ignore=ignore, arp_announce=announce)
                 self._netlink.submit(self._services.arp_sysctls.changed(link.index, actual))
         device = self._macvlan()
         if device and any(
-            _read_setting(device, setting) not in (None, value)
+            _read_setting(poll, device, setting) not in (None, value)
             for setting, value in macvlan.SYSCTLS.items()
         ):
             apply_settings(self._netlink, device)
-        self._copy_forwarding()
+        self._copy_forwarding(poll)
 
-    def _copy_forwarding(self) -> None:
+    def _copy_forwarding(self, poll: Poll) -> None:
         """Give the macvlan the ``forwarding`` setting of its parent.
 
         A host may enable forwarding only on particular interfaces. But clients that use a virtual
@@ -137,8 +139,8 @@ class Device:
         parent = self._netlink.snapshot.get(self._parent or 0)
         if not (device and parent):
             return
-        forwards = bool(_read_setting(parent, Sysctl.FORWARDING))
-        is_missing = forwards and _read_setting(device, Sysctl.FORWARDING) == 0
+        forwards = bool(_read_setting(poll, parent, Sysctl.FORWARDING))
+        is_missing = forwards and _read_setting(poll, device, Sysctl.FORWARDING) == 0
         if is_missing or (self._has_copied_forwarding and not forwards):
             self._has_copied_forwarding = forwards
             self._netlink.submit(
@@ -170,7 +172,7 @@ class Device:
         if device.index != parent.index:
             self._index = device.index
             self._parent = parent.index
-            self._copy_forwarding()
+            self._copy_forwarding(Poll())
         elif self._macvlan():
             self._remove(partial(self._finish, done))
             return
@@ -264,8 +266,8 @@ class Device:
             )
 
 
-def _read_setting(link: Link, setting: Sysctl) -> int | None:
-    return read_sysctl(f"ipv4/conf/{link.name}/{setting.name.lower()}")
+def _read_setting(poll: Poll, link: Link, setting: Sysctl) -> int | None:
+    return poll.read(read_sysctl, f"ipv4/conf/{link.name}/{setting.name.lower()}")
 
 
 def apply_settings(netlink: Netlink, device: Link) -> None:

@@ -44,6 +44,7 @@ from carp_sidecar.host.interface import Gateway
 from carp_sidecar.kernel.address_plan import NoInterface, choose_interface, find_device
 from carp_sidecar.kernel.links import Link
 from carp_sidecar.kernel.macvlan import owner
+from carp_sidecar.kernel.poll import Poll
 from carp_sidecar.kernel.sysctls import Sysctls
 from carp_sidecar.packets.sockets import CannotListen
 
@@ -161,12 +162,12 @@ class Placement:
             self._evaluate_links()
         group.process()
 
-    def check_sysctls(self) -> None:
+    def check_sysctls(self, poll: Poll | None = None) -> None:
         """Poll the sysctls and routes, about whose changes the kernel does not notify us."""
-        self._device.restore_sysctls()
-        self.route_watch.look()
+        self._device.restore_sysctls(poll)
+        self.route_watch.look(poll)
         self._addresses.own_source.poll()
-        if self._sysctls.is_outdated():
+        if self._sysctls.is_outdated(poll):
             self._sysctls.clear()
             self.reconcile()
 

@@ -16,6 +16,7 @@ from carp_common.kernel.routes import (
 from carp_protocol.effects import State
 from carp_sidecar.group.state import GroupState
 from carp_sidecar.group.subnet import Subnet
+from carp_sidecar.kernel.poll import Poll
 
 _SETTLED_S = 60.0
 """After this time as a backup, a host counts as settled.
@@ -63,7 +64,7 @@ class RouteWatch:
         """
         desired = self._group.wanted
         if self._is_outdated and desired:
-            self._is_outdated = bool(self._find_lost_default_routes() or desired.lost_subnet)
+            self._is_outdated = bool(self._find_lost_default_routes(Poll()) or desired.lost_subnet)
         return self._is_outdated or self._sync_group_awaits_route()
 
     def _sync_group_awaits_route(self) -> bool:
@@ -79,13 +80,14 @@ class RouteWatch:
     def _versions(self) -> set[int]:
         return {address.version for address in self._group.config.addresses}
 
-    def look(self) -> None:
+    def look(self, poll: Poll | None = None) -> None:
         """Poll the routes. Call this every few seconds.
 
         We do not subscribe to notifications, because the kernel sends them for all routes or for
         none, and a router may have a million routes.
         """
-        self.check_default_route()
+        poll = poll or Poll()
+        self.check_default_route(poll)
         group = self._group
         desired = group.wanted
         if desired is None or self._is_querying:
@@ -94,7 +96,9 @@ class RouteWatch:
         index = desired.link.index
         # Reading the main table is cheap. The netlink thread dumps the routes of all tables only if
         # the main table does not settle the question.
-        is_in_doubt = lost or (desired.needs_route and lacks_ipv4_route(desired.link.name))
+        is_in_doubt = lost or (
+            desired.needs_route and poll.read(lacks_ipv4_route, desired.link.name)
+        )
         if not is_in_doubt:
             self._set_result(lacks_route=False)
             return
@@ -120,13 +124,14 @@ class RouteWatch:
         self._is_querying = True
         group.services.netlink.run(query, group.breaker.around(on_result))
 
-    def check_default_route(self) -> None:
+    def check_default_route(self, poll: Poll | None = None) -> None:
         """Detect the loss of the default route.
 
         The kernel drops that route when its interface goes down for a moment. We learn which
         interfaces should have a default route only at the start and as a settled backup, because a
         master's default route may have been added for that role.
         """
+        poll = poll or Poll()
         group = self._group
         engine = group.engine
         is_settled_backup = (
@@ -134,8 +139,8 @@ class RouteWatch:
         )
         if is_settled_backup and not _brings_default_route(group):
             for version in self._versions - self._expected_versions:
-                self._had_default_route[version] |= default_interfaces(version)
-        lost = self._find_lost_default_routes()
+                self._had_default_route[version] |= poll.read(default_interfaces, version)
+        lost = self._find_lost_default_routes(poll)
         if lost != self.lost_default_routes:
             self.lost_default_routes = lost
             self.has_lost_default_route = bool(lost)
@@ -150,10 +155,11 @@ class RouteWatch:
         name = desired.link.name
         return {version for version in self._versions if name in self._had_default_route[version]}
 
-    def _find_lost_default_routes(self) -> set[int]:
+    def _find_lost_default_routes(self, poll: Poll) -> set[int]:
         if _brings_default_route(self._group):
             return set()
-        return {version for version in self._expected_versions if not has_default_route(version)}
+        expected = self._expected_versions
+        return {version for version in expected if not poll.read(has_default_route, version)}
 
     def _set_result(self, *, lacks_route: bool) -> None:
         self._is_outdated = False

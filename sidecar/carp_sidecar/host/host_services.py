@@ -16,6 +16,7 @@ from carp_sidecar.kernel.arp_sysctls import ArpSysctls
 from carp_sidecar.kernel.forwarded_connections import ForwardedConnections
 from carp_sidecar.kernel.links import Link
 from carp_sidecar.kernel.netlink import Netlink
+from carp_sidecar.kernel.poll import Poll
 from carp_sidecar.runtime.logs import RejectedPackets
 from carp_sidecar.runtime.measurements import Measurements
 from carp_sidecar.runtime.timers import IdleQueue, Timers
@@ -69,3 +70,5 @@ class HostServices:
     rival_reported: Callable[[GroupConfig], None] = lambda _group: None
     """Reports to the hooks that a backup hears a second master of the group."""
     pod_checks: PodChecks = field(default_factory=PodChecks)
+    poll: Poll = field(default_factory=Poll)
+    """What the current round of ticks has read from the kernel. It is outdated at other times."""

@@ -5,6 +5,8 @@ The kernel sends no notification when most of them change, so callers have to po
 
 import os
 
+from carp_sidecar.kernel.poll import Poll
+
 _LONGEST_NUMBER = 32  # bytes
 
 
@@ -27,6 +29,7 @@ class Sysctls(dict[str, int | None]):
         self[path] = read_sysctl(path)
         return self[path]
 
-    def is_outdated(self) -> bool:
+    def is_outdated(self, poll: Poll | None = None) -> bool:
         """Return whether any setting that was looked up has changed since then."""
-        return any(read_sysctl(path) != value for path, value in self.items())
+        poll = poll or Poll()
+        return any(poll.read(read_sysctl, path) != value for path, value in self.items())
