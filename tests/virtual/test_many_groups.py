@@ -1,0 +1,73 @@
+"""Tests what the groups of one host share: polls of the kernel, and the finding that a host is dead."""
+
+from collections import Counter
+
+import pytest
+
+from carp_protocol.effects import State
+from lab.hosts.sidecar import group
+
+SAME_PHASE = (3, 6)
+"""VHIDs whose adverts leave at the same point of the interval."""
+OTHER_PHASE = (3, 1)
+
+
+def start(world, vhids, addresses):
+    for host in world.add_hosts(2):
+        places = zip(vhids, addresses, strict=True)
+        host.configure(*(group(f"g{vhid}", vhid, addresses=[one], advskew=host.number - 1) for vhid, one in places))
+    hosts = world.start_in_order(*world.hosts)
+    world.run(2)
+    return hosts
+
+
+def just_before_an_advert(world, master, name):
+    sent = master.group(name)["adverts"]["sent"]
+    world.until(lambda: master.group(name)["adverts"]["sent"] > sent)
+    world.run(0.195)
+
+
+def test_a_late_backup_does_not_probe_a_dead_host_again_in_the_other_family(world):
+    a, b = start(world, SAME_PHASE, ["10.77.0.100", "fd77::65"])
+    first, second = (b.daemon._runners[name].engine for name in ("g3", "g6"))
+    just_before_an_advert(world, a, "g3")
+    second._follower.detector._jitter_s = 0.0075  # After its next advert, it will wait 3 ms longer than the first.
+    just_before_an_advert(world, a, "g3")
+    a.cut_power()
+    world.until(lambda: first._schedule.is_planned or first.state is State.MASTER)
+    b.freeze(0.03)  # The first takeovers keep a real host this busy.
+    world.run(0.035)
+    assert b.takeovers() == ["master-host-dead"] * 2
+
+
+@pytest.mark.parametrize("vhids, moved", [(SAME_PHASE, 2), (OTHER_PHASE, 1)])
+def test_a_short_pause_moves_no_address_family_whose_adverts_were_not_due(world, vhids, moved):
+    a, b = start(world, vhids, ["10.77.0.100", "fd77::65"])
+    just_before_an_advert(world, a, "g3")
+    a.cut()
+    a.freeze(0.1)
+    world.run(0.0999)
+    a.heal()
+    world.run(0.5)
+    assert len(b.takeovers()) == moved
+
+
+class CountingSysctls(dict):
+    def __init__(self, values):
+        super().__init__(values)
+        self.reads = Counter()
+
+    def get(self, path, default=None):
+        self.reads[path] += 1
+        return super().get(path, default)
+
+
+def test_the_groups_of_a_host_share_their_polls(world, monkeypatch):
+    (a,) = world.add_hosts(1)
+    world.start_in_order(a.configure(*(group(f"g{n}", n, addresses=[f"10.77.0.{100 + n}"]) for n in range(1, 21))))
+    sysctls = a.kernel.sysctls = CountingSysctls(a.kernel.sysctls)
+    read_proc = a.kernel.read_proc
+    monkeypatch.setattr(a.kernel, "read_proc", lambda path: sysctls.reads.update([path]) or read_proc(path))
+    world.run(3)
+    assert sysctls.reads["ipv4/conf/eth0/arp_ignore"]
+    assert max(sysctls.reads.values()) <= 5  # Once for each tick.
