@@ -28,6 +28,7 @@ TARGETS: dict[str, Target] = {
     "frame": Target(wire.frame, wire.frames, "only BadPacket; what is decoded has an address and a MAC"),
     "header": Target(wire.header, wire.payloads, "only BadPacket; decode(encode(x)) is x"),
     "strict": Target(wire.strict, wire.strict_payloads, _ELECTION),
+    "repetition": Target(wire.repetition, wire.repetitions, "a settled backup accepts only the genuine next advert"),
     "compatible": Target(wire.compatible, wire.compatible_payloads, _ELECTION),
     "probe": Target(wire.probe, wire.probes, "a request is answered with its own token, everything else with silence"),
     "clients": Target(

@@ -1,7 +1,6 @@
 """Each function that parses untrusted bytes raises only its one documented exception, whatever the input is."""
 
 import json
-import struct
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
@@ -19,13 +18,13 @@ from carp_common.frames import (
     unsolicited_neighbor_advert,
 )
 from carp_protocol.errors import BadPacket
-from carp_protocol.packets.header import HEADER_LENGTH, checksum, decode_untrusted, looks_like_vrrp_untrusted
+from carp_protocol.packets.header import HEADER_LENGTH, decode_untrusted, looks_like_vrrp_untrusted
 from carp_protocol.packets.strict import Extension
 from carp_protocol.settings.config import Mode
 from carp_sidecar.console.control import BadRequest, Request, parse_request_untrusted
 from carp_sidecar.health_checks.http import _parse_status_line_untrusted
 from fuzz.mutations import mutated
-from fuzz.wire import genuine
+from fuzz.wire import genuine, with_checksum
 from simulation.members import GROUP_ADDRESS, Member
 from vectors.pcap import VECTORS, frames, ip_payloads
 
@@ -44,11 +43,6 @@ def frames_of_ours() -> list[bytes]:
         neighbor_solicitation(MAC, "fe80::1", "fe80::2"),
         unsolicited_neighbor_advert(MAC, "fe80::2", router=True),
     ]
-
-
-def with_checksum(data: bytes) -> bytes:
-    """Valid checksums let the mutated input get past the first validation."""
-    return data[:6] + struct.pack("!H", checksum(data[:6] + b"\0\0" + data[8:])) + data[8:] if len(data) > 8 else data
 
 
 PAYLOADS = [payload for path in CAPTURES for payload in ip_payloads(path)] + [Member.make().start().packets()[0]]

@@ -18,7 +18,7 @@ from carp_common.frames import (
 )
 from carp_protocol.errors import BadPacket
 from carp_protocol.packets.auth import CompatibleDigest
-from carp_protocol.packets.header import decode_untrusted, looks_like_vrrp_untrusted
+from carp_protocol.packets.header import checksum, decode_untrusted, looks_like_vrrp_untrusted
 from carp_protocol.packets.messages import Origin
 from carp_protocol.settings.config import Mode
 from carp_sidecar.health_checks.http import StatusParser
@@ -125,6 +125,46 @@ def _hear(data: bytes, mode: Mode, signed: bool) -> None:
 
 def strict(data: bytes) -> None:
     _hear(data, Mode.STRICT, signed=False)
+
+
+def settled_backup() -> tuple[Member, bytes]:
+    """Return a settled backup of member 1, and the advert that it expects next."""
+    master = Member.make(1).become_master()
+    backup = Member.make(2, advskew=100)
+    backup.now = master.now
+    backup.start()
+    for _ in range(100):
+        for packet in backup.packets():
+            master.hear(packet, backup.number)
+        for packet in master.packets():
+            backup.hear(packet, master.number)
+        backup.effects()
+        is_settled = backup.engine.settle(backup.now)
+        master.now = backup.now = master.engine.next_timer()
+        master.engine.handle_timer(master.now)
+        if is_settled:
+            return backup, master.packets()[0]
+    raise AssertionError("the backup has not settled")
+
+
+def repetitions() -> list[bytes]:
+    return [settled_backup()[1], *genuine(Mode.STRICT)]
+
+
+def repetition(data: bytes) -> None:
+    """Offer the bytes to the short way, as they are and with a correct checksum."""
+    backup, expected = settled_backup()
+    before = _engine_state(backup)
+    origin = Origin(backup.engine.master.source, "224.0.0.18", 255)
+    for packet in {data, with_checksum(data)} - {expected}:
+        assert backup.engine._settled.receive(packet, origin, backup.now) is None, "a bad repetition was accepted"
+    assert _engine_state(backup) == before
+    assert backup.engine._settled.receive(expected, origin, backup.now) == backup.engine.next_timer()
+
+
+def with_checksum(data: bytes) -> bytes:
+    """Valid checksums let the mutated input get past the first validation."""
+    return data[:6] + checksum(data[:6] + data[8:]).to_bytes(2) + data[8:] if len(data) > 8 else data
 
 
 @cache

@@ -81,7 +81,16 @@ OF_THE_REST = ("unplug", "mute", "deaf", "partition", "bad weather", "service do
 
 
 def cause_faults(world, keeps_process=None, boot_s=0.0):
-    """Half of them hit a master.
+    """Play the faults, lift all demotions, and wait until the group has settled."""
+    play_faults(world, keeps_process, boot_s)
+    for host in world.hosts:
+        host.request("undemote")
+    wait_for(world, lambda: all(host.group()["fitness"] == "able" for host in world.hosts))
+    world.run(SETTLE_S)
+
+
+def play_faults(world, keeps_process=None, boot_s=0.0, per_s=2):
+    """Cause random faults, and let them end. Half of them hit a master.
 
     A process has one fault at a time, but those of its host and of the network come on top.
     """
@@ -97,12 +106,8 @@ def cause_faults(world, keeps_process=None, boot_s=0.0):
         if kind in OF_THE_PROCESS:
             free_at[host] = world.now + length_s + 2 * (kind == "SIGTERM") + 0.2
         world.clock.after(length_s, begin_fault(world, host, kind))
-        world.run(dice.expovariate(2))
+        world.run(dice.expovariate(per_s))
     world.run(max(LENGTHS_S) + 2)
-    for host in world.hosts:
-        host.request("undemote")
-    wait_for(world, lambda: all(host.group()["fitness"] == "able" for host in world.hosts))
-    world.run(SETTLE_S)
 
 
 def wait_for(world, condition):

@@ -20,8 +20,8 @@ DECIDING_CODE = (
     *_within(
         "sidecar/carp_sidecar/group",
         "addresses breaker carriers desired device direct_path hold_keeper hooks lease mac_choice "
-        "own_address_guard own_source parking placement route_keeper route_watch runner subnet "
-        "succession",
+        "own_address_guard own_source parking placement route_keeper route_watch runner short_way "
+        "subnet succession",
     ),
     *_within(
         "sidecar/carp_sidecar/daemon",

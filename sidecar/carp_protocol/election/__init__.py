@@ -14,6 +14,7 @@ Only the engine changes the state. Each of its *parts* owns its fields and timer
     May a silent master return?           absence.py         hold.py
     Is the successor ready?               readiness.py       preparation.py
     Is this packet a replay?              verification.py
+    Is there nothing to decide?           settled.py
 
 The caller runs the rest beside the engine. ``ownership.py`` and ``conflict.py`` track the addresses
 in the kernel, and ``health.py`` and ``sync_group.py`` compute demotions.

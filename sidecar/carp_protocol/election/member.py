@@ -5,7 +5,8 @@ Who may write what
 
 The *caller*, such as the daemon, changes an engine only through the methods of ``Engine``. It may
 read the attributes of the engine and of the objects in them, such as ``engine.hold.began_at``. The
-attributes have setters only for programs that were written for earlier releases.
+attributes have setters only for programs that were written for earlier releases. Until the next
+input, the caller may also use the short way that ``Engine.settle`` returns.
 
 Each *part* of the engine writes its own fields, and calls the methods of other parts. All parts may
 read the whole ``Member``, but each field has few writers:
@@ -17,6 +18,7 @@ read the whole ``Member``, but each field has few writers:
     rank, timing, may_be_master,             update_derived_settings, which has to follow each
       uses_detector, unprobeable_sources       change of their inputs
     master                                   Follower
+    signed_packet_at                         Engine and SettledState, for each signed packet
     returned_at                              Absence, through note_return
     claim, hold, hold_off, provisional,      their own methods, which any part may call; only
       settling, codec, strict                  Engine passes settings from the caller into them
@@ -74,6 +76,7 @@ class Member:
         self.reason = Reason.STARTED
         self.since = 0.0
         self.master: MasterSeen | None = None
+        self.signed_packet_at: float | None = None
         self.claim = ClaimTracker(config)
         self.hold = self.claim.hold
         self.returned_at = deque([-math.inf] * _FLAP_COUNT, maxlen=_FLAP_COUNT)
@@ -221,8 +224,11 @@ class Member:
         if self.strict and self.state is State.MASTER:
             is_holding = self.hold_ends_at(now) is not None
             claim = self.claim.current(now) if self.sends_claim else None
-            return self.rank._replace(
-                provisional_s=self.provisional_s(now), claim=claim, is_holding=is_holding
+            # Each advert comes here, and ``_replace`` would take twice as long.
+            advbase, advskew, demotion, sender_id, _, fitness, _, _ = self.rank
+            provisional_s = self.provisional_s(now)
+            return Rank(
+                advbase, advskew, demotion, sender_id, provisional_s, fitness, claim, is_holding
             )
         return self.rank
 

@@ -33,6 +33,8 @@ This is enough for ten round trips on a busy LAN.
 """
 FOLLOW_UP_S = 0.01
 """A new Strict master repeats its first advert after this time, in case that advert is lost."""
+MISSED_TIMER_S = 0.01
+"""A timer that fires more than this late shows that the process was paused."""
 RACE_S = 0.25
 """Two masters that notice each other within this time took over simultaneously.
 
@@ -194,6 +196,15 @@ def timing_of(config: GroupConfig) -> Timing:
     return Timing(
         config.advertisement_interval_s, config.advskew, skew_unit_s=1.0, skewed_dead_time=openbsd
     )
+
+
+def earliest(*deadlines: float | None) -> float | None:
+    """Return the first of the deadlines that are not None, or None if there is none."""
+    first = None
+    for deadline in deadlines:
+        if deadline is not None and (first is None or deadline < first):
+            first = deadline
+    return first
 
 
 def first_start_delay_s(rank: Rank) -> float:

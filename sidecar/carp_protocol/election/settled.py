@@ -1,0 +1,128 @@
+"""Says when a Strict member is *settled*, and handles its adverts the short way while it is.
+
+Theory of operation
+===================
+
+Nearly every advert is a *repetition*: it differs from the one before only in its counter, its
+digest and two times. A member is settled if it waits for nothing but the next advert, and no
+passing of time could make it act on a repetition. A settled backup verifies a repetition like any
+packet and moves its deadlines, but does not decode it or decide again. A settled master signs its
+advert as usual, but runs none of its other steps.
+
+The short way is optional. Each of its methods either has the same result as the ordinary input, or
+changes nothing and says so. Other members cannot tell the difference.
+
+A member settles only in ``Engine.settle``, after an advert has taken the ordinary way.
+Every other input ends the state. No input has to remember that, because ``end_on_every_input``
+applies to all public methods of the engine, including those that are added later.
+"""
+
+from collections.abc import Callable, Collection
+from functools import wraps
+from inspect import isfunction
+from typing import Any
+
+from carp_protocol.effects import State
+from carp_protocol.election.advertiser import Advertiser
+from carp_protocol.election.follower import Follower
+from carp_protocol.election.member import Member
+from carp_protocol.errors import BadPacket
+from carp_protocol.packets.messages import Origin
+from carp_protocol.packets.strict import AdvertPattern
+
+
+class SettledState:
+    """The short way of one member. ``other_timer`` returns any deadline that no advert sets."""
+
+    def __init__(
+        self,
+        member: Member,
+        follower: Follower,
+        advertiser: Advertiser,
+        other_timer: Callable[[], float | None],
+    ) -> None:
+        self.is_on = False
+        """Whether the member is settled."""
+        self.last_packet: tuple[bytes, Origin] | None = None
+        """The engine's last packet, if that was a fresh advert which it has followed."""
+        self._member = member
+        self._follower = follower
+        self._advertiser = advertiser
+        self._other_timer = other_timer
+        self._expected: tuple[AdvertPattern, Origin] | None = None
+
+    def begin(self, now: float) -> bool:
+        """Settle if that is possible, and return whether it is."""
+        member = self._member
+        last_packet = self.last_packet
+        self.last_packet = None
+        self._expected = None
+        self.is_on = False
+        if not member.strict or member.effects or member.packets or self._other_timer() is not None:
+            return False
+        if member.hold.began_at is not None or member.hold.lacks_contact:
+            return False
+        if member.state is State.MASTER:
+            self.is_on = True
+        elif member.state is State.BACKUP and last_packet and self._follower.is_content(now):
+            data, origin = last_packet
+            if pattern := member.strict.pattern_of(data):
+                self._expected = pattern, origin
+                self.is_on = True
+        return self.is_on
+
+    def end(self) -> None:
+        """Send the next advert the ordinary way."""
+        self.is_on = False
+
+    def advertise(self, now: float) -> float | None:
+        """Do what ``Engine.handle_timer`` would, and return the new ``Engine.next_timer()``.
+
+        The advert is then in ``Engine.packets_to_send()``, and there are no effects. If this member
+        is not a settled master, or has been paused, do nothing and return None.
+        """
+        member = self._member
+        advertiser = self._advertiser
+        if not self.is_on or self._expected:
+            return None
+        if now - advertiser.advertised_at > member.timing.stall_limit_s:
+            return None
+        advertiser.advertise(now)
+        return advertiser.due_at
+
+    def receive(self, data: bytes, origin: Origin, now: float) -> float | None:
+        """Do what ``Engine.receive_packet`` would, and return the new ``Engine.next_timer()``.
+
+        There are no effects and no packets to send. If this member is not a settled backup, or the
+        packet is not a fresh repetition, do nothing and return None.
+        """
+        member = self._member
+        if not (self.is_on and self._expected and member.strict):
+            return None
+        pattern, expected_origin = self._expected
+        if origin != expected_origin:
+            return None
+        try:
+            master_for_s, provisional_s = member.strict.receive_repetition_untrusted(
+                data, pattern, now
+            )
+        except BadPacket:
+            return None  # The ordinary way accepts the packet, or reports why it does not.
+        member.signed_packet_at = now
+        return self._follower.receive_repetition(master_for_s, provisional_s, now)
+
+
+def end_on_every_input(engine_class: type, *, except_for: Collection[str]) -> None:
+    """Let each public method of the class end the settled state of its object first."""
+    for name, method in list(vars(engine_class).items()):
+        if isfunction(method) and not name.startswith("_") and name not in except_for:
+            setattr(engine_class, name, _ending_settled_state(method))
+
+
+def _ending_settled_state(method: Callable[..., Any]) -> Callable[..., Any]:
+    @wraps(method)
+    def call(self: Any, *arguments: Any, **keywords: Any) -> Any:
+        self._settled.is_on = False
+        return method(self, *arguments, **keywords)
+
+    return call

@@ -1,0 +1,99 @@
+"""Tests when a member is settled, and what ends that state."""
+
+import inspect
+from types import SimpleNamespace
+
+import pytest
+
+from carp_protocol.election.engine import Engine
+from carp_protocol.election.settled import end_on_every_input
+from carp_protocol.fitness import Fitness
+from carp_sidecar.demo.simulated.network import origin_of
+from simulation.members import advert_of, cluster, run_together
+
+
+def settled_trio(**fields):
+    """Return a master, its settled backup, and a third member."""
+    master, backup, third = members = cluster(0, 50, 100, **fields)
+    run_together(members, 2)
+    backup.hear(advert_of(master, provisional_s=9), master.number)
+    backup.effects()
+    assert backup.engine.settle(backup.now)
+    return master, backup, third
+
+
+def takes_short_way(backup, packet, source=1, **origin):
+    return backup.engine._settled.receive(packet, origin_of(source, **origin), backup.now) is not None
+
+
+@pytest.mark.parametrize(
+    "rank",
+    [
+        {"advskew": 1},
+        {"demotion": 1},
+        {"fitness": Fitness.FAILING},
+        {"is_holding": True},
+        {"provisional_s": 10},
+        {"provisional_s": None},
+    ],
+    ids=str,
+)
+def test_an_advert_with_any_news_is_no_repetition(rank):
+    master, backup, _ = settled_trio()
+    assert not takes_short_way(backup, advert_of(master, **{"provisional_s": 9} | rank))
+    assert takes_short_way(backup, advert_of(master, 5.0, provisional_s=8))
+    assert backup.engine.master.rank.provisional_s == 8
+
+
+@pytest.mark.parametrize("origin", [{"source": 7}, {"ttl": 254}], ids=str)
+def test_an_advert_from_elsewhere_is_no_repetition(origin):
+    master, backup, _ = settled_trio()
+    assert not takes_short_way(backup, advert_of(master, provisional_s=9), **origin)
+
+
+def test_an_advert_after_a_restart_is_no_repetition():
+    master, backup, _ = settled_trio()
+    master.engine.strict.counter.jump_past(master.engine.strict.counter.value)
+    assert not takes_short_way(backup, advert_of(master, provisional_s=9))
+
+
+@pytest.mark.parametrize("kind", ["forged", "replayed", "routed", "bow-out of another member"])
+def test_a_packet_that_the_backup_has_not_followed_does_not_become_the_pattern(kind):
+    master, backup, third = settled_trio()
+    advert = advert_of(master, provisional_s=9)
+    backup.hear(advert, master.number)
+    match kind:
+        case "forged":
+            backup.hear(advert[:-4] + advert[-2:] + advert[-4:-2], master.number)
+        case "replayed":
+            backup.hear(advert, master.number)
+        case "routed":
+            backup.hear(advert_of(master, provisional_s=9), master.number, ttl=254)
+        case _:
+            backup.hear(third.engine.strict.bow_out(third.engine.rank, 0), third.number)
+    backup.effects()
+    assert not backup.engine.settle(backup.now)
+
+
+def test_an_input_that_has_no_effect_ends_the_settled_state():
+    master, backup, _ = settled_trio()
+    backup.engine.resume_preemption()
+    assert not takes_short_way(backup, advert_of(master, provisional_s=9))
+
+
+def test_a_new_method_ends_the_settled_state_without_saying_so():
+    class Later:
+        _settled = SimpleNamespace(is_on=True)
+
+        def query(self):
+            return self._settled.is_on
+
+        def feature(self):
+            return self._settled.is_on
+
+    end_on_every_input(Later, except_for=["query"])
+    assert [Later().query(), Later().feature(), Later().query()] == [True, False, False]
+
+
+def test_the_methods_of_the_engine_keep_their_signatures():
+    assert list(inspect.signature(Engine.receive_packet).parameters) == ["self", "data", "origin", "now"]
