@@ -1,11 +1,13 @@
 """Measures what kubecarp costs. These are the parts of ``make bench-costs``, with their files in build/bench:
 
-hosts    an idle sidecar, by number of groups, interval and members (costs.md)
-pods     an idle pod in a real cluster, beside MetalLB (idle-pods.md)
-traffic  connections and requests, beside keepalived and a static address (data-path.md)
-idle     idle nodes and hosts, at the same time as the last release (side-by-side.json)
-deaths   the outage after a death, in the same way
-full     false takeovers on nodes whose processors are fully used
+hosts      an idle sidecar, by number of groups, interval and members (costs.md)
+pods       an idle pod in a real cluster, beside MetalLB (idle-pods.md)
+traffic    connections and requests, beside keepalived and a static address (data-path.md)
+idle       idle nodes and hosts, at the same time as the last release (side-by-side.json)
+deaths     the outage after a death, in the same way
+takeovers  the last of 100 addresses after a death, and the groups that two backups take over, in the same way
+pauses     the groups that move in a short pause, beside the last release on the virtual clock
+full       false takeovers on nodes whose processors are fully used
 """
 
 import argparse
@@ -20,20 +22,14 @@ from pathlib import Path
 from statistics import median
 from typing import Any, NamedTuple
 
-from bench import data_path, idle_pods, results, side_by_side
+from bench import data_path, idle_pods, many_takeovers, results, side_by_side
 from bench.machine import machine
 from lab.hosts.namespace import LabError, become_root, wait_until
 from lab.hosts.network import Host, Lab
 from lab.hosts.sidecar import Sidecar, group
 from lab.released import RELEASES, unpack
 
-BESIDE_RELEASE = {
-    "traffic": data_path.run,
-    "idle": side_by_side.idle,
-    "deaths": side_by_side.deaths,
-    "full": side_by_side.full,
-}
-"""The parts that get the sources of the last release."""
+PARTS = ("hosts", "pods", "traffic", "idle", "deaths", "takeovers", "pauses", "full")
 SETTLE_S, WATCH_S = 3.0, 20.0
 READY_S = 120.0
 RANK_STEP = 16
@@ -195,22 +191,33 @@ def main() -> int:
     parser = argparse.ArgumentParser(
         prog="make bench-costs", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parts = ("hosts", "pods", *BESIDE_RELEASE)
-    parser.add_argument("--parts", nargs="+", choices=parts, default=parts)
+    parser.add_argument("--parts", nargs="+", choices=PARTS, default=PARTS)
     parser.add_argument(
         "--contenders", nargs="+", choices=idle_pods.CONTENDERS, default=idle_pods.CONTENDERS, help="for the part pods"
     )
     parser.add_argument("--quick", action="store_true", help="of hosts, only pairs at the default interval")
+    parser.add_argument("--deaths", type=int, default=many_takeovers.DEATHS, help="for the part takeovers")
+    parser.add_argument("--services", type=int, default=side_by_side.FULL_SERVICES, help="for the part full")
+    parser.add_argument("--seconds", type=int, default=side_by_side.FULL_S, help="for the part full")
     asked = parser.parse_args()
     become_root()
     cells = [cell for cell in CELLS if not asked.quick or (cell.interval, cell.members) == ("200ms", 2)]
     code = measure_hosts(cells) if "hosts" in asked.parts else 0
     if "pods" in asked.parts:
         idle_pods.run(asked.contenders)
-    for name, run in BESIDE_RELEASE.items():
+    beside_release = {
+        "traffic": data_path.run,
+        "idle": side_by_side.idle,
+        "deaths": side_by_side.deaths,
+        "takeovers": partial(many_takeovers.run, deaths=asked.deaths),
+        "pauses": side_by_side.pauses,
+    }
+    for name, run in beside_release.items():
         if name in asked.parts:
             with tempfile.TemporaryDirectory(prefix="kubecarp-bench-") as folder:
                 run(unpack(RELEASES[-1], Path(folder)) / "sidecar")
+    if "full" in asked.parts:
+        side_by_side.full(asked.services, asked.seconds)
     return code
 
 

@@ -21,15 +21,22 @@ _READY_S = 120
 class LocalServices(Nodes):
     """The nodes are the masters of the groups in turn, as the operator would arrange it."""
 
+    def address_of(self, number):
+        return f"10.77.0.{100 + number}"
+
+    def rank_of(self, place, number):
+        """Return 0 for the best node of a group, and 2 for the worst."""
+        return (place - number) % 3
+
     def elect(self, sources, count, **fields):
-        self._addresses = [f"10.77.0.{100 + number}" for number in range(count)]
+        self.addresses = list(map(self.address_of, range(count)))
         self._agents = []
         fields |= {"health_checks": [_CHECK], "authentication": {"mode": "Strict", "key": KEY}}
         for place, name in enumerate("abc"):
             self.serve(self.lab[name].namespace)
             groups = [
-                group(f"g{number}", 1 + number, addresses=[address], advskew=16 * ((place - number) % 3), **fields)
-                for number, address in enumerate(self._addresses)
+                group(f"g{number}", 1 + number, addresses=[address], advskew=16 * self.rank_of(place, number), **fields)
+                for number, address in enumerate(self.addresses)
             ]
             sidecar = Sidecar(self.lab, self.lab[name], groups)
             sidecar.config_path.chmod(0o600)
@@ -46,7 +53,7 @@ class LocalServices(Nodes):
     def play_agents(self):
         """Repeat what agents report to the other programs. Releases before 0.8.0 refuse ``local-pods``."""
         self._service.show_all()
-        request = LocalPodsRequest(command="local-pods", addresses=self._addresses)
+        request = LocalPodsRequest(command="local-pods", addresses=self.addresses)
         for agent in self._agents:
             agent.sendall(json.dumps(request).encode() + b"\n")
             agent.recv(4096)
@@ -67,4 +74,4 @@ class LocalServices(Nodes):
         for master, name, best in away:
             with contextlib.suppress(LabError):  # The successor may not be ready yet.
                 master.request("handover", group=name, to=best.host.address())
-        return not away and len(masters) == len(self._addresses)
+        return not away and len(masters) == len(self.addresses)

@@ -1,14 +1,17 @@
 """Compares idling and the outage after a death with the last release, and runs the sidecars on full nodes.
 
-These are the parts ``idle``, ``deaths`` and ``full`` of ``make bench-costs``. Both releases run at the same time,
-because the speed of a virtual machine drifts. Writes build/bench/side-by-side.json and full-NODE.log.
+These are the parts ``idle``, ``deaths``, ``pauses`` and ``full`` of ``make bench-costs``. Both releases run at the same
+time, because the speed of a virtual machine drifts. Writes build/bench/side-by-side.json and full-NODE.log.
 """
 
 import contextlib
+import json
 import math
 import os
 import random
 import re
+import subprocess
+import sys
 import time
 from pathlib import Path
 from statistics import median
@@ -22,8 +25,8 @@ from lab.released import LAST_VERSION
 from lab.traffic.prober import Prober
 
 _IDLE = {
-    "sidecar and detour, 20 Services with Local": (LocalServices, 20),
-    "sidecar and detour, 100 Services with Local": (LocalServices, 100),
+    "20 Services with Local": (LocalServices, 20),
+    "100 Services with Local": (LocalServices, 100),
     "a plain host, 50 groups": (Hosts, 50),
 }
 _SETTLE_S = 12.0
@@ -33,7 +36,8 @@ _NEW_MASTER_S = 6.0
 _DEAD_S = 3.0
 """A master that is back sooner returns, and its backups then wait longer the next time."""
 _DEATHS = 30
-_FULL_S = 600
+FULL_S = 600
+FULL_SERVICES = 40
 _REQUESTS = {"sidecar": 100, "detour": 25}
 """The chart's requests, in millicores."""
 _TRAFFIC_MILLICORES = 400
@@ -41,12 +45,12 @@ _TRAFFIC_MILLICORES = 400
 
 
 @contextlib.contextmanager
-def _both(kind, groups, released):
+def both(kind, groups, released):
     with kind(released, groups) as old, kind(SOURCES, groups) as new:
         yield {LAST_VERSION: old, "kubecarp": new}
 
 
-def _report(title, figures):
+def report(title, figures):
     print(f"{title}: {figures}", flush=True)
     results.save("side-by-side", results.load("side-by-side") | {title: figures})
 
@@ -54,20 +58,30 @@ def _report(title, figures):
 def idle(released):
     """Measure the millicores that each host uses without traffic."""
     for title, (kind, groups) in _IDLE.items():
-        with _both(kind, groups, released) as sites:
+        with both(kind, groups, released) as sites:
             for site in sites.values():
                 site.prepare()
             time.sleep(_SETTLE_S)
-            before = {name: used_s(site.programs) for name, site in sites.items()}
+            before = {name: _used_s(site) for name, site in sites.items()}
             time.sleep(_WATCH_S)
-            used = {name: (used_s(site.programs) - before[name]) / len(site.sidecars) for name, site in sites.items()}
-        millicores = {name: round(one_s / _WATCH_S * 1000) for name, one_s in used.items()}
-        _report(f"idle, {title}", millicores | {"ratio": round(used["kubecarp"] / used[LAST_VERSION], 2)})
+            after = {name: _used_s(site) for name, site in sites.items()}
+        for part in after["kubecarp"]:
+            used = {name: after[name][part] - before[name][part] for name in sites}
+            millicores = {name: round(one_s / _WATCH_S * 1000) for name, one_s in used.items()}
+            report(f"idle, {title}, {part}", millicores | {"ratio": round(used["kubecarp"] / used[LAST_VERSION], 2)})
+
+
+def _used_s(site):
+    """Return the processor time so far, as the mean of the hosts."""
+    parts = {"sidecar": [sidecar.pid for sidecar in site.sidecars]}
+    if isinstance(site, LocalServices):
+        parts["sidecar and detour"] = site.programs
+    return {part: used_s(pids) / len(site.sidecars) for part, pids in parts.items()}
 
 
 def deaths(released):
     """Cut a master off again and again, and measure the outage that pings see."""
-    with _both(LocalServices, 1, released) as single, _both(LocalServices, 20, released) as many:
+    with both(LocalServices, 1, released) as single, both(LocalServices, 20, released) as many:
         sites = [*single.values(), *many.values()]
         outages = {site: [] for site in sites}
         for _ in range(_DEATHS):
@@ -84,7 +98,7 @@ def deaths(released):
         figures = {
             name: {"median": median(outages[site]), "longest": max(outages[site])} for name, site in pair.items()
         }
-        _report(f"ms after a death, {title}", figures)
+        report(f"ms after a death, {title}", figures)
 
 
 def _outage_ms(lab):
@@ -97,15 +111,26 @@ def _outage_ms(lab):
         return prober.stop().longest_ms
 
 
+def pauses(released):
+    """Count the groups that move in short pauses. The virtual clock makes this independent of the machine."""
+    moved = {}
+    for name, sources in ((LAST_VERSION, released), ("kubecarp", SOURCES)):
+        environment = os.environ | {"PYTHONPATH": f"{sources}:{Path(__file__).parents[1]}"}
+        command = [sys.executable, "-m", "bench.short_pauses"]
+        moved[name] = json.loads(subprocess.run(command, env=environment, stdout=subprocess.PIPE, check=True).stdout)
+    for case in moved["kubecarp"]:
+        report(f"groups that move, {case}", {name: cases[case] for name, cases in moved.items()})
+
+
 def _request(pid, millicores):
     """Give the session of a process the weight nearest to the one that the kubelet would give its container."""
     nice = round(math.log(1000 / millicores, 1.25))
     Path(f"/proc/{pid}/autogroup").write_text(str(nice))
 
 
-def full(_released):
+def full(services=FULL_SERVICES, seconds=FULL_S):
     """Count the changes of state while other programs use all processors, and 1000 clients a second connect."""
-    with LocalServices(SOURCES, 20) as site:
+    with LocalServices(SOURCES, services) as site:
         lab = site.lab
         for pid in site.programs:
             is_sidecar = pid in [sidecar.pid for sidecar in site.sidecars]
@@ -120,22 +145,22 @@ def full(_released):
         before_s = [used_s([sidecar.pid]) for sidecar in site.sidecars]
         script = lab.directory / "pace.lua"
         script.write_text("function delay() return math.random(60, 120) end\n")
-        flags = ["-t1", "-c100", f"-d{_FULL_S}s", f"-s{script}", "-HConnection: close", f"http://{VIP4}/"]
+        flags = ["-t1", "-c100", f"-d{seconds}s", f"-s{script}", "-HConnection: close", f"http://{VIP4}/"]
         log = lab.directory / "wrk.log"
         wrk = lab.client.namespace.start([*debian_program("usr/bin/wrk"), *flags], log)
-        for _ in range(_FULL_S // 10):
+        for _ in range(seconds // 10):
             time.sleep(10)
             site.play_agents()
         wrk.wait(30)
         figures = {
             "changes of state": dict(site.transitions() - before),
             "millicores of the sidecars": [
-                round((used_s([sidecar.pid]) - began_s) / _FULL_S * 1000)
+                round((used_s([sidecar.pid]) - began_s) / seconds * 1000)
                 for sidecar, began_s in zip(site.sidecars, before_s, strict=True)
             ],
             "connections a second": float(re.search(r"Requests/sec:\s+(\S+)", log.read_text())[1]),
             "errors": re.findall(r"Socket errors: (.*)", log.read_text()),
         }
-        _report("full nodes", figures)
+        report(f"full nodes, {services} Services", figures)
         for sidecar in site.sidecars:
             (results.FOLDER / f"full-{sidecar.host.name}.log").write_text(sidecar.log())
