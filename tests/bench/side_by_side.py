@@ -115,8 +115,9 @@ def pauses(released):
     """Count the groups that move in short pauses. The virtual clock makes this independent of the machine."""
     moved = {}
     for name, sources in ((LAST_VERSION, released), ("kubecarp", SOURCES)):
-        environment = os.environ | {"PYTHONPATH": f"{sources}:{Path(__file__).parents[1]}"}
-        command = [sys.executable, "-m", "bench.short_pauses"]
+        # The simulated kernel depends on the internals of the daemon, so each release brings its own.
+        environment = os.environ | {"PYTHONPATH": f"{sources}:{sources.parent / 'tests'}"}
+        command = [sys.executable, "-P", Path(__file__).with_name("short_pauses.py")]
         moved[name] = json.loads(subprocess.run(command, env=environment, stdout=subprocess.PIPE, check=True).stdout)
     for case in moved["kubecarp"]:
         report(f"groups that move, {case}", {name: cases[case] for name, cases in moved.items()})
