@@ -178,7 +178,7 @@ bench-apply: $(VENV)/.all programs ## the time from kubectl apply to the first r
 	@$(PROVIDE)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.apply
 
-bench-scale: $(VENV)/.all programs ## measure the operator with 1000 groups on 100 nodes (five minutes), with 10 000 pods (ARGS=--marks), or count its requests (ARGS=--requests)
+bench-scale: $(VENV)/.all programs ## measure the pool of the README on 10 and 100 nodes, beside the last release (an hour; ARGS=--help names the parts and sizes)
 	@$(PROVIDE)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.scale $(ARGS)
 

@@ -147,6 +147,10 @@ class ControlPlane:
         """What etcd, kube-apiserver or kube-controller-manager says."""
         return self.directory / f"{program}.log"
 
+    def pid(self, program: str) -> int:
+        """The process ID of etcd, kube-apiserver or kube-controller-manager."""
+        return self._processes[program].pid
+
     def _check_alive(self) -> None:
         for program, process in self._processes.items():
             if process.poll() is not None:
