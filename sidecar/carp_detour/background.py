@@ -12,6 +12,9 @@ from carp_detour.liveness.snapshot import HostSnapshot
 from carp_detour.part import Part
 from carp_detour.worker import Worker
 
+_STOP_TIMEOUT_S = 20.0
+"""A scan of a very large table ends within this time, and before the pod is killed."""
+
 
 class BackgroundJob:
     """Runs a function in a thread on request. Requests that arrive during a run share the next."""
@@ -28,8 +31,8 @@ class BackgroundJob:
             raise error
 
     def stop(self) -> None:
-        """End the thread."""
-        self._worker.stop()
+        """End the thread, after the current run."""
+        self._worker.stop(_STOP_TIMEOUT_S)
 
     def _step(self) -> None:
         try:

@@ -50,7 +50,7 @@ class ProxyLag:
         if result := self._proxy.poll(frozenset(self._sought_since), now):
             for pod in result.found:
                 self._sought_since.pop(pod, None)
-            # An incomplete search neither raises the alarm nor ends it.
+            # A pod that may only have been skipped neither raises the alarm nor ends it.
             self._overdue = (self._overdue - result.found).union(
                 pod
                 for pod in result.missing

@@ -27,6 +27,12 @@ _ENDPOINT_CHAINS = b"KUBE-SEP-"
 """Only these chains of iptables count, because CNI plugins name pods in the same table."""
 _PAUSE_FACTOR = 200
 """The shortest pause of a thrifty reader after a search, as a multiple of its processor time."""
+_CONCLUSIVE_MISSES = 3
+"""A pod that so many interrupted searches in a row have not found counts as missing.
+
+On a node whose firewall changes all the time, no search is ever complete. But a search skips only
+a few of thousands of rules, and other ones each time.
+"""
 
 
 class Search(NamedTuple):
@@ -34,13 +40,13 @@ class Search(NamedTuple):
 
     sought: frozenset[bytes]
     found: frozenset[bytes]
-    is_complete: bool = True
-    """False if the rules changed during the search, which may then have skipped any pod."""
+    skippable: frozenset[bytes] = frozenset()
+    """The pods that the search may only have skipped, because the rules changed meanwhile."""
 
     @property
     def missing(self) -> frozenset[bytes]:
         """The pods that the rules are known to lack."""
-        return self.sought - self.found if self.is_complete else frozenset()
+        return self.sought - self.found - self.skippable
 
 
 class ProxyReader:
@@ -57,6 +63,7 @@ class ProxyReader:
         self._read_at = 0.0
         self._thread: threading.Thread | None = None
         self._result: Search | None = None
+        self._misses: dict[bytes, int] = {}
 
     def poll(self, pods: frozenset[bytes], now: float) -> Search | None:
         """Start a search for these pods if one is due. Return each finished search once."""
@@ -76,15 +83,23 @@ class ProxyReader:
 
     def _search(self, pods: frozenset[bytes], began: float) -> None:
         with contextlib.closing(self._kernel.connect()) as netfilter, contextlib.suppress(OSError):
-            self._result = search_rules(netfilter, pods)
+            self._result = self._conclude(search_rules(netfilter, pods))
         self._read_at = max(self._read_at, began + self._pause_factor * time.thread_time())
+
+    def _conclude(self, search: Search) -> Search:
+        """Count the misses of each pod, and stop excusing those that have had too many."""
+        not_found = search.sought - search.found
+        self._misses = {pod: self._misses.get(pod, 0) + 1 for pod in not_found}
+        excused = (pod for pod in search.skippable if self._misses[pod] < _CONCLUSIVE_MISSES)
+        return search._replace(skippable=frozenset(excused))
 
 
 def search_rules(netfilter: Netfilter, pods: frozenset[bytes]) -> Search:
     """Look for the packed addresses in the rules of kube-proxy. Raises OSError."""
     generation = netfilter.generation()
     found = pods_in_rules(netfilter, pods)
-    return Search(pods, found, is_complete=netfilter.generation() == generation)
+    is_complete = netfilter.generation() == generation
+    return Search(pods, found, skippable=frozenset() if is_complete else pods - found)
 
 
 def pods_in_rules(netfilter: Netfilter, pods: frozenset[bytes]) -> frozenset[bytes]:

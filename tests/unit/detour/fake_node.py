@@ -8,6 +8,7 @@ from ipaddress import ip_address
 
 from carp_common.detour_view import packed
 from carp_common.kernel import conntrack
+from carp_detour.avoid.proxy_pods import Search
 from carp_detour.kernel.access import Kernel
 from carp_detour.kernel.leases import RENEWAL_PORT
 from carp_detour.kernel.uplink import Uplink
@@ -22,6 +23,11 @@ def alive(**addresses):
     """Return a snapshot in which these nodes, each with its list of addresses, run a detour."""
     everyone = frozenset(address for own in addresses.values() for address in own)
     return HostSnapshot(dict.fromkeys(addresses, HostStatus(HostState.ALIVE)), probes=ProbeResults(everyone, everyone))
+
+
+def search(pods, in_rules, is_complete):
+    """Return the result of a search for these pods in the rules of kube-proxy."""
+    return Search(pods, pods & in_rules, frozenset() if is_complete else pods - in_rules)
 
 
 class Node:

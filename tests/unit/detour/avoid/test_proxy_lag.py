@@ -3,9 +3,10 @@
 import pytest
 
 from carp_common.detour_view import Endpoint, Frontend, Rank, SkipReason, View, decode_untrusted, encode, packed
+from carp_detour.avoid import proxy_pods
 from carp_detour.avoid.proxy_lag import ProxyLag
-from carp_detour.avoid.proxy_pods import ProxyReader, Search
-from unit.detour.fake_node import Node, alive
+from carp_detour.avoid.proxy_pods import ProxyReader
+from unit.detour.fake_node import Node, alive, search
 
 KNOWN, NEW = Endpoint(packed("10.244.1.2"), 80, "a"), Endpoint(packed("10.244.2.2"), 80, "b")
 WEB = Frontend("default/web", packed("10.0.0.100"), 6, 80, (KNOWN, NEW))
@@ -21,7 +22,7 @@ class Proxy(Node):
 
     def _poll(self, pods, _now):
         self.sought = pods
-        return Search(pods, pods & self.pods, self.is_complete) if pods else None
+        return search(pods, self.pods, self.is_complete) if pods else None
 
     def message_after(self, seconds, web=WEB, draining_sizes=(), **fields):
         view = decode_untrusted(encode(View("a", frontends=(web,), **fields)))
@@ -76,3 +77,16 @@ def test_an_interrupted_search_proves_only_what_it_finds(proxy):
     assert proxy.message_after(1)
     proxy.pods.add(NEW.address)
     assert proxy.message_after(1) == ""
+
+
+def test_three_interrupted_searches_in_a_row_prove_that_a_pod_is_missing(monkeypatch):
+    reader = ProxyReader(Node(monkeypatch).kernel, 0)
+    pods = frozenset([NEW.address])
+
+    def is_missing(found):
+        monkeypatch.setattr(proxy_pods, "search_rules", lambda *_: search(pods, found, is_complete=False))
+        reader._search(pods, 0)
+        return bool(reader.poll(frozenset(), 0).missing)
+
+    findings = [set(), set(), pods, set(), set(), set(), set(), pods]
+    assert [number for number, found in enumerate(findings) if is_missing(found)] == [5, 6]

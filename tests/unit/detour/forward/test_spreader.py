@@ -16,7 +16,7 @@ from carp_detour.forward import own_pods
 from carp_detour.forward.spreader import Spreader
 from carp_detour.liveness.claims import Claims
 from carp_detour.liveness.snapshot import HostState, HostStatus
-from unit.detour.fake_node import Node, alive
+from unit.detour.fake_node import Node, alive, search
 
 TCP, UDP, SCTP = 6, 17, 132
 VIP, VIP6 = "10.0.0.100", "fd00::100"
@@ -219,7 +219,7 @@ def test_a_node_leaves_out_an_own_pod_that_kube_proxy_lacks(master, monkeypatch,
 
 def test_an_interrupted_search_neither_drops_an_own_pod_nor_brings_it_back(master, monkeypatch):
     def pods_after(*, finds, is_complete):
-        monkeypatch.setattr(ProxyReader, "poll", lambda _, pods, _now: Search(pods, pods & finds, is_complete))
+        monkeypatch.setattr(ProxyReader, "poll", lambda _, pods, _now: search(pods, finds, is_complete))
         return settled(master, frontend())
 
     pod = {packed("10.244.0.1")}
