@@ -5,10 +5,6 @@ the status whenever it differs from the stored one, and retry until that works. 
 cut off cannot say so. Therefore each report announces when the next one is due, and an unchanged
 status is written again as a heartbeat. ``heartbeat.py`` decides how often.
 
-One kind of change may wait for that heartbeat in a large cluster: a backup hears another master.
-The old and the new master report a move themselves, and the same news from every backup would cost
-the API server a write for each node.
-
 One JSON patch replaces the whole status. So stale fields disappear, and there is no conflict with
 the operator, which writes the spec. A ``test`` operation on the UID keeps a report from reaching a
 recreated object of the same name. A merge patch would keep the fields that we omit, and server-side
@@ -24,13 +20,12 @@ from carp_agent import __version__
 from carp_agent.carpnode import PATH, CarpNode
 from carp_agent.errors import ApiError
 from carp_agent.gateways import Gateways
-from carp_agent.heartbeat import SMALL_CLUSTER_NODES, Heartbeat
+from carp_agent.heartbeat import Heartbeat
 from carp_agent.kube.kubeapi import Connection
 from carp_agent.report import StatusInput, build_untrusted, reported_faults, unreadable_status
 from carp_agent.rollout import RetryTimer, Rollout
 from carp_agent.view_file import ViewStatus
 from carp_common.status.detour import DetourFields
-from carp_common.status.fields import PARSE_ERRORS
 from carp_common.status.sidecar import ConfigStatus, SidecarStatus, WarningStatus
 
 _RETRY_S = (0.2, 30.0)
@@ -281,37 +276,11 @@ class Reporter:
     @property
     def due(self) -> float:
         """The time of the next retry or heartbeat. It is in the past if a report is due."""
-        if self.settled or self._may_postpone():
-            return max(self._heartbeat_at, self._retry.due)
-        return self._retry.due
-
-    def _may_postpone(self) -> bool:
-        """Return whether the stored status is good enough until the next heartbeat.
-
-        The operator believes a master whose Node is not ready for as long as a backup says that it
-        hears that master. So after a death, all backups have to report. They do if their detours
-        watch every node, because a silent node then changes their status too.
-        """
-        sees_deaths = self.detour.get("probing") and not self.detour.get("unknownHosts")
-        if self.node_count <= SMALL_CLUSTER_NODES or not sees_deaths or self._written is None:
-            return False
-        try:
-            return _without_heard_masters(self._latest) == _without_heard_masters(self._written)
-        except PARSE_ERRORS:  # Anyone may have edited the stored status.
-            return False
+        return max(self._heartbeat_at, self._retry.due) if self.settled else self._retry.due
 
 
 def _without_heartbeat(status: Mapping[str, Any]) -> dict[str, Any]:
     return {key: value for key, value in status.items() if key != "heartbeat"}
-
-
-def _without_heard_masters(status: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a status that says whether each backup hears a master, but not which one."""
-    groups = [
-        group | {"master": "master" in group} if group["state"] == "Backup" else group
-        for group in status["groups"]
-    ]
-    return {**status, "groups": groups}
 
 
 def _unresponsive_hosts(detour: DetourFields) -> dict[str, str]:

@@ -108,8 +108,7 @@ GROUP_REPORT = Record(
         keep_empty=True,
     ),
     master=Record(
-        "The current master, as this member sees it. In a cluster of more than ten nodes, a "
-        "backup may report another master only with its next heartbeat.",
+        "The current master, as this member sees it.",
         source=Text("The source address of the master's adverts.", longest=64, keep_empty=True),
         local=Flag("Whether this node is the master.", keep_empty=True),
     ),

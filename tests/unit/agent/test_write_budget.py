@@ -17,7 +17,6 @@ BUDGET_BYTES = 2_000_000
 EPOCH = 1_790_000_000
 """The time of day at which the agents start."""
 PROBING = {"active": True, "probing": True}
-NEW_MASTER = {"source": "172.27.27.9", "local": False}
 
 
 class Agent:
@@ -84,49 +83,3 @@ def test_with_ten_nodes_and_twenty_groups_a_cut_off_agent_is_named_within_a_minu
     stored = read_carp_node({"metadata": {"name": "a"}, "status": agent.first_status})
     assert not stored.is_overdue(EPOCH + 40)
     assert stored.is_overdue(EPOCH + 41)
-
-
-def hear(agent, **fields):
-    """Change the state of the group, and return what the agent writes for that at once."""
-    agent.reporter.receive_untrusted(status_document(group_status("g0", **fields)))
-    return agent.write(1.0)
-
-
-def test_a_backup_in_a_large_cluster_reports_a_move_with_its_next_heartbeat():
-    agent = Agent(nodes=100, size_bytes=93_000)
-    assert hear(agent, master=NEW_MASTER) is None
-    _, status = next(agent.heartbeats(400))
-    assert status["groups"][0]["master"] == NEW_MASTER
-
-
-@pytest.mark.parametrize(
-    "nodes, detour",
-    [(10, PROBING), (0, PROBING), (100, {}), (100, PROBING | {"unknownHosts": ["b"]})],
-    ids=["a small cluster", "an unknown size", "no detour", "a master that may die unnoticed"],
-)
-def test_other_backups_report_a_move_at_once(nodes, detour):
-    agent = Agent(nodes=nodes, size_bytes=93_000, detour=detour)
-    assert hear(agent, master=NEW_MASTER)["groups"][0]["master"] == NEW_MASTER
-
-
-@pytest.mark.parametrize(
-    "fields",
-    [{"master": None}, {"state": "MASTER"}, {"master": NEW_MASTER, "interface_state": "down"}],
-    ids=["no master", "a takeover", "a further change"],
-)
-def test_no_other_change_waits_for_a_heartbeat(fields):
-    assert hear(Agent(nodes=100, size_bytes=93_000), **fields)
-
-
-def test_after_a_death_no_backup_keeps_vouching_for_the_dead_master():
-    agent = Agent(nodes=100, size_bytes=93_000)
-    hear(agent, master=NEW_MASTER)
-    agent.reporter.receive_detour(PROBING | {"avoidedHosts": [{"name": "b", "state": "Dead", "since": "x"}]})
-    assert agent.write(2.0)["groups"][0]["master"] == NEW_MASTER
-
-
-@pytest.mark.parametrize("groups", [None, 7, [7], [{}]])
-def test_a_damaged_status_is_replaced_at_once(groups):
-    agent = Agent(nodes=100, size_bytes=93_000)
-    agent.reporter.found(CarpNode("a", "uid", 1, {}, agent.first_status | {"groups": groups}))
-    assert agent.write(1.0)

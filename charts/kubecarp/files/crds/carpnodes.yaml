@@ -1058,8 +1058,7 @@ spec:
                             description: Whether the address is configured in the kernel.
                     master:
                       type: object
-                      description: The current master, as this member sees it. In a cluster of more than ten nodes, a backup
-                        may report another master only with its next heartbeat.
+                      description: The current master, as this member sees it.
                       properties:
                         source:
                           type: string
