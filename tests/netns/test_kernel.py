@@ -14,7 +14,7 @@ from functools import partial
 
 import pytest
 
-from carp_sidecar.kernel import address_plan, macvlan, netlink, requests
+from carp_sidecar.kernel import leftovers, macvlan, netlink, own_addresses, requests
 from carp_sidecar.kernel.arp_sysctls import ArpSysctls
 from carp_sidecar.kernel.links import ChangeKind
 from carp_sidecar.kernel.netlink import _Channel
@@ -151,8 +151,8 @@ def test_addresses_are_marked_and_never_chosen_as_a_source(lab: Lab) -> None:
             item = hands.netlink.snapshot.address(plan.device, address, prefix)
             assert item is not None
             assert (item.ours, item.usable) == (True, False)
-        assert address_plan.advert_source(hands.netlink.snapshot, plan.device, 4) == "10.77.0.1"
-        link_local = address_plan.advert_source(hands.netlink.snapshot, plan.device, 6)
+        assert own_addresses.advert_source(hands.netlink.snapshot, plan.device, 4) == "10.77.0.1"
+        link_local = own_addresses.advert_source(hands.netlink.snapshot, plan.device, 6)
         assert str(link_local).startswith("fe80::")
         assert await hands.do(*plan.drop) == [0, 0]
         assert await hands.do(*plan.drop) == [0, 0], "removing what is gone is no failure"
@@ -191,8 +191,8 @@ def test_what_a_dead_predecessor_left_is_adopted_or_removed(lab: Lab) -> None:
         for plan in plans:
             await hands.do(*plan.take)
         await until(lambda: all(hands.held(plan) for plan in plans))
-        found = address_plan.find_leftovers(hands.netlink.snapshot, STATE_DIR, [(group(1), hands.parent)])
-        assert address_plan.find_leftovers(hands.netlink.snapshot, "/somewhere/else", []).unused == ()
+        found = leftovers.find_leftovers(hands.netlink.snapshot, STATE_DIR, [(group(1), hands.parent)])
+        assert leftovers.find_leftovers(hands.netlink.snapshot, "/somewhere/else", []).unused == ()
         assert not any(await hands.do(*found.addresses))
         assert not any([await hands.run(partial(macvlan.remove, index)) for index in found.unused])
         assert not any([await hands.run(partial(macvlan.set_down, index)) for index in found.up])

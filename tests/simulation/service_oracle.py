@@ -24,7 +24,7 @@ from carp_protocol.settings.config import (
     TcpSocket,
 )
 from carp_sidecar.group.desired import HostSnapshot, desired_state
-from carp_sidecar.kernel.address_plan import NoInterface
+from carp_sidecar.kernel.interface_choice import NoInterface
 from carp_sidecar.kernel.links import Address, Link, Links
 from simulation.bsd_members import BsdHost, FreeBsd
 from simulation.members import PASSWORD, address_of, make_config

@@ -29,7 +29,9 @@ DECIDING_CODE = (
     ),
     *map(str, sorted(Path("sidecar/carp_sidecar/daemon").glob("*_wait.py"))),
     "sidecar/carp_sidecar/fencing/fence.py",
-    "sidecar/carp_sidecar/kernel/address_plan.py",
+    *_within(
+        "sidecar/carp_sidecar/kernel", "address_plan interface_choice leftovers own_addresses"
+    ),
     # Who may read the client list, and when it ends a hold
     *_within("sidecar/carp_sidecar/clients", "connection new_master noise roll_call"),
     "sidecar/carp_sidecar/clients/group.py:configure,close,subscribed,from_backup,_from_backup",

@@ -11,13 +11,13 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_add
 from carp_protocol.errors import Problem
 from carp_protocol.settings.config import GroupConfig, LinkUp, Ping
 from carp_sidecar.group.desired import HostSnapshot, receives_adverts
-from carp_sidecar.kernel.address_plan import (
+from carp_sidecar.kernel.interface_choice import (
     NoInterface,
     choose_advert_interface,
     choose_interface,
-    own_subnets,
 )
 from carp_sidecar.kernel.links import Links
+from carp_sidecar.kernel.own_addresses import own_subnets
 
 _POINT_TO_POINT_PREFIX = 31
 """The shortest IPv4 prefix length at which a subnet has no broadcast address."""

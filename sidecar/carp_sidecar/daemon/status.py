@@ -35,9 +35,10 @@ from carp_sidecar.console.side_effects import side_effects
 from carp_sidecar.group.runner import GroupRunner
 from carp_sidecar.group.statistics import Sighting
 from carp_sidecar.host.interface import Interface
-from carp_sidecar.kernel.address_plan import held_addresses, own_subnets
+from carp_sidecar.kernel.address_plan import held_addresses
 from carp_sidecar.kernel.links import Link, Links
 from carp_sidecar.kernel.macvlan import DEVICE_PREFIX
+from carp_sidecar.kernel.own_addresses import own_subnets
 from carp_sidecar.runtime.logs import iso_time
 
 _RIVAL_INTERVALS = 4

@@ -9,7 +9,8 @@ from carp_protocol.settings.config import GroupConfig
 from carp_sidecar.group.device import apply_settings
 from carp_sidecar.group.runner import GroupRunner
 from carp_sidecar.host.host_services import HostServices
-from carp_sidecar.kernel.address_plan import choose_interface, find_leftovers, parked_removals
+from carp_sidecar.kernel.interface_choice import choose_interface
+from carp_sidecar.kernel.leftovers import find_leftovers, parked_removals
 from carp_sidecar.kernel.links import Link
 from carp_sidecar.kernel.macvlan import remove, set_down
 

@@ -24,8 +24,8 @@ from typing import NamedTuple
 from carp_protocol.fitness import Fitness
 from carp_protocol.settings.config import GroupConfig, MacAddress, PeerMode
 from carp_sidecar.group.subnet import Subnet, lost_subnet, own_networks, usual_subnets
-from carp_sidecar.kernel import address_plan
-from carp_sidecar.kernel.address_plan import NoInterface
+from carp_sidecar.kernel import address_plan, interface_choice, own_addresses
+from carp_sidecar.kernel.interface_choice import NoInterface
 from carp_sidecar.kernel.links import Link, Links
 from carp_sidecar.kernel.macvlan import DEVICE_PREFIX, is_ours
 from carp_sidecar.kernel.route_requests import NO_ROUTES, RoutePlan
@@ -166,7 +166,7 @@ def desired_state(
     link = _choose_interface(config, links, former)
     if isinstance(link, NoInterface):
         return link
-    advert_link = address_plan.choose_advert_interface(
+    advert_link = interface_choice.choose_advert_interface(
         links, config, link, former.advert_link if former else None
     )
     if isinstance(advert_link, NoInterface):
@@ -213,7 +213,7 @@ def _desired_on(
     # Linux answers ARP on every interface for every address of the host. Only the device that has
     # the virtual IPs should answer for them.
     neighbors = _possible_neighbors(config, links)
-    silent = [*address_plan.others_in_subnet(links, neighbors, config, link.index)]
+    silent = [*own_addresses.others_in_subnet(links, neighbors, config, link.index)]
     if link.is_switch_port:
         message = (
             f"{link.name} is a port of Open vSwitch, which takes all its packets: "
@@ -247,12 +247,12 @@ def _desired_on(
     return DesiredState(
         link=link,
         advert_link=advert_link,
-        network=address_plan.subnet_of(links, link, config) or former_network,
+        network=own_addresses.subnet_of(links, link, config) or former_network,
         device=device,
         routes=routes,
         silent=tuple(silent),
         sources=tuple(
-            address_plan.advert_source(links, advert_link.index, family, virtual)
+            own_addresses.advert_source(links, advert_link.index, family, virtual)
             for family in families
         ),
         needs_route=needs_route,
@@ -384,7 +384,7 @@ def _loopback_addresses(links: Links) -> Iterator[IPv4Address | IPv6Address]:
 def _ipv4_networks(links: Links, link: Link) -> list[IPv4Network]:
     return [
         subnet.network
-        for subnet in address_plan.own_subnets(links, link)
+        for subnet in own_addresses.own_subnets(links, link)
         if isinstance(subnet.network, IPv4Network)
     ]
 
@@ -406,7 +406,7 @@ def _spares(
     Of several interfaces in one subnet, a fresh start chooses the one with the lowest index. A
     running group may move to an interface with a lower index, but not to one with a higher index.
     """
-    if address_plan.subnet_of(links, link, config):
+    if own_addresses.subnet_of(links, link, config):
         return frozenset(
             other.index
             for other in links.links_with_subnet_of(config.addresses[:1])
@@ -477,7 +477,7 @@ def _own_address(config: GroupConfig, links: Links, link: Link) -> IPv4Address |
     comes after the host's first address. IPv6 has no such order, so an IPv6 address is taken as
     added only if the group configures it with its prefix.
     """
-    subnets = [*address_plan.own_subnets(links, link)]
+    subnets = [*own_addresses.own_subnets(links, link)]
     others = [subnet for subnet in subnets if subnet.ip not in config.addresses]
     routable_others = [other for other in others if not other.is_link_local]
     for position, subnet in enumerate(subnets):
@@ -502,12 +502,12 @@ def _choose_interface(
     """Keep the current interface of a running group if possible, and otherwise choose anew."""
     current = links.get(former.link.index) if former else None
     if former and current:
-        should_switch = address_plan.should_switch_interface(
+        should_switch = interface_choice.should_switch_interface(
             links, current, config, former.network, former.spares
         )
         if not should_switch:
-            return address_plan.choose_interface(links, config, current)
-    return address_plan.choose_interface(links, config)
+            return interface_choice.choose_interface(links, config, current)
+    return interface_choice.choose_interface(links, config)
 
 
 def _possible_neighbors(config: GroupConfig, links: Links) -> list[Link]:
@@ -541,7 +541,7 @@ def _interface_name_warnings(
                 f"and the group uses {used.name} only until a restart; name that in `{field}`"
             )
     selects_by_subnet = not (config.interface or config.interface_pattern)
-    if selects_by_subnet and not address_plan.subnet_of(links, link, config):
+    if selects_by_subnet and not own_addresses.subnet_of(links, link, config):
         lost = f"{link.name} has no address in the subnet of {config.addresses[0]} any more"
         yield (
             f"{lost}, so the group uses it only until a restart; add one, "
@@ -657,7 +657,7 @@ def _settings_against_virtual_mac(
     harmful: dict[str, tuple[int, ...]] = {
         "all/arp_ignore": (_ARP_IGNORE_OTHER_SUBNETS, _ARP_IGNORE_ALL)
     }
-    if not (config.subnets or config.network) or address_plan.subnet_of(host.links, link, config):
+    if not (config.subnets or config.network) or own_addresses.subnet_of(host.links, link, config):
         harmful["all/arp_filter"] = (1,)
     return _harmful_arp_settings(config, host, link, harmful)
 

@@ -24,8 +24,8 @@ from typing import NamedTuple, Self
 from carp_protocol.settings.config import GroupConfig, MacAddress
 from carp_sidecar.host.interface import Interface
 from carp_sidecar.host.vhid_users import LISTEN_S, VhidUser, VhidUsers
-from carp_sidecar.kernel.address_plan import advert_source
 from carp_sidecar.kernel.links import Link, Links
+from carp_sidecar.kernel.own_addresses import advert_source
 from carp_sidecar.virtual_mac.mac_test import NO_OTHER_MEMBER
 
 UNVERIFIED = (

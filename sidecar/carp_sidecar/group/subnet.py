@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
 
 from carp_protocol.settings.config import GroupConfig
-from carp_sidecar.kernel.address_plan import own_subnets
 from carp_sidecar.kernel.links import Link, Links
+from carp_sidecar.kernel.own_addresses import own_subnets
 
 Subnet = IPv4Network | IPv6Network
 

@@ -40,9 +40,9 @@ from carp_common.logs import log_event
 from carp_protocol.settings.config import GroupConfig, MacAddress
 from carp_sidecar.host.state_file import State, StateStore
 from carp_sidecar.kernel import macvlan
-from carp_sidecar.kernel.address_plan import advert_source
 from carp_sidecar.kernel.links import Address, Link, Links
 from carp_sidecar.kernel.netlink import Netlink, Task
+from carp_sidecar.kernel.own_addresses import advert_source
 from carp_sidecar.kernel.requests import encode_tentative_add, encode_tentative_del
 from carp_sidecar.kernel.sysctls import Sysctls
 

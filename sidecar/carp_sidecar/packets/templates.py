@@ -13,8 +13,9 @@ from carp_common.frames import (
     unsolicited_neighbor_advert,
 )
 from carp_protocol.settings.config import GroupConfig, Mode
-from carp_sidecar.kernel.address_plan import AddressPlan, advert_source
+from carp_sidecar.kernel.address_plan import AddressPlan
 from carp_sidecar.kernel.links import Link, Links
+from carp_sidecar.kernel.own_addresses import advert_source
 from carp_sidecar.kernel.sysctls import read_sysctl
 
 _UNSPECIFIED = {4: "0.0.0.0", 6: "::"}

@@ -10,7 +10,7 @@ import pytest
 from carp_protocol.settings.config import Fence, PeerMode, Peers
 from carp_protocol.settings.routes import parse_route
 from carp_sidecar.daemon.status import interfaces
-from carp_sidecar.kernel import address_plan, requests
+from carp_sidecar.kernel import address_plan, interface_choice, leftovers, own_addresses, requests
 from carp_sidecar.kernel.links import Address, Change, ChangeKind, Link, Links
 from carp_sidecar.kernel.macvlan import ArpSettings, DeviceAlias, device_name, owner
 from unit.sidecar.kernel.snapshots import ETH0, MARK, STATE_DIR, address, group, link, macvlan, snapshot
@@ -87,15 +87,15 @@ def test_the_longest_subnet_chooses_the_interface() -> None:
     links = snapshot(
         ETH0, eth1, address("10.0.0.1/8", 2), address("10.0.0.2/24", 3), address("10.0.0.9/32", 2, ours=True)
     )
-    assert address_plan.choose_interface(links, group(interface=None)) == eth1
-    assert address_plan.choose_interface(links, group("10.1.0.9", interface=None)) == ETH0
-    assert address_plan.choose_interface(links, group(interface="eth0")) == ETH0
+    assert interface_choice.choose_interface(links, group(interface=None)) == eth1
+    assert interface_choice.choose_interface(links, group("10.1.0.9", interface=None)) == ETH0
+    assert interface_choice.choose_interface(links, group(interface="eth0")) == ETH0
 
 
 def test_of_two_nics_in_one_subnet_the_group_runs_on_the_one_with_a_carrier() -> None:
     eth1 = link(3, "eth1")
     links = snapshot(replace(ETH0, running=False), eth1, address("10.0.0.1/24", 2), address("10.0.0.2/24", 3))
-    assert address_plan.choose_interface(links, group(interface=None)) == eth1
+    assert interface_choice.choose_interface(links, group(interface=None)) == eth1
 
 
 def test_a_pattern_chooses_by_subnet_and_then_by_name() -> None:
@@ -103,14 +103,14 @@ def test_a_pattern_chooses_by_subnet_and_then_by_name() -> None:
     links = snapshot(
         ETH0, ens2, ens1, eno1, address("10.0.0.1/24", 2), address("10.0.0.2/16", 3), address("10.0.0.3/8", 5)
     )
-    assert address_plan.choose_interface(links, group(pattern="^en")) == ens2, (
+    assert interface_choice.choose_interface(links, group(pattern="^en")) == ens2, (
         "eth0 has the longer subnet, and another name"
     )
-    assert address_plan.choose_interface(links, group(pattern="o1$")) == eno1
-    assert address_plan.choose_interface(links, group("192.0.2.1", pattern="^en")) == eno1
-    assert address_plan.choose_interface(links, group("192.0.2.1", pattern="s")) == ens1
-    missing = address_plan.choose_interface(links, group(pattern="^vmx"))
-    assert isinstance(missing, address_plan.NoInterface)
+    assert interface_choice.choose_interface(links, group(pattern="o1$")) == eno1
+    assert interface_choice.choose_interface(links, group("192.0.2.1", pattern="^en")) == eno1
+    assert interface_choice.choose_interface(links, group("192.0.2.1", pattern="s")) == ens1
+    missing = interface_choice.choose_interface(links, group(pattern="^vmx"))
+    assert isinstance(missing, interface_choice.NoInterface)
     assert "^vmx matches" in missing.reason
 
 
@@ -120,7 +120,7 @@ def test_a_pattern_never_selects_a_virtual_mac_or_the_loopback() -> None:
         link(6, "carp9-2", mac="00:00:5e:00:01:09", kind="macvlan", parent=2),
     )
     links = snapshot(loopback, macvlan(), young, ETH0)
-    assert address_plan.choose_interface(links, group(pattern=".")) == ETH0
+    assert interface_choice.choose_interface(links, group(pattern=".")) == ETH0
 
 
 def test_the_interfaces_of_the_status_are_those_with_a_subnet_and_then_the_other_nics() -> None:
@@ -152,11 +152,11 @@ def test_the_interfaces_of_the_status_are_those_with_a_subnet_and_then_the_other
 
 def test_the_error_names_a_missing_interface() -> None:
     links = snapshot(ETH0, address("10.0.0.9/24", 2, ours=True), address("10.0.0.9/32", 2))
-    found = address_plan.choose_interface(links, group(interface=None))
-    assert isinstance(found, address_plan.NoInterface)
+    found = interface_choice.choose_interface(links, group(interface=None))
+    assert isinstance(found, interface_choice.NoInterface)
     assert "10.0.0.9" in found.reason
-    found = address_plan.choose_interface(links, group(interface="vmx0"))
-    assert isinstance(found, address_plan.NoInterface)
+    found = interface_choice.choose_interface(links, group(interface="vmx0"))
+    assert isinstance(found, interface_choice.NoInterface)
     assert "vmx0 does not exist" in found.reason
 
 
@@ -173,12 +173,12 @@ def test_an_unusable_interface_is_refused_with_advice() -> None:
         "ib0": "not an Ethernet",
     }
     for name, message in messages.items():
-        found = address_plan.choose_interface(links, group(interface=name))
-        assert isinstance(found, address_plan.NoInterface)
+        found = interface_choice.choose_interface(links, group(interface=name))
+        assert isinstance(found, interface_choice.NoInterface)
         assert message in found.reason
-    assert address_plan.choose_interface(links, group(pattern="0$")) == ETH0, "a tunnel is the last choice"
+    assert interface_choice.choose_interface(links, group(pattern="0$")) == ETH0, "a tunnel is the last choice"
     adverts = replace(group(), advert_interface="a-wg0", peers=Peers(mode=PeerMode.UNICAST, addresses=("10.0.0.2",)))
-    assert address_plan.choose_advert_interface(links, adverts, ETH0) == tunnel
+    assert interface_choice.choose_advert_interface(links, adverts, ETH0) == tunnel
 
 
 @pytest.mark.parametrize(
@@ -194,7 +194,7 @@ def test_an_unusable_interface_is_refused_with_advice() -> None:
     ],
 )
 def test_the_source_of_adverts_is_the_hosts_own(addresses: list[Address], family: int, expected: str | None) -> None:
-    assert address_plan.advert_source(snapshot(ETH0, *addresses), 2, family, vips={"10.0.0.50"}) == expected
+    assert own_addresses.advert_source(snapshot(ETH0, *addresses), 2, family, vips={"10.0.0.50"}) == expected
 
 
 def test_the_cleanup_keeps_reusable_devices_and_removes_the_rest() -> None:
@@ -210,7 +210,7 @@ def test_the_cleanup_keeps_reusable_devices_and_removes_the_rest() -> None:
         address("10.0.0.99/32", 2, ours=True),
     )
     physical = group("10.0.0.88", name="physical", virtual_mac=False)
-    found = address_plan.find_leftovers(links, STATE_DIR, [(group(), ETH0), (physical, ETH0)])
+    found = leftovers.find_leftovers(links, STATE_DIR, [(group(), ETH0), (physical, ETH0)])
     assert found.addresses == (
         requests.encode_address_del(5, ip_address("10.0.0.9")),
         requests.encode_address_del(2, ip_address("10.0.0.88")),
@@ -302,7 +302,7 @@ def test_other_nics_that_may_be_on_the_same_segment_do_not_answer_arp() -> None:
         for index in (3, 4, 5)
     )
     links = snapshot(ETH0, same, bare, replace(pod, kind="veth"), address("10.0.0.1/24"), address("10.0.0.2/24", 3))
-    assert [link.index for link in address_plan.others_in_subnet(links, links, group(), 2)] == [3, 4]
+    assert [link.index for link in own_addresses.others_in_subnet(links, links, group(), 2)] == [3, 4]
 
 
 def test_a_group_follows_the_subnet_on_which_it_was_placed_and_no_other() -> None:
@@ -313,17 +313,21 @@ def test_a_group_follows_the_subnet_on_which_it_was_placed_and_no_other() -> Non
     eth1 = Link(index=3, name="eth1", mac="02:00:00:00:00:03", up=True, running=True)
     narrow = address("10.0.0.1/24")
     for one, other in ((group(interface=None), "10.0.0.2/8"), (group(pattern="^eth"), "192.168.5.2/24")):
-        network = address_plan.subnet_of(snapshot(ETH0, eth1, narrow), ETH0, one)
-        assert not address_plan.should_switch_interface(
+        network = own_addresses.subnet_of(snapshot(ETH0, eth1, narrow), ETH0, one)
+        assert not interface_choice.should_switch_interface(
             snapshot(ETH0, eth1, narrow, address(other, 3)), ETH0, one, network
         )
-        assert not address_plan.should_switch_interface(snapshot(ETH0, eth1, address(other, 3)), ETH0, one, network)
-        assert address_plan.should_switch_interface(snapshot(ETH0, eth1, address("10.0.0.1/24", 3)), ETH0, one, network)
-        assert address_plan.should_switch_interface(snapshot(ETH0, eth1, address("10.0.0.1/24", 3)), ETH0, one, None)
+        assert not interface_choice.should_switch_interface(snapshot(ETH0, eth1, address(other, 3)), ETH0, one, network)
+        assert interface_choice.should_switch_interface(
+            snapshot(ETH0, eth1, address("10.0.0.1/24", 3)), ETH0, one, network
+        )
+        assert interface_choice.should_switch_interface(
+            snapshot(ETH0, eth1, address("10.0.0.1/24", 3)), ETH0, one, None
+        )
 
 
 def test_the_interface_of_a_device_is_the_one_in_its_name() -> None:
     """On a macvlan, the kernel reports the device below it as the parent. The ARP settings belong to the macvlan."""
     on_a_macvlan = replace(macvlan("carp7-9"), parent=2)
-    found = address_plan.find_leftovers(snapshot(ETH0, on_a_macvlan), STATE_DIR, [])
+    found = leftovers.find_leftovers(snapshot(ETH0, on_a_macvlan), STATE_DIR, [])
     assert list(found.parents) == [9]

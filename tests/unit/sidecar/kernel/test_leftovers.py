@@ -7,7 +7,7 @@ import pytest
 
 from carp_protocol.settings.config import HostPorts, Network, NodePorts
 from carp_protocol.settings.routes import Route
-from carp_sidecar.kernel import address_plan
+from carp_sidecar.kernel import address_plan, interface_choice, leftovers
 from carp_sidecar.kernel.requests import FENCED_LIFETIME_S, encode_address_add, encode_address_del
 from unit.sidecar.kernel.snapshots import ETH0, MARK, STATE_DIR, address, group, link, macvlan, snapshot
 
@@ -29,13 +29,13 @@ def test_parked_addresses_are_found_with_their_routes_on_the_device_that_has_the
     items = address(f"{V4}/32", index, ours=True), address("10.0.0.8/32", index, ours=True), address(f"{V6}/128", index)
     links = snapshot(ETH0, macvlan(up=True), *items)
     routes = address_plan.routes_of(config, index, ETH0, links).drop
-    assert address_plan.parked_removals(links, STATE_DIR, config, ETH0) == (*routes, removal(index, V4))
-    assert address_plan.parked_removals(snapshot(ETH0, macvlan()), STATE_DIR, config, ETH0) == ()
+    assert leftovers.parked_removals(links, STATE_DIR, config, ETH0) == (*routes, removal(index, V4))
+    assert leftovers.parked_removals(snapshot(ETH0, macvlan()), STATE_DIR, config, ETH0) == ()
 
 
 def test_a_group_without_a_virtual_mac_does_not_pick_up_the_addresses_of_a_macvlan():
     links = snapshot(ETH0, macvlan(up=True), address(f"{V4}/32", 5, ours=True))
-    assert address_plan.parked_removals(links, STATE_DIR, group(virtual_mac=False), ETH0) == ()
+    assert leftovers.parked_removals(links, STATE_DIR, group(virtual_mac=False), ETH0) == ()
 
 
 @pytest.mark.parametrize("index", [2, 5])
@@ -43,7 +43,7 @@ def test_parked_addresses_stay_and_keep_their_device_up(index):
     links = snapshot(
         ETH0, macvlan(up=True), address(f"{V4}/32", index, ours=True), address(f"{V6}/128", index, ours=True)
     )
-    found = address_plan.find_leftovers(links, STATE_DIR, [(group(), ETH0)], parked={removal(index, V4)})
+    found = leftovers.find_leftovers(links, STATE_DIR, [(group(), ETH0)], parked={removal(index, V4)})
     assert (found.addresses, found.up, found.kept) == (
         (removal(index, V6),),
         () if index == 5 else (5,),
@@ -55,7 +55,7 @@ def test_parked_addresses_stay_and_keep_their_device_up(index):
 def test_on_a_nic_only_configured_and_fenced_addresses_are_removed():
     ours = [address(f"10.0.0.{number}/32", ours=True) for number in (7, 8, 9)]
     links = snapshot(macvlan("carp8-2", 1, vhid=8), ETH0, address("10.0.0.1/24"), *ours, address(f"{V6}/128"))
-    found = address_plan.find_leftovers(links, STATE_DIR, [(group(), ETH0)], "10.0.0.8".__eq__)
+    found = leftovers.find_leftovers(links, STATE_DIR, [(group(), ETH0)], "10.0.0.8".__eq__)
     assert found.addresses == (removal(2, "10.0.0.8"), removal(2, V4))
     assert [note.partition(",")[0] for note in found.notes] == [
         "carp8-2: removed",
@@ -67,7 +67,7 @@ def test_on_a_nic_only_configured_and_fenced_addresses_are_removed():
 
 def test_routes_are_removed_from_both_devices_because_the_mac_may_have_been_another():
     config = replace(group(), **ROUTED)
-    found = address_plan.find_leftovers(snapshot(ETH0, macvlan()), STATE_DIR, [(config, ETH0)])
+    found = leftovers.find_leftovers(snapshot(ETH0, macvlan()), STATE_DIR, [(config, ETH0)])
     on_nic = plan(replace(group(virtual_mac=False), **ROUTED)).routes.drop
     assert found.addresses == (*on_nic, *plan(config, macvlan()).routes.drop)
     assert len(set(found.addresses)) == 2
@@ -117,5 +117,5 @@ def test_the_fence_learns_which_ports_to_close_and_whether_the_host_may_be_a_gat
 )
 def test_a_reload_moves_a_group_only_if_it_selects_another_interface(changed, moves):
     links = snapshot(ETH0, address("10.0.0.1/24"), link(3, "eth1"), address("10.0.1.1/24", 3))
-    assert address_plan.config_changes_interface(links, ETH0, group(), changed) is moves
-    assert address_plan.config_changes_interface(links, None, group(), changed) is (changed != group())
+    assert interface_choice.config_changes_interface(links, ETH0, group(), changed) is moves
+    assert interface_choice.config_changes_interface(links, None, group(), changed) is (changed != group())
