@@ -1022,14 +1022,21 @@ OLD_MEMBERS = {
         ),
     },
     "carp_protocol.election.absence": {
+        "Absence.has_right": "carp_protocol.election.compat:OldAbsence.has_right",
+        "Absence.is_brief": "carp_protocol.election.compat:OldAbsence.is_brief",
+        "Absence.is_interrupted": "carp_protocol.election.compat:OldAbsence.is_interrupted",
         "Absence.is_recovering_too": "carp_protocol.election.compat:OldAbsence.is_recovering_too",
+        "Absence.is_unnoticed": "carp_protocol.election.compat:OldAbsence.is_unnoticed",
         "Absence.may_return": "carp_protocol.election.compat:OldAbsence.may_return",
         "Absence.note_bow_out": "carp_protocol.election.compat:OldAbsence.note_bow_out",
+        "Absence.would_preempt": "carp_protocol.election.compat:OldAbsence.would_preempt",
+        "Absence.would_return": "carp_protocol.election.compat:OldAbsence.would_return",
     },
     "carp_protocol.election.damping": {
         "Damping.delays_takeover": "carp_protocol.election.compat:OldDamping.delays_takeover",
     },
     "carp_protocol.election.member": {
+        "Member.note_return": "carp_protocol.election.compat:OldMember.note_return",
         "Member.provisional_until": "carp_protocol.election.compat:OldMember.provisional_until",
         "Member.reason_to_take_over": "carp_protocol.election.compat:OldMember.reason_to_take_over",
     },

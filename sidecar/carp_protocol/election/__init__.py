@@ -7,11 +7,12 @@ Only the engine changes the state. Each of its *parts* owns its fields and timer
     question                              part               its rules
     Is there a master?                    search.py
     Is the master dead, or worse?         follower.py        failure_detector.py
-    Why does a better backup wait?        decision.py        preemption.py, damping.py, settling.py
+    Why does a better backup wait?        decision.py        preemption.py, damping.py
     Which backup goes first?              schedule.py        turns.py, timing.py
     When does a master advertise?         advertiser.py      timing.py
     Which of two masters stays?           overlap.py         claim.py, tie.py, provisional.py
-    May a silent master return?           absence.py         hold.py
+    May an interrupted master return?     returns.py
+    For whom does a successor hold?       absence.py         hold.py
     Is the successor ready?               readiness.py       preparation.py
     Is this packet a replay?              verification.py
     Is there nothing to decide?           settled.py

@@ -1,4 +1,4 @@
-"""Adapters for the parts of the election of 0.5.0 and 0.6.0. Only old imports lead here.
+"""Adapters for the election of earlier releases. Only old imports lead here.
 
 ``carp_compat.old_imports`` adds the members of each ``Old`` class to its base class.
 """
@@ -12,6 +12,7 @@ from carp_protocol.election.advertiser import Advertiser
 from carp_protocol.election.damping import Damping
 from carp_protocol.election.member import Member
 from carp_protocol.election.preemption import Motive, PreemptionHoldOff, Suspension
+from carp_protocol.election.returns import FLAP_WINDOW_S, If
 from carp_protocol.election.rules import takeover_reason
 from carp_protocol.election.schedule import TakeoverSchedule
 from carp_protocol.fitness import is_fitter
@@ -28,7 +29,34 @@ class OldAbsence(Absence):
     def may_return(self, successor: Rank, now: float) -> bool:
         """Return whether this member takes the addresses back from the sender of an advert."""
         is_blocked = self._member.hold_off.blocking(Motive.RETURN, now)
-        return not is_blocked and self.would_return(successor, now)
+        return not is_blocked and self.own_return.would_return(successor, now)
+
+    @property
+    def is_interrupted(self) -> bool:
+        """Whether this member was master, and knows of no successor that has ended its hold."""
+        return self.own_return.is_interrupted
+
+    @property
+    def has_right(self) -> bool:
+        """Whether this member was master, and may still take the addresses back."""
+        return self.own_return.may_return
+
+    def is_brief(self, now: float) -> bool:
+        """Return whether this member may return, and was master at most ``reset_after`` ago."""
+        return self.own_return.is_brief(now)
+
+    def is_unnoticed(self, now: float) -> bool:
+        """Return whether this member has a hook, and its carrier back before any takeover."""
+        has_hook = self.own_return.is_interrupted and self._member.has_hook
+        return has_hook and self.own_return.is_true(If.UNNOTICED, now)
+
+    def would_preempt(self, now: float) -> bool:
+        """Return whether this member would replace any successor that it knows."""
+        return self.own_return.is_true(If.PREEMPTS, now)
+
+    def would_return(self, successor: Rank, now: float) -> bool:
+        """Return whether this member has a motive to take the addresses back from this master."""
+        return self.own_return.would_return(successor, now)
 
     def is_recovering_too(self, advert: Message, now: float) -> bool:
         """Return whether this backup has just recovered from an outage that hit its master too."""
@@ -58,6 +86,11 @@ class OldMember(Member):
     @provisional_until.setter
     def provisional_until(self, at: float) -> None:
         self.provisional.end(at)
+
+    def note_return(self, now: float) -> None:
+        """Record that a master has returned."""
+        self.returned_at.append(now)
+        self.hold_off.note_flapping(self.returned_at[0] + FLAP_WINDOW_S)
 
     def reason_to_take_over(self, master: Rank, now: float, *, preempt: bool) -> Reason | None:
         """Return why this backup takes over from a master of this rank, or None if it does not."""

@@ -19,9 +19,9 @@ read the whole ``Member``, but each field has few writers:
       uses_detector, unprobeable_sources       change of their inputs
     master                                   Follower
     signed_packet_at                         Engine and SettledState, for each signed packet
-    returned_at                              Absence, through note_return
+    returned_at                              MasterReturn
     claim, hold, hold_off, provisional,      their own methods, which any part may call; only
-      settling, codec, strict                  Engine passes settings from the caller into them
+      codec, strict                            Engine passes settings from the caller into them
     effects, packets                         any part appends, and only Engine removes
 
 A *query* changes nothing, even if it takes the time, so a request for the status cannot affect an
@@ -40,7 +40,7 @@ from carp_protocol.election.claim import ClaimTracker
 from carp_protocol.election.preemption import PreemptionHoldOff
 from carp_protocol.election.provisional import ProvisionalPeriod
 from carp_protocol.election.rules import Demotions, own_rank
-from carp_protocol.election.settling import CarrierSettling, SharedPreemption
+from carp_protocol.election.sync_group import SharedPreemption
 from carp_protocol.election.timing import timing_of
 from carp_protocol.fitness import Fitness, is_fitter
 from carp_protocol.packets.compatible import CompatibleCodec
@@ -56,7 +56,6 @@ _MAX_PENDING_EFFECTS = 1024
 input.
 """
 _FLAP_COUNT = 2
-_FLAP_WINDOW_S = 60.0
 _PEER_RECORD_MAX_AGE_S = 30.0
 """How long the last packet of a peer counts as a sign that the peer still exists.
 
@@ -87,7 +86,6 @@ class Member:
         """Whether the fitness is part of this member's rank."""
         self.is_synced_with_hook = False
         self.synced_preemption: SharedPreemption | None = None
-        self.settling = CarrierSettling()
         self.demotions.set(_CONFIGURED_DEMOTION_NAME, config.demotion)
         self.random_bits = random_bits
         self.strict: StrictCodec | None = None
@@ -156,13 +154,8 @@ class Member:
         return bool(self.strict) and self.is_fitness_ranked and not self.config.preemption.enabled
 
     def is_flapping(self, now: float) -> bool:
-        """Return whether masters have returned twice within a minute (``absence.py``)."""
+        """Return whether masters have returned twice within a minute (``returns.py``)."""
         return now < self.hold_off.flapping_until
-
-    def note_return(self, now: float) -> None:
-        """Record that a master has returned."""
-        self.returned_at.append(now)
-        self.hold_off.note_flapping(self.returned_at[0] + _FLAP_WINDOW_S)
 
     def patient_interval_s(self, interval_s: float, now: float) -> float:
         """Return the interval by which this backup measures the silence of a master."""
@@ -180,15 +173,6 @@ class Member:
         if self.config.sync_group and self.synced_preemption:
             return self.synced_preemption
         return SharedPreemption(self.config.preemption)
-
-    def review_carrier(self, now: float) -> None:
-        """Update the wait for a steady carrier, after a change of a link or of the rank."""
-        is_unreachable = self.demotions.ranked_fitness is Fitness.UNREACHABLE
-        is_lost = is_unreachable or self.reason is Reason.LINK_DOWN
-        blink_s = max(self.config.hold_s, self.timing.shortest_dead_time_s)
-        self.settling.observe(now, blink_s, is_lost=is_lost)
-        until = self.settling.preempts_from(self.shared_preemption) if self.has_hook else -math.inf
-        self.hold_off.await_carrier(until)
 
     @property
     def can_serve(self) -> bool:

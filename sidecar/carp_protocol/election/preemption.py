@@ -88,7 +88,7 @@ class Suspension(Enum):
     CHECKS = "checks"
     """It was interrupted, and does not know yet whether its health checks and routes are good."""
     CARRIER = "carrier"
-    """It has a hook, and its carrier has not been back for long enough (``settling.py``)."""
+    """It has a hook, and its carrier has not been back for long enough (``returns.py``)."""
 
 
 _BLOCKS = {

@@ -11,10 +11,10 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import partial
 
 from carp_protocol.effects import Reason, State
-from carp_protocol.election.settling import SharedPreemption
 from carp_protocol.election.sync_group import (
     SHARED_DEMOTION_NAME,
     UNABLE_DEMOTION,
+    SharedPreemption,
     SyncedGroupState,
     SyncGroup,
     shared_fitness,

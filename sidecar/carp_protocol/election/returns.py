@@ -1,0 +1,453 @@
+"""Decides whether a master that was interrupted gets its addresses back.
+
+Everything that bears on that question is in this file, and ``TRANSITIONS`` combines it. This part
+only decides. The engine and the follower report each ``Event``, and carry out the ``Step``.
+
+Theory of operation
+===================
+
+A Strict master is *interrupted* if a long pause or a lost carrier makes it step down. Its
+connections are still intact while its successor holds the resets (``hold.py``), and that hold is
+the only clock. There are three ways back.
+
+**It returns**, which means that it takes the addresses from a successor that still holds, and
+continues with its former claim. That costs the connections which the successor has accepted, so it
+has to be worth it. A master with a hook is barred, because the hook may have stopped its service.
+So is any master after two returns within a minute, when the group is *flapping*. It does not
+preempt then either. A master that is only paused or cut off would continue without asking, so the
+backups of a flapping group wait for it as carp(4) does, instead of standing in a third time.
+
+**It goes first** if no backup has taken over. A master with a hook can have its carrier back that
+early, and going first then starts the service once instead of twice. It does so only if it would
+preempt its successor at once anyway, or if a backup asks it to. Otherwise it sends the bow-out that
+the lost carrier has prevented, so that clients do not wait for the dead time. STRICT.md specifies
+that exchange.
+
+**It preempts** later, like any better backup (``decision.py``). Each takeover lets a hook start the
+service, so a member with a hook first waits for its carrier to settle:
+
+    the member has lost its carrier                   it preempts after the carrier is back
+    once, for a *blink* that connections survive      at once
+    once, for longer                                  4 s later, much like keepalived
+    again within 4 s, or during the minute below      60 s later
+
+A longer ``preemption.delay`` applies instead. The wait never keeps a member from replacing a master
+that is dead, leaves or is demoted. A member cannot know whether more losses will follow, so a bad
+cable pays for its first blink. Single blinks are far more common.
+
+The groups of a sync group decide alike. They share their hooks, their flapping and their
+unconfirmed checks, and use the strictest of their preemptions. Each of them sees the lost carriers
+of the others as its fitness ``UNREACHABLE``.
+
+For example, the carrier of a master with a hook and a preemption delay blinks. ``HOOK`` makes it
+``BARRED``. When the carrier is back, the delay rules out ``NO_DELAY``, so its step is ``BOW_OUT``.
+A backup takes over, and keeps the addresses until the delay is over.
+"""
+
+import math
+from collections.abc import Callable
+from enum import Enum, auto
+from typing import NamedTuple
+
+from carp_protocol.effects import Reason, ReportProblem
+from carp_protocol.election.member import Member
+from carp_protocol.election.rules import should_step_down
+from carp_protocol.fitness import Fitness
+from carp_protocol.rank import Claim, Rank
+
+CHECK_POLL_S = 0.02
+"""How long the step ``WAIT`` lasts."""
+_CHECK_WAIT_S = 0.2
+"""How long a former master waits for its health checks while a backup could serve instead."""
+_ASKED_CHECK_WAIT_S = 1.0
+"""How long it waits after a backup has asked it to go first."""
+_SETTLE_S = 4.0
+_FLAPPING_SETTLE_S = 60.0
+FLAP_WINDOW_S = 60.0
+_FLAPPING = (
+    "the master returns for the second time within a minute; for the rest of that minute there is "
+    "no third return, and a failover takes 3 s; check the cables and the load of its host"
+)
+
+
+class ReturnState(Enum):
+    """Whether this member is a master that was interrupted."""
+
+    UNINTERRUPTED = auto()
+    """It is an ordinary master or backup."""
+    MAY_RETURN = auto()
+    """It was interrupted, and may take the addresses from a successor that holds."""
+    BARRED = auto()
+    """It was interrupted, and gets the addresses back only if no backup has taken over."""
+
+
+class Event(Enum):
+    """What has happened to this member."""
+
+    INTERRUPTED = auto()
+    """It has to step down as master, for a pause or a lost carrier."""
+    CARRIER_BACK = auto()
+    """It enters the election again as a backup."""
+    SOLICITED = auto()
+    """Another member asks whether there is a master."""
+    NOBODY_THERE = auto()
+    """It has found no master, and its turn has come."""
+    SUCCESSOR_HOLDS = auto()
+    """It compares itself with a master whose last advert had the flag of the hold."""
+    HOLD_OVER = auto()
+    """It has received an advert without that flag."""
+    TOOK_BACK = auto()
+    """It becomes master by a return, or because there is no other."""
+    TOOK_OVER = auto()
+    """It becomes master for any other reason."""
+    LATE_BOW_OUT = auto()
+    """As a backup, it has received the bow-out of a master that had lost its carrier."""
+    DECLINED = auto()
+    """As a backup, it has received the bow-out of a master whose checks do not pass."""
+
+
+class If(Enum):
+    """A condition on this member. ``MasterReturn.is_true`` has the exact definitions."""
+
+    HOOK = auto()
+    """The group or its sync group has a hook."""
+    FLAPPING = auto()
+    """Masters have returned twice within a minute."""
+    BRIEF = auto()
+    """It was master at most ``reset_after`` ago."""
+    ADVERT_INTERFACE = auto()
+    """The adverts have an interface of their own."""
+    UNNOTICED = auto()
+    """Its carrier is back before the dead time has ended, and it knows no successor."""
+    PREEMPTS = auto()
+    """Preemption is on, it is fully able and has the best priority, and there is no flapping."""
+    NO_DELAY = auto()
+    """There is no ``preemption.delay``."""
+    STEADY = auto()
+    """Its carrier had settled before this loss."""
+    SYNCED_MASTER = auto()
+    """Its host is master of another group of the sync group, which this one must follow."""
+    ASKED = auto()
+    """Another member has asked for a master since the carrier came back."""
+    UNCONFIRMED = auto()
+    """Its health checks or routes have not been confirmed since the interruption."""
+    FIT = auto()
+    """It would serve at least some clients."""
+    NOT_READY = auto()
+    """It is ``UNCONFIRMED``, or it is not ``FIT``."""
+    HAS_TIME = auto()
+    """Its carrier has been back for less than 0.2 s, or for less than 1 s if it was asked."""
+    WINS = auto()
+    """With its former claim, it would win against the other master."""
+    AWAY_TOO = auto()
+    """It has had no carrier itself, and has heard no master since."""
+    MORE_DEMOTED = auto()
+    """It is more demoted than the other master, which is able to go first."""
+
+
+class Step(Enum):
+    """What this member does about an event."""
+
+    AS_USUAL = auto()
+    """Do what any member would."""
+    SEARCH = auto()
+    """Search for a master. If there is none, a former master goes first, before its turn."""
+    LISTEN = auto()
+    """Listen for a successor, for less long than a backup would."""
+    BOW_OUT = auto()
+    """Listen, and send a late bow-out. A backup may answer by asking this member to go first."""
+    DECLINE = auto()
+    """Listen, and send a bow-out that refuses to go first."""
+    WAIT = auto()
+    """Put the takeover off for a moment, because the checks may be about to pass."""
+    ASK = auto()
+    """Ask for a master, which tells a former one that this member is no better off."""
+    IGNORE = auto()
+    """Leave the former master its turn."""
+    RETURN = auto()
+    """Take the addresses back, unless a suspension blocks that (``preemption.py``)."""
+    CONTINUE = auto()
+    """Continue with the claim from before the interruption."""
+
+
+class Row(NamedTuple):
+    """A transition, which applies in any of its states if all its conditions are true."""
+
+    states: tuple[ReturnState, ...]
+    conditions: tuple[If, ...]
+    step: Step = Step.AS_USUAL
+    to: ReturnState | None = None
+    """The next state, or None if the state stays."""
+
+
+_ANY = tuple(ReturnState)
+_FORMER = (ReturnState.MAY_RETURN, ReturnState.BARRED)
+_MAY_RETURN = (ReturnState.MAY_RETURN,)
+
+TRANSITIONS: dict[Event, tuple[Row, ...]] = {
+    Event.INTERRUPTED: (
+        Row(_ANY, (If.HOOK,), to=ReturnState.BARRED),
+        Row(_ANY, (If.FLAPPING,), to=ReturnState.BARRED),
+        Row(_ANY, (), to=ReturnState.MAY_RETURN),
+    ),
+    Event.CARRIER_BACK: (
+        Row(_MAY_RETURN, (If.BRIEF,), Step.SEARCH),
+        Row(_ANY, (If.ADVERT_INTERFACE,), Step.SEARCH),
+        Row(_FORMER, (If.HOOK, If.UNNOTICED, If.PREEMPTS, If.NO_DELAY, If.STEADY), Step.SEARCH),
+        Row(_FORMER, (If.HOOK, If.UNNOTICED, If.PREEMPTS, If.SYNCED_MASTER), Step.SEARCH),
+        Row(_FORMER, (If.HOOK, If.UNNOTICED), Step.BOW_OUT),
+        Row(_FORMER, (), Step.LISTEN),
+        Row(_ANY, (If.HOOK,), Step.ASK),
+    ),
+    Event.SOLICITED: (Row(_FORMER, (If.HOOK, If.UNNOTICED), Step.SEARCH),),
+    Event.NOBODY_THERE: (
+        Row(_FORMER, (If.HOOK, If.UNNOTICED, If.UNCONFIRMED, If.FIT, If.HAS_TIME), Step.WAIT),
+        Row(_FORMER, (If.HOOK, If.UNNOTICED, If.NOT_READY, If.ASKED), Step.DECLINE),
+        Row(_FORMER, (If.HOOK, If.UNNOTICED, If.NOT_READY), Step.BOW_OUT),
+    ),
+    Event.SUCCESSOR_HOLDS: (Row(_MAY_RETURN, (If.FIT, If.WINS), Step.RETURN),),
+    Event.HOLD_OVER: (Row(_FORMER, (), to=ReturnState.UNINTERRUPTED),),
+    Event.TOOK_BACK: (
+        Row(_MAY_RETURN, (), Step.CONTINUE, to=ReturnState.UNINTERRUPTED),
+        Row(_FORMER, (), to=ReturnState.UNINTERRUPTED),
+    ),
+    Event.TOOK_OVER: (Row(_FORMER, (), to=ReturnState.UNINTERRUPTED),),
+    Event.LATE_BOW_OUT: (
+        Row(_ANY, (If.HOOK, If.AWAY_TOO), Step.ASK),
+        Row(_ANY, (If.HOOK, If.MORE_DEMOTED), Step.ASK),
+    ),
+    Event.DECLINED: (Row(_ANY, (If.HOOK, If.AWAY_TOO, If.UNCONFIRMED), Step.IGNORE),),
+}
+"""For each event, the first row that applies wins. Without one, the member acts as usual."""
+_NO_ROW = Row(_ANY, ())
+
+
+def transition(state: ReturnState, event: Event, is_true: Callable[[If], bool]) -> Row:
+    """Return the row of ``TRANSITIONS`` that applies. ``is_true`` evaluates a condition."""
+    for row in TRANSITIONS[event]:
+        if state in row.states and all(map(is_true, row.conditions)):
+            return row
+    return _NO_ROW
+
+
+class _Interruption(NamedTuple):
+    """What a master was when it had to step down."""
+
+    at: float = -math.inf
+    term: int = 0
+    provisional_until: float = 0.0
+
+
+class MasterReturn:
+    """Runs ``TRANSITIONS`` for one member, and keeps the history that the conditions need."""
+
+    def __init__(self, member: Member) -> None:
+        self._member = member
+        self.state = ReturnState.UNINTERRUPTED
+        self.was_asked = False
+        """Whether another member has asked for a master since this one last came back."""
+        self._interruption = _Interruption()
+        self._carrier = _Carrier()
+
+    @property
+    def is_interrupted(self) -> bool:
+        """Whether this member was master, and knows of no successor that has ended its hold."""
+        return self.state is not ReturnState.UNINTERRUPTED
+
+    @property
+    def may_return(self) -> bool:
+        """Whether this member was master, and may still take the addresses back."""
+        return self.state is ReturnState.MAY_RETURN
+
+    def is_brief(self, now: float) -> bool:
+        """Return whether this member may return, and was master at most ``reset_after`` ago."""
+        return self.may_return and self.is_true(If.BRIEF, now)
+
+    # ---- the events ------------------------------------------------------------------------------
+
+    def interrupt(self, now: float) -> None:
+        """Note that this Strict master steps down against its will."""
+        member = self._member
+        member.claim.update(now)
+        term = member.claim.current(now).term
+        self._interruption = _Interruption(now, term, member.provisional.ends_at)
+        self._handle(Event.INTERRUPTED, now)
+
+    def pause_ended(self) -> None:
+        """Note that this member runs again after a pause that was too long for a master."""
+        self.was_asked = False
+
+    def carrier_back(self, now: float) -> Step:
+        """Return what this member does first after a lost carrier."""
+        self.was_asked = False
+        return self._handle(Event.CARRIER_BACK, now)
+
+    def solicited(self, now: float) -> Step:
+        """Return what this member does about another one's search for a master."""
+        self.was_asked = True
+        return self._handle(Event.SOLICITED, now)
+
+    def nobody_there(self, now: float) -> Step:
+        """Return what this backup does in its turn. As usual, it would take over."""
+        return self._handle(Event.NOBODY_THERE, now)
+
+    def receive_advert(self, master: Rank, now: float) -> None:
+        """Note an advert that this member has received as a backup."""
+        if self.is_interrupted and not master.is_holding:
+            self._handle(Event.HOLD_OVER, now)
+
+    def would_return(self, successor: Rank, now: float) -> bool:
+        """Return whether this member has a motive to take the addresses back. This is a query."""
+        if not self.is_interrupted:  # Each advert comes here, so this has to be cheap.
+            return False
+        return self._row(Event.SUCCESSOR_HOLDS, now, successor).step is Step.RETURN
+
+    def receive_bow_out(self, master: Rank, now: float) -> Step:
+        """Return what this backup does about a bow-out. As usual, it would plan a takeover."""
+        if master.fitness is Fitness.UNREACHABLE:
+            return self._handle(Event.LATE_BOW_OUT, now, master)
+        if master.fitness is Fitness.FAILING:
+            return self._handle(Event.DECLINED, now, master)
+        return Step.AS_USUAL
+
+    def take_over(self, reason: Reason, now: float) -> None:
+        """End the interruption, because this member becomes master."""
+        if not self.is_interrupted:
+            return
+        member = self._member
+        is_back = reason in (Reason.RETURNED, Reason.NOBODY_THERE)
+        if self._handle(Event.TOOK_BACK if is_back else Event.TOOK_OVER, now) is Step.CONTINUE:
+            left_at, term, provisional_until = self._interruption
+            member.claim.resume(term)
+            member.provisional.shorten_to(provisional_until)
+            # If no backup has taken over for a whole dead time, all were away together.
+            if reason is Reason.RETURNED or now - left_at < member.timing.shortest_dead_time_s:
+                self.count_return(left_at, now)
+
+    # ---- the limit of returns, and the wait for the carrier --------------------------------------
+
+    def count_return(self, left_at: float, now: float) -> None:
+        """Count the return of a master, which can be this member, that left at ``left_at``."""
+        member = self._member
+        # A backup may hear both masters in turn, which is still one return.
+        if member.returned_at[-1] < left_at:
+            member.returned_at.append(now)
+            member.hold_off.note_flapping(member.returned_at[0] + FLAP_WINDOW_S)
+            if member.is_flapping(now):
+                member.effects.append(ReportProblem(_FLAPPING))
+
+    def review_carrier(self, now: float) -> None:
+        """Update the wait for a steady carrier, after a change of a link or of the rank."""
+        member = self._member
+        is_unreachable = member.demotions.ranked_fitness is Fitness.UNREACHABLE
+        is_lost = is_unreachable or member.reason is Reason.LINK_DOWN
+        blink_s = max(member.config.hold_s, member.timing.shortest_dead_time_s)
+        self._carrier.observe(now, blink_s, is_lost=is_lost)
+        preemption, has_synced_master = member.shared_preemption
+        wait_s = max(self._carrier.wait_s, preemption.delay_s)
+        has_to_wait = member.has_hook and not has_synced_master
+        member.hold_off.await_carrier(self._carrier.back_at + wait_s if has_to_wait else -math.inf)
+
+    # ---- the table and its conditions ------------------------------------------------------------
+
+    def _handle(self, event: Event, now: float, other: Rank | None = None) -> Step:
+        """Make the transition for an event, and return its step."""
+        row = self._row(event, now, other)
+        self.state = row.to or self.state
+        return row.step
+
+    def _row(self, event: Event, now: float, other: Rank | None) -> Row:
+        return transition(self.state, event, lambda one: self.is_true(one, now, other))
+
+    def is_true(self, condition: If, now: float, other: Rank | None = None) -> bool:
+        """Evaluate a condition. ``other`` is the rank of the other master, if there is one."""
+        member = self._member
+        match condition:
+            case If.HOOK:
+                return member.has_hook
+            case If.FLAPPING:
+                return member.is_flapping(now)
+            case If.BRIEF:
+                return now - self._interruption.at <= member.config.hold_s
+            case If.ADVERT_INTERFACE:
+                return bool(member.config.advert_interface)
+            case If.UNNOTICED:
+                is_early = now - self._interruption.at < member.timing.shortest_dead_time_s
+                return is_early and self._is_back and not member.config.advert_interface
+            case If.PREEMPTS:
+                return self._would_preempt(now)
+            case If.NO_DELAY:
+                return not member.shared_preemption.settings.delay_s
+            case If.STEADY:
+                return not self._carrier.is_flapping
+            case If.SYNCED_MASTER:
+                return member.shared_preemption.has_master
+            case If.ASKED:
+                return self.was_asked
+            case If.FIT:
+                return member.can_serve
+            case If.UNCONFIRMED:
+                return member.hold_off.waits_for_checks
+            case If.NOT_READY:
+                return member.hold_off.waits_for_checks or not member.can_serve
+            case If.HAS_TIME:
+                wait_s = _ASKED_CHECK_WAIT_S if self.was_asked else _CHECK_WAIT_S
+                return now < member.since + wait_s
+            case If.WINS:
+                return other is not None and member.may_be_master and self._wins(other, now)
+            case If.AWAY_TOO:
+                return self._is_back
+            case If.MORE_DEMOTED:
+                # With an advert interface, the sender still has no carrier, and cannot go first.
+                is_worse = other is not None and member.rank.demotion > other.demotion
+                return is_worse and not member.config.advert_interface
+
+    @property
+    def _is_back(self) -> bool:
+        """Whether this backup has heard no master since its carrier came back."""
+        return self._member.reason is Reason.LINK_UP and self._member.master is None
+
+    def _would_preempt(self, now: float) -> bool:
+        member = self._member
+        if not (member.strict and member.shared_preemption.settings.enabled):
+            return False
+        if member.is_flapping(now) or member.demotions.own_fitness is not Fitness.ABLE:
+            return False
+        own = member.rank.advskew, member.rank.sender_id
+        return all(own < (peer.advskew, peer.sender_id) for peer in member.strict.peers.values())
+
+    def _wins(self, successor: Rank, now: float) -> bool:
+        member = self._member
+        provisional_until = min(self._interruption.provisional_until, member.provisional.ends_at)
+        own = member.rank._replace(
+            provisional_s=max(0, int(provisional_until - now)),
+            claim=Claim(self._interruption.term) if member.uses_claims else None,
+            is_holding=False,
+        )
+        authentication = member.config.authentication
+        return should_step_down(successor, own, authentication.mode, authentication.dialect)
+
+
+class _Carrier:
+    """Remembers the last loss of a member's carrier."""
+
+    def __init__(self) -> None:
+        self._lost_at: float | None = None
+        self.back_at = -math.inf
+        self.is_flapping = False
+        """Whether that loss came before the carrier had settled from the previous one."""
+        self.wait_s = 0.0
+        """How long after ``back_at`` the carrier has settled."""
+
+    def observe(self, now: float, blink_s: float, *, is_lost: bool) -> None:
+        """Record whether the member lacks a carrier now. A blink lasts up to ``blink_s``."""
+        if is_lost and self._lost_at is None:
+            self._lost_at = now
+            self.is_flapping = now - self.back_at < max(self.wait_s, _SETTLE_S)
+        elif not is_lost and self._lost_at is not None:
+            if self.is_flapping:
+                self.wait_s = _FLAPPING_SETTLE_S
+            else:
+                self.wait_s = _SETTLE_S if now - self._lost_at > blink_s else 0.0
+            self._lost_at = None
+            self.back_at = now
