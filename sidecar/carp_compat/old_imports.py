@@ -1035,6 +1035,35 @@ OLD_MEMBERS = {
     "carp_protocol.election.damping": {
         "Damping.delays_takeover": "carp_protocol.election.compat:OldDamping.delays_takeover",
     },
+    "carp_protocol.election.engine": {
+        "Engine.allow_hold": "carp_protocol.election.compat:OldEngine.allow_hold",
+        "Engine.answer_with_objection": (
+            "carp_protocol.election.compat:OldEngine.answer_with_objection"
+        ),
+        "Engine.count_fitness": "carp_protocol.election.compat:OldEngine.count_fitness",
+        "Engine.damping_pause_s": "carp_protocol.election.compat:OldEngine.damping_pause_s",
+        "Engine.decision": "carp_protocol.election.compat:OldEngine.decision",
+        "Engine.end_hold": "carp_protocol.election.compat:OldEngine.end_hold",
+        "Engine.expire_hold": "carp_protocol.election.compat:OldEngine.expire_hold",
+        "Engine.follow_first_group": "carp_protocol.election.compat:OldEngine.follow_first_group",
+        "Engine.has_open_offer": "carp_protocol.election.compat:OldEngine.has_open_offer",
+        "Engine.lease_deadline": "carp_protocol.election.compat:OldEngine.lease_deadline",
+        "Engine.note_contact": "carp_protocol.election.compat:OldEngine.note_contact",
+        "Engine.presigned_bow_out": "carp_protocol.election.compat:OldEngine.presigned_bow_out",
+        "Engine.provisional_s": "carp_protocol.election.compat:OldEngine.provisional_s",
+        "Engine.restraint": "hold_off",
+        "Engine.set_doubt": "carp_protocol.election.compat:OldEngine.set_doubt",
+        "Engine.share_flapping": "carp_protocol.election.compat:OldEngine.share_flapping",
+        "Engine.share_hook": "carp_protocol.election.compat:OldEngine.share_hook",
+        "Engine.sign_objection": "carp_protocol.election.compat:OldEngine.sign_objection",
+        "Engine.sources": "carp_protocol.election.compat:OldEngine.sources",
+        "Engine.step_down_if_stalled": (
+            "carp_protocol.election.compat:OldEngine.step_down_if_stalled"
+        ),
+        "Engine.use_generation": "carp_protocol.election.compat:OldEngine.use_generation",
+        "Engine.use_mac": "carp_protocol.election.compat:OldEngine.use_mac",
+        "Engine.use_sources": "carp_protocol.election.compat:OldEngine.use_sources",
+    },
     "carp_protocol.election.member": {
         "Member.note_return": "carp_protocol.election.compat:OldMember.note_return",
         "Member.provisional_until": "carp_protocol.election.compat:OldMember.provisional_until",

@@ -16,6 +16,7 @@ from carp_compat.old_imports import OLD_MEMBERS
 from carp_detour.egress.plan import Ports, Source, Translation
 from carp_protocol.effects import Reason, State
 from carp_protocol.election.advertiser import Advertiser
+from carp_protocol.election.facts import SenderFacts, SyncGroupFacts
 from carp_protocol.election.preemption import PreemptionHoldOff, Suspension
 from carp_protocol.election.schedule import TakeoverSchedule
 from carp_protocol.election.search import MasterSearch
@@ -71,6 +72,71 @@ def test_no_old_member_replaces_a_current_one():
 
 
 # ---- the election ------------------------------------------------------------------------------------------------
+
+
+def test_each_setter_of_0_8_changes_one_fact():
+    engine = Member.make(sync_group="all").engine
+    engine.use_sources(["192.0.2.1"])
+    engine.use_mac(b"abcdef")
+    engine.use_generation(7)
+    assert engine.sender_facts == SenderFacts(["192.0.2.1"], b"abcdef", 7)
+    engine.share_flapping(9.0)
+    engine.count_fitness(False)
+    engine.share_hook(True)
+    engine.follow_first_group(is_elsewhere=True)
+    engine.share_flapping(8.0)
+    assert engine.sync_facts == SyncGroupFacts(False, True, 9.0, True)
+    assert engine.rank.fitness is None
+
+
+def test_the_hold_of_0_8():
+    _, successor = replaced_after(lambda _: None)
+    engine, now = successor.engine, successor.now
+    engine.allow_hold(False)
+    assert engine.hold_ends_at(now) is None
+    engine.allow_hold(True)
+    without_contact = engine.hold_ends_at(now)
+    engine.note_contact(now)
+    assert engine.hold_ends_at(now) < without_contact
+    engine.expire_hold(now)
+    assert engine.hold.began_at is not None
+    engine.end_hold()
+    assert engine.hold_ends_at(now) is None
+
+
+def test_the_lease_of_0_8():
+    master = Member.make().become_master()
+    assert master.engine.lease_deadline == master.engine.lease_ends_at(master.now) > master.now
+    master.engine.step_down_if_stalled(master.now + 60)
+    assert master.engine.lease_deadline is None
+
+
+def test_the_objection_of_0_8():
+    objector, other = cluster(0, 100)
+    objector.engine.object_to(objector.engine.config.addresses[0])
+    other.hear(objector.engine.sign_objection(objector.now), objector.number)
+    assert other.engine.strict.objections
+    question = other.engine.sign_solicitation(other.now)
+    assert objector.engine.answer_with_objection(question, origin_of(other.number), objector.now)
+
+
+@pytest.mark.parametrize("hook", [(), ("/hook",)])
+def test_the_absence_of_0_8(hook):
+    master, _ = cluster(0, 100, hook=hook)
+    absence = master.engine._absence
+    assert not absence.is_interrupted
+    lose_carrier(master, 1)
+    assert absence.is_interrupted
+    assert absence.has_right is absence.is_brief(master.now) is (not hook)
+    assert absence.is_unnoticed(master.now) is bool(hook)
+    assert not absence.would_preempt(master.now)
+
+
+def test_note_return():
+    member = Member.make().engine._member
+    for now, is_flapping in ((1.0, False), (2.0, True)):
+        member.note_return(now)
+        assert member.is_flapping(now) is is_flapping
 
 
 def test_may_return():

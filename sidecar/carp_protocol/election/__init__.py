@@ -15,8 +15,10 @@ Only the engine changes the state. Each of its *parts* owns its fields and timer
     For whom does a successor hold?       absence.py         hold.py
     Is the successor ready?               readiness.py       preparation.py
     Is this packet a replay?              verification.py
+    Is a virtual IP the host's own?       objection.py
     Is there nothing to decide?           settled.py
 
-The caller runs the rest beside the engine. ``ownership.py`` and ``conflict.py`` track the addresses
-in the kernel, and ``health.py`` and ``sync_group.py`` compute demotions.
+``facts.py`` has the values in which the caller passes in what it knows. The caller runs the rest
+beside the engine. ``ownership.py`` and ``conflict.py`` track the addresses in the kernel, and
+``health.py`` and ``sync_group.py`` compute demotions.
 """

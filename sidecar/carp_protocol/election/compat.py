@@ -3,24 +3,131 @@
 ``carp_compat.old_imports`` adds the members of each ``Old`` class to its base class.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from carp_protocol.effects import Reason
 from carp_protocol.election import follower
 from carp_protocol.election.absence import Absence
 from carp_protocol.election.advertiser import Advertiser
 from carp_protocol.election.damping import Damping
+from carp_protocol.election.decision import Decision
+from carp_protocol.election.engine import Engine
 from carp_protocol.election.member import Member
+from carp_protocol.election.objection import Objection
 from carp_protocol.election.preemption import Motive, PreemptionHoldOff, Suspension
 from carp_protocol.election.returns import FLAP_WINDOW_S, If
 from carp_protocol.election.rules import takeover_reason
 from carp_protocol.election.schedule import TakeoverSchedule
+from carp_protocol.election.settled import end_on_every_input
 from carp_protocol.fitness import is_fitter
 from carp_protocol.packets.messages import Message, Origin
 from carp_protocol.rank import Rank
 
 _MISSED_TIMER_S = 0.01
 """A timer that fires more than this late shows that the process was paused."""
+
+
+class OldEngine(Engine):
+    """The members that ``Engine`` has lost."""
+
+    @property
+    def sources(self) -> Sequence[str]:
+        """The IP addresses from which this member sends."""
+        return self.sender_facts.sources
+
+    @sources.setter
+    def sources(self, sources: Sequence[str]) -> None:
+        self.set_sender(self.sender_facts._replace(sources=sources))
+
+    def use_sources(self, sources: Sequence[str]) -> None:
+        """Set the IP addresses from which this member sends."""
+        self.set_sender(self.sender_facts._replace(sources=sources))
+
+    def use_mac(self, mac: bytes) -> None:
+        """Put the MAC that this host has on the clients' network into its Strict packets."""
+        self.set_sender(self.sender_facts._replace(mac=mac))
+
+    def use_generation(self, generation: int) -> None:
+        """Put the version number of the configuration into this member's Strict packets."""
+        self.set_sender(self.sender_facts._replace(generation=generation))
+
+    def count_fitness(self, counts: bool) -> None:
+        """Set whether the member's fitness is part of its rank."""
+        self.set_sync_group(self.sync_facts._replace(counts_fitness=counts))
+
+    def share_hook(self, has_hook: bool) -> None:
+        """Set whether any group of the sync group has a hook."""
+        self.set_sync_group(self.sync_facts._replace(has_hook=has_hook))
+
+    def share_flapping(self, until: float) -> None:
+        """Count this group as flapping until then."""
+        self.set_sync_group(self.sync_facts._replace(flapping_until=until))
+
+    def follow_first_group(self, *, is_elsewhere: bool) -> None:
+        """Set whether another host has the first group of the sync group."""
+        self.set_sync_group(self.sync_facts._replace(is_first_elsewhere=is_elsewhere))
+
+    def set_doubt(self, doubt: int, now: float) -> None:
+        """Set by how much this member may turn out to be demoted after an interruption."""
+        self.set_unconfirmed_demotion(doubt, now)
+
+    def allow_hold(self, is_possible: bool) -> None:
+        """Set whether this host can drop resets."""
+        self.hold.is_possible = is_possible
+
+    def note_contact(self, since: float) -> None:
+        """Note that other hosts have reached this master since then."""
+        self.hold.note_contact(since)
+
+    def end_hold(self) -> None:
+        """Stop holding, because the former master has given its connections up."""
+        self.hold.end()
+
+    def expire_hold(self, now: float) -> None:
+        """Forget a hold that is over."""
+        self._member.expire_hold(now)
+
+    def sign_objection(self, now: float) -> bytes:
+        """Return a solicitation of a Strict member that objects."""
+        return Objection(self._member, self._settled).sign(now)
+
+    def answer_with_objection(self, data: bytes, origin: Origin, now: float) -> list[bytes]:
+        """Return the replies of an objecting Strict member to a packet. Raises BadPacket."""
+        return Objection(self._member, self._settled).answer(data, origin, now)
+
+    def presigned_bow_out(self) -> bytes:
+        """Return a bow-out that is signed in advance."""
+        return self._member.codec.presigned_bow_out(self.rank)
+
+    def step_down_if_stalled(self, now: float) -> None:
+        """Step down if this master has not advertised for too long to simply continue."""
+        self._step_down_if_stalled(now)
+
+    @property
+    def lease_deadline(self) -> float | None:
+        """When the fence blocks the addresses, unless this member advertises first."""
+        return self._advertiser.lease_ends_at()
+
+    def decision(self, now: float) -> Decision:
+        """Return why this backup takes over from its master, or why it waits."""
+        return self.status(now).decision
+
+    def provisional_s(self, now: float) -> int:
+        """Return for how many more seconds the group's master is provisional, or 0."""
+        return self._member.provisional_s(now)
+
+    def damping_pause_s(self, now: float) -> float:
+        """Return the pause between moves while a check times out on every master, or 0."""
+        return self.status(now).damping_pause_s
+
+    def has_open_offer(self, now: float) -> bool:
+        """Return whether this backup has answered ``call_backups``, and a handover may follow."""
+        return self.status(now).has_open_offer
+
+
+end_on_every_input(
+    OldEngine, except_for=("damping_pause_s", "decision", "has_open_offer", "provisional_s")
+)
 
 
 class OldAbsence(Absence):

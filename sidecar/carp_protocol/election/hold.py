@@ -18,6 +18,8 @@ ends early if the former master shows that it has given its connections up.
 import math
 from typing import NamedTuple
 
+from carp_protocol.election.facts import HoldFacts
+
 DOUBT_S = 60.0
 """The longest hold of a master that has no contact or cannot serve."""
 CONTACT_S = 0.1
@@ -72,6 +74,14 @@ class ResetHold:
     def expire(self) -> None:
         """Stop holding. A first contact, if that is still missing, begins the hold again."""
         self.began_at = None
+
+    def apply(self, facts: HoldFacts) -> None:
+        """Record what the host has found out."""
+        self.is_possible = facts.is_possible
+        if facts.has_given_up:
+            self.end()
+        for since in facts.contacts:
+            self.note_contact(since)
 
     def note_contact(self, since: float) -> None:
         """Record that other hosts have reached this one since that time."""

@@ -6,7 +6,8 @@ Who may write what
 The *caller*, such as the daemon, changes an engine only through the methods of ``Engine``. It may
 read the attributes of the engine and of the objects in them, such as ``engine.hold.began_at``. The
 attributes have setters only for programs that were written for earlier releases. Until the next
-input, the caller may also use the short way that ``Engine.settle`` returns.
+input, the caller may also use the short way that ``Engine.settle`` returns. It may use the result
+of ``Engine.object_to`` at any time.
 
 Each *part* of the engine writes its own fields, and calls the methods of other parts. All parts may
 read the whole ``Member``, but each field has few writers:
@@ -25,10 +26,10 @@ read the whole ``Member``, but each field has few writers:
     effects, packets                         any part appends, and only Engine removes
 
 A *query* changes nothing, even if it takes the time, so a request for the status cannot affect an
-election. Queries are all properties, and methods such as ``decision`` and ``hold_ends_at``. What
-the passing of time changes is done by *inputs*, such as ``handle_timer``, ``step_down_if_stalled``
-and ``expire_hold``. Signing a packet is an input too, because it can advance the replay counter.
-``Engine.lease_ends_at`` combines an input with a query, and remains only for earlier callers.
+election. Queries are all properties, and methods such as ``status`` and ``hold_ends_at``. What the
+passing of time changes is done by *inputs*, such as ``handle_timer`` and ``review_hold``. Signing a
+packet is an input too, because it can advance the replay counter. So is ``lease_ends_at``, because
+a master that was paused steps down in it.
 """
 
 import math
@@ -37,10 +38,10 @@ from collections.abc import Callable
 
 from carp_protocol.effects import Effect, IdentityChanged, Reason, State
 from carp_protocol.election.claim import ClaimTracker
+from carp_protocol.election.facts import SharedPreemption, SyncGroupFacts
 from carp_protocol.election.preemption import PreemptionHoldOff
 from carp_protocol.election.provisional import ProvisionalPeriod
 from carp_protocol.election.rules import Demotions, own_rank
-from carp_protocol.election.sync_group import SharedPreemption
 from carp_protocol.election.timing import timing_of
 from carp_protocol.fitness import Fitness, is_fitter
 from carp_protocol.packets.compatible import CompatibleCodec
@@ -145,7 +146,11 @@ class Member:
 
     @property
     def sends_claim(self) -> bool:
-        """Whether the rank of this member includes its clients (``claim.py``)."""
+        """Whether the rank of this member includes its clients (``claim.py``).
+
+        It does not with preemption, or in a sync group with a Compatible group. The priority would
+        move the addresses afterwards anyway.
+        """
         return self.state is State.MASTER and self.uses_claims
 
     @property
@@ -160,6 +165,30 @@ class Member:
     def patient_interval_s(self, interval_s: float, now: float) -> float:
         """Return the interval by which this backup measures the silence of a master."""
         return max(interval_s, PATIENT_INTERVAL_S) if self.is_flapping(now) else interval_s
+
+    @property
+    def has_direct_path(self) -> bool:
+        """Whether there are other members, and all can ask a master on the clients' network."""
+        peers = self.strict.peers.values() if self.strict else ()
+        return bool(peers) and all(peer.knows_hold for peer in peers)
+
+    @property
+    def sync_facts(self) -> SyncGroupFacts:
+        """What this group knows of the other groups of its sync group."""
+        return SyncGroupFacts(
+            self.is_fitness_ranked,
+            self.is_synced_with_hook,
+            self.hold_off.flapping_until,
+            self.hold_off.waits_for_first,
+        )
+
+    def set_sync_group(self, facts: SyncGroupFacts) -> None:
+        """Apply new facts about the sync group."""
+        self.is_fitness_ranked = facts.counts_fitness
+        self.is_synced_with_hook = facts.has_hook
+        self.hold_off.note_flapping(facts.flapping_until)
+        self.hold_off.follow_first_group(is_elsewhere=facts.is_first_elsewhere)
+        self.update_derived_settings()
 
     @property
     def has_hook(self) -> bool:

@@ -144,9 +144,9 @@ class PreemptionHoldOff:
     flapping_until: float = -math.inf
     """A minute after the last but one return of a master."""
     waits_for_checks: bool = False
-    """Whether this member has yet to learn if it can serve. ``Engine.set_doubt`` sets it."""
+    """Whether this member has yet to learn if it can serve. ``await_checks`` sets it."""
     doubt: int = 0
-    """By how much it may turn out to be demoted."""
+    """Its unconfirmed demotion. The name stays, because it is a parameter of a released class."""
     settling_until: float = -math.inf
     """Until this time a member with a hook waits to see whether its carrier stays."""
 
@@ -209,6 +209,14 @@ class PreemptionHoldOff:
     def note_flapping(self, until: float) -> None:
         """Count the group as flapping until then, as well as for the time that it already does."""
         self.flapping_until = max(self.flapping_until, until)
+
+    def await_checks(self, unconfirmed_demotion: int) -> bool:
+        """Record by how much this member may turn out to be demoted. Return whether that is new."""
+        if unconfirmed_demotion == self.doubt:
+            return False
+        self.doubt = unconfirmed_demotion
+        self.waits_for_checks = unconfirmed_demotion > 0
+        return True
 
     def await_carrier(self, until: float) -> None:
         """Give the carrier of this member until then to settle."""

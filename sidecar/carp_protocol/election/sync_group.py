@@ -23,7 +23,6 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from carp_protocol.fitness import Fitness, worst
-from carp_protocol.settings.config import Preemption
 
 UNABLE_DEMOTION = 254
 """The demotion that the other groups get if this host cannot serve one group.
@@ -60,15 +59,6 @@ class SyncedGroupState(NamedTuple):
     """Whether this host can serve the group, without the effect of the other groups."""
     has_just_lost: bool = False
     """Whether this host has just stepped down for another master."""
-
-
-class SharedPreemption(NamedTuple):
-    """How the whole sync group on this host preempts after a lost carrier (``returns.py``)."""
-
-    settings: Preemption
-    """Preemption is enabled if it is in all groups, and has the longest of their delays."""
-    has_master: bool = False
-    """Whether this host is master of one of the groups, so that the others must not stay behind."""
 
 
 class SyncGroup:

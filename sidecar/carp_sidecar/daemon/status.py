@@ -25,6 +25,7 @@ from carp_common.status.sidecar import (
     VhidInUse,
 )
 from carp_protocol.effects import State
+from carp_protocol.election.decision import Decision
 from carp_protocol.election.preemption import Suspension
 from carp_protocol.errors import group_of_problem
 from carp_protocol.fitness import Fitness
@@ -114,9 +115,11 @@ def group_status(
     link = runner.placement.reported_link
     in_state_s = max(0.0, now - engine.since)
     held = held_addresses(snapshot, runner.plan) if runner.plan else frozenset()
-    suspended = _preemption_suspended(runner, now)
+    election = engine.status(now)
+    suspended = _preemption_suspended(runner, election.decision, now)
     own_problems = [problem for problem in problems if group_of_problem(problem) == config.name]
     warnings = _warnings(runner, held, now)
+    warnings += _unable_master_warnings(runner, election.damping_pause_s)
     warnings += [_Warning(problem, Code.REFUSED_ENTRY) for problem in own_problems]
     return {
         "name": config.name,
@@ -140,7 +143,7 @@ def group_status(
         "preemption_suspended": suspended,
         # A master that found no other master at its start is provisional at first, and gives way to
         # an established one. This is the time that remains.
-        "provisional_s": engine.provisional_s(now),
+        "provisional_s": election.provisional_s,
         "hold_s": max(0, math.ceil((runner.hold_keeper.ends_at or now) - now)),
         "flapping_s": math.ceil(max(0.0, engine.hold_off.flapping_until - now)),
         "parked": runner.addresses.parking.is_parked,
@@ -221,9 +224,8 @@ _SUSPENDED_BECAUSE = {
 }
 
 
-def _preemption_suspended(runner: GroupRunner, now: float) -> str:
+def _preemption_suspended(runner: GroupRunner, decision: Decision, now: float) -> str:
     """Return the end of the sentence "preemption is suspended because", or "" if it is not."""
-    decision = runner.engine.decision(now)
     if decision.suspension is None:
         return ""
     cause = _SUSPENDED_BECAUSE[decision.suspension].format(group=runner.config.name)
@@ -368,7 +370,7 @@ def _warnings(runner: GroupRunner, held: frozenset[str], now: float) -> list[_Wa
     if engine.master and not engine.strict:
         warnings += map(_Warning, rank_warnings(runner.config, engine.master))
     warnings += map(_Warning, _duplicate_address_warnings(runner))
-    return warnings + _unable_master_warnings(runner, now)
+    return warnings
 
 
 def _fence_warnings(runner: GroupRunner) -> Iterator[str]:
@@ -395,13 +397,13 @@ def _duplicate_address_warnings(runner: GroupRunner) -> list[str]:
     ]
 
 
-def _unable_master_warnings(runner: GroupRunner, now: float) -> list[_Warning]:
+def _unable_master_warnings(runner: GroupRunner, pause_s: float) -> list[_Warning]:
     """Warn, on every member, of a master that cannot serve.
 
     In that case no member can serve, because an able backup would have taken over.
     """
     engine = runner.engine
-    if pause_s := engine.damping_pause_s(now):
+    if pause_s:
         warning = (
             "the service fails everywhere: a health check times out on each host that gets the "
             f"addresses, so a master now keeps them for up to {pause_s:g} s; look for an overload, "

@@ -11,10 +11,10 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import partial
 
 from carp_protocol.effects import Reason, State
+from carp_protocol.election.facts import SharedPreemption, SyncGroupFacts
 from carp_protocol.election.sync_group import (
     SHARED_DEMOTION_NAME,
     UNABLE_DEMOTION,
-    SharedPreemption,
     SyncedGroupState,
     SyncGroup,
     shared_fitness,
@@ -170,15 +170,7 @@ class SyncGroups:
         interval_s = max(runner.config.advertisement_interval_s for runner in runners)
         _share_comeback(runners, now, interval_s)
         states = [_state_of(runner, now) for runner in runners]
-        are_all_strict = all(runner.engine.strict is not None for runner in runners)
-        has_hook = any(runner.config.hook for runner in runners)
-        flapping_until = max(runner.engine.hold_off.flapping_until for runner in runners)
-        for runner in runners:
-            runner.engine.count_fitness(are_all_strict)
-            runner.engine.share_hook(has_hook)
-            runner.engine.share_flapping(flapping_until)
-            is_elsewhere = runner is not runners[0] and not states[0].is_master
-            runner.engine.follow_first_group(is_elsewhere=is_elsewhere)
+        _share_facts(runners)
         amounts = sync_group.shared_demotions(states, interval_s, now)
         _apply_demotions(runners, amounts, shared_fitness(states))
         doubt = sum(runner.doubt for runner in runners)
@@ -212,6 +204,19 @@ def _share_comeback(runners: Sequence[GroupRunner], now: float, interval_s: floa
     for runner in others:
         if now - runner.engine.since > short_s:
             runner.share_comeback()
+
+
+def _share_facts(runners: Sequence[GroupRunner]) -> None:
+    """Tell each group about the modes, hooks and flapping of all, and where the first one is."""
+    first, *others = (runner.engine for runner in runners)
+    facts = SyncGroupFacts(
+        counts_fitness=all(runner.engine.strict is not None for runner in runners),
+        has_hook=any(runner.config.hook for runner in runners),
+        flapping_until=max(runner.engine.hold_off.flapping_until for runner in runners),
+    )
+    first.set_sync_group(facts)
+    for engine in others:
+        engine.set_sync_group(facts._replace(is_first_elsewhere=not first.state.holds_addresses))
 
 
 def _share_preemption(runners: Sequence[GroupRunner]) -> None:

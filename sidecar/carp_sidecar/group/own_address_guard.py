@@ -17,6 +17,7 @@ Two kinds of packets carry the objection: *solicitations*, which ask whether the
 import contextlib
 from ipaddress import IPv4Address, IPv6Address
 
+from carp_protocol.election.objection import Objection
 from carp_protocol.errors import BadPacket
 from carp_protocol.packets.messages import Origin
 from carp_sidecar.group.desired import OwnAddress
@@ -45,12 +46,13 @@ class OwnAddressGuard:
         self._sender = wire
         self._engine = group.engine
         self._own_address: OwnAddress | None = None
+        self._objection: Objection | None = None
 
     def make(self, own: OwnAddress | None) -> None:
         """Make an objection for the address ``own``, or withdraw the objection if that is None."""
         if own == self._own_address or not self._engine.strict:
             return
-        self._engine.object_to(own.address if own else None)
+        self._objection = self._engine.object_to(own.address if own else None)
         # If we were objecting, tell the others of the change at once. Otherwise they would keep the
         # old objection until it expires.
         self.repeat()
@@ -68,15 +70,15 @@ class OwnAddressGuard:
 
     def repeat(self) -> None:
         """Send the objection again, if this member has one."""
-        if self._own_address:
-            self._sender.send([self._engine.sign_objection(self._group.now())])
+        if self._own_address and self._objection:
+            self._sender.send([self._objection.sign(self._group.now())])
 
     def receive_packet(self, payload: bytes, origin: Origin) -> None:
         """Reply to another member's packet while this member objects."""
-        if not self._own_address:
+        if not (self._own_address and self._objection):
             return
         with contextlib.suppress(BadPacket):
-            if replies := self._engine.answer_with_objection(payload, origin, self._group.now()):
+            if replies := self._objection.answer(payload, origin, self._group.now()):
                 self._sender.send(replies)
 
     def review(self) -> bool:

@@ -72,7 +72,7 @@ class Parking:
         deadline = group.now() + _TAKEOVER_TIMEOUT_S
         while group.now() < deadline:
             is_taking = group.ownership.state is AddressState.TAKING
-            if not (is_taking or group.engine.has_open_offer(group.now())):
+            if not (is_taking or group.engine.status(group.now()).has_open_offer):
                 return
             await asyncio.sleep(_POLL_S)
 

@@ -131,7 +131,7 @@ def test_a_member_is_provisional_after_a_lost_carrier_unless_that_was_brief_or_c
     run_together(members, PROVISIONAL_S)
     member = members[index]
     lose_carrier(member, away_s)
-    assert bool(member.engine.provisional_s(member.now)) is is_provisional
+    assert bool(member.engine.status(member.now).provisional_s) is is_provisional
 
 
 def test_a_master_returns_with_its_own_claim_as_soon_as_the_successor_has_confirmed_its_hold():

@@ -80,7 +80,7 @@ def test_a_client_that_arrives_just_before_the_masters_advert_does_not_count():
 def test_a_backup_is_not_established_before_its_provisional_master():
     master, backup = master_and_backup()
     times = [master.now + 290 + tenths / 10 for tenths in range(100)]
-    assert all(backup.engine.provisional_s(now) >= master.engine.provisional_s(now) for now in times)
+    assert all(backup.engine.status(now).provisional_s >= master.engine.status(now).provisional_s for now in times)
 
 
 def test_a_master_that_was_cut_off_counts_no_client_from_either_end_of_the_split():

@@ -56,7 +56,7 @@ def backup_of(rank, cause, *, preempts=True):
 )
 def test_a_backup_takes_over_exactly_if_its_decision_says_so(rank, cause, preempts, expected):
     backup = backup_of(rank, cause, preempts=preempts)
-    decision = backup.engine.decision(backup.now)
+    decision = backup.engine.status(backup.now).decision
     takeover = expected if isinstance(expected, Reason) else None
     assert (decision.takeover, decision.suspension) == (takeover, None if takeover else expected)
     backup.advance(0.5)
@@ -66,7 +66,7 @@ def test_a_backup_takes_over_exactly_if_its_decision_says_so(rank, cause, preemp
 @pytest.mark.parametrize("cause, wait_s", [("refusal", 60), ("MAC test", 5), ("handover", math.inf)])
 def test_the_decision_says_when_the_wait_ends(cause, wait_s):
     backup = backup_of(LOWER_PRIORITY, cause)
-    assert backup.engine.decision(backup.now).resumes_at == backup.now + wait_s
+    assert backup.engine.status(backup.now).decision.resumes_at == backup.now + wait_s
 
 
 @pytest.mark.parametrize("demotion, suspension", [(50, Suspension.HANDOVER), (51, Suspension.ADDRESS_FAILED)])
@@ -76,10 +76,10 @@ def test_a_handover_explains_the_wait_only_up_to_the_demotion_that_the_successor
     backup.engine.hold_off.succeeded_by(50, is_synced=False)
     backup.engine.hold_off.refused(backup.now)
     backup.hear(advert_of(master, 100, demotion=demotion), master.number)
-    assert backup.engine.decision(backup.now).suspension is suspension
+    assert backup.engine.status(backup.now).decision.suspension is suspension
 
 
 def test_a_master_waits_for_nothing():
     master, _ = cluster(0, 100, preemption=Preemption(enabled=True))
     master.engine.hold_off.refused(master.now)
-    assert (master.state(), master.engine.decision(master.now)) == (State.MASTER, Decision())
+    assert (master.state(), master.engine.status(master.now).decision) == (State.MASTER, Decision())

@@ -2,6 +2,7 @@
 
 import ast
 import hmac
+import inspect
 import io
 import pickle
 import re
@@ -9,13 +10,15 @@ from pathlib import Path
 
 import pytest
 
+from carp_compat.old_imports import OLD_MEMBERS
 from carp_protocol.election.engine import Engine
 from carp_protocol.settings.config import Mode
 from simulation.members import Member
 
 SOURCES = Path(__file__).parents[3] / "sidecar"
-QUERIES = ("decision", "damping_pause_s", "has_open_offer", "hold_ends_at", "provisional_s", "would_yield")
-QUERIES_OF_PARTS = ("items", "values", "fitness_of", "describe", "lower", "peer_at")
+QUERIES = ("status", "hold_ends_at", "would_yield")
+OLD_QUERIES = ("decision", "damping_pause_s", "has_open_offer", "provisional_s")
+QUERIES_OF_PARTS = ("items", "values", "fitness_of", "describe", "lower", "peer_at", "_replace")
 
 
 def snapshot(engine):
@@ -62,10 +65,18 @@ def test_a_query_changes_nothing(mode, pause_s):
     master = Member.make(mode=mode).become_master()
     engine = master.engine
     before = snapshot(engine)
-    for name in QUERIES:
+    for name in QUERIES + OLD_QUERIES:
         getattr(engine, name)(master.now + pause_s)
     for name, attribute in vars(Engine).items():
         if isinstance(attribute, property):
             getattr(engine, name)
     engine.next_timer()
     assert snapshot(engine) == before
+
+
+def test_the_overview_of_the_engine_lists_exactly_its_methods():
+    rows = Engine.__doc__.strip().split("\n\n")[-1].splitlines()
+    listed = [name for row in rows for name in re.findall(r"\w+", row.split("  ")[-1])]
+    retired = {row.split(".")[1] for row in OLD_MEMBERS[Engine.__module__]}
+    methods = {name for name, one in vars(Engine).items() if inspect.isfunction(one) and not name.startswith("_")}
+    assert sorted(listed) == sorted(methods - retired)

@@ -173,7 +173,7 @@ def test_a_successor_is_provisional_if_the_master_fell_silent_soon_after_its_sta
     run_together(members, up_for_s)
     backup.hear(advert_of(master, provisional_s=0), master.number)
     backup.advance(4)
-    assert (backup.state(), bool(backup.engine.provisional_s(backup.now))) == (State.MASTER, is_provisional)
+    assert (backup.state(), bool(backup.engine.status(backup.now).provisional_s)) == (State.MASTER, is_provisional)
 
 
 def test_a_rejected_advert_is_reported_with_its_source_and_what_is_wrong():
@@ -252,9 +252,9 @@ def test_answers_and_deaths_of_other_hosts_say_nothing_about_the_master():
 def test_a_backup_inherits_the_provisional_time_of_its_master_up_to_a_limit(advertised_s, provisional_s):
     master, backup = cluster(0, 100)
     backup.hear(advert_of(master, provisional_s=advertised_s), master.number)
-    assert backup.engine.provisional_s(backup.now) == provisional_s
+    assert backup.engine.status(backup.now).provisional_s == provisional_s
     bow_out(backup, master)
-    assert backup.engine.provisional_s(backup.now) == 0
+    assert backup.engine.status(backup.now).provisional_s == 0
 
 
 @pytest.mark.parametrize("advskew, demotion, displaces", [(101, 0, True), (100, 0, False), (101, 5, False)])

@@ -17,6 +17,7 @@ from carp_protocol.effects import (
     StateChanged,
     TakeAddresses,
 )
+from carp_protocol.election.facts import SyncGroupFacts
 from carp_protocol.election.preemption import PreemptionHoldOff, Suspension
 from carp_protocol.election.sync_group import APART_DEMOTION, SHARED_DEMOTION_NAME, UNABLE_DEMOTION
 from carp_protocol.election.timing import HANDOVER_LIMIT_S, PARKED_S
@@ -478,7 +479,7 @@ def test_a_master_that_cannot_serve_yields_only_for_as_long_as_a_parking_can_las
 
 def test_the_fitness_counts_again_when_the_group_leaves_its_sync_group() -> None:
     member = Member.make(sync_group="routers").start()
-    member.engine.count_fitness(False)
+    member.engine.set_sync_group(SyncGroupFacts(counts_fitness=False))
     member.engine.reconfigure(member.engine.config, member.now)
     assert member.engine.rank.fitness is None
     member.engine.reconfigure(replace(member.engine.config, sync_group=""), member.now)
@@ -497,7 +498,7 @@ def test_a_fitness_from_the_sync_group_is_ranked_exactly_and_shown_coarsely(fitn
 @BOTH
 def test_only_a_strict_master_is_provisional(mode: Mode) -> None:
     member = Member.make(mode=mode).become_master()
-    assert bool(member.engine.provisional_s(member.now)) is (mode is Mode.STRICT)
+    assert bool(member.engine.status(member.now).provisional_s) is (mode is Mode.STRICT)
 
 
 @pytest.mark.parametrize("other, fitness", [(SHARED_DEMOTION_NAME, Fitness.TIMING_OUT), ("drain", Fitness.FAILING)])

@@ -176,18 +176,18 @@ def test_a_successor_may_be_cut_off_until_clients_reach_it_unless_the_priority_d
 def test_a_member_is_provisional_from_the_time_at_which_its_host_joined_the_network():
     member = Member.make()
     member.engine.start(member.now, up_since=member.now - 100)
-    assert [member.engine.provisional_s(member.now + seconds) for seconds in (0, 200, 300)] == [200, 0, 0]
+    assert [member.engine.status(member.now + seconds).provisional_s for seconds in (0, 200, 300)] == [200, 0, 0]
 
 
 def test_master_and_backup_both_know_the_pause_after_two_masters_have_timed_out():
     members = cluster(0, 100)
     for member in members:
-        assert member.engine.damping_pause_s(member.now) == 0
+        assert member.engine.status(member.now).damping_pause_s == 0
         member.engine.set_demotion("web", 128, member.now, Fitness.TIMING_OUT)
         run_together(members, 1)
         if member is members[0]:
             member.engine.set_demotion("web", 0, member.now)
-    assert [member.engine.damping_pause_s(member.now) for member in members] == [20, 20]
+    assert [member.engine.status(member.now).damping_pause_s for member in members] == [20, 20]
     run_together(members, 17)
     assert members[1].state() is State.MASTER, "the first master has timed out itself, so it waits for the whole pause"
     run_together(members, 3)
@@ -209,7 +209,7 @@ def test_a_master_answers_a_question_with_its_time_as_master():
     master.hear(backup.engine.strict.question(backup.engine.rank, backup.now), backup.number)
     ((_, answer),) = map(parse, master.packets())
     assert (answer.kind, answer.master_for_ms) == (Kind.ADVERT, int((master.now - master.engine.since) * 1000))
-    assert answer.provisional_s == master.engine.provisional_s(master.now)
+    assert answer.provisional_s == master.engine.status(master.now).provisional_s
 
 
 @pytest.mark.parametrize("was_master_for_s, effects", [(5, [Announce()]), (0, [])])

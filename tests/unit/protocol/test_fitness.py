@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from carp_protocol.effects import State
+from carp_protocol.election.facts import SyncGroupFacts
 from carp_protocol.election.health import HealthStatus, health_demotions, health_fitness
 from carp_protocol.election.preemption import FORCED_S
 from carp_protocol.election.sync_group import SyncedGroupState, shared_fitness
@@ -131,7 +132,7 @@ def test_the_addresses_do_not_go_round_in_a_group_with_an_earlier_version():
 def test_beside_a_compatible_group_of_its_sync_group_only_demotions_count():
     first, second = members = cluster(0, 16)
     for member in members:
-        member.engine.count_fitness(False)
+        member.engine.set_sync_group(SyncGroupFacts(counts_fitness=False))
     demote(second, 200)
     demote(first, 128, FAILING)
     assert master_after(members, 2) == 1

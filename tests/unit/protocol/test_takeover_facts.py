@@ -3,6 +3,7 @@
 import pytest
 
 from carp_protocol.effects import State
+from carp_protocol.election.facts import SyncGroupFacts
 from carp_protocol.election.hold import CONTACT_S
 from carp_protocol.settings.config import Detection
 from simulation.members import Member, cluster, run_together
@@ -43,7 +44,7 @@ def test_a_long_interval_does_not_use_up_the_time_of_the_master():
 def test_a_master_has_no_right_to_return_if_a_hook_may_have_stopped_its_service(fields, synced_hook, may_return):
     master = Member.make(**fields).become_master()
     if synced_hook:
-        master.engine.share_hook(True)
+        master.engine.set_sync_group(SyncGroupFacts(has_hook=True))
     master.engine.link_changed(False, master.now)
     assert master.engine.may_return is may_return
 

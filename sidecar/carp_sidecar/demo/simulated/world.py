@@ -93,7 +93,9 @@ class World:
         over at once. It removes the addresses a little later.
         """
         host = self.hosts[number]
-        presigned_bow_out = host.engine.presigned_bow_out() if host.engine and host.holds else None
+        presigned_bow_out = None
+        if host.engine and host.holds:
+            presigned_bow_out = host.engine.presigned_bow_outs(self.now)[0]
         host.die(host=False)
 
         def release() -> None:

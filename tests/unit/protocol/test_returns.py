@@ -1,0 +1,54 @@
+"""Tests the table of ``returns.py``. ``test_absence.py`` has whole histories."""
+
+import pytest
+
+from carp_protocol.election.returns import TRANSITIONS, Event, If, ReturnState, Step, transition
+from carp_protocol.fitness import Fitness
+from carp_protocol.settings.config import Preemption
+from simulation.members import cluster
+from unit.protocol.histories import lose_carrier
+
+ROWS = [(event, row) for event, rows in TRANSITIONS.items() for row in rows]
+
+
+def test_the_table_uses_every_event_condition_and_step():
+    assert set(TRANSITIONS) == set(Event)
+    assert {one for _, row in ROWS for one in row.conditions} == set(If)
+    assert {row.step for _, row in ROWS} == set(Step)
+
+
+def test_no_row_is_hidden_by_an_earlier_one():
+    for event, row in ROWS:
+        assert any(transition(state, event, row.conditions.__contains__) is row for state in row.states), row
+
+
+def test_no_condition_lets_a_master_with_a_hook_return():
+    assert transition(ReturnState.UNINTERRUPTED, Event.INTERRUPTED, If.HOOK.__eq__).to is ReturnState.BARRED
+    for _, row in ROWS:
+        if row.step in (Step.RETURN, Step.CONTINUE):
+            assert row.states == (ReturnState.MAY_RETURN,)
+
+
+def test_the_comparison_with_a_successor_is_a_query():
+    assert [row.to for row in TRANSITIONS[Event.SUCCESSOR_HOLDS]] == [None]
+
+
+def fitness_of_bow_outs(member):
+    """Return bits 12 to 14 at offset 38 of each bow-out that the member has sent."""
+    return [packet[38] >> 4 & 7 for packet in member.packets() if packet[2] == 255]
+
+
+@pytest.mark.parametrize("delay_s, bow_outs", [(0, []), (30, [4])])
+def test_after_a_blink_a_master_with_a_hook_goes_first_only_without_a_delay(delay_s, bow_outs):
+    master, _ = cluster(0, 100, hook=("/hook",), preemption=Preemption(enabled=True, delay_s=delay_s))
+    lose_carrier(master, 1)
+    assert fitness_of_bow_outs(master) == bow_outs
+
+
+def test_a_master_that_was_asked_and_cannot_serve_declines_with_the_fitness_3():
+    master, backup = cluster(0, 100, hook=("/hook",))
+    lose_carrier(master, 1)
+    assert fitness_of_bow_outs(master) == [4]
+    master.engine.set_demotion("web", 128, master.now, Fitness.FAILING)
+    master.hear(backup.engine.sign_solicitation(backup.now), backup.number)
+    assert [packet[38] >> 4 & 7 for _, packet in master.advance(0.5) if packet[2] == 255] == [3]
