@@ -691,6 +691,9 @@ MOVED_NAMES = {
     "carp_protocol.election.health": {
         "Standing": "carp_protocol.election.health:HealthStatus",
     },
+    "carp_protocol.election.hold": {
+        "DOUBT_S": "carp_protocol.election.hold:MAX_HOLD_S",
+    },
     "carp_protocol.election.ownership": {
         "KERNEL": "carp_protocol.election.ownership:KERNEL_DEMOTION_NAME",
         "Possession": "carp_protocol.election.ownership:AddressState",
@@ -1070,6 +1073,7 @@ OLD_MEMBERS = {
         "Member.reason_to_take_over": "carp_protocol.election.compat:OldMember.reason_to_take_over",
     },
     "carp_protocol.election.preemption": {
+        "PreemptionHoldOff.doubtful_until": "provisional_until",
         "PreemptionHoldOff.sparing": "carp_protocol.election.compat:OldHoldOff.sparing",
     },
     "carp_protocol.election.schedule": {
@@ -1098,13 +1102,24 @@ OLD_MEMBERS = {
         "RollCall.heard": "_heard",
         "RollCall.is_minority": "_is_minority",
     },
+    "carp_sidecar.group.route_watch": {
+        "RouteWatch.check_doubt": "check_unconfirmed",
+    },
+    "carp_sidecar.group.runner": {
+        "GroupRunner.doubt": "unconfirmed_demotion",
+        "GroupRunner.share_doubt": "carp_sidecar.group.compat:OldRunner.share_doubt",
+    },
     "carp_sidecar.health_checks.monitor": {
+        "HealthChecker.doubt": "unconfirmed_demotion",
         "HealthChecker.has_recovered": (
             "carp_sidecar.health_checks.compat:OldHealthChecker.has_recovered"
         ),
         "HealthChecker.retry_failing": (
             "carp_sidecar.health_checks.compat:OldHealthChecker.retry_failing"
         ),
+    },
+    "carp_sidecar.kernel.arp_sysctls": {
+        "ArpSysctls.claim": "acquire",
     },
 }
 """For each current module, maps the methods and attributes that its classes have lost.

@@ -171,8 +171,8 @@ def test_device_settings_are_made_and_put_back(lab: Lab) -> None:
             "2",
             "2",
         ]
-        assert await hands.do(*settings.claim(hands.parent, "one")) == [0]
-        assert settings.claim(hands.parent, "two") == ()
+        assert await hands.do(*settings.acquire(hands.parent, "one")) == [0]
+        assert settings.acquire(hands.parent, "two") == ()
         assert [sysctl(host, "eth0", name) for name in ("arp_ignore", "arp_announce")] == ["1", "2"]
         assert await hands.remove(plan) == 0
         assert hands.netlink.snapshot.named(plan.device_name) is None

@@ -32,7 +32,7 @@ def add_neighbors(world, count, version=4, *, forwards=True):
 
 
 @DETECTIONS
-def test_the_default_gateway_ends_the_doubt_of_a_group_without_a_client_list(world, monkeypatch, fields):
+def test_the_default_gateway_is_contact_for_a_group_without_a_client_list(world, monkeypatch, fields):
     a, b = start(world, reset_after="Never", **fields)
     (router,) = world.add_hosts(1)
     monkeypatch.setattr(contact_probe, "default_gateway", {"eth0": router.address}.get)
@@ -43,7 +43,7 @@ def test_the_default_gateway_ends_the_doubt_of_a_group_without_a_client_list(wor
 
 @DETECTIONS
 @pytest.mark.parametrize("version", [4, 6])
-def test_the_idle_clients_of_a_gateway_end_its_doubt(world, fields, version):
+def test_the_idle_clients_of_a_gateway_count_as_contact(world, fields, version):
     a, b = start(world, addresses=[VIP4, VIP6], **fields)
     add_neighbors(world, 2, version)
     a.wait_for_advert()

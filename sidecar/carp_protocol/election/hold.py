@@ -11,8 +11,9 @@ But silence proves nothing to a host that is cut off. If no host reaches the suc
 its takeover, the absence therefore counts from the first contact.
 
 A successor that cannot serve keeps holding, because a client that it resets has nowhere to go.
-Neither doubt lasts over a minute. If the first contact comes even later, the hold begins again. It
-ends early if the former master shows that it has given its connections up.
+Neither that nor the wait for contact lasts over a minute. If the first contact comes even later,
+the hold begins again. It ends early if the former master shows that it has given its connections
+up.
 """
 
 import math
@@ -20,7 +21,7 @@ from typing import NamedTuple
 
 from carp_protocol.election.facts import HoldFacts
 
-DOUBT_S = 60.0
+MAX_HOLD_S = 60.0
 """The longest hold of a master that has no contact or cannot serve."""
 CONTACT_S = 0.1
 """The time in which other hosts react to an advert or an announcement.
@@ -99,7 +100,7 @@ class ResetHold:
         if can_serve and not limit_s:
             return self.began_at
         if self.lacks_contact or not can_serve:
-            return self.began_at + max(limit_s, DOUBT_S)
+            return self.began_at + max(limit_s, MAX_HOLD_S)
         absent_since = self.silent_since if self.was_in_contact else self._contact_at
         return max(absent_since + limit_s, self.began_at + CONTACT_S) + CONTACT_S
 

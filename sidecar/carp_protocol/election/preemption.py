@@ -151,8 +151,8 @@ class PreemptionHoldOff:
     """Until this time a member with a hook waits to see whether its carrier stays."""
 
     @property
-    def _is_doubt_minor(self) -> bool:
-        """Whether this member is in doubt about its demotion, but not about its fitness."""
+    def _is_fit_at_worst(self) -> bool:
+        """Whether the unconfirmed checks could demote this member, but not lower its fitness."""
         return 0 < self.doubt < FAILING_DEMOTION
 
     def ends_at(self, suspension: Suspension, delay_s: float = 0.0) -> float:
@@ -289,7 +289,7 @@ class PreemptionHoldOff:
         self._successor = None
         self._is_successor_demoted = False
 
-    def doubtful_until(self, reason: Reason, now: float) -> float:
+    def provisional_until(self, reason: Reason, now: float) -> float:
         """Return until when a member that takes over for this reason is provisional, or 0.
 
         If the old master fell silent just after our link came up, it may be our own network that
@@ -315,7 +315,7 @@ class PreemptionHoldOff:
         blocks: dict[Motive, Suspension | None] = {}
         if is_fitter(mine.fitness, master.fitness):
             blocks[Motive.FITNESS] = self.blocking(Motive.FITNESS, now)
-            is_harmless = self._is_doubt_minor or is_fitter(Fitness.LIMITED, master.fitness)
+            is_harmless = self._is_fit_at_worst or is_fitter(Fitness.LIMITED, master.fitness)
             if is_harmless and blocks[Motive.FITNESS] is Suspension.CHECKS:
                 blocks[Motive.FITNESS] = None  # Whatever the checks find, no client loses.
         if is_fitter(master.fitness, mine.fitness) or master.demotion <= mine.demotion:
@@ -350,7 +350,7 @@ class PreemptionHoldOff:
         ``own`` is the demotion of this member.
         """
         suspension = self.blocking(Motive.DEMOTION, now)
-        if suspension is Suspension.CHECKS and self._is_doubt_minor:
+        if suspension is Suspension.CHECKS and self._is_fit_at_worst:
             apart = APART_DEMOTION if self.waits_for_first else 0
             return max(self.successor_demotion, own + self.doubt + apart)
         if suspension:

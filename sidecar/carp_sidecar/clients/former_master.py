@@ -74,11 +74,11 @@ class FormerMaster:
         if successor.sending:
             await asyncio.wait([successor.sending])
         gets_grace = self._reclaims_above is not None and successor.rank > self._reclaims_above
-        is_in_doubt = self._awaited_host not in (None, home_at(successor.peer))
+        awaits_another = self._awaited_host not in (None, home_at(successor.peer))
         at_once = Message(Kind.DEAD)
         after_limit = Message(Kind.HOME, home=NOWHERE)
         after_grace = Message(Kind.HOME, home=AWAY)
-        await self._send(successor, after_limit if is_in_doubt else at_once, unsettled)
+        await self._send(successor, after_limit if awaits_another else at_once, unsettled)
         await self._send(successor, after_grace if gets_grace else at_once, list(dead))
         if not gets_grace:
             successor.channel.send(Message(Kind.FOR_GOOD))

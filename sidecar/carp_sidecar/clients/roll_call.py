@@ -18,7 +18,7 @@ from collections import Counter
 from collections.abc import Sequence
 from itertools import count
 
-from carp_protocol.election.hold import CONTACT_S, DOUBT_S, Turnout
+from carp_protocol.election.hold import CONTACT_S, MAX_HOLD_S, Turnout
 from carp_sidecar.clients.member import Member, pause
 from carp_sidecar.clients.stream import MAX_RECORDS
 from carp_sidecar.clients.table import Record, client_of, home_at
@@ -46,7 +46,7 @@ class RollCall:
         self._connections = Counter[bytes]()
         """How many connections each of those clients has."""
         self._contact_since: float | None = None
-        self._doubt_ends_at = math.inf
+        self._minority_ends_at = math.inf
         self._is_minority = bool(self._listed)
         """Whether most connections may still be with the former master."""
         self._has_given_up = False
@@ -79,7 +79,7 @@ class RollCall:
         """Wait for evidence that ``home`` is gone, and not this host, but for a minute at most."""
         member = self._member
         woken_before = member.woken
-        ends_at = member.now() + DOUBT_S
+        ends_at = member.now() + MAX_HOLD_S
         was_cut_off = False
         while member.now() < ends_at:
             await asyncio.sleep(CONTACT_S)
@@ -106,7 +106,7 @@ class RollCall:
             if client in self._called or len(self._heard) < _MAX_HEARD:
                 self._heard.add(client)
         # Silent clients may also have vanished long ago. That matters once there are others.
-        self._doubt_ends_at = min(self._doubt_ends_at, self._member.now() + DOUBT_S)
+        self._minority_ends_at = min(self._minority_ends_at, self._member.now() + MAX_HOLD_S)
         self._count()
 
     def _count(self) -> None:
@@ -115,7 +115,7 @@ class RollCall:
         answered = sum(self._connections[client] for client in self._called.keys() & self._heard)
         missing = self._connections.total() - answered
         here = max(answered, len(self._member.table.own))
-        self._is_minority &= missing > here and self._member.now() < self._doubt_ends_at
+        self._is_minority &= missing > here and self._member.now() < self._minority_ends_at
 
     async def _call_clients(self) -> None:
         """Tickle the sample in rounds, for as long as that is harmless."""

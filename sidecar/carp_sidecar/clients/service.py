@@ -335,8 +335,8 @@ class SilentClients:
         if refused and not self.has_detour:
             # Connection tracking considers a SYN-ACK without a SYN invalid. But without that flag,
             # a tickle with unknown numbers may not pass the client's firewall.
-            doubtful = [record for record in refused if record[1] == UNKNOWN]
-            refused = doubtful + send_tickles(refused, scope, with_syn=False, tracked=True)
+            unknown = [record for record in refused if record[1] == UNKNOWN]
+            refused = unknown + send_tickles(refused, scope, with_syn=False, tracked=True)
         self._blocked -= {server_of(key) for key, _ in records}
         self._blocked |= {server_of(key) for key, _ in refused}
 

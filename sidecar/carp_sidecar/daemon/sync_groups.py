@@ -173,9 +173,9 @@ class SyncGroups:
         _share_facts(runners)
         amounts = sync_group.shared_demotions(states, interval_s, now)
         _apply_demotions(runners, amounts, shared_fitness(states))
-        doubt = sum(runner.doubt for runner in runners)
+        unconfirmed = sum(runner.unconfirmed_demotion for runner in runners)
         for runner in runners:
-            runner.share_doubt(doubt)
+            runner.share_unconfirmed_demotion(unconfirmed)
         _share_preemption(runners)
         _share_contact(runners)
         _share_clients(runners, now)
@@ -237,18 +237,18 @@ def _share_contact(runners: Sequence[GroupRunner]) -> None:
     That master is missing on a network which this host reaches, so it cannot serve the sync group.
     """
     engines = [runner.engine for runner in runners]
-    in_doubt = [
+    without_contact = [
         runner
         for runner in runners
         if runner.engine.hold.lacks_contact and runner.engine.hold.began_at is not None
     ]
-    if not in_doubt or any(engine.state is not State.MASTER for engine in engines):
+    if not without_contact or any(engine.state is not State.MASTER for engine in engines):
         return
     times = [engine.since for engine in engines]
     dead_time_s = max(timing_of(engine.config).shortest_dead_time_s for engine in engines)
     have_moved_together = max(times) - min(times) < dead_time_s
     if have_moved_together and any(engine.hold.was_in_contact for engine in engines):
-        for runner in in_doubt:
+        for runner in without_contact:
             runner.share_contact()
 
 

@@ -58,10 +58,10 @@ class Device:
         """The interface index of the macvlan that we have to delete when the group leaves."""
         self._silenced: set[int] = set()
         """The indices of the interfaces that must not answer ARP for the group's addresses."""
-        self._has_unused_claims = False
+        self._has_unused_settings = False
         """Whether this group still holds ARP settings on an interface that no longer needs them.
 
-        Groups share these settings, so each one claims and releases them.
+        Groups share these settings, so each one acquires and releases them.
         """
         self._is_released = False
         self._parent: int | None = None
@@ -98,13 +98,13 @@ class Device:
         """
         previous = self._silenced
         self._silenced = {link.index for link in links}
-        self._has_unused_claims |= not previous <= self._silenced
-        claim = self._services.arp_sysctls.claim
-        self._netlink.submit([request for link in links for request in claim(link, self._group)])
+        self._has_unused_settings |= not previous <= self._silenced
+        acquire = self._services.arp_sysctls.acquire
+        self._netlink.submit([request for link in links for request in acquire(link, self._group)])
 
     def _restore_requests(self) -> tuple[bytes, ...]:
         """Release the ARP settings that we no longer need. Return the requests that undo them."""
-        self._has_unused_claims = False
+        self._has_unused_settings = False
         self._services.arp_sysctls.yield_back(self._group, keep=self._silenced)
         return self._services.arp_sysctls.put_back()
 
@@ -179,7 +179,7 @@ class Device:
         # The kernel lowers a macvlan's MTU with that of its parent, but never raises it.
         if device.mtu != parent.mtu:
             self._netlink.submit([encode_link_mtu(device.index, parent.mtu)])
-        if self._has_unused_claims:
+        if self._has_unused_settings:
             self._netlink.submit(self._restore_requests())
 
     def make(self, config: GroupConfig, parent: Link, done: Callable[[str], None]) -> None:

@@ -56,11 +56,11 @@ class RouteWatch:
         if config.sync_group and not (config.routes or config.network):
             self._awaits_route_until = self._group.now() + _SYNC_GROUP_WAIT_S
 
-    def check_doubt(self) -> bool:
+    def check_unconfirmed(self) -> bool:
         """Return whether a route has been missing since the link came back.
 
         The network service may be about to add the route again, so only the next poll demotes the
-        host. That poll ends the doubt.
+        host. Until that poll, the demotion is unconfirmed.
         """
         desired = self._group.wanted
         if self._is_outdated and desired:
@@ -96,10 +96,10 @@ class RouteWatch:
         index = desired.link.index
         # Reading the main table is cheap. The netlink thread dumps the routes of all tables only if
         # the main table does not settle the question.
-        is_in_doubt = lost or (
+        may_lack_route = lost or (
             desired.needs_route and poll.read(lacks_ipv4_route, desired.link.name)
         )
-        if not is_in_doubt:
+        if not may_lack_route:
             self._set_result(lacks_route=False)
             return
         # Without a lost subnet, ``needs_route`` is only about IPv4.

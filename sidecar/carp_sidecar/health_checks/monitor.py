@@ -167,7 +167,7 @@ class HealthChecker:
         pod_checks: PodChecks | None = None,
         addresses: Callable[[], Iterable[Address]] = tuple,
     ) -> None:
-        """``on_standing`` is called when ``standings`` or ``doubt`` may have changed.
+        """``on_standing`` is called when ``standings`` or ``unconfirmed_demotion`` may be new.
 
         ``spread`` returns a random number between 0 and 1, which delays a check's first attempt.
         With a ``phase`` from 0 to 1, ``ENDPOINT_CHECK`` runs at that point of its period. Groups
@@ -262,11 +262,11 @@ class HealthChecker:
             if state.is_outdated and state.standing in _FAILED:
                 state.wake.set()
 
-    def doubt(self, required: int) -> int:
+    def unconfirmed_demotion(self, required: int) -> int:
         """Return by how much the checks without a result since ``recheck`` could demote this host.
 
-        The result is ``FAILING_DEMOTION`` if they could lower its fitness. The doubt about a check
-        ends when it passes once, or reaches its failure threshold.
+        The result is ``FAILING_DEMOTION`` if they could lower its fitness. A check is confirmed
+        when it passes once, or reaches its failure threshold.
         """
         undecided = [
             name

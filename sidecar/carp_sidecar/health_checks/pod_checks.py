@@ -6,7 +6,7 @@ to expect. A check that gets the expected answer *rests*, until one of these thi
 
 * The agent expects something else, or no longer knows.
 * ``RESTING_PERIOD_S`` has passed. This covers an agent that hangs or misses a change.
-* kube-proxy itself is in doubt. To notice that, one passing check of each phase never rests. If
+* kube-proxy itself may be faulty. To notice that, one passing check of each phase never rests. If
   this *sentinel* is slow or gets another answer, all checks of its phase run at once.
 """
 

@@ -30,7 +30,7 @@ class ArpSysctls:
         self._original: dict[int, ArpSettings] = {}
         self._users: dict[int, set[str]] = {}
 
-    def claim(self, parent: Link, group: str) -> tuple[bytes, ...]:
+    def acquire(self, parent: Link, group: str) -> tuple[bytes, ...]:
         """Record that a group uses the interface, and return the requests that change its settings.
 
         There are no requests if another group of this process already uses the interface.

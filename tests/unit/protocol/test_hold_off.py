@@ -131,4 +131,4 @@ def test_only_a_member_that_was_a_steady_candidate_corrects_an_election():
 def test_only_silence_soon_after_the_link_came_up_may_be_our_own_fault(reason, now, until):
     hold_off = PreemptionHoldOff()
     hold_off.join_network(100)
-    assert hold_off.doubtful_until(reason, now) == until
+    assert hold_off.provisional_until(reason, now) == until

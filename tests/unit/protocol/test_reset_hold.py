@@ -20,7 +20,7 @@ from carp_protocol.election.hold import ResetHold
         pytest.param(0, [], True, 100, id="switched off"),
     ],
 )
-def test_a_hold_lasts_for_its_limit_and_a_doubt_for_at_most_a_minute(limit_s, contacts, can_serve, ends_at):
+def test_a_hold_lasts_for_its_limit_and_without_contact_for_at_most_a_minute(limit_s, contacts, can_serve, ends_at):
     hold = ResetHold()
     hold.begin(100, silent_since=99)
     for at in contacts:

@@ -71,7 +71,7 @@ def read_host(texts: Mapping[str, str]) -> Host:
 
     Some formats can be read at once, but others depend on further files. So there are three passes:
 
-    1. systemd units come first, because they claim their environment files, which look like shell
+    1. systemd units come first, because they name their environment files, which look like shell
        scripts but follow other rules.
     2. The other files are read in the order given. Shell scripts such as rc.conf only collect
        variables here, because a later file may override them.

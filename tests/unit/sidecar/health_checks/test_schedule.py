@@ -64,16 +64,16 @@ async def test_the_check_of_the_local_pods_keeps_the_phase_of_its_host(target):
     assert target.times == [0, 3, 13, 23]
 
 
-async def test_an_attempt_that_began_before_the_interruption_ends_no_doubt(target):
+async def test_an_attempt_that_began_before_the_interruption_confirms_nothing(target):
     target.delay_s = 2
     checker = target.watch()
     await asyncio.sleep(11)
-    assert checker.doubt(0) == 0
+    assert checker.unconfirmed_demotion(0) == 0
     checker.recheck()
     await asyncio.sleep(2)
-    assert checker.doubt(0) > 0
+    assert checker.unconfirmed_demotion(0) > 0
     await asyncio.sleep(2)
-    assert (checker.doubt(0), target.times) == (0, [0, 10, 12])
+    assert (checker.unconfirmed_demotion(0), target.times) == (0, [0, 10, 12])
 
 
 @pytest.mark.parametrize(
@@ -91,7 +91,7 @@ async def test_a_check_gets_some_quick_retries_after_an_interruption_and_fewer_i
         checker.shorten_grace(asyncio.get_running_loop().time())
     await asyncio.sleep(5)
     assert target.times[1:] == [1, 1.1, 1.3, 1.7, 2.5, 4.1][:attempts]
-    assert (checker.snapshot()[0]["message"], checker.doubt(0)) == ("no route", 0)
+    assert (checker.snapshot()[0]["message"], checker.unconfirmed_demotion(0)) == ("no route", 0)
 
 
 async def test_a_check_that_failed_under_the_short_grace_is_repeated_when_the_whole_grace_returns(target):

@@ -37,8 +37,8 @@ OF_ANOTHER = macvlan(DeviceAlias("/other", "web", ArpSettings(0, 1)).alias)
 
 def test_groups_share_the_arp_settings_and_the_last_one_restores_them() -> None:
     settings = ArpSysctls(snapshot(parent()))
-    assert settings.claim(parent(), "one") == (NEEDED,)
-    assert settings.claim(parent(1, 2), "two") == ()
+    assert settings.acquire(parent(), "one") == (NEEDED,)
+    assert settings.acquire(parent(1, 2), "two") == ()
     assert settings.before(parent(1, 2)) == (0, 1)
     settings.yield_back("one")
     assert settings.put_back() == ()
@@ -50,7 +50,7 @@ def test_groups_share_the_arp_settings_and_the_last_one_restores_them() -> None:
 def test_the_settings_stay_while_another_sidecar_has_a_macvlan_there() -> None:
     links = snapshot(parent(), OF_ANOTHER)
     settings = ArpSysctls(links)
-    settings.claim(parent(), "one")
+    settings.acquire(parent(), "one")
     settings.yield_back("one")
     assert settings.put_back() == ()
     links.drop_link(OF_ANOTHER.index)
@@ -60,7 +60,7 @@ def test_the_settings_stay_while_another_sidecar_has_a_macvlan_there() -> None:
 def test_the_settings_of_another_sidecar_are_not_taken_for_the_original_ones() -> None:
     links = snapshot(parent(1, 2), OF_ANOTHER)
     settings = ArpSysctls(links)
-    settings.claim(parent(1, 2), "one")
+    settings.acquire(parent(1, 2), "one")
     links.drop_link(OF_ANOTHER.index)
     settings.yield_back("one")
     assert settings.put_back() == (request(0, 1),)
@@ -70,7 +70,7 @@ def test_a_sidecar_that_starts_between_removal_and_restoration_learns_the_origin
     links = snapshot(parent(1, 2), macvlan(DeviceAlias("/other", "web", ArpSettings(1, 2)).alias))
     leaving, coming = ArpSysctls(links), ArpSysctls(snapshot(parent(1, 2)))
     leaving.remember({2: ArpSettings(0, 1)})
-    coming.claim(parent(1, 2), "web")
+    coming.acquire(parent(1, 2), "web")
     assert leaving.put_back() == (request(0, 1),)
     assert coming.changed(2, parent(0, 1)) == (NEEDED,)
     coming.yield_back("web")
@@ -83,7 +83,7 @@ def test_settings_that_somebody_else_writes_are_restored_in_the_end(
 ) -> None:
     settings = ArpSysctls(snapshot(parent()))
     assert settings.changed(2, parent()) == (), "nobody needs it"
-    settings.claim(parent(), "one")
+    settings.acquire(parent(), "one")
     assert settings.changed(2, parent(1, 2)) == ()
     assert settings.changed(2, parent(*written)) == (NEEDED,)
     settings.yield_back("one")
@@ -95,7 +95,7 @@ def test_settings_of_a_killed_sidecar_are_restored_unless_they_are_needed_again(
     settings.remember({2: ArpSettings(0, 1)})
     assert settings.put_back() == (request(0, 1),)
     settings.remember({2: ArpSettings(0, 1)})
-    settings.claim(parent(1, 2), "one")
+    settings.acquire(parent(1, 2), "one")
     assert settings.put_back() == ()
     settings.yield_back("one")
     assert settings.put_back() == (request(0, 1),)
@@ -103,7 +103,7 @@ def test_settings_of_a_killed_sidecar_are_restored_unless_they_are_needed_again(
 
 def test_the_arp_settings_of_a_removed_interface_are_forgotten() -> None:
     settings = ArpSysctls(snapshot(parent()))
-    settings.claim(parent(), "one")
+    settings.acquire(parent(), "one")
     assert settings.changed(2, None) == ()
     assert settings.put_back() == ()
-    assert settings.claim(parent(), "one") == (NEEDED,)
+    assert settings.acquire(parent(), "one") == (NEEDED,)

@@ -90,7 +90,7 @@ def test_a_sync_group_confirms_the_check_of_a_link_that_stayed_before_it_preempt
 
 
 @pytest.mark.parametrize("event, master", [("maintenance", "b"), ("failure", "a"), ("death", "a")])
-def test_a_host_in_doubt_replaces_only_a_master_that_serves_no_client(world, event, master):
+def test_an_unconfirmed_host_replaces_only_a_master_that_serves_no_client(world, event, master):
     a, b = world.start_group(2, health_checks=[CHECK | {"timeout": "9s"}])
     come_back(world, a, "pause", takes_s=8)
     world.run(1)
@@ -227,7 +227,7 @@ def test_checks_that_fail_on_all_hosts_after_a_restart_of_the_switch_move_nothin
 
 @pytest.mark.parametrize("fields", [{}, {"sync_group": "both"}], ids=["alone", "synced"])
 @pytest.mark.parametrize("demotion, master", [(20, "a"), (21, "b")])
-def test_a_doubt_delays_a_demotion_only_if_the_check_could_outweigh_it(world, fields, demotion, master):
+def test_an_unconfirmed_check_delays_a_demotion_only_if_it_could_outweigh_it(world, fields, demotion, master):
     check = CHECK | {"demotion": 20, "period": "10s", "failure_threshold": 3}
     a, b = world.start_group(2, health_checks=[check], **fields)
     b.service().exit_code = 1
@@ -240,7 +240,7 @@ def test_a_doubt_delays_a_demotion_only_if_the_check_could_outweigh_it(world, fi
 
 @pytest.mark.parametrize("change", [{"period": "2s"}, {"name": "renamed"}], ids=str)
 @pytest.mark.parametrize("exit_code, master", [(1, "b"), (0, "a")])
-def test_a_reload_that_changes_a_check_keeps_the_doubt_until_its_result(world, change, exit_code, master):
+def test_a_reload_that_changes_a_check_leaves_it_unconfirmed_until_its_result(world, change, exit_code, master):
     check = TUTORIAL_CHECK | {"timeout": "1s"}
     a, _ = world.start_group(2, health_checks=[check], **PREEMPTS)
     since = come_back(world, a, "carrier", exit_code=exit_code, takes_s=0.8)
