@@ -16,6 +16,7 @@ from carp_agent.errors import ApiError, SidecarGone, SidecarRefused
 from carp_agent.view_file import ViewStatus
 from carp_common.egress_file import EGRESS_FILE
 from carp_common.inbox import Inbox
+from carp_common.outdated import DEMOTION_NAME
 from carp_common.times import write_time
 from unit.fake_daemon import group_status, status_document
 
@@ -416,3 +417,101 @@ def test_a_master_whose_carp_node_is_deleted_steps_back_before_its_groups_stop(p
     pod.agent.missing()
     pod.run(29)
     pod.control.set_outdated.assert_called_with("control", {"intranet"})
+
+
+def sidecar_says(*groups, **fields):
+    return "StatusFollower", status_document(*groups or [group_status()], **{"config": {"generation": 1}} | fields)
+
+
+HEALTHY = dict(
+    [sidecar_says(), ("ViewFile", ViewStatus()), ("DetourStatus", {"active": True}), ("ForwardingMonitor", {})]
+)
+ADDRESS = "172.27.27.13"
+FAULTS = {
+    "sidecar gone": ("StatusFollower", None, "sidecar-gone"),
+    "bad configuration": (*sidecar_says(config={"generation": 1, "problems": ["no key"]}), "no key"),
+    "logged warning": (*sidecar_says(logged_warnings=[{"message": "starved", "time": write_time(0)}]), "starved"),
+    "link down": (*sidecar_says(group_status(interface_state="down")), "Down"),
+    "unfit": (*sidecar_says(group_status(fitness="unreachable")), "Unreachable"),
+    "parked": (*sidecar_says(group_status(parked=True)), "parked"),
+    "wrong key": (*sidecar_says(group_status(wrong_key={"host": "192.0.2.9"})), "authenticationFailed"),
+    "conflict": (*sidecar_says(group_status(other_owner={"host": "02:01", "since": write_time(0)})), "02:01"),
+    "failing check": (*sidecar_says(group_status(health_checks=[{"name": "http", "passing": False}])), "http"),
+    "outdated view": ("ViewFile", ViewStatus("it lags"), "it lags"),
+    "dead host": ("DetourStatus", {"active": True, "avoidedHosts": [{"name": "b", "state": "Dead"}]}, "Dead"),
+    "no way to the pods": ("ForwardingMonitor", {"intranet": "no route"}, "no route"),
+}
+"""The thread that finds each fault, its news, and a text that the report then has."""
+
+
+@pytest.mark.parametrize("part, news, text", FAULTS.values(), ids=FAULTS)
+def test_a_fault_leaves_no_trace_and_is_reported_again_when_it_returns(make, part, news, text):
+    def state():
+        stats = pod.stats
+        return pod.status | {"heartbeat": None}, pod.apply.call_args.args[0], stats.connected, stats.view_is_outdated
+
+    pod = make(detour_folder="detour")
+    for healthy in HEALTHY.items():
+        pod.hear(*healthy)
+    pod.find(NODE)
+    before = state()
+    assert repr(text) not in repr(pod.status)
+    for _ in range(2):
+        pod.hear(part, news)
+        assert repr(text) in repr(pod.status)
+        pod.hear(part, HEALTHY[part])
+        assert state() == before
+
+
+@pytest.mark.parametrize("cause", ["reports are refused", "the configuration fails", "the routes are unreadable"])
+def test_a_warning_is_logged_again_when_its_fault_returns(make, monkeypatch, cause):
+    pod, gateways = make(), Mock(return_value=[])
+    monkeypatch.setattr("carp_agent.gateways.default_gateways", gateways)
+    monkeypatch.setattr("carp_agent.gateways._PAUSE_FACTOR", 0)
+    failing, effect = {
+        "reports are refused": (pod.request, ApiError("forbidden", status=403)),
+        "the configuration fails": (pod.apply, lambda *_: Outcome(("disk full",))),
+        "the routes are unreadable": (gateways, OSError("denied")),
+    }[cause]
+    warnings = []
+    for generation, failing.side_effect in enumerate([None, effect, effect, None, effect], 1):
+        pod.hear_sidecar(advskew=generation)
+        pod.find(replace(NODE, generation=generation))
+        pod.run(2)
+        warnings.append(pod.log.warning.call_count)
+    assert warnings == [0, 1, 1, 1, 2]
+
+
+@pytest.mark.parametrize("cause", ["API server", "disk", "CarpNode"])
+def test_a_node_that_has_stepped_back_steps_forward_when_the_cause_ends(pod, cause):
+    def show_demotion(_socket, groups):
+        reasons = [{"name": DEMOTION_NAME, "amount": 1} for _ in groups]
+        pod.put(
+            "sidecar",
+            sidecar_says(group_status(demotion={"total": len(groups), "excluded": False, "reasons": reasons}))[1],
+        )
+
+    pod.control.set_outdated.side_effect = show_demotion
+    pod.ViewFile().backends = {ADDRESS: frozenset()}
+    probe = pod.ApiProbe.return_value
+    for generation in (2, 3):
+        node = replace(NODE, generation=generation)
+        if cause == "API server":
+            probe.configure_mock(error="no route", cut_off_since=pod.now)
+        if cause == "disk":
+            pod.apply.return_value = Outcome(("disk full",), unwritten=frozenset(["intranet"]))
+        pod.find(node)
+        if cause == "CarpNode":
+            pod.agent.missing()
+        pod.run(16)
+        assert bool(pod.stats.lacks_api) == (cause == "API server")
+        probe.configure_mock(**PARTS["ApiProbe"])
+        pod.apply.return_value = Outcome(reloaded=True)
+        pod.agent.reached()
+        pod.find(node)
+        pod.run(19)
+        pod.control.set_outdated.assert_called_once_with("control", {"intranet"})
+        pod.run(2)
+        assert pod.control.set_outdated.mock_calls[1:] == [call("control", set())]
+        assert (pod.stats.lacks_api, pod.status.get("problems"), pod.apply.call_args.args[0]) == ("", None, node)
+        pod.control.reset_mock()
