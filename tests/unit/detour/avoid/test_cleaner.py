@@ -1,0 +1,67 @@
+"""Which conntrack entries the cleaner deletes for a plan, and that it does so once for each fault."""
+
+import pytest
+
+from carp_common.detour_view import Endpoint, Frontend, View, packed
+from carp_common.kernel import conntrack
+from carp_detour.avoid.cleaner import ConnectionCleaner
+from carp_detour.avoid.translation import Plan, Target
+from unit.detour.fake_node import Node, alive
+
+TCP, UDP = 6, 17
+VIP, CLIENT = packed("10.0.0.100"), packed("10.0.0.200")
+GONE, LIVING = Endpoint(packed("10.244.1.2"), 8080, "b"), Endpoint(packed("10.244.2.2"), 8080, "c")
+DNS = Frontend("default/dns", VIP, UDP, 80, (GONE, LIVING))
+VIEW = View("a", frontends=(DNS._replace(endpoints=(LIVING,)),))
+TARGETS = frozenset(Target((VIP, protocol, 80), GONE.address, GONE.port) for protocol in (TCP, UDP))
+
+
+def connection(name, protocol, pod, status=conntrack.TRANSLATED | conntrack.SEEN_REPLY):
+    original = conntrack.Direction(protocol, CLIENT, 40000, VIP, 80)
+    return conntrack.Connection(
+        original, conntrack.Direction(protocol, pod.address, pod.port, CLIENT, 40000), status, 0, name
+    )
+
+
+CONNECTIONS = {
+    "open": connection("open", TCP, GONE),
+    "unanswered": connection("unanswered", TCP, GONE, conntrack.TRANSLATED),
+    "flow": connection("flow", UDP, GONE),
+    "untranslated": connection("untranslated", TCP, GONE, 0),
+    "to a living pod": connection("living", TCP, LIVING, conntrack.TRANSLATED),
+    "flow to a living pod": connection("living flow", UDP, LIVING),
+}
+
+
+class Table(Node):
+    def __init__(self, monkeypatch):
+        super().__init__(monkeypatch)
+        self.part = ConnectionCleaner(lambda: (self.plan, VIEW), self.kernel)
+
+    def _list_connections(self, netfilter, *, status, mask, hints):
+        listed = super()._list_connections(netfilter)
+        return [one for one in listed if one.status & mask == status and one.reply.source in hints]
+
+    def deleted_for(self, plan):
+        """Fill the table again, and return the names of the entries that the cleaner deletes."""
+        self.connections = list(CONNECTIONS.values())
+        self.plan = plan
+        self.part.update(VIEW, alive())
+        return [name for name, one in CONNECTIONS.items() if one not in self.connections]
+
+
+@pytest.mark.parametrize(
+    "plan, at_start, at_end",
+    [
+        pytest.param(Plan(retried=TARGETS), ["unanswered"], [], id="overdue"),
+        pytest.param(Plan(reset=TARGETS), ["flow"], [], id="dead"),
+        pytest.param(Plan(lost=TARGETS), ["open", "unanswered", "flow"], [], id="rebooted"),
+        pytest.param(Plan(translated=(DNS,)), [], ["flow"], id="dropped by Kubernetes"),
+    ],
+)
+def test_entries_are_deleted_once_for_each_fault_and_again_when_it_returns(monkeypatch, plan, at_start, at_end):
+    table = Table(monkeypatch)
+    for _ in range(2):
+        assert [table.deleted_for(one) for one in (plan, plan, Plan(), Plan())] == [at_start, [], at_end, []]
+    lost = [CONNECTIONS[name] for name in at_start] if plan.lost else []
+    assert (table.part.take_lost(), table.part.take_lost()) == (2 * lost, [])
