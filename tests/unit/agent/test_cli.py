@@ -247,6 +247,11 @@ def test_a_flag_that_cannot_work_gets_a_remedy(capsys, flag, message):
     assert capsys.readouterr().err == f"carp-agent: {message}\n"
 
 
+def test_the_node_has_no_default(capsys):
+    assert main(["run"]) == 2
+    assert "'' is not the name of a node" in capsys.readouterr().err
+
+
 def test_the_command_serves_the_endpoints_and_both_signals_stop_the_agent():
     parts = dict.fromkeys(["Agent", "Endpoints", "Log", "gc"], DEFAULT)
     with patch.multiple(cli, **parts) as mocks, patch("signal.signal") as install:

@@ -463,6 +463,15 @@ def test_a_fault_leaves_no_trace_and_is_reported_again_when_it_returns(make, par
         assert state() == before
 
 
+def test_an_agent_that_starts_without_a_sidecar_withdraws_the_stored_master_until_the_sidecar_is_back(make):
+    pod = make()
+    pod.hear("StatusFollower", None)
+    pod.find(replace(NODE, status={"groups": [{"name": "intranet", "state": "Master"}]}))
+    assert [(group["state"], "parked" in group) for group in pod.status["groups"]] == [("Init", False)]
+    pod.hear_sidecar(state="MASTER")
+    assert [group["state"] for group in pod.status["groups"]] == ["Master"]
+
+
 @pytest.mark.parametrize("cause", ["reports are refused", "the configuration fails", "the routes are unreadable"])
 def test_a_warning_is_logged_again_when_its_fault_returns(make, monkeypatch, cause):
     pod, gateways = make(), Mock(return_value=[])

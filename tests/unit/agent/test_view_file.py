@@ -148,6 +148,16 @@ def test_a_spread_address_gets_a_heartbeat_that_outlasts_an_outage(api, tmp_path
     wait_until(heartbeat.exists, 10, "the heartbeat goes on")
 
 
+def test_the_heartbeat_returns_after_it_could_not_be_written(api, tmp_path, monkeypatch):
+    touch = Mock(side_effect=OSError("disk full"))
+    with monkeypatch.context() as full_disk:
+        full_disk.setattr(view_file.Path, "touch", touch)
+        spread = {"addresses": [api.address], "nodes": ["a"]}
+        api.groups = [{"metadata": {"name": "lan-1"}, "status": {"spread": spread}}]
+        wait_until(lambda: touch.called, 10, "a heartbeat fails")
+    wait_until((tmp_path / HEARTBEAT_FILE).exists, 10, "the heartbeat returns")
+
+
 def test_the_agent_learns_the_addresses_of_the_api_servers(api, tmp_path):
     api.others = [service("kubernetes", clusterIPs=["10.96.0.1"], ports=[{"name": "http", "port": 443}])]
     api.slices = [endpoint_slice("kubernetes", endpoint("10.0.0.2", ""), port=6443)]
