@@ -21,6 +21,7 @@ from virtual.observe import demotions
 def _netfilter_in_memory(monkeypatch):
     monkeypatch.setattr(Netfilter, "dump", lambda _, request: firewall().dump(request))
     monkeypatch.setattr(Netfilter, "commit", lambda _, messages: firewall().commit(messages))
+    monkeypatch.setattr(Netfilter, "generation", lambda _: firewall().generation())
 
 
 def firewall(host=None):
