@@ -110,6 +110,8 @@ class DetourLoop:
         self._applied: tuple[View, HostSnapshot] | None = None
         self._problems: dict[object, str] = {}
         """The last error message of each step or part that is failing."""
+        self._status: DetourFields = {}
+        self._encoded_status = b""
         self._is_stopping = False
 
     def stop(self) -> None:
@@ -308,6 +310,7 @@ class DetourLoop:
             status[WITHOUT_RULES] = self._support.without_rules
         if any(problems):
             status["problems"] = [problem for problem in dict.fromkeys(problems) if problem]
-        replace_file(
-            self._folder / STATUS_FILE, json.dumps(status).encode(), mode=0o644, durable=False
-        )
+        if status != self._status:  # The slots of a large cluster take long to encode.
+            self._status = status
+            self._encoded_status = json.dumps(status).encode()
+        replace_file(self._folder / STATUS_FILE, self._encoded_status, mode=0o644, durable=False)
