@@ -148,7 +148,7 @@ def _add_local_commands(commands: _Commands) -> None:
         "Reads a configuration and its key files as `run` would, and prints what would run. If\n"
         "there are problems, it prints all of them with their location, and the exit code is 2.\n"
         "If the systemd unit is installed, a file that the service cannot read is a problem\n"
-        "too. Notes about doubtful addresses, old spellings and the like go to standard error,\n"
+        "too. Notes about unusual addresses, old spellings and the like go to standard error,\n"
         "and do not change the exit code.\n\n"
         "With --try, the commands of the health checks really run, with all their effects, so\n"
         "begin on a backup. Each runs in the sandbox of the systemd unit, and again without it\n"

@@ -2,6 +2,7 @@
 
 import pytest
 
+from carp_protocol.effects import State
 from carp_protocol.election.returns import TRANSITIONS, Event, If, ReturnState, Step, transition
 from carp_protocol.fitness import Fitness
 from carp_protocol.settings.config import Preemption
@@ -52,3 +53,14 @@ def test_a_master_that_was_asked_and_cannot_serve_declines_with_the_fitness_3():
     master.engine.set_demotion("web", 128, master.now, Fitness.FAILING)
     master.hear(backup.engine.sign_solicitation(backup.now), backup.number)
     assert [packet[38] >> 4 & 7 for _, packet in master.advance(0.5) if packet[2] == 255] == [3]
+
+
+def test_a_master_that_cannot_serve_after_a_very_short_blink_does_not_repeat_its_bow_out_in_a_loop():
+    master, _ = cluster(0, 100, hook=("/hook",))
+    lose_carrier(master, 0.001)
+    master.engine.set_demotion("web", 128, master.now, Fitness.FAILING)
+    for _ in range(10):
+        master.now = max(master.now, master.engine.next_timer())
+        master.engine.handle_timer(master.now)
+    assert master.state() is State.MASTER
+    assert fitness_of_bow_outs(master) == [4, 4]
