@@ -20,10 +20,12 @@ __all__ = [
     "Detection",
     "Dialect",
     "Effect",
+    "ElectionStatus",
     "Engine",
     "Fitness",
     "GroupConfig",
     "Header",
+    "HoldFacts",
     "Identity",
     "IdentityChanged",
     "LeaveToSuccessor",
@@ -47,11 +49,14 @@ __all__ = [
     "RemoveAddresses",
     "ReportProblem",
     "RivalReported",
+    "SenderFacts",
+    "SharedPreemption",
     "SidecarConfig",
     "SplitBrain",
     "State",
     "StateChanged",
     "SuccessorReady",
+    "SyncGroupFacts",
     "TakeAddresses",
     "decode_untrusted",
     "key_texts",
@@ -87,7 +92,8 @@ from carp_protocol.effects import (
     SuccessorReady,
     TakeAddresses,
 )
-from carp_protocol.election.engine import Engine
+from carp_protocol.election.engine import ElectionStatus, Engine
+from carp_protocol.election.facts import HoldFacts, SenderFacts, SharedPreemption, SyncGroupFacts
 from carp_protocol.election.failure_detector import ProbeAnswer
 from carp_protocol.election.ownership import Ownership
 from carp_protocol.election.rules import Demotions

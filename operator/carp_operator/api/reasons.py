@@ -158,8 +158,8 @@ class MemberReason(StrEnum):
     SIDECAR_NOT_RUNNING = "SidecarNotRunning"
     """The sidecar of the node does not run. Remedy: Look at its pod."""
     NOT_REPORTING = "NotReporting"
-    """The agent ignores changes, or has not reported since its node came back. Remedy: Read its
-    log."""
+    """The agent ignores changes, or has not reported since its node came back. Remedy: Check that
+    it reaches the API server, and read its log."""
     SILENT = "Silent"
     """The former master has stopped responding. Remedy: Check that the host runs."""
     NOT_PROGRAMMED = "NotProgrammed"

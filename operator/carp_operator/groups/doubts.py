@@ -1,8 +1,8 @@
 """Answers whether the last report of a node can be trusted, for the operator and the plugin.
 
-A node writes its report only when something changes, so an old report looks like a current one. A
-*doubt* is a sign that a report may be outdated. ``find_doubts`` collects the signs of one node, and
-``_EFFECTS`` says what each of them counts for.
+Apart from a slow heartbeat, a node writes its report only when something changes, so an old report
+looks like a current one. A *doubt* is a sign that a report may be outdated. ``find_doubts``
+collects the signs of one node, and ``_EFFECTS`` says what each of them counts for.
 
 The effects differ because a sign can appear on all nodes together. In an outage of the API server,
 every agent misses its heartbeat, and no client may be moved for that.
@@ -37,6 +37,7 @@ class Doubt(Enum):
     AGENT_NOT_READY = auto()
     """The agent's container is not ready. Up to 0.7.0, that shows a lost API server."""
     MISSED_HEARTBEAT = auto()
+    """The next report that the agent has announced is overdue."""
 
 
 class Effect(Enum):
