@@ -128,3 +128,11 @@ def test_a_bad_range_of_ports_is_refused_with_an_example(text):
         parse_port_range(text)
     with pytest.raises(ValueError, match=r"write it as 192\.0\.2\.10 TCP 32400"):
         parse_service_ports(f"{FIRST} TCP {text}")
+
+
+def test_the_first_version_of_a_group_already_closes_the_node_ports_outside_the_default_range():
+    world = with_pool(nodePorts="Closed")
+    world.service("other", type="NodePort", ports=[{"port": 80, "nodePort": 8080}])
+    world.apply_group("web", nodePorts="Closed")
+    world.reconcile()
+    assert world.entries("web")["a"]["nodePortRanges"] == ["30000-32767", "8080-8080"]

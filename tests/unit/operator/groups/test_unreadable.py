@@ -141,3 +141,13 @@ def test_a_key_ring_that_cannot_be_read_is_not_replaced(cluster: Cluster, restar
     cluster.settle()
     assert cluster.condition("web", "Accepted")[0] == "True"
     assert "sign" in cluster.secret("kubecarp-key-web")
+
+
+def test_a_new_node_joins_an_unreadable_group_only_when_that_is_readable_again(cluster):
+    store(cluster, Kind.GROUP, "web", restart=False, spec={"fence": "Hardware"})
+    cluster.add_node("d", "10.77.0.4")
+    cluster.settle()
+    assert sorted(cluster.entries("web")) == list("abc")
+    cluster.apply_group("web")
+    cluster.settle()
+    assert sorted(cluster.entries("web")) == list("abcd")

@@ -133,3 +133,37 @@ def test_a_second_condition_hides_a_fault_only_while_it_lasts(first, second, exp
             assert signs(cluster) == set(expected.split())
         wait(cluster)
         assert signs(cluster) == set(alone.split())
+
+
+@pytest.mark.parametrize("order", ["cab", "cba"])
+@pytest.mark.parametrize(
+    "fault",
+    [node_is(ready=False), says(fitness="Failing"), says(demotion=EXCLUDED | {"total": 1, "excluded": False})],
+    ids=["not ready", "unfit", "demoted"],
+)
+def test_the_backup_with_the_best_priority_is_the_successor_except_during_a_fault(order, fault):
+    cluster = healthy()
+    priorities = [{"node": name, "priority": 200 - 50 * place} for place, name in enumerate(order)]
+    cluster.apply_group("web", priorities=priorities)
+    _, better, worse = order
+    with fault(cluster, better):
+        cluster.settle()
+        assert cluster.status("web")["successor"] == worse
+    cluster.settle()
+    assert cluster.status("web")["successor"] == better
+
+
+@pytest.mark.parametrize(
+    "source, reasons",
+    [("10.77.0.250", {"MasterOutside"}), ("10.77.0.3", {"NoMaster", "c!MasterLost"})],
+    ids=["outside the cluster", "a node that does not say so"],
+)
+def test_the_status_is_as_before_when_a_member_is_master_again(source, reasons):
+    cluster = healthy()
+    before = state(cluster)
+    follows = says(state="Backup", master={"source": source, "local": False})
+    with follows(cluster, MASTER):
+        wait(cluster)
+        assert signs(cluster) == reasons
+    wait(cluster)
+    assert (signs(cluster), state(cluster)) == (set(), before)
