@@ -1,9 +1,12 @@
 """Which conntrack entries the cleaner deletes for a plan, and that it does so once for each fault."""
 
+from unittest.mock import Mock, call
+
 import pytest
 
 from carp_common.detour_view import Endpoint, Frontend, View, packed
 from carp_common.kernel import conntrack
+from carp_detour.avoid import translation_rules as rules
 from carp_detour.avoid.cleaner import ConnectionCleaner
 from carp_detour.avoid.translation import Plan, Target
 from unit.detour.fake_node import Node, alive
@@ -65,3 +68,13 @@ def test_entries_are_deleted_once_for_each_fault_and_again_when_it_returns(monke
         assert [table.deleted_for(one) for one in (plan, plan, Plan(), Plan())] == [at_start, [], at_end, []]
     lost = [CONNECTIONS[name] for name in at_start] if plan.lost else []
     assert (table.part.take_lost(), table.part.take_lost()) == (2 * lost, [])
+
+
+@pytest.mark.parametrize("error", [None, OSError("the set is full")])
+def test_clients_with_affinity_are_moved_once_for_each_fault_and_keep_their_entries(monkeypatch, error):
+    table = Table(monkeypatch)
+    table.netfilter.commit = Mock(side_effect=error)
+    plan = Plan(unbound=frozenset(target for target in TARGETS if target.is_tcp))
+    assert [table.deleted_for(one) for one in (plan, plan, Plan(), plan)] == 4 * [[]]
+    moved = rules.add_moved([CLIENT + rules.encode_key((VIP, TCP, 80))])
+    assert table.netfilter.commit.mock_calls == 2 * [call(moved)]

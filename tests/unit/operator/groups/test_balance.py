@@ -13,6 +13,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 from carp_operator.controller.cache import Kind
 from carp_operator.groups.entries import refresh_entry
 from carp_operator.kube.bodies import carp_node_body
+from lab.fakes.service_world import ServiceWorld
 from lab.fakes.world import Cluster
 
 
@@ -210,3 +211,13 @@ def test_groups_of_a_sync_group_have_the_same_ranks() -> None:
     cluster.settle()
     assert ranks("g1") == ranks("g4")
     assert orders(cluster)["g4"][0] == "c"
+
+
+def test_groups_with_fewer_members_than_nodes_are_balanced_too(monkeypatch):
+    monkeypatch.setattr("carp_operator.groups.continuity._SERVICE_GROUP_MEMBERS", 2)
+    cluster = ServiceWorld(nodes="abcdef")
+    cluster.pool("lan", "10.77.0.101-10.77.0.200")
+    for number in range(6):
+        cluster.service(f"web-{number}")
+    cluster.rest()
+    assert (shares(cluster), set(map(len, orders(cluster).values()))) == (6 * [1], {2})
