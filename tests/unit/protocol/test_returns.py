@@ -1,12 +1,14 @@
 """Tests the table of ``returns.py``. ``test_absence.py`` has whole histories."""
 
+from dataclasses import replace
+
 import pytest
 
 from carp_protocol.effects import State
 from carp_protocol.election.returns import TRANSITIONS, Event, If, ReturnState, Step, transition
 from carp_protocol.fitness import Fitness
 from carp_protocol.settings.config import Preemption
-from simulation.members import cluster
+from simulation.members import Member, cluster
 from unit.protocol.histories import lose_carrier
 
 ROWS = [(event, row) for event, rows in TRANSITIONS.items() for row in rows]
@@ -64,3 +66,47 @@ def test_a_master_that_cannot_serve_after_a_very_short_blink_does_not_repeat_its
         master.engine.handle_timer(master.now)
     assert master.state() is State.MASTER
     assert fitness_of_bow_outs(master) == [4, 4]
+
+
+def blink(master):
+    """Let the carrier blink, and return whether the master goes first. It is master again afterwards."""
+    master.packets()
+    lose_carrier(master, 0.1)
+    goes_first = not fitness_of_bow_outs(master)
+    master.advance(2)
+    assert master.state() is State.MASTER
+    return goes_first
+
+
+@pytest.mark.parametrize("obstacle", ["limited fitness", "unsteady carrier", "no preemption"])
+def test_a_master_with_a_hook_goes_first_again_when_the_obstacle_ends(obstacle):
+    master = Member.make(hook=("/hook",), preemption=Preemption(enabled=True), advertisement_interval_s=0.5)
+    engine = master.become_master().engine
+    config = engine.config
+    match obstacle:
+        case "limited fitness":
+            engine.set_demotion("web", 10, master.now, Fitness.LIMITED)
+        case "unsteady carrier":
+            assert blink(master)
+        case _:
+            engine.reconfigure(replace(config, preemption=Preemption(enabled=False)), master.now)
+    assert not blink(master)
+    engine.set_demotion("web", 0, master.now)
+    engine.reconfigure(config, master.now)
+    master.advance(60)
+    assert blink(master)
+
+
+def test_a_former_master_waits_longer_for_its_checks_only_in_the_blink_in_which_it_was_asked():
+    master, backup = cluster(0, 100, hook=("/hook",), preemption=Preemption(enabled=True))
+    for is_asked, wait_s, fitness in [(False, 0.2, 4), (True, 1.0, 3), (False, 0.2, 4)]:
+        master.engine.set_unconfirmed_demotion(128, master.now)
+        lose_carrier(master, 0.1)
+        back_at = backup.now = master.now
+        if is_asked:
+            master.hear(backup.engine.sign_solicitation(backup.now), backup.number)
+        at, packet = next(sent for sent in master.advance(1.2) if sent[1][2] == 255)
+        assert (at - back_at, packet[38] >> 4 & 7) == (pytest.approx(wait_s, abs=0.03), fitness)
+        master.engine.set_unconfirmed_demotion(0, master.now)
+        master.advance(10)
+        assert master.state() is State.MASTER

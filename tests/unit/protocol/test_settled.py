@@ -125,3 +125,27 @@ def test_a_new_method_ends_the_settled_state_without_saying_so():
 
 def test_the_methods_of_the_engine_keep_their_signatures():
     assert list(inspect.signature(Engine.receive_packet).parameters) == ["self", "data", "origin", "now"]
+
+
+@pytest.mark.parametrize("pending", ["packet", "timer"])
+def test_a_master_settles_again_only_when_nothing_is_pending(pending):
+    master, _, _ = settled_trio()
+    engine = master.engine
+    if pending == "packet":
+        engine.solicit_other_masters(master.now)
+    else:
+        engine.prepare(master.now)
+        master.packets()
+    master.effects()
+    assert not engine.settle(master.now)
+    master.advance(31)
+    master.effects()
+    assert engine.settle(master.now)
+
+
+@pytest.mark.parametrize("pause_s, is_short", [(0, True), (30, False)])
+def test_only_a_master_that_was_not_paused_advertises_the_short_way(pause_s, is_short):
+    master, _, _ = settled_trio()
+    due = master.engine.next_timer()
+    next_due = master.engine.settle(master.now).advertise(due + pause_s)
+    assert (next_due is not None, len(master.packets())) == (is_short, is_short)
