@@ -138,6 +138,15 @@ def test_a_master_gives_way_that_loses_the_subnet_of_its_second_family_or_its_de
     world.until(lambda: a.group()["fitness"] == "able")
 
 
+def test_a_host_without_its_subnet_is_unreachable_only_while_no_route_leads_there(world):
+    a, _ = world.start_group(2)
+    a.kernel.remove_address(a.address)
+    for routes, fitness in 2 * [(set(), "unreachable"), ({"eth0"}, "able")]:
+        a.kernel.default_routes = routes
+        world.run(5)
+        assert a.group()["fitness"] == fitness
+
+
 def test_a_member_that_unicast_adverts_cannot_reach_waits(world):
     a, b = world.add_hosts(2)
     world.start_in_order(a.configure(group(peers={"mode": "Unicast", "addresses": [b.address]})))
