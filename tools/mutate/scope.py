@@ -45,6 +45,8 @@ DECIDING_CODE = (
     ),
     # The ring and the slots
     *_within("sidecar/carp_detour/forward", "drainer own_pods ring routes slots spreader"),
+    # When the detour is on, and which connections it moves away from dead pods
+    *_within("sidecar/carp_detour", "avoid/cleaner avoid/proxy_lag background proxy_watch"),
     # The ports of egress
     *_within("operator/carp_operator/egress", "blocks planner"),
     *_within("sidecar/carp_detour/egress", "outdated part plan port_meter ports proofs"),
