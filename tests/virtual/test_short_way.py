@@ -1,7 +1,9 @@
 """Tests that settled groups take the short way for their adverts, and that nobody can tell."""
 
+import errno
 from collections import Counter
 from typing import NamedTuple
+from unittest.mock import Mock
 
 import pytest
 
@@ -142,6 +144,19 @@ def test_a_backup_preempts_although_no_advert_has_changed(world):
     preemption = {"enabled": True, "delay": "8s"}
     world.start_in_order(a.configure(group(advskew=50)), b.configure(group(advskew=0, preemption=preemption)))
     assert world.until(lambda: b.state == "MASTER") == pytest.approx(6, abs=0.3)
+
+
+def test_a_settled_master_steps_down_while_it_cannot_send_and_can_be_master_afterwards(world, monkeypatch):
+    a, b = world.start_group(2)
+    world.run(3)
+    with monkeypatch.context() as firewall:
+        firewall.setattr(a.loop, "before_send", Mock(side_effect=PermissionError(errno.EPERM, "dropped")))
+        world.until(lambda: a.state != "MASTER")
+        assert a.group()["reason"] == "address-failed"
+        world.run(1)
+    b.stop()
+    world.run(3)
+    assert (world.masters(), a.group()["warnings"]) == ("a", [])
 
 
 def test_a_settled_backup_accepts_no_damaged_or_old_advert(world):
