@@ -61,7 +61,7 @@ pages: $(VENV)/.all ## write the pages of docs/ that are made from code
 
 site: $(VENV)/.all ## build the manual as a website in build/site, and check all links
 	@rm -rf build/pages && mkdir -p build/pages
-	@cp -r --parents README.md CHANGELOG.md CONTRIBUTING.md LICENSE docs examples charts/kubecarp/README.md charts/kubecarp/files build/pages
+	@cp -r --parents README.md CHANGELOG.md CONTRIBUTING.md tests/README.md LICENSE docs examples charts/kubecarp/README.md charts/kubecarp/files build/pages
 	@$(VENV)/bin/mkdocs build --quiet --strict --config-file docs/mkdocs.yml
 	@$(PY) -m pytest -q tests/unit/test_links.py
 

@@ -78,4 +78,6 @@ nav:
       - docs/explanation/comparison.md
       - docs/explanation/measurements.md
   - Changelog: CHANGELOG.md
-  - Contribute: CONTRIBUTING.md
+  - Contribute:
+      - CONTRIBUTING.md
+      - tests/README.md

@@ -43,7 +43,7 @@ class Plugin(PodNetwork):
 
     def check(self):
         if missing := [name for name in self.files if not (self.folder / name).exists()]:
-            raise LabError(f"{self.folder} lacks {', '.join(missing)}. CONTRIBUTING.md says what belongs there.")
+            raise LabError(f"{self.folder} lacks {', '.join(missing)}. tests/README.md says what belongs there.")
         if missing := [name for name in self.tools if not shutil.which(name, path=self._path)]:
             raise LabError(f"The plugin needs {', '.join(missing)}. Install that, or put it into {self.folder}.")
 
