@@ -6,7 +6,8 @@ A client builds a request from its type, so that the type checker knows the fiel
 
 The client omits a field whose value is None. A request without ``group`` concerns all groups.
 To add a command, declare it here, list it in ``ControlRequest``, and handle it in
-``carp_sidecar/console/control.py``. The manual describes each under "The control socket".
+``carp_sidecar/console/control.py``. The manual describes the user's commands under "The control
+socket".
 """
 
 from typing import Literal, NotRequired, TypedDict, get_args
@@ -64,7 +65,11 @@ class ResignRequest(TypedDict):
 
 
 class WakeRequest(TypedDict):
-    """Makes the sidecar wake the clients of these virtual IPs."""
+    """Makes the sidecar wake the clients of up to 1024 virtual IPs.
+
+    The sidecar answers at once, and then sends keep-alives until each client has replied. While two
+    members are master, the keep-alives wait.
+    """
 
     command: Literal["wake"]
     addresses: list[str]
@@ -77,14 +82,18 @@ class WakeResult(TypedDict):
 
 
 class OutdatedRequest(TypedDict):
-    """Demotes the host as out of date in these groups, and in no others."""
+    """Demotes the host as out of date in these groups, and in no others. This is not saved."""
 
     command: Literal["outdated"]
     groups: list[str]
 
 
 class LocalPodsRequest(TypedDict):
-    """Says which virtual IPs have a ready pod on this node, until the client disconnects."""
+    """Says which virtual IPs have a ready pod on this node, so that checks can run less often.
+
+    Each list takes up to 1024 addresses. The request applies until its connection ends, or any
+    client sends the next one.
+    """
 
     command: Literal["local-pods"]
     addresses: list[str]

@@ -104,6 +104,7 @@ class RunningClientList(TypedDict):
     backups: list[str]
     woken: int
     unanswered: int
+    """How many clients never replied to a keep-alive."""
     evicted: int
 
 
@@ -111,8 +112,10 @@ class ClientListStatus(RunningClientList):
     """The list of the clients that a new master has to wake."""
 
     refused: int
+    """How many keep-alives the firewall of this host has refused."""
     unprotected: list[str]
     old_cipher: list[str]
+    """Always empty. The field stays because it was released."""
     reason_code: str
     reset_after_s: float | None
 
@@ -210,10 +213,14 @@ class FenceTableStatus(TypedDict):
     table: str
     problem: str
     rebuilt: int
+    """How often the tables had to be written again."""
 
 
 class InterfaceStatus(TypedDict):
-    """An interface on which a group could run."""
+    """An interface on which a group could run, even if it has no address.
+
+    Virtual, link-local, /32 and /128 addresses are left out.
+    """
 
     name: str
     state: InterfaceState
@@ -263,6 +270,8 @@ class SidecarStatus(TypedDict, total=False):
     interfaces: list[InterfaceStatus]
     vhids_in_use: dict[str, list[VhidInUse]]
     host_ports: list[HostPortStatus]
+    """Empty without an agent."""
     logged_warnings: list[WarningStatus]
+    """The last eight different warnings. Empty without an agent."""
     listening_s: float
     groups: list[GroupStatus]

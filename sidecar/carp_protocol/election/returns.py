@@ -35,6 +35,11 @@ A longer ``preemption.delay`` applies instead. The wait never keeps a member fro
 that is dead, leaves or is demoted. A member cannot know whether more losses will follow, so a bad
 cable pays for its first blink. Single blinks are far more common.
 
+A member that is back does not know whether it can serve. Until its health checks have a new result
+and its routes are there, it is *unconfirmed*: it does not return, does not preempt, and does not
+replace a demoted master. It does not wait if the master dies, hands over or cannot serve, or if it
+would be the better member even if all those checks failed.
+
 The groups of a sync group decide alike. They share their hooks, their flapping and their
 unconfirmed checks, and use the strictest of their preemptions. Each of them sees the lost carriers
 of the others as its fitness ``UNREACHABLE``.
