@@ -42,7 +42,7 @@ def reference() -> str:
         "",
         (
             "Group `kubecarp.io`, version `v1alpha1`. `kubectl explain carp.spec` also shows the "
-            "[old names](../../CHANGELOG.md#old-names)."
+            "[old names](compatibility.md#old-names)."
         ),
         (
             "Selectors and [conditions](reasons.md) have the usual fields of Kubernetes. "
