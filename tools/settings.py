@@ -23,7 +23,7 @@ PROCESS = Table(
         "The UDP port for the probes of other members, and the TCP port of the client list. "
         "It has to be the same on all hosts.",
     ),
-    Setting("node", Text(), "This host's name in status, logs and hooks.", left_out="host name"),
+    Setting("node", Text(), "This host's name in the status and the logs.", left_out="host name"),
     Setting(
         "generation",
         Number(0, 2**32 - 1),

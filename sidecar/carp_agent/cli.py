@@ -172,7 +172,7 @@ def _add_arguments(run: argparse.ArgumentParser) -> None:
     sidecar.add_argument(
         "--sidecar-metrics-address", metavar="ADDRESS", default="127.0.0.1:10112", help=help_text
     )
-    help_text = "UDP port on which sidecars probe each other; 0: none (default: %(default)s)"
+    help_text = "UDP port of probes, TCP port of the client list; 0: none (default: %(default)s)"
     sidecar.add_argument(
         "--sidecar-probe-port", metavar="PORT", type=_port, default=9112, help=help_text
     )

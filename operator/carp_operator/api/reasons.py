@@ -258,8 +258,8 @@ class SpreadReason(StrEnum):
     """No other node qualifies. Remedy: Uncordon one, and with the policy ``Local`` give it a ready
     pod."""
     MASTER_SERVES = "MasterServes"
-    """With ``TCP``, this replaces the reasons from ``SharedAddress`` on, except ``Filtered``. The
-    master serves the address, and nothing needs attention. The message says why."""
+    """The Service asks for ``TCP``, but its address cannot be spread. The master serves it alone,
+    and nothing needs attention. The message says why."""
     INVALID_REQUEST = "InvalidRequest"
     """The annotation is invalid. Remedy: Write ``TCP``, ``Nodes`` or ``None``."""
     SHARED_ADDRESS = "SharedAddress"

@@ -406,7 +406,7 @@ class SidecarConfig:
 
     groups: tuple[GroupConfig, ...] = ()
     node: str = ""
-    """The name of this host in the status, logs and hooks. Empty means its host name."""
+    """The name of this host in the status and the logs. Empty means its host name."""
     generation: int = 0
     """The version number of the configuration.
 

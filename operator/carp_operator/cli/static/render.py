@@ -171,7 +171,7 @@ def _parse_nodes(
     type=click.IntRange(0, 65535),
     default=PROBE_PORT,
     metavar="PORT",
-    help=f"UDP port on which sidecars probe each other (default: {PROBE_PORT})",
+    help=f"UDP port of the probes, and TCP port of the client list (default: {PROBE_PORT})",
 )
 @click.option(
     "--mac-address",
