@@ -85,25 +85,31 @@ def check_all_endings(nodes):
 def check_lost_endings(nodes):
     """The last data of a client reaches a pod that has half-closed, also if it is lost for seconds."""
     scale(nodes, "b")
-    upload = bytes(1000)
-    # Before the node, only the data is lost. Behind it, the node has seen a FIN that the pod has not.
-    for block, (name, lost) in enumerate([("b", "meta length > 1000"), ("pod-b", "")], 10):
-        clients = connect(nodes, block, 2)
+    # Before the node, only the data is lost. Behind it, the pod acknowledges the first part after the FIN has passed.
+    for block, (name, lost) in enumerate([("b", "meta length > 1000"), ("pod-b", "meta length != { 62, 82 }")], 5):
+        clients = []
+        for has_sack in (0, 1):
+            nodes.lab.client.namespace.sysctl("net.ipv4.tcp_sack", has_sack)
+            clients += connect(nodes, 2 * block + has_sack, 2)
         servers = nodes.pod_ends(clients)
         for client, server in zip(clients, servers, strict=True):
             server.shutdown(socket.SHUT_WR)
             assert client.recv(1) == b""
         nodes.lab[name].namespace.run("nft", _LOSSY.replace("LOST", lost))
-        for client in clients:
-            client.sendall(upload)
+        for client, server in zip(clients, servers, strict=True):
+            client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            server.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 0)
+            client.sendall(bytes(10))
+            client.sendall(bytes(1000))
             client.shutdown(socket.SHUT_WR)
         time.sleep(0.5)
         nodes.lab[name].namespace.run("nft", "add rule inet lossy early tcp dport 80 drop")
         time.sleep(CLOSING_S)
         nodes.lab[name].namespace.run("nft", "delete table inet lossy")
         for server in servers:
-            server.settimeout(15)
-            assert server.recv(len(upload), socket.MSG_WAITALL) == upload, name
+            server.settimeout(30)
+            with server.makefile("rb") as stream:
+                assert len(stream.read()) == 1010, name
     scale(nodes, "abc")
 
 
