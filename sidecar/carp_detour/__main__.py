@@ -46,7 +46,7 @@ def _parts(folder: Path, control_socket: str, reset_after_s: float) -> list[Part
     drainer = Drainer(folder)
     waker = Waker(drainer, control_socket, reset_after_s)
     connections = BackgroundParts("connections", [translator.cleaner, Resetter(translator)])
-    return [translator, Spreader(), drainer, connections, waker, EgressPart(folder), ProxyLag()]
+    return [translator, Spreader(), drainer, waker, EgressPart(folder), ProxyLag(), connections]
 
 
 def build_parser() -> argparse.ArgumentParser:

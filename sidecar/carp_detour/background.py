@@ -12,7 +12,7 @@ from carp_detour.liveness.snapshot import HostSnapshot
 from carp_detour.part import Part
 from carp_detour.worker import Worker
 
-_STOP_TIMEOUT_S = 20.0
+_STOP_TIMEOUT_S = 10.0
 """A scan of a very large table ends within this time, and before the pod is killed."""
 
 
