@@ -253,8 +253,9 @@ class Reporter:
 
     def _wait_after_s(self, report: Report, now: float) -> float:
         """Return the time from a report that has just been accepted to the next heartbeat."""
-        is_heartbeat = self._accepted is not None and now >= self._heartbeat_at
-        if is_heartbeat:
+        # After an outage of the API server, the overdue heartbeats of all nodes arrive together.
+        is_on_time = self._accepted is not None and 0 <= now - self._heartbeat_at < _UNREACHABLE_S
+        if is_on_time:
             return self._heartbeat.period_s
         return self._heartbeat.first_wait_s(report.name)
 

@@ -83,3 +83,9 @@ def test_with_ten_nodes_and_twenty_groups_a_cut_off_agent_is_named_within_a_minu
     stored = read_carp_node({"metadata": {"name": "a"}, "status": agent.first_status})
     assert not stored.is_overdue(EPOCH + 40)
     assert stored.is_overdue(EPOCH + 41)
+
+
+def test_an_outage_of_the_api_server_does_not_align_the_heartbeats():
+    agents = [Agent(f"node-{number}", nodes=100, size_bytes=93_000) for number in range(20)]
+    assert all(agent.write(600.0) for agent in agents)
+    assert len({agent.reporter.due for agent in agents}) == len(agents)
