@@ -15,6 +15,7 @@ from lab.hosts.sidecar import group
 from lab.traffic.attacker import refitted
 from virtual import random_faults
 from virtual.host import CHECK
+from virtual.interruptions import WAITING
 from virtual.world import World
 
 _PAYLOAD_AT = 34
@@ -197,3 +198,15 @@ def test_a_pause_between_signing_and_sending_lets_only_one_outdated_advert_out(w
         Extension.decode_untrusted(one[_PAYLOAD_AT + 36 :]).master_for_ms for one in first.values()
     )
     assert [round((one - outdated) / 1000) for one in others] == [2, 2]
+
+
+def test_an_advert_that_a_pause_has_outdated_does_not_shorten_the_silence(world):
+    """The pause begins when the first of three signed adverts is sent, so the others have been silent for longer."""
+    for host in world.add_hosts(2):
+        fields = WAITING | {"hook": ["/hook"], "advskew": host.number}
+        host.configure(*(group(f"g{vhid}", vhid, addresses=[f"10.77.0.{100 + vhid}"], **fields) for vhid in (1, 4, 9)))
+    a, _ = world.start_in_order(*world.hosts)
+    world.run(8)
+    a.freeze_before_next_advert(2.9)
+    world.run(9)
+    assert sorted(world.masters(name) for name in ("g1", "g4", "g9")) == ["a", "b", "b"]

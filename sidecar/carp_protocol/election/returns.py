@@ -46,7 +46,9 @@ of the others as its fitness ``UNREACHABLE``.
 
 For example, the carrier of a master with a hook and a preemption delay blinks. ``HOOK`` makes it
 ``BARRED``. When the carrier is back, the delay rules out ``NO_DELAY``, so its step is ``BOW_OUT``.
-A backup takes over, and keeps the addresses until the delay is over.
+A backup takes over, and keeps the addresses until the delay is over. If no backup takes over,
+the member does after three intervals. It cannot tell a dead backup from a port that does not
+forward yet, and going first behind such a port would start the service with every flap.
 """
 
 import math

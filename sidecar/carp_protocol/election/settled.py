@@ -50,6 +50,7 @@ class SettledState:
         self._advertiser = advertiser
         self._other_timer = other_timer
         self._expected: tuple[AdvertPattern, Origin] | None = None
+        self._previous_advert_at = 0.0
 
     def begin(self, now: float) -> bool:
         """Settle if that is possible, and return whether it is."""
@@ -87,8 +88,13 @@ class SettledState:
             return None
         if now - advertiser.advertised_at > member.timing.stall_limit_s:
             return None
+        self._previous_advert_at = advertiser.advertised_at
         advertiser.advertise(now)
         return advertiser.due_at
+
+    def withdraw_advert(self) -> None:
+        """Note that the advert of ``advertise`` was never sent, so that the silence is longer."""
+        self._advertiser.advertised_at = self._previous_advert_at
 
     def receive(self, data: bytes, origin: Origin, now: float) -> float | None:
         """Do what ``Engine.receive_packet`` would, and return the new ``Engine.next_timer()``.

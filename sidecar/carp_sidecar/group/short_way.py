@@ -80,13 +80,17 @@ class ShortWay:
         if next_due is None:
             return False
         self._hold_keeper.skip_review(now)
-        self._timers.defer(self._group.breaker.around(self._send_signed, next_due))
+        self._timers.defer(self._group.breaker.around(self._send_signed, self._settled, next_due))
         return True
 
-    def _send_signed(self, next_due: float) -> None:
+    def _send_signed(self, settled: SettledState, next_due: float) -> None:
         packets = self._engine.packets_to_send()
-        if not packets or self._now() > next_due:
+        if not packets:  # Another input has sent them.
+            self._group.process()
+            return
+        if self._now() > next_due:
             # A pause has outdated the advert. The overdue timer decides how this master continues.
+            settled.withdraw_advert()
             self._group.process()
             return
         error = self._transmit(packets)
