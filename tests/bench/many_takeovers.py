@@ -13,9 +13,11 @@ import time
 from statistics import median
 
 from bench.local_services import LocalServices
-from bench.side_by_side import both, report
+from bench.side_by_side import report
 from lab.hosts.namespace import wait_until
 from lab.hosts.short_faults import die
+from lab.hosts.sidecar import SOURCES
+from lab.released import LAST_VERSION
 
 DEATHS = 20
 _GROUPS = 100
@@ -118,20 +120,27 @@ def _revive(site):
             os.kill(pid, signal.SIGCONT)
 
 
-def run(released, deaths=DEATHS):
-    """Let both masters die in turn, and report the medians."""
-    with both(_OneMaster, _GROUPS, released) as sites:
-        seen = {name: [] for name in sites}
+def _deaths_of(name, sources, deaths):
+    seen = []
+    with _OneMaster(sources, _GROUPS) as site:
         for _ in range(deaths):
-            for name in random.sample(list(sites), len(sites)):
-                # The other network idles meanwhile with all its nodes, whichever of the two goes first.
-                site = sites[name]
-                time.sleep(_NEW_MASTER_S)
-                seen[name].append(_death(site))
-                time.sleep(_DEAD_S - 1)
-                _revive(site)
-                site.prepare()
-            print(*(f"{name}: {runs[-1][0]} ms, {runs[-1][1]} twice" for name, runs in seen.items()), flush=True)
+            time.sleep(_NEW_MASTER_S)
+            last_ms, twice = _death(site)
+            print(f"{name}: {last_ms} ms, {twice} twice", flush=True)
+            seen.append((last_ms, twice))
+            time.sleep(_DEAD_S - 1)
+            _revive(site)
+            site.prepare()
+    return seen
+
+
+def run(released, deaths=DEATHS):
+    """Measure one release after the other, and report the medians.
+
+    A second network would take processor time from the successors, and more of it if its release is the slower one.
+    """
+    releases = {LAST_VERSION: released, "kubecarp": SOURCES}
+    seen = {name: _deaths_of(name, sources, deaths) for name, sources in releases.items()}
     figures = {
         name: {
             "median ms": median(last_ms for last_ms, _ in runs),
