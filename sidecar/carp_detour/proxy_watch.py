@@ -50,6 +50,7 @@ class ProxyWatch:
         reason, without_rules = state
         if not reason:
             self._absence.reset(now)
+        # Open connections still need our rules after a flush has removed those of kube-proxy.
         is_on = not reason or (bool(without_rules) and self._absence.keeps_rules(view, now))
         self.support = ProxySupport(reason, without_rules, is_on)
         if reason == before.unsupported_reason:

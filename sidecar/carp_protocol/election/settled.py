@@ -61,6 +61,7 @@ class SettledState:
         self.is_on = False
         if not member.strict or member.effects or member.packets or self._other_timer() is not None:
             return False
+        # A hold ends with time or with a contact, which only the ordinary way would notice.
         if member.hold.began_at is not None or member.hold.lacks_contact:
             return False
         if member.state is State.MASTER:
