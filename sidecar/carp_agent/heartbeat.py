@@ -23,7 +23,7 @@ _GROUPS_PER_S = 2
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Heartbeat:
-    """The heartbeat of a node with so many groups, in a cluster with so many CarpNodes."""
+    """The heartbeat of one node, which depends on its groups and on the number of CarpNodes."""
 
     groups: int
     nodes: int

@@ -28,7 +28,7 @@ _ENDPOINT_CHAINS = b"KUBE-SEP-"
 _PAUSE_FACTOR = 200
 """The shortest pause of a thrifty reader after a search, as a multiple of its processor time."""
 _CONCLUSIVE_MISSES = 3
-"""A pod that so many interrupted searches in a row have not found counts as missing.
+"""How many interrupted searches in a row have to miss a pod before it counts as missing.
 
 On a node whose firewall changes all the time, no search is ever complete. But a search skips only
 a few of thousands of rules, and other ones each time.
