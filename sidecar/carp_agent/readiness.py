@@ -3,6 +3,10 @@
 Kubernetes replaces all unready pods of a DaemonSet together, whatever ``maxUnavailable`` says. So
 the proof is needed only once. If a later fault made the pod unready, such as an outage of the API
 server, all nodes could lose their pods at the same moment.
+
+The programs of the pod have to run, its sidecar has to run the newest configuration with the groups
+of the previous pod, and the API server has to accept its report. A group whose Secret is missing
+does not count.
 """
 
 from carp_agent.carpnode import CarpNode

@@ -3,6 +3,9 @@
 This module handles everything that a path can turn out to be: a pipe, a device, a huge file or a
 file without permission. ``carp_protocol.settings.user_text`` decodes the content. Reading may
 block, so the time-critical code of the CARP election never imports this module.
+
+Files may be in UTF-8, UTF-16 or UTF-32, with any line endings. Outside of keys, a byte that is not
+valid UTF-8 is read as Windows-1252.
 """
 
 import errno

@@ -3,6 +3,10 @@
 The CarpGroup of a pool rejects traffic to every port that no Service uses. So giving the control
 plane's address to a Service would cut off the API server. The exception is a Service through which
 the API server is reached, which has to keep its address.
+
+A Service that already has such an address loses it only if ``cluster-info`` names the address
+itself. A DNS name may be outdated, so the Service then keeps the address and reports
+``ControlPlaneAddress``. It also keeps an address that is only in the API server's certificate.
 """
 
 from collections.abc import Iterable

@@ -1,8 +1,8 @@
 """Declares the sidecar's status, which the agent, the commands and the metrics read.
 
-These types describe what this release writes. The manual explains the fields under "The control
-socket". Nothing checks the types at run time, so a reader in another process must expect malformed
-values, and uses ``get()`` for a field that an earlier release lacks.
+These types describe what this release writes. The manual explains the main fields under "The
+control socket". Nothing checks the types at run time, so a reader in another process must expect
+malformed values, and uses ``get()`` for a field that an earlier release lacks.
 """
 
 from collections.abc import Sequence
@@ -17,7 +17,12 @@ PRIMARY_CHECK = "primary"
 
 
 class DemotionReason(TypedDict):
-    """One cause of a demotion. An ``amount`` of None excludes the member from the election."""
+    """One cause of a demotion. An ``amount`` of None excludes the member from the election.
+
+    The name ``manual`` comes from the command ``demote``, ``health/web`` from the check ``web``,
+    ``egress`` from missing rules of egress, ``host`` from a host that clients would not reach, and
+    ``carrier`` from an interface without a link while the adverts use another one.
+    """
 
     name: str
     amount: int | None
@@ -82,6 +87,7 @@ class CheckStatus(TypedDict):
     passing: bool | None
     message: str
     http_status: int
+    """The HTTP status that made the check fail, or 0."""
     consecutive: int
     last_passed: bool | None
 
@@ -102,6 +108,7 @@ class RunningClientList(TypedDict):
     reason: str
     connections: int
     backups: list[str]
+    """On a master, the backups that have the list."""
     woken: int
     unanswered: int
     """How many clients never replied to a keep-alive."""
@@ -114,10 +121,12 @@ class ClientListStatus(RunningClientList):
     refused: int
     """How many keep-alives the firewall of this host has refused."""
     unprotected: list[str]
+    """A message for each part of the protection that fails on this host."""
     old_cipher: list[str]
     """Always empty. The field stays because it was released."""
     reason_code: str
     reset_after_s: float | None
+    """None stands for ``Never``."""
 
 
 class ConfirmedClientList(TypedDict, total=False):
@@ -150,8 +159,10 @@ class GroupStatus(TypedDict):
     version: str
     vhid: int
     interface: str | None
+    """None until the group has found its interface, unless the configuration names one."""
     interface_state: InterfaceState
     source: str | None
+    """The address from which this member sends adverts."""
     id: str | None
     state: str
     since: str
@@ -163,11 +174,17 @@ class GroupStatus(TypedDict):
     interval_s: float
     detection: str
     virtual_mac: str | None
+    """None if the group uses the MAC of the interface."""
     preemption: bool
+    """False if preemption is off or suspended."""
     preemption_suspended: str
+    """Why preemption is suspended, and what resumes it."""
     provisional_s: int
+    """For how much longer the master is provisional."""
     hold_s: int
+    """For how much longer the master holds its resets."""
     flapping_s: int
+    """For how much longer no former master returns."""
     parked: bool
     fitness: str
     demotion: DemotionStatus
@@ -180,9 +197,12 @@ class GroupStatus(TypedDict):
     address_conflicts: int
     masters_seen: int
     wrong_key: SightingStatus | None
+    """A host that has sent adverts with another key in the last minute."""
     other_owner: SightingStatus | None
+    """The MAC of a host that had an address in the last minute without sending adverts."""
     adverts: AdvertCounts
     takeover_s: float | None
+    """How long the last takeover took, from the decision until the kernel had the addresses."""
     health_checks: list[CheckStatus]
     fence: FenceStatus
     side_effects: list[str]
@@ -203,6 +223,7 @@ class ConfigStatus(TypedDict, total=False):
     loaded: str
     problems: list[str]
     refused: Sequence[str]
+    """The groups that stay as they were, if an agent wrote the configuration."""
     notices: list[str]
     changes: list[str]
 
@@ -269,9 +290,11 @@ class SidecarStatus(TypedDict, total=False):
     unreadable_kernel_messages: int
     interfaces: list[InterfaceStatus]
     vhids_in_use: dict[str, list[VhidInUse]]
+    """By interface, the VHIDs that others have advertised in the last minute."""
     host_ports: list[HostPortStatus]
     """Empty without an agent."""
     logged_warnings: list[WarningStatus]
     """The last eight different warnings. Empty without an agent."""
     listening_s: float
+    """For how much longer ``vhids_in_use`` is incomplete after a start."""
     groups: list[GroupStatus]

@@ -2,6 +2,9 @@
 
 A kube-proxy that has lost the API server keeps its rules and calls itself healthy. This part only
 reports that, because it can happen on all nodes together.
+
+The report comes later in a large cluster. In the mode iptables, the rules of kube-proxy are read
+about once a minute with 1000 Services, and every six minutes with 3000.
 """
 
 import time

@@ -1,4 +1,8 @@
-"""Counts the ports that the pods of this node take, for the rules and for the reports."""
+"""Counts the ports that the pods of this node take, for the rules and for the reports.
+
+From Linux 6.5 on, a node without a free port takes that of a closed TCP connection, so it carries
+more connections than the timeouts of conntrack suggest.
+"""
 
 import time
 from collections.abc import Container, Mapping, Sequence

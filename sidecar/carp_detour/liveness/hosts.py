@@ -17,6 +17,9 @@ If most hosts fall silent together, the fault is probably on this node, so they 
 
 A host is *away* only for as long as this node has contact with the network. So a restart of the
 switch, or a fault of this node's own port, ends no connection however long it lasts.
+
+Pings prove nothing about a host that has never answered one, so that host is left to Kubernetes. A
+host that stops answering pings but still answers ARP is used again after ``resetAfter``.
 """
 
 import math

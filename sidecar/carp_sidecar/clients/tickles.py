@@ -2,6 +2,10 @@
 
 After a failover, the new master answers the reply with a reset, and so an idle client learns that
 its connection is gone.
+
+A tickle has the sequence numbers of the connection, so it passes NAT routers and stateful
+firewalls. The reply takes the usual path, so a connection that can continue through the detour or
+conntrackd is not harmed.
 """
 
 import contextlib
