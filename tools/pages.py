@@ -45,8 +45,9 @@ def reference() -> str:
             "[old names](compatibility.md#old-names)."
         ),
         (
-            "Selectors and [conditions](reasons.md) have the usual fields of Kubernetes. "
-            "CarpNode is internal, and `kubectl explain carpnode` describes it."
+            "Selectors have the usual fields of Kubernetes. `kubectl explain carp.status` and "
+            "`kubectl explain carppool.status` describe the status, and [Reasons](reasons.md) "
+            "explains its conditions. CarpNode is internal."
         ),
     ]
     for crd in CRDS:
@@ -62,13 +63,12 @@ def reference() -> str:
             "",
             f"`kubectl get {short_name}`. {schema['description']}",
         ]
-        for part in ("spec", "status"):
-            lines += ["", f"### {names['kind']}.{part}", ""]
-            lines += ["| field | type | meaning |", "|---|---|---|"]
-            lines += [
-                f"| `{path}` | {kind} | {text} |"
-                for path, kind, text in _fields(schema["properties"][part], "")
-            ]
+        lines += ["", f"### {names['kind']}.spec", ""]
+        lines += ["| field | type | meaning |", "|---|---|---|"]
+        lines += [
+            f"| `{path}` | {kind} | {text} |"
+            for path, kind, text in _fields(schema["properties"]["spec"], "")
+        ]
         rules = schema.get("x-kubernetes-validations", [])
         if rules:
             lines += [
@@ -94,7 +94,7 @@ def _fields(schema: Schema, path: str) -> Iterator[tuple[str, str, str]]:
                 for child, default in _other_defaults(field)
             )
         yield here, _kind(field), text
-        if here not in ("group", "conditions") and not name.endswith("Selector"):
+        if here != "group" and not name.endswith("Selector"):
             yield from _fields(field, here)
             yield from _fields(field.get("items", {}), f"{here}[]")
 
