@@ -69,7 +69,6 @@ nav:
       - docs/reference/protocol.md
       - docs/reference/library.md
       - docs/reference/compatibility.md
-      - docs/reference/older-releases.md
   - Explanation:
       - docs/explanation/how-it-works.md
       - docs/explanation/connections.md

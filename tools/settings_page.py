@@ -46,7 +46,4 @@ def _rows(table, prefix, page):
         meaning = sentences(setting)[0]
         if isinstance(setting.kind, Number):
             meaning += f" {setting.kind.lowest} to {setting.kind.highest}."
-        if (old := setting.old) and old.key:
-            meaning += f" The old `{old.key} = true` means `{old.translate(True)}`,"
-            meaning += f" and `false` means `{old.translate(False)}`."
         yield f"| {key} | {default_text(table, setting)} | {meaning} |"
