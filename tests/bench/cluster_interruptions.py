@@ -64,7 +64,7 @@ class _Variant(NamedTuple):
     def service(self):
         annotations = {"kubecarp.io/pool" if self.pool in _POOLS else "metallb.io/address-pool": self.pool}
         if self.is_spread:
-            annotations["kubecarp.io/spread"] = "Nodes"
+            annotations["kubecarp.io/spread"] = "TCP"
         spec = {"externalTrafficPolicy": self.policy, "ipFamilies": [f"IPv{self.version}"]}
         if self.has_one_pod:
             spec["selector"] = one_pod.SPEC["selector"]

@@ -222,7 +222,7 @@ def _prepare(cluster, contender):
     contender.prepare(cluster, web_server(grace_s=GRACE_S))
     cluster.apply(contender.service(externalTrafficPolicy="Local"))
     if contender.name == "kubecarp":
-        cluster.api.patch(POOL, "web", {"spec": {"spread": "Nodes"}})
+        cluster.api.patch(POOL, "web", {"spec": {"spread": "TCP"}})
         wait_served(cluster, VIP)
         survival.hand_over(
             cluster, VIP

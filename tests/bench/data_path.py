@@ -49,8 +49,8 @@ def comparisons(released):
             "static address": Nodes,
             "plain": partial(Nodes, SOURCES),
             f"plain, {LAST_VERSION}": partial(Nodes, released),
-            "spread": partial(Nodes, SOURCES, policy="spread"),
-            f"spread, {LAST_VERSION}": partial(Nodes, released, policy="spread"),
+            "spread": partial(Nodes, SOURCES, policy="spread TCP"),
+            f"spread, {LAST_VERSION}": partial(Nodes, released, policy="spread TCP"),
         },
         "groups": {"1 group": partial(Nodes, SOURCES), "100 groups": partial(Nodes, SOURCES, 100)},
     }

@@ -52,7 +52,7 @@ _FIREWALL = """table inet firewall {{
 class Setup(NamedTuple):
     nodes: int = 3
     policy: str = "Local"
-    """One of ``POLICIES``, or "spread Cluster"."""
+    """One of ``POLICIES``, "spread Cluster" or "spread TCP"."""
     network: str = "plain"
 
 
@@ -155,6 +155,8 @@ class Service(Nodes):
             Frontend("default/web", packed(VIP4), protocol, 80, pods, policy_local=is_local) for protocol in (6, 17)
         )
         spread = (Spread((VIP4,), tuple(self.members)),) if "spread" in self.setup.policy else ()
+        if "TCP" in self.setup.policy:
+            spread = (spread[0]._replace(tcp_only=(VIP4,)),)
         self.detours[name].show(View(name, hosts, frontends, (VIP4,), spread=spread, **self.view))
 
     def show_all(self):
