@@ -3,6 +3,7 @@
 import pytest
 
 from lab.hosts.sidecar import VIP4, group
+from virtual.host import CHECK
 from virtual.interruptions import WAITING
 
 OTHER = "10.78.0.100"
@@ -105,3 +106,15 @@ def test_a_host_that_waits_for_its_carrier_replaces_a_master_that_leaves(world, 
     flap(world, count=3)
     b.request(command)
     assert world.until(lambda: a.has(VIP4)) < 0.2
+
+
+def test_a_compatible_host_replaces_a_failing_master_although_its_carrier_has_flapped(world):
+    key = world.directory / "password"
+    key.touch(mode=0o600)
+    key.write_text("a-long-password-19c")
+    a, b = start(world, authentication={"mode": "Compatible", "key_file": str(key)}, health_checks=[CHECK])
+    for action in (b.unplug, b.heal) * 2:
+        action()
+        world.run(1.5)
+    a.service().exit_code = 1
+    assert world.until(lambda: b.has(VIP4), 70) < 1

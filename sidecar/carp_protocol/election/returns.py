@@ -24,7 +24,7 @@ the lost carrier has prevented, so that clients do not wait for the dead time. S
 that exchange.
 
 **It preempts** later, like any better backup (``decision.py``). Each takeover lets a hook start the
-service, so a member with a hook first waits for its carrier to settle:
+service, so a Strict member with a hook first waits for its carrier to settle:
 
     the member has lost its carrier                   it preempts after the carrier is back
     once, for a *blink* that connections survive      at once
@@ -352,7 +352,10 @@ class MasterReturn:
         self._carrier.observe(now, blink_s, is_lost=is_lost)
         preemption, has_synced_master = member.shared_preemption
         wait_s = max(self._carrier.wait_s, preemption.delay_s)
-        has_to_wait = member.has_hook and not has_synced_master
+        # A Compatible master may show a demotion only in its advskew, to which only preemption
+        # reacts. The Strict groups of its sync group have to decide alike.
+        are_all_strict = member.strict is not None and member.is_fitness_ranked
+        has_to_wait = member.has_hook and are_all_strict and not has_synced_master
         member.hold_off.await_carrier(self._carrier.back_at + wait_s if has_to_wait else -math.inf)
 
     # ---- the table and its conditions ------------------------------------------------------------
