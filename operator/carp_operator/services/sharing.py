@@ -11,7 +11,8 @@ from carp_operator.api.service import Service
 
 def can_share(one: Service, other: Service, *, across_namespaces: bool = False) -> bool:
     """Return whether one Service may get the address of the other."""
-    is_allowed = across_namespaces or one.namespace == other.namespace
+    # With the policy ``Local``, the same selector finds other pods in another namespace.
+    is_allowed = one.namespace == other.namespace or (across_namespaces and not _is_local(one))
     return is_allowed and not why_not_shared(one, other)
 
 
@@ -38,8 +39,6 @@ def why_not_shared(one: Service, other: Service) -> str:
             "they have the externalTrafficPolicy Local and no selector, so their endpoints can be "
             "on different nodes"
         )
-    if _is_local(one) and one.namespace != other.namespace:
-        return "they have the externalTrafficPolicy Local and the pods of different namespaces"
     return ""
 
 

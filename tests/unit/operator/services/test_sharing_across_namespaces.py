@@ -119,7 +119,7 @@ def test_the_address_stays_with_the_pods_of_the_service_that_was_local_first(fir
         assert users(world) == {first, second}
     (group,) = world.objects[Kind.GROUP].values()
     assert [check["httpGet"]["port"] for check in group["spec"]["healthChecks"]] == [32000]
-    assert world.said(second)[0] == "SharingConflict"
+    assert world.said(second)[0] == "Assigned"
 
 
 def test_a_service_prefers_a_partner_in_its_own_namespace():
