@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from carp_common.detour_view import Host, View, packed
 from carp_common.kernel import conntrack
 from carp_common.kernel.netfilter import Netfilter
+from carp_detour.forward.ring_rules import TABLES
 from carp_detour.liveness.snapshot import HostSnapshot
 
 _RESTORE_S = 120.0
@@ -47,6 +48,12 @@ class ProxyAbsence:
         self._netfilter = netfilter
         # Other proxies translate with conntrack too, so an open connection alone proves nothing.
         self._count_at = math.inf
+
+    def resume(self, now: float) -> None:
+        """Take a ring that the previous pod has left as proof that kube-proxy has had rules."""
+        with contextlib.suppress(OSError), contextlib.closing(self._netfilter):
+            if any(self._netfilter.finds(table.find()) for table in TABLES.values()):
+                self.reset(now)
 
     def reset(self, now: float) -> None:
         """Note that kube-proxy has its rules."""

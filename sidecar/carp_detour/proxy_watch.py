@@ -35,6 +35,7 @@ class ProxyWatch:
         self._netfilter = netfilter
         self._log = log
         self._absence = ProxyAbsence(netfilter)
+        self._absence.resume(time.monotonic())
         self._check_at = 0.0
 
     def refresh(self, view: View) -> None:
