@@ -1,11 +1,13 @@
 """A real cluster is upgraded from the chart, values and examples of each release, while a client probes it."""
 
 import contextlib
+from functools import partial
 
 import pytest
 import yaml
 
 from lab.clusters.alarms import no_alarms
+from lab.clusters.cluster_faults import AS_THE_POD_SAYS
 from lab.clusters.image import released_image
 from lab.clusters.real_cluster import NAMESPACE, READY_S, RELEASE, VIP, RealCluster
 from lab.clusters.spread import wait_spread
@@ -16,7 +18,7 @@ from lab.kube.services import assigned, carp_pool
 from lab.released import RELEASES, unpack
 from lab.traffic.connections import OpenConnections
 from lab.traffic.prober import Prober
-from lab.traffic.web_server import wait_served, wait_web_servers, web_server, web_service
+from lab.traffic.web_server import ask, wait_served, wait_web_servers, web_server, web_service
 
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "helm4", "containerd", "buildah", "promtool"),
@@ -179,3 +181,43 @@ def test_an_upgrade_loses_no_probe_and_no_connection(release, tmp_path, record_p
                 cluster.apply(carp_group("after-rollback", "10.77.0.111"))
                 cluster.wait_ready("after-rollback")
                 cluster.wait_ready("after-upgrade", address="10.77.0.110")
+
+
+def images(cluster):
+    return {cluster.node_pod(node)["spec"]["containers"][0]["image"] for node in cluster.nodes}
+
+
+def upgrade_one_node(cluster, node):
+    """Upgrade the operator, the CRDs and this node. The other nodes keep their pods."""
+    values = {"agent": {"updateStrategy": {"type": "OnDelete"}}}
+    cluster.helm("upgrade", RELEASE, str(cluster.release.chart), "--namespace", NAMESPACE, values=values)
+    cluster.plane.run("kubectl", "rollout", "status", "deployment", "--namespace", NAMESPACE, timeout_s=READY_S)
+    pod = cluster.node_pod(node)["metadata"]
+    cluster.api.delete("v1/Pod", pod["name"], NAMESPACE, gracePeriodSeconds=AS_THE_POD_SAYS)
+    cluster.wait_node_pod(node, other_than=pod["uid"])
+
+
+def test_a_half_upgraded_cluster_fails_over_in_both_directions(tmp_path, record_property):
+    tree = unpack(RELEASES[-1], tmp_path)
+    with contextlib.closing(RealCluster(2, images=[released_image(tree)], packages=False)) as cluster:
+        old, new = cluster.nodes
+        cluster.install(chart=tree / "charts/kubecarp")
+        cluster.apply(carp_group("intranet", VIP))
+        start_services(cluster)
+        wait_services(cluster)
+        upgrade_one_node(cluster, new)  # It hands its addresses over to the old node.
+        for victim, survivor in ((old, new), (new, old)):
+            cluster.repair()
+            services = wait_services(cluster)
+            assert cluster.wait_ready("intranet", address=VIP)["master"]["node"] == victim
+            assert len(images(cluster)) == 2
+            with cluster.prober(VIP) as prober:
+                prober.wait_answering()
+                cluster[victim].power_off()
+                prober.wait_answering()
+                record_property(f"outage_ms_after_{victim}", prober.stop().longest_ms)
+            for address in services:
+                # Kubernetes would remove the dead node's pod only after 40 s.
+                wait_until(partial(ask, cluster, address), 10, f"{address} answers")
+                assert {ask(cluster, address) for _ in range(20)} == {survivor}
+            assert [cluster.holders(address) for address in (VIP, *services)] == [[survivor]] * 3
