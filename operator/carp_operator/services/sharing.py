@@ -11,9 +11,18 @@ from carp_operator.api.service import Service
 
 def can_share(one: Service, other: Service, *, across_namespaces: bool = False) -> bool:
     """Return whether one Service may get the address of the other."""
-    # With the policy ``Local``, the same selector finds other pods in another namespace.
-    is_allowed = one.namespace == other.namespace or (across_namespaces and not _is_local(one))
-    return is_allowed and not why_not_shared(one, other)
+    is_allowed = across_namespaces or one.namespace == other.namespace
+    return is_allowed and not why_not_joined(one, other)
+
+
+def why_not_joined(one: Service, other: Service) -> str:
+    """Explain why two Services must not begin to share an address, or return "" if they may."""
+    if conflict := why_not_shared(one, other):
+        return conflict
+    # This is no conflict for Services that share already: their pods may be on the same nodes.
+    if _is_local(one) and one.namespace != other.namespace:
+        return "they have the externalTrafficPolicy Local and the pods of different namespaces"
+    return ""
 
 
 def may_stay_together(one: Service, other: Service) -> bool:

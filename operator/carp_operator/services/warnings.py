@@ -14,7 +14,7 @@ from carp_operator.api.service import Service
 from .allocator import AddressAllocator, Basis
 from .pools import Address
 from .requests import AddressProblem, reassign_hint
-from .sharing import why_not_shared
+from .sharing import why_not_joined
 
 
 def find_warning(
@@ -84,7 +84,7 @@ def _find_unshared(
 
 def _how_to_join(allocator: AddressAllocator, service: Service, address: Address) -> str:
     """Tell the user how to move the Service to this shared address."""
-    reasons = (why_not_shared(service, other) for other in allocator.holders(address))
+    reasons = (why_not_joined(service, other) for other in allocator.holders(address))
     conflicts = list(filter(None, reasons))
     refusal = allocator.refuse(address, service, Basis.JOIN)
     # The address may be taken only by a Service that is moving away, which needs no remedy.

@@ -111,6 +111,15 @@ def test_local_services_do_not_join_because_the_same_selector_finds_other_pods()
     assert "with Local, the same namespace" in world.said("git")[1]
 
 
+def test_a_local_service_learns_why_it_cannot_join():
+    world = ServiceWorld()
+    world.pool("lan", RANGE, shareAcrossNamespaces=True)
+    put(world, "ingress", **local(32000))
+    put(world, "git", {"kubecarp.io/share": "front-door"}, **local(31000))
+    assert users(world) == {"ingress"}
+    assert "Local and the pods of different namespaces" in world.said("git")[1]
+
+
 @pytest.mark.parametrize("first, second", [("ingress", "git"), ("git", "ingress")])
 def test_the_address_stays_with_the_pods_of_the_service_that_was_local_first(first, second):
     world = migrated()
