@@ -1,8 +1,8 @@
 """Tracks for how long the master of a group is provisional. ``rules.py`` explains the term.
 
-A member that replaces a silent master within 30 s of its own start is provisional too. If a
-provisional master is stopped or told to hand over, its successor is established at once. Any other
-successor is provisional for the rest of the five minutes.
+A member that replaces a silent master within 30 s of joining the network is provisional too. If a
+provisional master bows out, its successor is established at once. If it falls silent, its successor
+is provisional for the rest of the five minutes.
 """
 
 from carp_protocol.election.preemption import PROVISIONAL_S

@@ -14,9 +14,9 @@ Anybody can forge the advert of a foreign router. To keep an attacker from switc
 and forth, a group that has fallen back does not return to the virtual MAC when those adverts end.
 This rule also keeps the virtual MAC free for a router that is rebooting.
 
-Besides the servers and rules of ``virtual_mac/servers.py``, these rule out the virtual MAC: a
-WireGuard or tun interface, ``all.arp_filter = 1``, ``all.arp_ignore = 2``, ``rp_filter = 1`` if the
-group adds routes, and Calico while IPv6 is switched off.
+Besides the findings of ``virtual_mac/servers.py``, these rule out the virtual MAC: a WireGuard or
+tun interface, ``all.arp_filter = 1``, an ``all.arp_ignore`` of 2 or 8, and Calico while IPv6 is
+switched off.
 """
 
 import asyncio
