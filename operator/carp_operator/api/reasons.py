@@ -193,7 +193,7 @@ class PoolReason(StrEnum):
     """All its addresses belong to nodes, routers or other groups. Remedy: Add free ones."""
     NO_NETWORK = "NoNetwork"
     """No node reports an interface in its subnet. Remedy: Check that the agents run, correct the
-    addresses, or add ``group.network``."""
+    addresses, or add ``group.interface`` and ``group.network``."""
 
 
 class ServiceReason(StrEnum):
