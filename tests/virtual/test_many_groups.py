@@ -4,7 +4,6 @@ from collections import Counter
 
 import pytest
 
-from carp_protocol.effects import State
 from lab.hosts.sidecar import group
 
 SAME_PHASE = (3, 6)
@@ -25,19 +24,6 @@ def just_before_an_advert(world, master, name):
     sent = master.group(name)["adverts"]["sent"]
     world.until(lambda: master.group(name)["adverts"]["sent"] > sent)
     world.run(0.195)
-
-
-def test_a_late_backup_does_not_probe_a_dead_host_again_in_the_other_family(world):
-    a, b = start(world, SAME_PHASE, ["10.77.0.100", "fd77::65"])
-    first, second = (b.daemon._runners[name].engine for name in ("g3", "g6"))
-    just_before_an_advert(world, a, "g3")
-    second._follower.detector._jitter_s = 0.0075  # After its next advert, it will wait 3 ms longer than the first.
-    just_before_an_advert(world, a, "g3")
-    a.cut_power()
-    world.until(lambda: first._schedule.is_planned or first.state is State.MASTER)
-    b.freeze(0.03)  # The first takeovers keep a real host this busy.
-    world.run(0.035)
-    assert b.takeovers() == ["master-host-dead"] * 2
 
 
 @pytest.mark.parametrize("vhids, moved", [(SAME_PHASE, 2), (OTHER_PHASE, 1)])

@@ -13,7 +13,6 @@ import asyncio
 import contextlib
 import errno
 import logging
-import math
 import secrets
 import socket
 import struct
@@ -38,8 +37,6 @@ _MIN_GAP_S = 0.0015
 
 All groups with the same master probe it at the same moment, and one probe serves them all.
 """
-_SAME_ROUND_S = 0.005
-"""Groups whose adverts were due together begin to probe within this time."""
 _DRAIN_LIMIT = 64
 """How many datagrams are read from a socket in one callback."""
 _PAUSE_S = 0.002
@@ -87,8 +84,6 @@ class _Target:
         self._token = secrets.token_bytes(8)
         self.mac: str | None = None
         self.probed_at = 0.0
-        self.silent_since = math.inf
-        """When the first probe after its last answer was sent."""
         family = socket.AF_INET6 if ":" in source else socket.AF_INET
         self._socket = socket.socket(
             family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
@@ -111,16 +106,12 @@ class _Target:
             except BlockingIOError:
                 return
             except ConnectionRefusedError:
-                self.answered(ProbeAnswer.PORT_UNREACHABLE)
+                self._on_probe_answer(ProbeAnswer.PORT_UNREACHABLE, self._source)
                 continue
             except OSError:
                 return  # The host or its network is unreachable, which counts as no reply.
             if data == _DATAGRAM.pack(_MAGIC, _REPLY, self._token):
-                self.answered(ProbeAnswer.PROCESS_ANSWERED)
-
-    def answered(self, answer: ProbeAnswer) -> None:
-        self.silent_since = math.inf
-        self._on_probe_answer(answer, self._source)
+                self._on_probe_answer(ProbeAnswer.PROCESS_ANSWERED, self._source)
 
     def close(self) -> None:
         self._loop.remove_reader(self._socket)
@@ -157,27 +148,9 @@ class Prober:
         if now - target.probed_at < _MIN_GAP_S:
             return
         target.probed_at = now
-        target.silent_since = min(target.silent_since, now)
         self._send_neighbor_probe(source, own, target.mac)
         if self.port:
             target.send_request()
-
-    def also_silent(self, source: str, since: float) -> list[str]:
-        """Return the other addresses of a dead host that have ignored their probes for as long.
-
-        The takeovers of one address family would delay the last probes of the other. An address
-        whose adverts were not overdue yet is left out, or shorter pauses would move its groups.
-        """
-        dead = self._targets.get(source)
-        if dead is None or dead.mac is None:
-            return []
-        return [
-            address
-            for address, target in self._targets.items()
-            if target is not dead
-            and target.mac == dead.mac
-            and target.silent_since <= since + _SAME_ROUND_S < target.probed_at
-        ]
 
     def ask_address(self, address: str) -> None:
         """Probe whether any host has ``address``, without claiming it ourselves (RFC 5227)."""
@@ -208,7 +181,7 @@ class Prober:
         target = self._targets.get(address)
         if target:
             target.mac = mac
-            target.answered(ProbeAnswer.HOST_ANSWERED)
+            self._on_probe_answer(ProbeAnswer.HOST_ANSWERED, address)
 
     def _new_target(self, source: str) -> _Target:
         if len(self._targets) >= _MAX_TARGETS:
