@@ -130,7 +130,7 @@ sidecar:
   #probePort: 9112
   # -- System calls that sidecar and detour may make. A stricter profile: docs/explanation/security.md
   #seccompProfile: {type: RuntimeDefault}
-  # -- Requests only. Add 3m of CPU for each group beyond 20. A CPU limit would stop a master in the middle of its interval: never set one
+  # -- Requests only. Add 2m of CPU for each group beyond 40. A CPU limit would stop a master in the middle of its interval: never set one
   #resources:
     #requests: {cpu: 100m, memory: 64Mi}
   # -- Run the `exec` health checks of CarpGroups. Users who may edit CarpGroups can then run programs as root on every node
