@@ -62,6 +62,28 @@ def test_stray_segments_reset_no_connection_without_spread(lab):
         assert "ct label" not in nodes.rules("a")
 
 
+def test_the_clients_of_a_dead_node_are_reset_although_its_successor_has_closed_entries_with_their_ports(lab):
+    """A busy node has more closed entries than it deletes when an address leaves. Here the address never leaves a."""
+
+    def send_clients_to(name):
+        mac = lab[name].port().mac
+        lab.client.namespace.ip(*(f"neigh replace {address} lladdr {mac} dev eth0" for address in ADDRESSES))
+
+    with with_fixed_master(lab) as nodes:
+        nodes.wait_ring("abc")
+        earlier = connect(nodes, 0)
+        close(nodes.pod_ends(earlier))
+        assert not any(connection.recv(1) for connection in earlier)
+        close(earlier)
+        lab["b"].namespace.ip(*(f"addr add {address} dev eth0 nodad preferred_lft 0" for address in ADDRESSES))
+        send_clients_to("b")
+        lost = connect(nodes, 0)
+        nodes.wait_claimant("b")
+        lab.cut(lab["b"])
+        send_clients_to("a")
+        assert failures(lost) == {"reset": len(lost)}
+
+
 @pytest.mark.acceptance
 @pytest.mark.parametrize(
     "setting, value", [("be_liberal", 1), ("timeout_close_wait", 3600), ("timeout_established", 100)]
