@@ -41,6 +41,7 @@ INTENDED = (
                 ("hook", "preemption", "delay"),
             ),
             Price(("link-down",), _LOST_NAT, ("gateway", "hook", "preemption", "delay")),
+            Price(("uplink-down", "slow-port"), Costs(lost_older=8), ("gateway", "hook", "preemption", "delay")),
         ],
     ),
     Difference(
