@@ -16,7 +16,7 @@ VERSION_0_8_0 = "7470a5b5"
     [
         ("real/masquerade+interface-mac+check+delay+network-check/death,master", "hang_s"),
         ("virtual/hosts+preemption+check+imported+three+network-check+router/pause,master,8s,fails", "unfit_s"),
-        ("virtual/hosts+check+hook+sync+imported+delay+network-check/blocked-port,backup,8s", "lost_older"),
+        ("virtual/hosts+check+hook+sync+imported+router+ipv6/blocked-port,backup,8s", "lost_older"),
     ],
     ids=["dead gateway", "failing host preempts", "backup restarts the service"],
 )
