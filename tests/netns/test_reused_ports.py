@@ -127,6 +127,7 @@ def test_a_connection_that_reuses_a_port_on_the_same_node_counts_as_open(nodes):
 
 
 @pytest.mark.acceptance
+@pytest.mark.timing  # After a stall, the client catches up at a higher rate, which the nodes do not cover.
 @pytest.mark.timeout(300)
 def test_ports_can_be_reused_at_100_connections_a_second_for_each_node(lab, nodes):
     client = lab.client.namespace
