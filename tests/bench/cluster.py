@@ -177,7 +177,7 @@ def measure_many(rounds: Rounds) -> None:
 def main() -> int:
     """Run it and write the report; what was measured before Ctrl-C is kept."""
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--runs", type=int, help=f"of each fault (default: {RUNS}, with --survival or --spread 1)")
+    parser.add_argument("--runs", type=int, help=f"of each fault (default: {RUNS}; 1 for --survival to --egress)")
     parser.add_argument("--slow-runs", type=int, metavar="RUNS", help="of those that take minutes (default: as --runs)")
     parser.add_argument(
         "--beside", action="store_true", help="kubecarp beside the others, instead of all faults of kubecarp"

@@ -140,14 +140,15 @@ class Sidecar:
 
     def wait_ready(self) -> "Sidecar":
         """Wait until the control socket answers."""
-        wait_until(self._is_ready, READY_TIMEOUT_S, f"the sidecar on {self.host.name} answers")
+        try:
+            wait_until(self._is_ready, READY_TIMEOUT_S, f"the sidecar on {self.host.name} answers")
+        except LabError as error:
+            raise LabError(f"{error}:\n{self.log()[-2000:]}") from None
         return self
 
     def _is_ready(self) -> bool:
         if self._process is not None and self._process.poll() is not None:
-            raise LabError(
-                f"the sidecar on {self.host.name} ended with {self._process.returncode}:\n{self.log()[-2000:]}"
-            )
+            raise LabError(f"the sidecar on {self.host.name} ended with {self._process.returncode}")
         try:
             return bool(self.status())
         except OSError:
