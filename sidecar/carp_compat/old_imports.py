@@ -203,6 +203,7 @@ MOVED_MODULES = {
     "carp_sidecar.concerns": "carp_sidecar.daemon.group_index",
     "carp_sidecar.config_file": "carp_sidecar.daemon.config_file",
     "carp_sidecar.console.connection": "carp_common.control_connection",
+    "carp_sidecar.console.notes": "carp_common.status.notes",
     "carp_sidecar.console.webserver": "carp_common.webserver",
     "carp_sidecar.daemon.concerns": "carp_sidecar.daemon.group_index",
     "carp_sidecar.demo.picture": "carp_sidecar.demo.frame",

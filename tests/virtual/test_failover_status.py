@@ -2,8 +2,8 @@
 
 import pytest
 
+from carp_common.status.notes import has_fault
 from carp_sidecar.console.metrics import render
-from carp_sidecar.console.notes import has_fault
 from carp_sidecar.console.views import status_table
 from carp_sidecar.runtime.measurements import Measurements
 from lab.hosts.sidecar import VIP4, group

@@ -8,4 +8,5 @@ Start reading at ``fields.py``. ``node.py`` has the status of a CarpNode, with i
 ``carp_operator.api``.
 
 The agent fills these tables from two documents, which ``sidecar.py`` and ``detour.py`` declare.
+``notes.py`` finds the faults in the first one, for ``carp-sidecar`` and ``kubectl carp`` alike.
 """

@@ -27,12 +27,12 @@ from carp_common.control_requests import (
     WatchRequest,
 )
 from carp_common.output import json_text, printable
+from carp_common.status.notes import has_fault
 from carp_common.status.sidecar import GroupStatus, SidecarStatus
 from carp_protocol.errors import CarpError
 from carp_protocol.reason import Reason
 from carp_sidecar.console import views
 from carp_sidecar.console.demotion_effects import demotion_effects
-from carp_sidecar.console.notes import has_fault
 from carp_sidecar.console.tables import truncate
 
 _RESPONSE_TIMEOUT_S = 5.0

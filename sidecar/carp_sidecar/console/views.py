@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from carp_common.output import printable
+from carp_common.status.notes import Level, Note, notes_of
 from carp_common.status.sidecar import (
     AdvertCounts,
     CheckStatus,
@@ -20,7 +21,6 @@ from carp_common.status.sidecar import (
     VhidInUse,
 )
 from carp_protocol.settings.config import NEVER_BY_DEFAULT, GroupConfig, MacAddress
-from carp_sidecar.console.notes import Level, Note, notes_of
 from carp_sidecar.console.side_effects import side_effects
 from carp_sidecar.console.tables import format_duration, format_interval, format_table
 from carp_sidecar.runtime.event_text import describe_change, describe_reason

@@ -2,8 +2,8 @@
 
 import pytest
 
+from carp_common.status.notes import has_fault
 from carp_protocol.effects import Reason
-from carp_sidecar.console.notes import has_fault
 from carp_sidecar.console.tables import clean, format_duration, format_interval, format_table, truncate
 from carp_sidecar.console.views import change_line, group_detail, paint_status, status_table
 from carp_sidecar.runtime.event_text import describe_change, describe_reason

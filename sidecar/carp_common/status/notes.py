@@ -13,6 +13,11 @@ from carp_common.status.codes import Code, code_of
 from carp_common.status.sidecar import PRIMARY_CHECK, GroupStatus, SidecarStatus
 from carp_common.times import format_duration
 
+CHECK_FAILS = "check fails"
+ANOTHER_KEY = "another key"
+ADDRESS_CONFLICT = "address conflict"
+"""The summaries for which ``kubectl carp`` has a reason code."""
+
 _START_S = 10.0
 _ELECTION_INTERVALS = 4
 """A group that has just started may have no master for ``_START_S`` and this many intervals."""
@@ -71,7 +76,7 @@ def _network(group: GroupStatus) -> Iterator[Note]:
     if sighting := group.get("wrong_key"):
         # The signature of a Compatible advert covers the addresses too, so a receiver cannot tell
         # whether the key or the addresses differ.
-        other = "another key" if group["mode"] == "Strict" else "another key or other addresses"
+        other = ANOTHER_KEY if group["mode"] == "Strict" else "another key or other addresses"
         yield Note(Level.FAULT, other, f"{sighting['host']} sends adverts with {other}")
     if sighting := group.get("other_owner"):
         # If some host sends adverts with a wrong key, it is probably also the host that has the
@@ -79,7 +84,7 @@ def _network(group: GroupStatus) -> Iterator[Note]:
         # owner of the address only by its MAC, and the sender only by its IP.
         silently = "" if group.get("wrong_key") else ", without sending adverts"
         message = f"{sighting['host']} has an address of the group, too{silently}"
-        yield Note(Level.FAULT, "address conflict", message)
+        yield Note(Level.FAULT, ADDRESS_CONFLICT, message)
     if group.get("fitness") in ("unreachable", "limited"):
         yield Note(Level.FAULT, "unreachable", "not all clients would reach this host")
 
@@ -92,7 +97,7 @@ def _service(group: GroupStatus) -> Iterator[Note]:
         may_fail = check["name"] in (PRIMARY_CHECK, ENDPOINT_CHECK) and group["state"] != "MASTER"
         if check["passing"] is False and not may_fail:
             message = f"health check {check['name']} fails: {check['message']}"
-            yield Note(Level.FAULT, "check fails", message)
+            yield Note(Level.FAULT, CHECK_FAILS, message)
     for fault in group["failover"]["faults"] if "failover" in group else ():
         level = Level.FAULT if fault["lasting"] else Level.WARNING
         yield Note(level, _BACKUP_FAULTS.get(fault["reason"], _SEE_BELOW), fault["message"])
