@@ -32,6 +32,7 @@ nav:
           - docs/how-to/ingress.md
           - docs/how-to/spread.md
           - docs/how-to/egress.md
+          - docs/how-to/api-address.md
           - docs/how-to/control-plane.md
           - docs/how-to/test-cluster.md
       - In both:

@@ -40,6 +40,13 @@ class ControlPlane:
     port: int = 6443
     named: frozenset[IPv4Address | IPv6Address] = frozenset()
     """Those of the ``likely`` addresses to which a DNS name of the API server leads."""
+    published_by_name: frozenset[IPv4Address | IPv6Address] = frozenset()
+    """Those of the ``named`` addresses to which the name in ``cluster-info`` leads."""
+
+    @property
+    def published(self) -> frozenset[IPv4Address | IPv6Address]:
+        """The addresses of the endpoint in ``cluster-info``, which the kubelets may depend on."""
+        return frozenset({self.address}) if self.address else self.published_by_name
 
     @property
     def addresses(self) -> frozenset[IPv4Address | IPv6Address]:

@@ -22,6 +22,7 @@ from .conditions import storable_text
 from .errors import BadObject
 from .group_status import GROUP_STATUS
 from .names import (
+    API_ADDRESS_ANNOTATION,
     ENDPOINT_CHECK,
     FIELD_MANAGER,
     GROUP_LABEL,
@@ -132,6 +133,8 @@ class CarpGroup:
     rotate_key: str = ""
     """The value of the annotation that requests a key rotation."""
     handover: HandoverRequest | None = None
+    api_address_checked: bool = False
+    """Whether the user has switched off the warning about the address of the API."""
     status: GroupStatus = field(default_factory=GroupStatus)
     made: ServiceGroupInfo | None = None
     """Set if the operator has generated the group for Services, and None if a user wrote it."""
@@ -223,6 +226,7 @@ def read_group(body: Mapping[str, Any]) -> CarpGroup:
             hand_over_on_cordon=spec.get("onCordon", "HandOver") == "HandOver",
             rotate_key=annotations.get(ROTATE_KEY_ANNOTATION, ""),
             handover=_read_handover(annotations, metadata.get("managedFields") or ()),
+            api_address_checked=annotations.get(API_ADDRESS_ANNOTATION) == "true",
             status=_read_status(body.get("status") or {}),
             made=_read_service_group_info(metadata, spec),
         )

@@ -6,9 +6,11 @@ They are all in one place, because users' scripts and RBAC rules depend on them.
 __all__ = [
     "ADDRESSES_ANNOTATION",
     "ADDRESS_LABEL_PREFIX",
+    "API_ADDRESS_ANNOTATION",
     "ASSIGNED_CONDITION",
     "CATEGORY",
     "CONTROLLER",
+    "CONTROL_PLANE_LABEL",
     "CORDON_DEMOTION",
     "EGRESS_ANNOTATION",
     "EGRESS_CONDITION",
@@ -83,6 +85,9 @@ HANDOVER_TO_ANNOTATION = f"{GROUP}/handover-to"
 HANDOVER_FORCE_ANNOTATION = f"{GROUP}/handover-force"
 """On a CarpGroup. If it has the same time as the handover annotation, that handover may go to a
 member that cannot serve. A later handover has another time, so it is not forced by accident."""
+API_ADDRESS_ANNOTATION = f"{GROUP}/api-address-checked"
+"""On a CarpGroup that has the address of the API. If ``"true"``, the user has checked that one
+kubelet does not depend on that address, and the group gets no warning."""
 
 LOAD_BALANCER_CLASS = f"{GROUP}/carp"
 """The ``spec.loadBalancerClass`` of a Service that should get its address only from kubecarp."""
@@ -164,6 +169,7 @@ EXCLUDED_DEMOTION = 50
 """The demotion of a node with ``EXCLUDE_LABEL`` in a group for Services. Such a node is the last
 choice, but still better than no master."""
 EXCLUDE_LABEL = "node.kubernetes.io/exclude-from-external-load-balancers"
+CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane"
 CORDON_DEMOTION = 100
 """The demotion of a cordoned node. It is below that of a failing health check, because a cordoned
 node is still better than a broken one."""

@@ -404,6 +404,15 @@ class Note(StrEnum):
     NO_POOL = "NoPool"
     """There is no CarpPool. ``--check`` passes, because another load balancer may serve the
     Service. See docs/how-to/services.md#create-a-pool."""
+    API_ADDRESS = "ApiAddress"
+    """The group has the address of the API, but ``--check`` passes. See
+    docs/how-to/api-address.md#check-the-kubelets."""
+    NOT_ASKED = "NotAsked"
+    """``kubectl exec`` did not reach a static pod, but ``--check`` passes. Remedy: Run
+    ``carp-sidecar status`` in that pod."""
+    NO_STATIC_POD = "NoStaticPod"
+    """A node of the control plane lacks the static pod, but ``--check`` passes. See
+    docs/how-to/control-plane.md#reset-or-replace-a-node."""
     MAINTENANCE = "Maintenance"
     """You have taken the node out of service."""
     CORDONED = "Cordoned"

@@ -25,7 +25,7 @@ from carp_operator.api.reasons import EventReason, ServiceReason
 from carp_operator.api.service import Service, read_service
 from carp_operator.kube import paths
 
-from .node_pods import read_node_pods
+from .node_pods import is_unready, read_node_pods
 from .snapshot import (
     ControlPlaneSnapshot,
     EventSnapshot,
@@ -64,6 +64,10 @@ class _InvalidName(OperatorError):
     """No object can have this name. It is not sent, because it could change the URL's meaning."""
 
     status = _NOT_FOUND
+
+
+class NotInstalled(OperatorError):
+    """The API server lacks the CustomResourceDefinitions of kubecarp."""
 
 
 class Requests(Protocol):
@@ -117,10 +121,14 @@ class Cluster:
 
     def snapshot(self) -> Snapshot:
         """Read everything that ``kubectl carp status`` shows."""
-        groups = sorted(
-            map(read_group_snapshot, self._list_custom(paths.carp_groups())),
-            key=lambda group: group.name,
-        )
+        try:
+            groups = sorted(self.groups().values(), key=lambda group: group.name)
+        except NotInstalled:
+            nodes = self.nodes()
+            control_plane = self._control_plane((), nodes or {})
+            if control_plane is None or not control_plane.static_pods:
+                raise
+            return Snapshot(groups=(), nodes=nodes, control_plane=control_plane, has_chart=False)
         carp_nodes = self.carp_nodes()
         avoids_hosts = any(node.detour.avoided for node in carp_nodes.values())
         operator = self.operator()
@@ -162,10 +170,7 @@ class Cluster:
         Returns None if there is nothing to report: the address is unknown, or it belongs to a node
         or a CarpGroup and there are no static pods.
         """
-        pods = self._list_if_allowed(paths.pods("kube-system"), labels=_STATIC_POD_SELECTOR)
-        mirrors = [
-            pod for pod in pods if _MIRROR_ANNOTATION in (pod["metadata"].get("annotations") or {})
-        ]
+        mirrors = self.static_pods()
         static_pods = {pod["spec"]["nodeName"]: pod["metadata"]["name"] for pod in mirrors}
         endpoint = read_cluster_info(
             self._get_optional(paths.cluster_info(), _NOT_FOUND, _FORBIDDEN) or {}
@@ -176,7 +181,15 @@ class Cluster:
         group_addresses = {address for group in groups for address in group.addresses}
         if endpoint is None or (endpoint.host in node_hosts | group_addresses and not static_pods):
             return None
-        return ControlPlaneSnapshot(endpoint, static_pods)
+        unready = frozenset(pod["spec"]["nodeName"] for pod in mirrors if is_unready(pod))
+        return ControlPlaneSnapshot(endpoint, static_pods, unready)
+
+    def static_pods(self) -> list[Json]:
+        """Return the mirror pods of kubecarp's static pods, as far as the user may see them."""
+        pods = self._list_if_allowed(paths.pods("kube-system"), labels=_STATIC_POD_SELECTOR)
+        return [
+            pod for pod in pods if _MIRROR_ANNOTATION in (pod["metadata"].get("annotations") or {})
+        ]
 
     def groups(self) -> dict[str, GroupSnapshot]:
         """Return all CarpGroups by name."""
@@ -356,7 +369,7 @@ class Cluster:
         except OperatorError as error:
             if _http_status(error) != _NOT_FOUND:
                 raise
-            raise OperatorError(
+            raise NotInstalled(
                 f"{self._api.server} knows no CarpGroups: "
                 "kubecarp is not installed there; install its chart"
             ) from error

@@ -31,7 +31,7 @@ from carp_operator.groups.spec_warnings import spec_warnings
 from carp_operator.kube import paths
 
 from . import client_checks, cni_checks
-from .cluster import Cluster
+from .cluster import Cluster, NotInstalled
 from .evaluation import evaluate, evaluate_pods
 from .findings import Finding, Level, worst
 from .platform_checks import check_platform
@@ -41,6 +41,7 @@ from .service_findings import egress_findings
 from .session import DONE, FAILED, Session, cluster_options
 from .show.protections import ingress_remedy
 from .snapshot import GroupSnapshot, Snapshot
+from .static_answers import StaticPods
 from .terminal import Screen, message_table
 from .text import count, listed
 
@@ -91,8 +92,14 @@ def command(
 ) -> int:
     """Run ``kubectl carp doctor``, and return the exit code."""
     cluster = session.cluster
+    try:
+        groups = cluster.groups()
+    except NotInstalled:
+        if address:
+            raise
+        return _check_static_pods(session)
     snapshot = Snapshot(
-        groups=tuple(cluster.groups().values()),
+        groups=tuple(groups.values()),
         nodes=cluster.nodes(),
         carp_nodes=cluster.visible_carp_nodes(),
         services=tuple(cluster.services()),
@@ -100,15 +107,13 @@ def command(
     answered, unanswered = (0, []) if no_connect else _check_services(cluster, snapshot)
     findings = dict.fromkeys(
         [
-            *_findings_of_status(cluster, session.cluster_time()),
+            *_findings_of_status(session),
             *_check_settings(cluster, snapshot, address),
             *unanswered,
         ]
     )
     if findings:
-        Screen().show(
-            message_table((_label(finding), finding.sentence, "") for finding in findings)
-        )
+        _show(findings)
     elif address is None:
         Screen().say(
             "no harmful setting of kube-proxy or a CNI plugin was found; "
@@ -121,6 +126,18 @@ def command(
     return FAILED if worst(findings) > Level.NOTE else result
 
 
+def _check_static_pods(session: Session) -> int:
+    """Check a cluster without the chart. Raises OperatorError if it has no static pods either."""
+    findings = _evaluate(session, session.cluster.snapshot())
+    note = Finding(Level.NOTE, "chart", "it is not installed, so only the static pods were checked")
+    _show([*findings, note])
+    return FAILED if worst(findings) > Level.NOTE else DONE
+
+
+def _show(findings: Iterable[Finding]) -> None:
+    Screen().show(message_table((_label(finding), finding.sentence, "") for finding in findings))
+
+
 def _skipped(snapshot: Snapshot) -> str:
     """Return the end of a sentence about the Services to which no connection was tried."""
     untested = client_checks.untested_services(snapshot)
@@ -131,14 +148,21 @@ def _label(finding: Finding) -> str:
     return f"{finding.word} (note):" if finding.level is Level.NOTE else f"{finding.word}:"
 
 
-def _findings_of_status(cluster: Cluster, now: float) -> list[Finding]:
+def _findings_of_status(session: Session) -> list[Finding]:
     """Return what ``kubectl carp status`` finds, with the warnings of any age."""
+    cluster = session.cluster
     try:
         snapshot = cluster.snapshot()
     except OperatorError as error:  # The other checks need fewer rights.
         by_workload = evaluate_pods(cluster.obstacles())
         of_pods = [replace(one, word=name) for name, found in by_workload.items() for one in found]
         return [*of_pods, Finding(Level.NOTE, "status", f"not checked, because {error}")]
+    return _evaluate(session, snapshot)
+
+
+def _evaluate(session: Session, snapshot: Snapshot) -> list[Finding]:
+    now = session.cluster_time()
+    snapshot = StaticPods(session).add_answers(snapshot)
     return [
         replace(finding, word=subject)
         for subject, finding in evaluate(snapshot, now, recent_s=math.inf).by_urgency()

@@ -11,11 +11,12 @@ from carp_operator.api.reasons import (
 )
 from carp_operator.api.service import Service
 
-from .findings import ClusterStatus, Finding, Level
+from .findings import ClusterStatus, Finding, Level, worst
 from .group_findings import evaluate_groups
 from .node_findings import RECENT_S, evaluate_nodes, has_reported
 from .service_findings import findings_by_service, findings_of_pool, is_not_spread
 from .snapshot import Snapshot
+from .static_groups import static_groups
 from .stuck_pods import PodProblem
 from .text import format_duration
 
@@ -46,6 +47,11 @@ def evaluate(
     replaced = snapshot.nodes_being_updated(now)
     groups, group_findings = evaluate_groups(snapshot, selected, silent, replaced, now)
     node_findings = evaluate_nodes(snapshot, selected, groups, now, recent_s)
+    for group, findings in static_groups(snapshot):
+        if not selected or group.name in selected:
+            groups.append(group)
+            group_findings[group.name] = findings
+    groups.sort(key=lambda group: -worst(group_findings[group.name]))
     services = services if selected else snapshot.services
     pools = () if selected else snapshot.pools
     pool_findings = {pool.name: tuple(findings_of_pool(pool)) for pool in pools}
@@ -63,7 +69,7 @@ def evaluate(
         not_spread=sum(map(is_not_spread, services)),
         pool_findings={name: findings for name, findings in pool_findings.items() if findings},
         pod_findings=evaluate_pods(snapshot.obstacles),
-        unreported=tuple(sorted(unreported)),
+        unreported=tuple(sorted(unreported)) if snapshot.has_chart else (),
         hidden=frozenset({"nodes"}) if snapshot.nodes is None else frozenset(),
     )
 

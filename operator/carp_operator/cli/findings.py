@@ -128,6 +128,8 @@ class ClusterStatus:
         parts += [_OPERATOR_HEADLINES[finding.word] for finding in self.operator_findings]
         codes = {finding.word for findings in self.node_findings.values() for finding in findings}
         parts += [text for code, text in _NOTE_HEADLINES.items() if code in codes]
+        if any(group.is_unseen for group in self.groups):
+            parts.append("the static pods were not checked")
         if not parts and any(one.is_risk for found in self.node_findings.values() for one in found):
             parts.append("a node has a warning")
         if not groups:

@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from carp_operator.api.group import parse_time
+from carp_operator.api.names import API_ADDRESS_ANNOTATION
 from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.reasons import (
     ConditionType,
@@ -17,6 +18,7 @@ from carp_operator.api.reasons import (
     Reason,
 )
 from carp_operator.groups.masters import find_masters
+from carp_operator.groups.spec_warnings import api_address_warning
 
 from .findings import Finding, Level, worst
 from .node_findings import RESET_SUFFIX
@@ -204,6 +206,9 @@ def _condition_findings(group: GroupSnapshot) -> Iterable[Finding]:
     if accepted is not None and is_rejected:
         # Clients notice a rejected spec only if no earlier version of the group keeps running.
         yield Finding(Level.DOWN if runs_nowhere else Level.LOOK, accepted.reason, accepted.message)
+    # Only the operator resolves the name of the endpoint. Its warning names the annotation.
+    if accepted is not None and API_ADDRESS_ANNOTATION in accepted.message:
+        yield Finding(Level.NOTE, Note.API_ADDRESS, api_address_warning(group.name))
     # A split brain already explains why the group is not ready, and so does a rejected spec.
     if split is not None and split.status == "True":
         yield Finding(Level.DOWN, Note.SPLIT_BRAIN, split.message)

@@ -3,7 +3,8 @@
 In this module, ``word`` is that argument as the user has typed it.
 """
 
-from collections.abc import Collection, Iterable, Mapping
+import contextlib
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from ipaddress import IPv4Address, IPv6Address
 
 from carp_operator.api.errors import OperatorError
@@ -13,7 +14,9 @@ from carp_operator.api.service import Service
 
 from .cluster import Cluster
 from .pending_services import NO_POOL, is_unclaimed
-from .snapshot import GroupSnapshot
+from .snapshot import GroupSnapshot, Snapshot
+from .static_answers import StaticPods
+from .static_groups import STATIC_PREFIX, static_groups
 from .text import clean, listed, unknown
 
 GROUP_HELP = (
@@ -35,13 +38,54 @@ def look_up_group(cluster: Cluster, word: str) -> GroupSnapshot:
     # Try it as a name first: that takes one small request, and no permission to list anything.
     if group := cluster.group_if_there(word):
         return group
+    if word.startswith(STATIC_PREFIX):
+        raise OperatorError(
+            f"{clean(word)} is no CarpGroup, because static pods run it; "
+            "`kubectl carp drain --move NODE` moves its address"
+        )
     groups = cluster.groups()
     names = groups_for(
         word, groups, cluster.services(), has_pools=bool(cluster.pools(optional=True))
     )
+    return groups[only_group(word, names)]
+
+
+def only_group(word: str, names: Sequence[str]) -> str:
+    """Return the one name that ``word`` has matched. Raises OperatorError if there are several."""
     if len(names) > 1:
         raise OperatorError(f"several CarpGroups match {clean(word)}; name one of {listed(names)}")
-    return groups[names[0]]
+    return names[0]
+
+
+def select_groups(
+    snapshot: Snapshot, words: Collection[str], static_pods: StaticPods
+) -> tuple[Snapshot, list[str]]:
+    """Return the names of the groups that ``words`` refer to, which may be those of static pods.
+
+    The returned snapshot has the answers of the static pods, unless all words name CarpGroups.
+    Raises OperatorError.
+    """
+    if words:
+        with contextlib.suppress(OperatorError):
+            return snapshot, _names_in(snapshot, words)
+    snapshot = static_pods.add_answers(snapshot)
+    return snapshot, _names_in(snapshot, words)
+
+
+def groups_by_name(snapshot: Snapshot) -> dict[str, GroupSnapshot]:
+    """Return the CarpGroups and the groups of the static pods."""
+    static = (group for group, _ in static_groups(snapshot))
+    return {group.name: group for group in (*snapshot.groups, *static)}
+
+
+def _names_in(snapshot: Snapshot, words: Iterable[str]) -> list[str]:
+    groups = groups_by_name(snapshot)
+    has_pools = bool(snapshot.pools)
+    return [
+        name
+        for word in words
+        for name in groups_for(word, groups, snapshot.services, has_pools=has_pools)
+    ]
 
 
 def groups_for(
@@ -70,6 +114,8 @@ def groups_for(
         )
     if (name := _without_kind(word, _GROUP_KINDS)) in groups:
         return [name]
+    if STATIC_PREFIX + word in groups:
+        return [STATIC_PREFIX + word]
     if "/" in word:
         raise OperatorError(
             f"there is no CarpGroup {clean(word)}; "

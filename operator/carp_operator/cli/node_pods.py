@@ -73,6 +73,12 @@ def _read_pod(body: Mapping[str, Any]) -> NodePod:
     return pod
 
 
+def is_unready(body: Mapping[str, Any]) -> bool:
+    """Whether a pod is reported as not ready. A new mirror pod has no conditions yet."""
+    conditions = (body.get("status") or {}).get("conditions") or ()
+    return any(one.get("type") == "Ready" and one.get("status") != "True" for one in conditions)
+
+
 def _readiness(body: Mapping[str, Any]) -> tuple[bool, float]:
     """Return whether the pod is ready, and when that last changed."""
     for condition in body["status"].get("conditions") or ():

@@ -15,6 +15,7 @@ __all__ = [
     "MemberSnapshot",
     "OperatorLease",
     "Snapshot",
+    "StaticAnswer",
     "read_event",
     "read_group_snapshot",
     "read_operator",
@@ -26,6 +27,7 @@ from typing import Any, TypeVar
 
 from carp_common.status.fields import PARSE_ERRORS
 from carp_common.status.reader import Reader
+from carp_common.status.sidecar import SidecarStatus
 from carp_operator.api.conditions import CONDITION
 from carp_operator.api.control_plane import ApiEndpoint
 from carp_operator.api.errors import BadObject
@@ -93,6 +95,8 @@ class GroupSnapshot:
     """Whether the spec has ``nodePorts: Closed``."""
     pool: str = ""
     """The CarpPool for which the operator made the group. It is empty for a user's group."""
+    is_static: bool = False
+    """Whether static pods run the group, so that no CarpGroup exists for it."""
     master: str = ""
     since: str = ""
     interface: str = ""
@@ -111,6 +115,11 @@ class GroupSnapshot:
     def looked_at(self) -> bool:
         """Whether the operator has ever written a status for the group."""
         return bool(self.conditions)
+
+    @property
+    def is_unseen(self) -> bool:
+        """Whether static pods run the group, and none of them has given its status."""
+        return self.is_static and self.vhid is None
 
     @property
     def outage(self) -> ConditionSnapshot | None:
@@ -187,6 +196,16 @@ class ControlPlaneSnapshot:
     endpoint: ApiEndpoint
     static_pods: Mapping[str, str]
     """The static pods of kubecarp, by node."""
+    unready: frozenset[str] = frozenset()
+    """The nodes whose static pod is not ready."""
+
+
+@dataclass(frozen=True, slots=True)
+class StaticAnswer:
+    """What a static pod has answered: the status of its sidecar, or else an error."""
+
+    status: SidecarStatus | None = None
+    error: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -213,6 +232,10 @@ class Snapshot:
     obstacles: tuple[PodProblem, ...] = ()
     """Why pods of kubecarp do not start."""
     control_plane: ControlPlaneSnapshot | None = None
+    static_answers: Mapping[str, StaticAnswer] = field(default_factory=dict)
+    """By node. Empty unless the command has asked the static pods."""
+    has_chart: bool = True
+    """False if the cluster has only static pods, and knows no CarpGroups."""
     has_ingress: bool = False
     """Whether the user can see an IngressClass or a GatewayClass."""
     node_pods: Mapping[str, NodePod] = field(default_factory=dict)

@@ -534,6 +534,7 @@ def _user_fields(group: CarpGroup) -> tuple[object, ...]:
         group.generation,
         group.rotate_key,
         group.handover,
+        group.api_address_checked,
         group.unreadable,
         group.notices,
         group.is_ours,

@@ -41,16 +41,23 @@ async def find_control_plane(api: Api, before: ControlPlane) -> ControlPlane:
     endpoint = read_cluster_info(await _get_optional(api, paths.cluster_info()))
     hosts = list(dict.fromkeys([*([endpoint.host] if endpoint else []), *api.certified_hosts]))
     names = [host for host in hosts if _is_external_name(host)][:_MAX_NAMES]
+    answers = dict(zip(names, await asyncio.gather(*map(_resolve, names)), strict=True))
     named = frozenset[IPv4Address | IPv6Address]()
-    for resolved in await asyncio.gather(*map(_resolve, names)):
+    for resolved in answers.values():
         # While the name server does not answer, the addresses of its last answer stay reserved.
         named = named.union(before.named if resolved is None else read_addresses(resolved))
     likely = named.union(read_addresses(hosts))
     if endpoint is None:
         return ControlPlane(likely=likely, named=named)
     address = next(iter(read_addresses([endpoint.host])), None)
+    answer = answers.get(endpoint.host, [])
+    by_name = before.published_by_name if answer is None else frozenset(read_addresses(answer))
     return ControlPlane(
-        address=address, likely=likely - {address}, port=endpoint.port, named=named - {address}
+        address=address,
+        likely=likely - {address},
+        port=endpoint.port,
+        named=named - {address},
+        published_by_name=by_name,
     )
 
 

@@ -391,6 +391,9 @@ async def refresh_api_servers(api: Api, cache: Cache) -> None:
     api_servers = await find_api_servers(api)
     control_plane = await find_control_plane(api, world.control_plane)
     if (api_servers, control_plane) != (world.api_servers, world.control_plane):
+        # The groups with these addresses gain or lose a warning.
+        moved = control_plane.published ^ world.control_plane.published
+        groups = {name for name, one in world.groups.items() if moved.intersection(one.addresses)}
         world.api_servers = api_servers
         world.control_plane = control_plane
-        cache.give_back(Changes(services=True))
+        cache.give_back(Changes(services=True, reports=groups))

@@ -37,7 +37,7 @@ def accepted_condition(inputs: StatusInput) -> Condition:
     if inputs.refusal is None:
         message = f"runs with VHID {inputs.running['vhid']} on {_join_nodes(list(inputs.members))}"
         security_warning = _COMPATIBLE_IS_WEAK if inputs.group.mode is Mode.COMPATIBLE else ""
-        warnings = spec_warnings(inputs.group, inputs.nodes)
+        warnings = spec_warnings(inputs.group, inputs.nodes, inputs.api_addresses)
         return Condition(
             ConditionType.ACCEPTED,
             True,

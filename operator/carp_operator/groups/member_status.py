@@ -6,6 +6,7 @@
 import functools
 from collections.abc import Container, Mapping
 from dataclasses import dataclass
+from ipaddress import IPv4Address, IPv6Address
 from typing import Any
 
 from carp_common.group_entry import GroupEntry
@@ -60,6 +61,8 @@ class StatusInput:
     """By node: entries of the group that the API server did not store as they were sent."""
     silent_agents: Container[str] = ()
     """The nodes that have long ignored a change of their CarpNode."""
+    api_addresses: Container[IPv4Address | IPv6Address] = ()
+    """The addresses that the cluster publishes as the endpoint of its API."""
 
     @functools.cached_property
     def _doubts(self) -> dict[str, list[Doubt]]:

@@ -356,6 +356,7 @@ class Planner:
                 if name in altered
             },
             silent_agents=self.history.silent_agents.nodes,
+            api_addresses=world.control_plane.published,
         )
         lasting_outages = history.outages.lasting(outages_of(inputs), group, draft.now)
         status = build_status(inputs, time, lasting_outages)
@@ -370,7 +371,8 @@ class Planner:
         if lacks_status(world, name, status) and not awaits_successor:
             draft.statuses.append((name, status))
             draft.events += transition_events(group, status, reports, masters.external)
-            draft.events += spec_events(group, status, spec_warnings(group, world.nodes))
+            mistakes = spec_warnings(group, world.nodes, inputs.api_addresses)
+            draft.events += spec_events(group, status, mistakes)
 
         warnings = inputs.warnings
         # In the first plan no warning counts as new. Otherwise every restart of the operator would

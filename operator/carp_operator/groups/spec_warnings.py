@@ -5,8 +5,10 @@ the cluster yet.
 """
 
 from collections.abc import Container, Iterator
+from ipaddress import IPv4Address, IPv6Address
 
 from carp_operator.api.group import CarpGroup
+from carp_operator.api.names import API_ADDRESS_ANNOTATION
 from carp_protocol.settings.caveats import MORE_THAN_A_HOST
 from carp_protocol.settings.config import HttpGet, Ping, SidecarConfig, TcpSocket
 from carp_protocol.settings.kinds import Usage
@@ -14,11 +16,38 @@ from carp_protocol.settings.kinds import Usage
 _NAMED_NODES = 5
 
 
-def spec_warnings(group: CarpGroup, nodes: Container[str] | None) -> Iterator[str]:
-    """Yield a message for each mistake. ``nodes`` is None if the Nodes cannot be read."""
+def spec_warnings(
+    group: CarpGroup,
+    nodes: Container[str] | None,
+    api_addresses: Container[IPv4Address | IPv6Address] = (),
+) -> Iterator[str]:
+    """Yield a message for each mistake.
+
+    ``nodes`` is None if the Nodes cannot be read. ``api_addresses`` are those that the cluster
+    publishes as the endpoint of its API.
+    """
     if nodes is not None:
         yield from _check_priorities(group, nodes)
     yield from _check_hosts(group)
+    has_api_address = any(address in api_addresses for address in group.addresses)
+    # The operator rewrites the groups of Services, so a user could not annotate one.
+    if has_api_address and not group.api_address_checked and not group.is_ours:
+        yield api_address_warning(group.name)
+
+
+def api_address_warning(name: str) -> str:
+    """Return the warning for a group whose pods may need its own address in order to start.
+
+    Only a file on each node shows whether they do, so the user has to check.
+    """
+    return (
+        "it has the address of the control plane, which returns after a power cut of all nodes "
+        "only if the kubelet of a member can do without it. To check, run `grep server: "
+        "/etc/kubernetes/kubelet.conf` on the members. To correct that, also after a power cut, "
+        "write the node's own address there and restart the kubelet "
+        "(docs/how-to/api-address.md). Then end this warning with "
+        f"`kubectl annotate carp {name} {API_ADDRESS_ANNOTATION}=true`"
+    )
 
 
 def _check_priorities(group: CarpGroup, nodes: Container[str]) -> Iterator[str]:

@@ -233,11 +233,27 @@ def _readiness_problems(status: SidecarStatus) -> list[str]:
     A rejected configuration reload is not such a reason, because the old configuration keeps
     running.
     """
-    return [
-        f"group {group['name']}: {group['warnings'][0]}"
-        for group in status["groups"]
-        if group["interface_state"] == "missing"
-    ]
+    reasons = {group["name"]: _why_left_out(group) for group in status["groups"]}
+    return [f"group {name}: {reason}" for name, reason in reasons.items() if reason]
+
+
+def _why_left_out(group: GroupStatus) -> str:
+    """Return why its own configuration keeps this host out of the group, or an empty string.
+
+    A failing health check or a lost carrier is no such reason, because all hosts may share it.
+    """
+    if group["interface_state"] == "missing":
+        return group["warnings"][0]
+    # Both sides reject each other's adverts. The side that is left out has never met a member, and
+    # has found its address in use. A neighbor that only has the same VHID causes no such conflict.
+    is_alone = group["mode"] == "Strict" and not group["peers"]
+    rival = group["wrong_key"] or group["other_owner"]
+    if is_alone and rival and group["address_conflicts"]:
+        return (
+            f"{rival['host']} has an address of the group too, and is no member; "
+            "give all hosts the same key and VHID"
+        )
+    return ""
 
 
 def _describe_master(group: GroupStatus, *, kernel_answers: bool) -> HttpResponse:

@@ -1,8 +1,7 @@
 """The virtual IP of the control plane, for ``kubectl carp drain``.
 
-This address has to work before the API server does. So it is not a CarpGroup: a static pod on each
-control-plane node runs the sidecar from a configuration file. No object describes its state, so we
-query it with ``kubectl exec``.
+Unless it is a CarpGroup, a static pod on each control-plane node runs the sidecar from a
+configuration file. No object describes its state, so we query it with ``kubectl exec``.
 """
 
 import json
@@ -11,13 +10,13 @@ import subprocess
 from carp_common.output import shell_quote
 from carp_common.status.sidecar import SidecarStatus
 from carp_operator.api.errors import OperatorError
+from carp_operator.api.names import CONTROL_PLANE_LABEL
 from carp_operator.cli.pod_exec import error_output, run_sidecar
 from carp_operator.cli.session import Session
 from carp_operator.cli.snapshot import Snapshot
 from carp_operator.cli.text import listed
 from carp_operator.cli.waiting import Deadline
 
-_ROLE_LABEL = "node-role.kubernetes.io/control-plane"
 _EXEC_TIMEOUT_S = 15
 
 
@@ -94,7 +93,7 @@ def drain_note(session: Session, snapshot: Snapshot, node: str) -> str | None:
         # If kubecarp has no static pods at all, another program may hold the address on any node
         # of the control plane.
         node_object = (snapshot.nodes or {}).get(node)
-        is_worker = node_object is not None and _ROLE_LABEL not in node_object.labels
+        is_worker = node_object is not None and CONTROL_PLANE_LABEL not in node_object.labels
         if control_plane.static_pods or is_worker:
             return None
         return f"{may_have}; a drain does not move it, and no static pod of kubecarp serves it"

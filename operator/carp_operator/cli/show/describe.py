@@ -10,10 +10,12 @@ import click
 from carp_common.output import write_document
 from carp_operator.cli.arguments import complete_groups
 from carp_operator.cli.evaluation import evaluate
-from carp_operator.cli.lookup import GROUP_HELP, find_group
+from carp_operator.cli.lookup import GROUP_HELP, find_group, only_group, select_groups
 from carp_operator.cli.node_findings import warning_findings
 from carp_operator.cli.rotation_progress import read_rotation
 from carp_operator.cli.session import DONE, Session, cluster_options, output_option
+from carp_operator.cli.static_answers import StaticPods
+from carp_operator.cli.static_groups import STATIC_PREFIX
 from carp_operator.cli.terminal import Screen
 
 from .detail import Detail, render_detail
@@ -43,9 +45,13 @@ examples:
 def command(session: Session, group: str, output: str) -> int:
     """Run ``kubectl carp describe``, and return the exit code."""
     cluster = session.cluster
-    name = find_group(cluster, group)
-    snapshot = cluster.snapshot()
-    events = cluster.events(name)
+    if cluster.static_pods():
+        snapshot, names = select_groups(cluster.snapshot(), [group], StaticPods(session))
+        name = only_group(group, names)
+    else:
+        name = find_group(cluster, group)
+        snapshot = cluster.snapshot()
+    events = [] if name.startswith(STATIC_PREFIX) else cluster.events(name)
     now = session.cluster_time()
     status = evaluate(snapshot, now, [name])
     (described,) = status.groups

@@ -120,6 +120,8 @@ def _summary(detail: Detail, now: float) -> Iterator[tuple[str, str]]:
     for address in group.addresses:
         services = detail.services.get(address)
         yield "Addresses", f"{address} (Service {listed(services)})" if services else address
+    if group.is_unseen:
+        return
     yield "Master", _describe_master(group, now)
     yield "Successor", group.successor or "nobody: no other member could take over"
     yield "Mode", f"{group.mode.value}, an advert every {group.interval}, {_describe_peers(group)}"
@@ -149,10 +151,14 @@ def _describe_master(group: GroupSnapshot, now: float) -> str:
 
 
 def _describe_peers(group: GroupSnapshot) -> str:
+    if group.is_static:
+        return "from static pods"  # The status of a sidecar does not say where its adverts go.
     return "to each member (unicast)" if group.peer_mode is PeerMode.UNICAST else "multicast"
 
 
 def _describe_key(group: GroupSnapshot, rotation: Rotation | None) -> str:
+    if group.is_static:
+        return "from a file on each node"
     source = f"from your Secret {group.secret}" if group.secret else "made by the operator"
     if rotation is None or rotation.settled:
         return source

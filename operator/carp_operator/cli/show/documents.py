@@ -37,6 +37,7 @@ def status_document(verdict: ClusterStatus, snapshot: Snapshot) -> Json:
         "groups": [
             group_document(group, verdict.group_findings[group.name], snapshot.services_of(group))
             for group in verdict.groups
+            if not group.is_static
         ],
         "nodes": [
             _node(node, verdict.node_findings.get(name, ()))
@@ -62,12 +63,20 @@ def status_document(verdict: ClusterStatus, snapshot: Snapshot) -> Json:
     if control_plane := snapshot.control_plane:
         static_pods = {"staticPods": dict(control_plane.static_pods)}
         document["controlPlane"] = control_plane.endpoint._asdict() | static_pods
+    # Scripts pass the names in "groups" to commands that need a CarpGroup.
+    if static := [group for group in verdict.groups if group.is_static]:
+        document["controlPlane"]["groups"] = [
+            group_document(group, verdict.group_findings[group.name], {}) for group in static
+        ]
     return document
 
 
 def outdated_document(document: Json, error: str, headline: str) -> Json:
     """Return a status document with an error, in which nothing is healthy or protected."""
     unknown = _protection(Protection(State.UNKNOWN, "the status is outdated"))
+    if "groups" in (control_plane := document.get("controlPlane", {})):
+        static = [group | {"healthy": False} for group in control_plane["groups"]]
+        document = document | {"controlPlane": control_plane | {"groups": static}}
     return document | {
         "healthy": False,
         "headline": headline,

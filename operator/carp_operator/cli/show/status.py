@@ -18,9 +18,10 @@ from carp_operator.api.errors import OperatorError
 from carp_operator.cli.arguments import complete_groups
 from carp_operator.cli.evaluation import evaluate
 from carp_operator.cli.findings import ClusterStatus
-from carp_operator.cli.lookup import GROUP_HELP, groups_for, services_for
+from carp_operator.cli.lookup import GROUP_HELP, groups_by_name, select_groups, services_for
 from carp_operator.cli.session import DONE, FAILED, Session, cluster_options, output_option
 from carp_operator.cli.snapshot import Snapshot
+from carp_operator.cli.static_answers import StaticPods
 from carp_operator.cli.terminal import Screen
 from carp_operator.cli.text import clean, local_time
 
@@ -42,7 +43,8 @@ says what to do. Nodes are listed only if there is something to report about the
 
 The information comes from the API server. If the nodes and the operator's status disagree about the
 master, the nodes' reports are shown, and the output says so. In a cluster with Services, the last
-line says which connections are protected when a node dies or an address moves.
+line says which connections are protected when a node dies or an address moves. The static pods of a
+control plane are asked with `kubectl exec`, and their group appears as static/NAME.
 
 \b
 columns:
@@ -131,18 +133,14 @@ class _Poller:
         self.time = session.cluster_time
         self._session = session
         self._groups = groups
+        self._static_pods = StaticPods(session)
 
     def poll(self) -> _Poll:
         """Poll now. Raises OperatorError."""
         snapshot = self._session.cluster.snapshot()
         # Each poll resolves the arguments again, because a Service can move to another group.
-        by_name = {group.name: group for group in snapshot.groups}
-        has_pools = bool(snapshot.pools)
-        names = [
-            name
-            for argument in self._groups
-            for name in groups_for(argument, by_name, snapshot.services, has_pools=has_pools)
-        ]
+        snapshot, names = select_groups(snapshot, self._groups, self._static_pods)
+        by_name = groups_by_name(snapshot)
         keys = {
             service.key
             for argument in self._groups

@@ -26,6 +26,7 @@ _HOW_TO_BEGIN = (
     "Services get their groups from a CarpPool. For any other address, "
     "create a CarpGroup: `kubectl explain carp.spec`"
 )
+_UNKNOWN = "unknown"
 _NODE_HEADERS = ("NODE", "STATE", "HAS", "NOTE")
 """The columns of the table of nodes. ``HAS`` lists the groups that the node is master of."""
 
@@ -119,14 +120,15 @@ def _group_row(
         styled(group.name, LEVEL_STYLES[level]),
         group.vhid,
         addresses(group, wide=wide),
-        styled(group.master, master_style),
+        _UNKNOWN if group.is_unseen else styled(group.master, master_style),
         age(group.since if group.master else _down_since(group), now),
-        group.successor,
+        _UNKNOWN if group.is_unseen else group.successor,
         f"{group.ready_count}/{group.member_count}",
     ]
     if wide:
         row += [group.interface, group.mode.value, group.interval, group.transitions]
-    return [*row, styled(",".join(finding.word for finding in findings), LEVEL_STYLES[level])]
+    codes = ",".join(dict.fromkeys(finding.word for finding in findings))
+    return [*row, styled(codes, LEVEL_STYLES[level])]
 
 
 def _down_since(group: GroupSnapshot) -> str:
@@ -203,6 +205,8 @@ def _footer(status: ClusterStatus, snapshot: Snapshot) -> list[RenderableType]:
         )
     if "nodes" in status.hidden:
         lines.append("you may not list Nodes: their state is not shown")
+    if not snapshot.has_chart:
+        lines.append("the chart is not installed, so there are no CarpGroups")
     if control_plane := snapshot.control_plane:
         nodes = listed(sorted(control_plane.static_pods))
         server = (
@@ -225,9 +229,13 @@ def _footer(status: ClusterStatus, snapshot: Snapshot) -> list[RenderableType]:
 
 def group_line(group: GroupSnapshot, findings: Iterable[Finding]) -> str:
     """Describe a group and its problems in one line."""
-    line = f"{group.name}: {group.master or 'no node'} has {addresses(group)}"
+    line = f"{group.name}: {_master_name(group, 'no node')} has {addresses(group)}"
     problems = "; ".join(finding.sentence for finding in findings if finding.level > Level.NOTE)
     return f"{line} ({problems})" if problems else line
+
+
+def _master_name(group: GroupSnapshot, none: str) -> str:
+    return "an unknown node" if group.is_unseen else group.master or none
 
 
 def differences(before: ClusterStatus, now: ClusterStatus) -> list[str]:
@@ -242,7 +250,8 @@ def differences(before: ClusterStatus, now: ClusterStatus) -> list[str]:
             continue
         if group.master != previous.master:
             was = f" (was {previous.master})" if previous.master else ""
-            lines.append(f"{group.name}: {group.master or 'nobody'} has {addresses(group)}{was}")
+            master = _master_name(group, "nobody")
+            lines.append(f"{group.name}: {master} has {addresses(group)}{was}")
         lines += _finding_changes(group.name, before.group_findings[group.name], findings)
     lines += [f"{name}: gone" for name in sorted(old_groups)]
     for kind, earlier, later in (

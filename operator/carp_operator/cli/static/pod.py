@@ -76,8 +76,7 @@ def static_pod(settings: PodSettings) -> Json:
         },
         "volumeMounts": mounts,
     }
-    if probe := _liveness_probe(settings.metrics_address):
-        container["livenessProbe"] = probe
+    container |= _probes(settings.metrics_address)
     security: Json = {"seccompProfile": {"type": "RuntimeDefault"}}
     if settings.selinux:
         # The kubelet does not relabel hostPath volumes, and the usual SELinux type of containers
@@ -105,15 +104,24 @@ def static_pod(settings: PodSettings) -> Json:
     }
 
 
-def _liveness_probe(metrics_address: str) -> Json | None:
-    """Return the liveness probe, or None if the sidecar serves no HTTP endpoints.
+def _probes(metrics_address: str) -> Json:
+    """Return the probes of the container, or none if the sidecar serves no HTTP endpoints.
 
-    The probe fails only after a minute without an answer, because a restart moves the addresses.
+    The liveness probe fails only after a minute without an answer, because a restart moves the
+    addresses. The readiness probe only informs: neither kubeadm nor a drain waits for it.
     """
     try:
         host, port = parse_host_port(metrics_address)
     except ValueError:
-        return None
+        return {}
     probe_host = {"": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)
-    http_get = {"host": probe_host, "port": port, "path": "/healthz"}
-    return {"httpGet": http_get, "periodSeconds": 10, "timeoutSeconds": 5, "failureThreshold": 6}
+
+    def probe(path: str, failures: int) -> Json:
+        return {
+            "httpGet": {"host": probe_host, "port": port, "path": path},
+            "periodSeconds": 10,
+            "timeoutSeconds": 5,
+            "failureThreshold": failures,
+        }
+
+    return {"livenessProbe": probe("/healthz", 6), "readinessProbe": probe("/readyz", 2)}

@@ -34,3 +34,22 @@ def detour(name, **status):
 def healthy(*more: dict[str, object]) -> FakeApi:
     bodies = [group("intranet", *members()), *map(node, NODES), *(carp_node(name) for name in NODES), lease(), *more]
     return FakeApi(*bodies)
+
+
+def static_pod(name, *, ready=True):
+    """The mirror pod on this node."""
+    annotations = {"kubernetes.io/config.mirror": "1"}
+    metadata = {"name": f"kubecarp-{name}", "namespace": "kube-system", "annotations": annotations}
+    status = {"conditions": [{"type": "Ready", "status": str(ready)}]}
+    return {"kind": "Pod", "metadata": metadata, "spec": {"nodeName": name}, "status": status}
+
+
+def control_plane(server, addresses, *static_nodes):
+    """A kubeadm cluster with a worker, and with control-plane nodes at these addresses."""
+    cluster_info = config_map("cluster-info", {"kubeconfig": f"server: https://{server}:6443"})
+    api = FakeApi(lease(), node("worker"), cluster_info, *map(static_pod, static_nodes))
+    for name, address in addresses.items():
+        body = node(name, address=address)
+        body["metadata"]["labels"]["node-role.kubernetes.io/control-plane"] = ""
+        api.put(body)
+    return api

@@ -2,36 +2,23 @@
 
 import json
 import subprocess
+import threading
 
 import pytest
 
+from carp_operator.cli.cluster import Cluster
 from carp_operator.cli.moves import control_plane
-from unit.operator.fake_cluster import FakeApi, lease, node, run
+from carp_operator.cli.session import Session
+from carp_operator.cli.static_answers import StaticPods
+from lab.hosts.namespace import wait_until
+from unit.operator.cli import samples
+from unit.operator.fake_cluster import FakeClock, group, members, run
 
 ADDRESS = "10.0.0.10"
 
 
 def cluster(*static_nodes, server=ADDRESS):
-    api = FakeApi(lease(), node("worker"))
-    api.put(
-        {
-            "kind": "ConfigMap",
-            "metadata": {"name": "cluster-info"},
-            "data": {"kubeconfig": f"server: https://{server}:6443"},
-        }
-    )
-    for number in (1, 2):
-        body = node(f"cp-{number}", address=f"10.0.0.1{number}")
-        body["metadata"]["labels"]["node-role.kubernetes.io/control-plane"] = ""
-        api.put(body)
-    for name in static_nodes:
-        metadata = {
-            "name": f"kubecarp-{name}",
-            "namespace": "kube-system",
-            "annotations": {"kubernetes.io/config.mirror": "1"},
-        }
-        api.put({"kind": "Pod", "metadata": metadata, "spec": {"nodeName": name}})
-    return api
+    return samples.control_plane(server, {"cp-1": "10.0.0.11", "cp-2": "10.0.0.12"}, *static_nodes)
 
 
 class Kubectl:
@@ -69,7 +56,7 @@ def words(api, *argv):
     return code, " ".join((out + err).split())
 
 
-def test_status_names_the_address():
+def test_status_names_the_address(kubectl):
     api = cluster("cp-1", "cp-2")
     assert f"the address {ADDRESS}:6443; static pods of kubecarp run on cp-1 and cp-2" in words(api, "status")[1]
     document = json.loads(run(cluster(), "status", "-o", "json")[1])
@@ -113,3 +100,97 @@ def test_a_move_that_cannot_work_says_why(kubectl):
     kubectl.failures = 1
     assert "gave no status: connection refused" in words(cluster("cp-1"), "drain", "--move", "cp-1")[1]
     assert "no static pod of kubecarp on cp-1" in words(cluster(), "drain", "--move", "cp-1")[1]
+
+
+FORBIDDEN = 'Error from server (Forbidden): pods "x" is forbidden: User "u" cannot create resource "pods/exec"'
+
+
+def exec_gives(monkeypatch, result):
+    """Let each `kubectl exec` raise this exception, or print this error. Returns the list of the calls."""
+    calls = []
+
+    def kubectl_exec(argv, **_):
+        calls.append(argv)
+        if isinstance(result, Exception):
+            raise result
+        return subprocess.CompletedProcess(argv, 1, *(("", result) if result == FORBIDDEN else (result, "")))
+
+    monkeypatch.setattr(control_plane.subprocess, "run", kubectl_exec)
+    return calls
+
+
+@pytest.mark.parametrize(
+    "result, cause",
+    [
+        (FORBIDDEN, "you may not run commands in the pods of kube-system"),
+        (FileNotFoundError(), "kubectl is not installed here"),
+        (PermissionError(13, "Permission denied"), "kubectl does not start: Permission denied"),
+        (subprocess.TimeoutExpired("kubectl", 5), "no answer within 5 s"),
+        ("null", "cannot read its status"),
+        ('{"groups": [{"name": 1}]}', "cannot read its status"),
+    ],
+)
+def test_what_exec_cannot_see_is_said_and_fails_only_with_an_unready_pod(monkeypatch, result, cause):
+    exec_gives(monkeypatch, result)
+    api = cluster("cp-1", "cp-2")
+    for command in ["status", "--check"], ["doctor"], ["describe", "control-plane"]:
+        code, text = words(api, *command)
+        assert (code, "not seen on cp-1 and cp-2: the master and the faults" in text, cause in text) == (0, True, True)
+    text = words(api, "status")[1]
+    assert text.startswith("1 group, the static pods were not checked")
+    assert f"{ADDRESS} unknown - unknown 2/2" in text
+    api.put(samples.static_pod("cp-2", ready=False))
+    code, text = words(api, "status", "--check")
+    assert (code, "cp-2 cannot take over: its pod is not ready" in text) == (1, True)
+
+
+def test_no_pod_is_asked_about_a_carpgroup_or_without_static_pods(monkeypatch):
+    calls = exec_gives(monkeypatch, FORBIDDEN)
+    api = cluster("cp-1", "cp-2")
+    api.put(group("web", *members()))
+    assert [run(api, "status", "web")[0], run(api, "describe", "web")[0], run(cluster(), "status")[0]] == [0, 0, 0]
+    assert calls == []
+
+
+def test_a_cluster_with_neither_chart_nor_static_pods_is_still_an_error():
+    api = cluster()
+    api.installed = False
+    for command in "status", "doctor":
+        code, text = words(api, command)
+        assert (code, "install its chart" in text) == (1, True)
+
+
+def watching():
+    session = Session(clock=FakeClock(), connected=Cluster(cluster("cp-1"), "kubecarp-system"))
+    pods = StaticPods(session)
+    snapshot = session.cluster.snapshot()
+    return session.clock, lambda: pods.add_answers(snapshot).static_answers["cp-1"].error
+
+
+def test_a_watch_does_not_wait_for_the_pods_and_asks_them_every_five_seconds(monkeypatch):
+    exec_gives(monkeypatch, FileNotFoundError())
+    clock, poll = watching()
+    first = poll()
+    is_asked, may_answer = threading.Event(), threading.Event()
+
+    def hang(*_, **__):
+        is_asked.set()
+        may_answer.wait(30)
+        raise subprocess.TimeoutExpired("kubectl", 5)
+
+    monkeypatch.setattr(control_plane.subprocess, "run", hang)
+    clock.sleep(4)
+    assert (poll(), is_asked.wait(0.05)) == (first, False)
+    clock.sleep(1)
+    assert (poll(), is_asked.wait(30), poll()) == (first, True, first)
+    may_answer.set()
+    wait_until(lambda: poll() == "no answer within 5 s", 30, "the watch has the new answer")
+
+
+def test_a_watch_does_not_repeat_a_forbidden_request(monkeypatch):
+    calls = exec_gives(monkeypatch, FORBIDDEN)
+    clock, poll = watching()
+    for _ in range(100):
+        poll()
+        clock.sleep(60)
+    assert len(calls) == 1

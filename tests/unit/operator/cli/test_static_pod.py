@@ -44,9 +44,17 @@ def test_the_files_name_neither_the_node_nor_the_key(node):
     assert container["args"] == [f"--config=/{CONFIG}"]
 
 
-def test_the_example_for_render_has_the_same_health_checks(node):
+def test_only_the_readiness_probe_asks_whether_the_pod_is_in_its_group(node):
     write(node, "10.0.0.10")
-    example = yaml.safe_load((Path(__file__).parents[4] / "examples/kubeadm/carpgroup.yaml").read_text())
+    (container,) = yaml.safe_load((node / MANIFEST).read_text())["spec"]["containers"]
+    paths = {name: probe["httpGet"]["path"] for name, probe in container.items() if name.endswith("Probe")}
+    assert paths == {"livenessProbe": "/healthz", "readinessProbe": "/readyz"}
+
+
+@pytest.mark.parametrize("name", ["carpgroup.yaml", "api-address.yaml"])
+def test_the_examples_have_the_same_health_checks(node, name):
+    write(node, "10.0.0.10")
+    example = yaml.safe_load((Path(__file__).parents[4] / "examples/kubeadm" / name).read_text())
     assert read_group(example).config.health_checks == group_of(node).health_checks
 
 

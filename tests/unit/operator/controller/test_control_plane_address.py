@@ -1,6 +1,7 @@
 """No pool hands out the address of the control plane."""
 
 import socket
+from dataclasses import replace
 from ipaddress import ip_address
 
 import pytest
@@ -12,12 +13,15 @@ from carp_operator.kube import paths
 from carp_operator.kube.api import ApiError
 from lab.fakes.prebuilt import prebuilt
 from lab.fakes.service_world import ServiceWorld
+from lab.fakes.world import Cluster
+from unit.operator.fake_cluster import FakeApi, run
 
 ADDRESS = "10.77.0.200"
 OTHER = "10.77.0.201"
 PUBLISHED = ControlPlane(address=ip_address(ADDRESS))
 CERTIFIED = ControlPlane(likely=frozenset({ip_address(ADDRESS)}))
 NAMED = ControlPlane(likely=CERTIFIED.likely, named=CERTIFIED.likely)
+PUBLISHED_BY_NAME = replace(NAMED, published_by_name=NAMED.named)
 ASKS = {"kubecarp.io/addresses": ADDRESS}
 
 
@@ -191,7 +195,7 @@ def names(monkeypatch):
     [
         (Api(f"https://{ADDRESS}:6443", (ADDRESS,)), PUBLISHED),
         (Api("https://[fd77::10]"), ControlPlane(address=ip_address("fd77::10"), port=443)),
-        (Api("https://api.example.org:6443"), NAMED),
+        (Api("https://api.example.org:6443"), PUBLISHED_BY_NAME),
         (Api("", ("cp-1", "kubernetes.default.svc", ADDRESS)), CERTIFIED),
         (Api("", ("api.example.org",)), NAMED),
         (Api("https://[broken:port"), ControlPlane()),
@@ -208,5 +212,57 @@ async def test_the_control_plane_address_stays_reserved_while_dns_is_down(names)
     cache = Cache()
     for _ in range(2):
         await refresh_api_servers(Api("https://api.example.org:6443"), cache)
-        assert cache.world.control_plane == NAMED
+        assert cache.world.control_plane == PUBLISHED_BY_NAME
         names.clear()
+
+
+async def with_group_at(api):
+    """A CarpGroup runs, and then the operator looks for the control plane."""
+    cluster = Cluster()
+    cluster.settle()
+    cluster.apply_group("api", ADDRESS)
+    cluster.settle()
+    cluster.elect()
+    cluster.settle()
+    await refresh_api_servers(api, cluster.cache)
+    cluster.settle()
+    return cluster
+
+
+def warnings(cluster):
+    return [event.note for event in cluster.events if event.warning]
+
+
+@pytest.mark.parametrize("server", [f"https://{ADDRESS}:6443", "https://api.example.org:6443"])
+async def test_a_group_with_the_published_address_gets_one_warning_that_the_user_can_end(names, server):
+    cluster = await with_group_at(Api(server))
+    (warning,) = warnings(cluster)
+    assert "grep server: /etc/kubernetes/kubelet.conf" in warning
+    assert warning.endswith("`kubectl annotate carp api kubecarp.io/api-address-checked=true`")
+    stored = cluster.objects[Kind.GROUP]["api"]
+    for command in ["status", "--check"], ["doctor"]:
+        code, out, _ = run(FakeApi(stored), *command)
+        assert (code, " ".join(out.split()).count(warning)) == (0, 1)
+
+    annotations = {"kubecarp.io/api-address-checked": "true"}
+    cluster.put(Kind.GROUP, stored | {"metadata": stored["metadata"] | {"annotations": annotations}})
+    cluster.settle()
+    assert "control plane" not in run(FakeApi(cluster.objects[Kind.GROUP]["api"]), "describe", "api")[1]
+    assert warnings(cluster) == [warning]
+
+
+@pytest.mark.parametrize(
+    "api",
+    [Api(f"https://{OTHER}:6443", (ADDRESS, "api.example.org")), Api("", (ADDRESS, "api.example.org"))],
+    ids=["another endpoint", "no cluster-info"],
+)
+async def test_an_address_that_is_only_in_the_certificate_gets_no_warning(names, api):
+    assert not warnings(await with_group_at(api))
+
+
+def test_the_group_of_a_service_for_the_api_gets_no_warning(cluster):
+    cluster.service("api", ports=[{"port": 6443}])
+    upgrade(cluster, PUBLISHED)
+    cluster.rest()
+    (group,) = cluster.objects[Kind.GROUP]
+    assert "control plane" not in cluster.condition(group, "Accepted")[2]
