@@ -22,7 +22,7 @@ endif
 .PHONY: help demo check test test-slow test-kubernetes lint format pages site clean
 .PHONY: cluster cluster-down cluster-shell cluster-kill cluster-boot
 .PHONY: test-upstream acceptance coverage fuzz mutate chaos kubernetes release deb rpm pictures lock
-.PHONY: bench bench-clients bench-overload bench-interruptions bench-goals bench-cluster bench-cni bench-apply
+.PHONY: bench bench-clients bench-overload bench-interruptions bench-goals bench-cluster bench-cni bench-api bench-apply
 .PHONY: bench-scale bench-simulation bench-hosts bench-detour bench-costs bench-micro soak programs cluster-programs
 
 help:
@@ -173,6 +173,10 @@ bench-cni: $(VENV)/.all programs cluster-programs ## failed connections beside a
 	@$(PROVIDE)
 	@$(PROVIDE) kube-router
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.cni $(CNI_OPTIONS) $(ARGS)
+
+bench-api: $(VENV)/.all programs cluster-programs ## outages at the address of a control plane, beside kube-vip (15 minutes)
+	@$(PROVIDE)
+	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.api_address $(ARGS)
 
 bench-apply: $(VENV)/.all programs ## the time from kubectl apply to the first reply (two minutes)
 	@$(PROVIDE)

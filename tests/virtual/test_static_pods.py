@@ -166,7 +166,8 @@ def test_the_master_reports_a_failing_backup_that_gives_no_status(plane):
     b.service().exit_code = 1
     plane.world.run(2 * SETTLED_S)
     assert plane.shown()[:2] == ("a", "c")
-    assert plane.run("status", "--check")[0] == 1
+    code, text = plane.run("status", "--check")
+    assert (code, "on a: the backup b cannot serve" in text) == (1, True)
 
 
 def test_a_rejected_configuration_fails_the_check(plane):

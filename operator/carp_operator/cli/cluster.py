@@ -124,11 +124,12 @@ class Cluster:
         try:
             groups = sorted(self.groups().values(), key=lambda group: group.name)
         except NotInstalled:
-            nodes = self.nodes()
-            control_plane = self._control_plane((), nodes or {})
-            if control_plane is None or not control_plane.static_pods:
-                raise
-            return Snapshot(groups=(), nodes=nodes, control_plane=control_plane, has_chart=False)
+            with contextlib.suppress(OperatorError):
+                if self.static_pods():
+                    nodes = self.nodes()
+                    found = self._control_plane((), nodes or {})
+                    return Snapshot(groups=(), nodes=nodes, control_plane=found, has_chart=False)
+            raise
         carp_nodes = self.carp_nodes()
         avoids_hosts = any(node.detour.avoided for node in carp_nodes.values())
         operator = self.operator()

@@ -30,6 +30,7 @@ STATIC_PREFIX = "static/"
 _DEFAULT_NAME = "control-plane"
 _MOVING_S = 5.0
 """The answers can be this far apart, so a master that is younger may be the only one."""
+_CHECK_NODE = "check that the node and its API server run"
 _CODES: dict[str, str] = {
     notes.CHECK_FAILS: Reason.HEALTH_CHECK_FAILED,
     notes.ANOTHER_KEY: Reason.AUTHENTICATION_FAILED,
@@ -52,6 +53,10 @@ class _Answers:
         senders = (node for node, entry in self.entries.items() if entry["source"] == address)
         owners = (node.name for node in self.nodes.values() if address in node.addresses)
         return next(senders, "") or next(owners, address)
+
+    def with_names(self, message: str) -> str:
+        """Replace the addresses of nodes in a sidecar's message with their names."""
+        return " ".join(map(self.name_of, message.split(" ")))
 
 
 def static_groups(snapshot: Snapshot) -> list[tuple[GroupSnapshot, tuple[Finding, ...]]]:
@@ -171,7 +176,7 @@ def _silent_member(node: str, master: str, known: _Answers) -> MemberSnapshot:
     """Describe a member whose pod gave no status, from what others know of it."""
     if known.entries:
         works = node == master or _has_all_backups(master, known)
-        error = "" if works else f"its pod gave no status ({known.errors[node]}); check the node"
+        error = "" if works else f"its pod gave no status ({known.errors[node]}); {_CHECK_NODE}"
     elif node in known.control_plane.unready:
         pod = known.control_plane.static_pods[node]
         error = f"its pod is not ready, and `kubectl -n kube-system logs {pod}` says why"
@@ -267,8 +272,6 @@ def _host_faults(known: _Answers) -> Iterator[Finding]:
         own = entry.copy()
         if not known.errors:
             own.pop("failover", None)  # The backups have told us more than their master knows.
-        if sighting := own.get("wrong_key"):
-            own["wrong_key"] = sighting | {"host": known.name_of(sighting["host"])}
         if len(_masters(known)) > 1:  # That has a finding of its own, which explains these two.
             own["masters_seen"] = 1
             own["other_owner"] = None
@@ -280,7 +283,7 @@ def _host_faults(known: _Answers) -> Iterator[Finding]:
     for note, nodes in reporters.items():
         level = Level.LOOK if note.level is notes.Level.FAULT else Level.NOTE
         code = _CODES.get(note.summary, Note.WARNING)
-        yield Finding(level, code, f"on {listed(nodes)}: {note.message}")
+        yield Finding(level, code, f"on {listed(nodes)}: {known.with_names(note.message)}")
 
 
 def _member_faults(group: GroupSnapshot, known: _Answers) -> Iterator[Finding]:

@@ -44,6 +44,7 @@ _QUICK_RESTARTS = {
 
 _KUBELET = """
 while sleep 0.5; do
+    [ ! -e /run/kubelet.stopped ] || continue
     [ -e /var/lib/kubelet/config.yaml ] && [ -e /var/lib/kubelet/kubeadm-flags.env ] || continue
     . /var/lib/kubelet/kubeadm-flags.env
     kubelet --bootstrap-kubeconfig=/etc/kubernetes/bootstrap-kubelet.conf --kubeconfig=/etc/kubernetes/kubelet.conf \\
@@ -58,6 +59,20 @@ while sleep 1; do
 done
 """
 """Like kubeadm's pod, it runs in the mode iptables, and connects to the address of the control plane."""
+_SYSTEMCTL = """#!/bin/sh
+case $* in
+"stop kubelet") touch /run/kubelet.stopped ;;
+"start kubelet" | "restart kubelet") rm -f /run/kubelet.stopped ;;
+"is-active kubelet") pidof -q kubelet && echo active; exit ;;
+*) exit 0 ;;
+esac
+[ "$1" = start ] && exit
+for process in $(pidof kubelet); do
+    kill $process
+    while kill -0 $process 2>/dev/null; do sleep 0.1; done
+done
+"""
+"""kubeadm stops and starts the kubelet with this command."""
 _SCP = """#!/bin/sh
 exec ssh "${1%%:*}" "cat ${1#*:}" >"$2/${1##*/}"
 """
@@ -70,7 +85,8 @@ def adapt_to_lab(blocks):
     replacements = {
         "10.0.0.10": API_ADDRESS,
         "run --rm": "run --rm --cpu-shares=0",
-        "kubeadm init": f"kubeadm init {unchecked} --skip-phases=addon --kubernetes-version={version('kubeadm')}",
+        "10.0.0.11": "10.77.0.1",
+        "kubeadm init --": f"kubeadm init {unchecked} --skip-phases=addon --kubernetes-version={version('kubeadm')} --",
         "$join": f"$join {unchecked}",
     }
     for original, replacement in replacements.items():
@@ -202,6 +218,7 @@ class Computer:
         self._tools.mkdir()
         for name, program in _TOOLS.items():
             (self._tools / name).symlink_to(find(program))
+        self._write_tool("systemctl", _SYSTEMCTL)
         self.admin = folder / "admin.conf"
         variables = {
             "PATH": f"{self._tools}:{Path(sys.executable).parent}:{_SYSTEM_PATH}",
@@ -228,6 +245,9 @@ class Computer:
         cases = "".join(
             f'root@{node.name}) shift; exec {shlex.join(node.remote_shell)} "$*" ;;\n' for node in self._nodes
         )
-        for name, text in {"ssh": f"#!/bin/sh\ncase $1 in\n{cases}esac\n", "scp": _SCP}.items():
-            (self._tools / name).write_text(text)
-            (self._tools / name).chmod(0o755)
+        self._write_tool("ssh", f"#!/bin/sh\ncase $1 in\n{cases}esac\n")
+        self._write_tool("scp", _SCP)
+
+    def _write_tool(self, name, text):
+        (self._tools / name).write_text(text)
+        (self._tools / name).chmod(0o755)

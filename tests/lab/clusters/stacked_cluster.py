@@ -74,13 +74,16 @@ class StackedCluster(RealCluster):
             list(pool.map(lambda node: node.import_images(control_plane, images), nodes))
 
         say("kubeadm init and join")
-        self.plane.paste(adapt_to_lab(_SETUP))
-        self._tls = self._administrator_tls()
+        self._run_kubeadm()
+        self.tls = self._administrator_tls()
         self.api = KubeClient(self._connect_to_any)
         self._stack.callback(self.api.close)
         for name in self.nodes:
             retry(partial(self._accept_workloads, name))
         self.wait_nodes()
+
+    def _run_kubeadm(self):
+        self.plane.paste(adapt_to_lab(_SETUP))
 
     def _administrator_tls(self):
         config = yaml.safe_load(self.plane.admin.read_text())
@@ -95,11 +98,11 @@ class StackedCluster(RealCluster):
     def _connect_to_any(self):
         """Prefer the node that has the address of the control plane, because its API server works."""
         names = self.holders(API_ADDRESS) or [name for name, node in self.nodes.items() if node.is_on]
-        return self[names[0]].connect_tls(API_PORT, self._tls, timeout_s=20)
+        return self[names[0]].connect_tls(API_PORT, self.tls, timeout_s=20)
 
     def api_of(self, name, timeout_s):
         """A new client of the API server of one node."""
-        return KubeClient(partial(self[name].connect_tls, API_PORT, self._tls, timeout_s))
+        return KubeClient(partial(self[name].connect_tls, API_PORT, self.tls, timeout_s))
 
     def _accept_workloads(self, name):
         """Remove the taint and the label with which kubeadm keeps pods and load balancers off the node."""
