@@ -234,6 +234,8 @@ prometheus:
       loopLag: {enabled: true, labels: {severity: warning}}
       # -- A Service has waited for an address for five minutes
       #serviceWaiting: {enabled: true, labels: {severity: warning}}
+      # -- The API server has refused a write of the operator for five minutes
+      #writeRefused: {enabled: true, labels: {severity: warning}}
       # -- More than nine tenths of the addresses of a CarpPool are in use
       #poolNearlyFull: {enabled: true, labels: {severity: warning}}
       # -- Pods of a Service with egress have not had its address for two minutes

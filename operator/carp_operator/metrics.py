@@ -3,7 +3,8 @@
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, generate_latest
 
 from carp_operator.api.outages import outage_of, read_outages
-from carp_operator.api.reasons import Reason
+from carp_operator.api.reasons import Reason, ServiceReason
+from carp_operator.api.refused_writes import Written
 from carp_operator.groups.world import World
 
 _DURATION_BUCKETS_S = (0.001, 0.005, 0.01, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
@@ -65,6 +66,12 @@ class Metrics:
             ["reason"],
             registry=self._registry,
         )
+        self.refused = Gauge(
+            "carp_operator_refused_writes",
+            "Objects that the API server refuses to write",
+            ["kind"],
+            registry=self._registry,
+        )
         self.unserved = Gauge(
             "carp_operator_unserved",
             "1 while clients get no answer",
@@ -119,6 +126,8 @@ class Metrics:
         for service in world.services.values():
             if service.condition.get("status") == "False":
                 self.waiting.labels(service.condition["reason"]).inc()
+            elif not service.addresses and (Written.SERVICE_STATUS, service.key) in world.refused:
+                self.waiting.labels(ServiceReason.WRITE_REFUSED).inc()
             if reason := service.egress.condition.get("reason"):
                 self.egress.labels(service.key, reason).set(1)
         for name, group in world.groups.items():
@@ -128,7 +137,16 @@ class Metrics:
                 if condition.get("reason") == Reason.PARKED:
                     self.parked.labels(name).set(1)
         self._count_unserved(world)
+        self._count_refused(world)
         return generate_latest(self._registry)
+
+    def _count_refused(self, world: World) -> None:
+        self.refused.clear()
+        for target in world.refused:
+            self.refused.labels(target.kind).inc()
+        for entries in world.altered_entries.values():
+            if any(entry.error for entry in entries.values()):
+                self.refused.labels(Written.CARP_NODE).inc()
 
     def _count_unserved(self, world: World) -> None:
         """Set one series for each Service whose clients get no answer.

@@ -174,7 +174,13 @@ class _Leader:
     def __init__(self, settings: Settings, api: Api, metrics: Metrics) -> None:
         self._identity = f"{socket.gethostname()}_{os.getpid()}_{secrets.token_hex(4)}"
         self.lease = (
-            Lease(api, settings.namespace, self._identity, marks_pods=settings.mark_pods)
+            Lease(
+                api,
+                settings.namespace,
+                self._identity,
+                marks_pods=settings.mark_pods,
+                refused=lambda: self._term.cache.world.refused if self._term else {},
+            )
             if settings.leader_election
             else None
         )

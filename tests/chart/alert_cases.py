@@ -76,6 +76,7 @@ UNSERVED = (
     f'carp_operator_unserved{{namespace="{NAMESPACE}", pod="operator-1", '
     f'group="lan-1", name="default/web", reason="NoLocalPod"}}'
 )
+REFUSED = f'carp_operator_refused_writes{{namespace="{NAMESPACE}", pod="operator-1", kind="CarpGroup"}}'
 WAITING = f'carp_operator_services_waiting{{namespace="{NAMESPACE}", pod="operator-1", reason="PoolExhausted"}}'
 
 
@@ -134,6 +135,7 @@ CASES = [
     Case("kube-proxy is down", "HealthCheckFailing", DEAD_PROXY, {"node": "c", "check": "kube-proxy"}),
     Case("no backup has the list", "ClientListMissing", UNSHARED | lacks_list("b", "c"), GROUP),
     Case("a Service is pending", "ServiceWaiting", {WAITING: "_ 1x60"}, {"reason": "PoolExhausted"}),
+    Case("a policy refuses a group", "WriteRefused", {REFUSED: "_ 1x60"}, {"kind": "CarpGroup"}),
     Case("every sidecar is gone", "NoMaster", gone("a") | gone("b") | gone("c"), GROUP),
     Case("the pod of a sidecar is gone", "MemberDown", gone("c"), GROUP),
     Case(

@@ -123,6 +123,15 @@
     description: They have no address, or theirs has a conflict. `kubectl carp status` names the Services and the remedy.
     runbook_url: $RUNBOOK#a-service-does-not-work
 
+- alert: KubecarpWriteRefused
+  # Nobody waits for an Event. KubecarpAgentFailing reports the writes of the agents, and KubecarpOperatorDown the Lease.
+  expr: max by (kind) (carp_operator_refused_writes{namespace="$NAMESPACE", kind!="Event"}) > 0
+  for: 5m
+  annotations:
+    summary: The API server refuses to write a {{ $labels.kind }}
+    description: A policy, a quota, a webhook or a limit of size refuses the operator. `kubectl carp status` names the object and the reason.
+    runbook_url: $RUNBOOK#the-api-server-refuses-a-write
+
 - alert: KubecarpPoolNearlyFull
   # The last line leaves out pools of a few addresses, which are often full on purpose.
   expr: |

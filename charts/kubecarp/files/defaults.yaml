@@ -79,6 +79,10 @@ prometheus:
         enabled: true
         labels:
           severity: warning
+      writeRefused:
+        enabled: true
+        labels:
+          severity: warning
       poolNearlyFull:
         enabled: true
         labels:

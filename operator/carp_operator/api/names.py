@@ -37,6 +37,7 @@ __all__ = [
     "MAX_GROUPS_OF_A_NODE",
     "POOL_ANNOTATION",
     "POOL_LABEL",
+    "REFUSED_WRITES_ANNOTATION",
     "RESET_AFTER_LABEL",
     "ROTATE_KEY_ANNOTATION",
     "SERVICES_ANNOTATION",
@@ -151,6 +152,8 @@ MARKS_PODS_ANNOTATION = f"{GROUP}/marks-pods"
 """On the Lease: the last leader that was configured to mark the pods of unresponsive nodes as not
 ready. The value is the leader's identity, because an older version that takes over the Lease leaves
 the annotation in place."""
+REFUSED_WRITES_ANNOTATION = f"{GROUP}/refused-writes"
+"""On the Lease: the leader's writes that the API server refuses, as JSON."""
 
 ENDPOINT_CHECK = outdated.ENDPOINT_CHECK
 """The name of the health check that asks whether a node has a ready pod of a Service with

@@ -83,8 +83,7 @@ class Reason(StrEnum):
     REFUSED = "Refused"
     """A node has rejected the newest version, and keeps the old one. Remedy: Follow the message."""
     NOT_STORED = "NotStored"
-    """The API server dropped or refused a field. Remedy: Upgrade the CRDs, or give the node fewer
-    groups."""
+    """The API server dropped a field, or refuses a write. Remedy: Follow the message."""
     KEY_ROTATION = "KeyRotation"
     """A key is being replaced, and some node has not followed yet. See
     docs/how-to/troubleshooting.md#not-programmed."""
@@ -222,6 +221,9 @@ class ServiceReason(StrEnum):
     """No node is in the subnet of the address. Remedy: Read the pool's reason."""
     GROUP_REFUSED = "GroupRefused"
     """The CarpGroup with the address cannot run. Remedy: Read the pool's reason."""
+    WRITE_REFUSED = "WriteRefused"
+    """The API server refuses the CarpGroup for the address. See
+    docs/how-to/troubleshooting.md#the-api-server-refuses-a-write."""
     RESTORING = "Restoring"
     """The Service waits up to two minutes for the rest of a backup."""
     SHARING_CONFLICT = "SharingConflict"
@@ -341,6 +343,9 @@ class EventReason(StrEnum):
     WRITE_UNDONE = "WriteUndone"
     """Another controller keeps undoing a write of the operator. Remedy: Let it ignore that
     field."""
+    WRITE_REFUSED = "WriteRefused"
+    """The API server refuses the status of this object, or of pods on this node. See
+    docs/how-to/troubleshooting.md#the-api-server-refuses-a-write."""
 
 
 class Note(StrEnum):
@@ -356,6 +361,9 @@ class Note(StrEnum):
     OPERATOR_SILENT = "OperatorSilent"
     """The operator has not renewed its Lease for 20 s. See
     docs/how-to/troubleshooting.md#not-programmed."""
+    WRITE_REFUSED = "WriteRefused"
+    """The API server refuses a write of kubecarp. See
+    docs/how-to/troubleshooting.md#the-api-server-refuses-a-write."""
     UNINSTALLED = "Uninstalled"
     """The operator and the agents are gone. See docs/how-to/install.md#uninstall."""
     NOT_READY = "NotReady"

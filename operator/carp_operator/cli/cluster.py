@@ -10,7 +10,8 @@ that. Every failure is an OperatorError with a message for the user.
 import contextlib
 import re
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
 from functools import cached_property
 from typing import Any, Protocol
 
@@ -25,6 +26,7 @@ from carp_operator.api.reasons import EventReason, ServiceReason
 from carp_operator.api.service import Service, read_service
 from carp_operator.kube import paths
 
+from .logged_refusals import LoggedRefusal, find_logged_refusal
 from .node_pods import is_unready, read_node_pods
 from .snapshot import (
     ControlPlaneSnapshot,
@@ -57,6 +59,8 @@ _STATIC_POD_SELECTOR = "app.kubernetes.io/name=kubecarp"
 _MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 _LOG_LINES = 20_000
 """How much of a log is fetched. A group writes a few lines for each failover."""
+_LAST_LINES = 200
+"""How much of a log is searched for a refused write."""
 _NAME = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?")
 
 
@@ -140,7 +144,7 @@ class Cluster:
         now = time.time() + self.ahead_s
         lacks_report = any(one.is_overdue(now) for one in carp_nodes.values())
         pods = self._pods() if incomplete or lacks_members or lacks_sidecar or lacks_report else []
-        return Snapshot(
+        snapshot = Snapshot(
             groups=tuple(groups),
             nodes=nodes,
             carp_nodes=carp_nodes,
@@ -154,6 +158,31 @@ class Cluster:
             control_plane=self._control_plane(groups, nodes or {}),
             has_ingress=self._has_ingress(),
         )
+        return replace(snapshot, logged_refusals=tuple(self._logged_refusals(snapshot, now)))
+
+    def _logged_refusals(self, snapshot: Snapshot, now: float) -> Iterator[LoggedRefusal]:
+        """Read the log of one silent agent, and that of a silent operator.
+
+        A request for the log of a dead node would hang, so only pods on living nodes are asked.
+        """
+        ready = {name for name, node in (snapshot.nodes or {}).items() if node.ready}
+        living = ready - snapshot.silent_hosts().keys()
+        silent = [
+            (f"status of CarpNode {name}", snapshot.node_pods[name].name, "agent")
+            for name, node in sorted(snapshot.carp_nodes.items())
+            if name in living and name in snapshot.node_pods
+            if node.is_overdue(now) or not node.reported
+        ][:1]
+        if snapshot.is_operator_silent(now) or (snapshot.operator is None and snapshot.obstacles):
+            pods = self._list_if_allowed(paths.pods(self.namespace), labels=_OPERATOR_SELECTOR)
+            names = [
+                pod["metadata"]["name"] for pod in pods if pod["spec"].get("nodeName") in living
+            ]
+            silent += [(f"Lease {LEASE_NAME}", name, "operator") for name in names[:1]]
+        for target, pod, container in silent:
+            with contextlib.suppress(OperatorError):  # The user may lack the right.
+                if logged := find_logged_refusal(target, self.log(pod, container, _LAST_LINES)):
+                    yield logged
 
     def _has_ingress(self) -> bool:
         for path in (paths.ingress_classes(), paths.gateway_classes()):
@@ -301,8 +330,12 @@ class Cluster:
         return self._events(f"regarding.kind=CarpGroup,regarding.name={group}")
 
     def marks(self) -> list[EventSnapshot]:
-        """Return the Events about pods that the operator has set to not ready, the oldest first."""
-        return self._events(f"regarding.kind=Node,reason={EventReason.PODS_MARKED}")
+        """Return the Events about the operator's marks on pods, also refused ones, oldest first."""
+        reasons = (EventReason.PODS_MARKED, EventReason.WRITE_REFUSED)
+        events = [
+            one for why in reasons for one in self._events(f"regarding.kind=Node,reason={why}")
+        ]
+        return sorted(events, key=lambda event: event.time)
 
     def _events(self, selector: str, namespace: str = _EVENTS_NAMESPACE) -> list[EventSnapshot]:
         bodies = self._list_if_allowed(paths.events(namespace), fields=selector)
@@ -422,9 +455,9 @@ class Cluster:
         pods, _ = self._api.list(paths.pods(self.namespace), labels=labels)
         return {pod["spec"].get("nodeName", ""): pod["metadata"]["name"] for pod in pods}
 
-    def log(self, pod: str, container: str) -> list[str]:
+    def log(self, pod: str, container: str, lines: int = _LOG_LINES) -> list[str]:
         """Return the last lines of a container's log."""
-        query = {"container": container, "tailLines": str(_LOG_LINES)}
+        query = {"container": container, "tailLines": str(lines)}
         return self._api.text(f"{paths.pods(self.namespace)}/{pod}/log", query).splitlines()
 
     # ---- writes ----------------------------------------------------------------------------------

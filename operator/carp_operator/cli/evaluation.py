@@ -14,19 +14,15 @@ from carp_operator.api.service import Service
 from .findings import ClusterStatus, Finding, Level, worst
 from .group_findings import evaluate_groups
 from .node_findings import RECENT_S, evaluate_nodes, has_reported
+from .refused_writes import refusal_findings
 from .service_findings import findings_by_service, findings_of_pool, is_not_spread
-from .snapshot import Snapshot
+from .snapshot import LEASE_STALE_S, Snapshot
 from .static_groups import static_groups
 from .stuck_pods import PodProblem
 from .text import format_duration
 
-_LEASE_STALE_S = 20.0
-"""The operator counts as silent if its Lease is this old.
-
-It renews the Lease every 5 s, and another replica takes it over after 15 s.
-"""
 _UNINSTALLED_S = 10.0
-"""The same if no workload of kubecarp exists, so that the operator could only run elsewhere."""
+"""The limit for the age of the Lease if no workload of kubecarp exists in the cluster."""
 
 
 def evaluate(
@@ -59,7 +55,9 @@ def evaluate(
     unreported = [
         name for name in snapshot.nodes or () if not has_reported(snapshot.carp_nodes.get(name))
     ]
+    named = {*selected, *(service.key for service in services)} if selected else None
     return ClusterStatus(
+        write_findings=tuple(refusal_findings(snapshot, now, named)),
         groups=tuple(groups),
         group_findings=group_findings,
         node_findings=node_findings,
@@ -90,7 +88,7 @@ def evaluate_pods(obstacles: Iterable[PodProblem]) -> dict[str, tuple[Finding, .
 
 def _operator_findings(snapshot: Snapshot, now: float) -> Iterable[Finding]:
     operator = snapshot.operator
-    stale_s = _UNINSTALLED_S if snapshot.uninstalled else _LEASE_STALE_S
+    stale_s = _UNINSTALLED_S if snapshot.uninstalled else LEASE_STALE_S
     if operator and now - operator.renewed < stale_s:
         return
     if snapshot.uninstalled:

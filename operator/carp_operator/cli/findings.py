@@ -71,6 +71,8 @@ class ClusterStatus:
     """Only the CarpPools that have findings."""
     pod_findings: Mapping[str, tuple[Finding, ...]] = field(default_factory=dict)
     """Why pods of kubecarp do not start, by the name of their Deployment or DaemonSet."""
+    write_findings: tuple[Finding, ...] = ()
+    """The writes of kubecarp that the API server refuses."""
     unreported: tuple[str, ...] = ()
     """The nodes whose kubecarp pod has never reported."""
     hidden: frozenset[str] = field(default_factory=frozenset)
@@ -89,6 +91,7 @@ class ClusterStatus:
         """Return each finding with its subject, causes before their effects, and notes last."""
         subjects = [
             *self.pod_findings.items(),
+            ("API server", self.write_findings),
             ("operator", self.operator_findings),
             *self.node_findings.items(),
             *((f"pool {name}", findings) for name, findings in self.pool_findings.items()),
@@ -117,6 +120,8 @@ class ClusterStatus:
             parts.append(f"{subject} {verb} attention")
         if any(worst(findings) > Level.NOTE for findings in self.pod_findings.values()):
             parts.append("pods of kubecarp do not start")
+        if worst(self.write_findings) > Level.NOTE:
+            parts.append("the API server refuses writes of kubecarp")
         failing_nodes = sum(
             worst(findings) > Level.NOTE for findings in self.node_findings.values()
         )
@@ -155,6 +160,7 @@ class ClusterStatus:
         yield from self.service_findings.values()
         yield from self.pool_findings.values()
         yield from self.pod_findings.values()
+        yield self.write_findings
         yield self.operator_findings
 
 

@@ -33,11 +33,17 @@ from carp_operator.api.control_plane import ApiEndpoint
 from carp_operator.api.errors import BadObject
 from carp_operator.api.group import parse_time
 from carp_operator.api.group_status import GROUP_STATUS, MemberSnapshot, read_members
-from carp_operator.api.names import ENDPOINT_CHECK, MARKS_PODS_ANNOTATION, POOL_LABEL
+from carp_operator.api.names import (
+    ENDPOINT_CHECK,
+    MARKS_PODS_ANNOTATION,
+    POOL_LABEL,
+    REFUSED_WRITES_ANNOTATION,
+)
 from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.old_spellings import upgrade_spec, without_prefix
 from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import ConditionType
+from carp_operator.api.refused_writes import WriteTarget, read_annotation
 from carp_operator.api.service import Service
 from carp_operator.groups.shares import SpreadStatus, as_optional, evaluate_spread, spread_addresses
 from carp_operator.groups.successor import successor
@@ -45,8 +51,15 @@ from carp_protocol.fitness import Fitness
 from carp_protocol.settings.config import DEFAULT_INTERVAL_S, Dialect, MacAddress, Mode, PeerMode
 from carp_protocol.settings.document import format_duration_s
 
+from .logged_refusals import LoggedRefusal
 from .node_pods import NodePod
 from .stuck_pods import PodProblem
+
+LEASE_STALE_S = 20.0
+"""The operator counts as silent if its Lease is this old.
+
+It renews the Lease every 5 s, and another replica takes it over after 15 s.
+"""
 
 _Enum = TypeVar("_Enum", Mode, Dialect, PeerMode, MacAddress)
 
@@ -187,6 +200,8 @@ class OperatorLease:
     holder: str
     renewed: float
     marks_pods: bool = False
+    refused: Mapping[WriteTarget, str] = field(default_factory=dict)
+    """The writes that the API server refuses, each with the server's reason."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -234,12 +249,18 @@ class Snapshot:
     control_plane: ControlPlaneSnapshot | None = None
     static_answers: Mapping[str, StaticAnswer] = field(default_factory=dict)
     """By node. Empty unless the command has asked the static pods."""
+    logged_refusals: tuple[LoggedRefusal, ...] = ()
+    """From the logs of a silent operator or agent. They are read only while one is silent."""
     has_chart: bool = True
     """False if the cluster has only static pods, and knows no CarpGroups."""
     has_ingress: bool = False
     """Whether the user can see an IngressClass or a GatewayClass."""
     node_pods: Mapping[str, NodePod] = field(default_factory=dict)
     """kubecarp's pod on each node. They are read only while a pod or a node has a fault."""
+
+    def is_operator_silent(self, now: float) -> bool:
+        """Whether the operator has not renewed its Lease in time."""
+        return self.operator is not None and now - self.operator.renewed >= LEASE_STALE_S
 
     def nodes_being_updated(self, now: float) -> set[str]:
         """Return the ready nodes whose pod of kubecarp is being replaced, as in an upgrade."""
@@ -430,5 +451,8 @@ def read_operator(lease: Mapping[str, Any]) -> OperatorLease | None:
     writes = (parse_time(entry.get("time") or "") for entry in metadata.get("managedFields") or ())
     renewed = max(filter(None, writes), default=renewed)
     return OperatorLease(
-        holder=holder, renewed=renewed, marks_pods=annotations.get(MARKS_PODS_ANNOTATION) == holder
+        holder=holder,
+        renewed=renewed,
+        marks_pods=annotations.get(MARKS_PODS_ANNOTATION) == holder,
+        refused=read_annotation(holder, annotations.get(REFUSED_WRITES_ANNOTATION, "")),
     )

@@ -21,6 +21,7 @@ from carp_operator.api.names import KEY_RING_TYPE, key_ring_name
 from carp_operator.api.node import CarpNode, Node, read_carp_node, read_node
 from carp_operator.api.outages import read_unserved
 from carp_operator.api.pool import read_pool
+from carp_operator.api.refused_writes import WriteTarget, Written
 from carp_operator.api.service import read_service
 from carp_operator.groups.keys import KEY_FIELDS
 from carp_operator.groups.node_ports import NodePortUsage, has_closed_node_ports
@@ -232,27 +233,47 @@ class Cache(VersionedCache):
         """Add changes to the record, so that the next plan covers them (again)."""
         self._changes.add(changes)
 
-    def put_answer(self, kind: Kind, sent: Body, answer: Body) -> None:
+    def set_refused(self, target: WriteTarget, error: str) -> None:
+        """Record why the API server refuses a write. An empty ``error`` ends that."""
+        # Some reasons differ each time, and a new one must not cause another round of writes.
+        if (target in self.world.refused) != bool(error):
+            if target.kind in (Written.GROUP, Written.GROUP_STATUS):
+                self._changes.services = True
+            elif target.kind == Written.KEY:
+                self._changes.reports.add(target.name)
+            elif target.kind == Written.CARP_NODE:
+                self._changes.reports |= self.world.groups.keys()
+        if error:
+            self.world.refused[target] = error
+        else:
+            self.world.refused.pop(target, None)
+
+    def put_answer(
+        self, kind: Kind, sent: Body, answer: Body, errors: Mapping[str, str] | None = None
+    ) -> None:
         """Store ``answer``, the API server's response to our write of ``sent``.
 
         An outdated CustomResourceDefinition drops the fields that it does not define, so the stored
         object differs from the one that we sent. We record this as an "altered write", because the
-        planner would otherwise see a difference and repeat the write forever.
+        planner would otherwise see a difference and repeat the write forever. ``errors`` has the
+        server's reason for each entry of a CarpNode that had to be left out.
         """
         name = sent["metadata"]["name"]
         if kind is Kind.CARP_NODE:
-            self._note_altered_entries(name, sent, answer)
+            self._note_altered_entries(name, sent, answer, errors or {})
         elif kind is Kind.GROUP:
             self._note_altered_status(name, sent, answer)
         self.put(kind, answer)
 
-    def _note_altered_entries(self, node: str, sent: Body, answer: Body) -> None:
+    def _note_altered_entries(
+        self, node: str, sent: Body, answer: Body, errors: Mapping[str, str]
+    ) -> None:
         stored_spec = answer.get("spec") or {}
         stored = {entry["name"]: entry for entry in stored_spec.get("groups") or ()}
         altered: dict[str, AlteredWrite] = {}
         for entry in sent["spec"]["groups"]:
             if difference := compare(entry, stored.get(entry["name"])):
-                altered[entry["name"]] = difference
+                altered[entry["name"]] = replace(difference, error=errors.get(entry["name"], ""))
         altered_before = self.world.altered_entries.get(node, {})
         # A group's status says whether its entry is altered, so the status changes when an entry
         # becomes altered or stops being so.

@@ -12,6 +12,7 @@ import time
 
 from carp_common.backoff import Backoff
 from carp_operator.api.reasons import EventReason
+from carp_operator.api.refused_writes import WriteTarget, Written
 from carp_operator.groups.events import Event
 from carp_operator.groups.node_labels import label_changes
 from carp_operator.groups.undone_writes import UndoneWrites, undone_note
@@ -79,6 +80,7 @@ class NodeLabels:
         world = self._cache.world
         groups = world.groups.values() if self._enabled else ()
         errors = []
+        refused = {target: "" for target in world.refused if target.kind == Written.NODE_LABELS}
         self._waits_s = []
         for name, labels in label_changes(groups, world.nodes.values()):
             if wait_s := self._undone_writes.wait_s(name, labels, time.monotonic()):
@@ -91,10 +93,14 @@ class NodeLabels:
             except ApiError as error:
                 if not error.is_missing:
                     errors.append(error)
+                if error.is_refusal:
+                    refused[WriteTarget(Written.NODE_LABELS, name)] = str(error)
             else:
                 self._cache.put(Kind.NODE, node)
                 if self._undone_writes.note(name, labels, time.monotonic()):
                     await self._report_undone_writes(name, node["metadata"].get("uid", ""))
+        for target, reason in refused.items():
+            self._cache.set_refused(target, reason)
         return errors
 
     async def _report_undone_writes(self, node: str, uid: str) -> None:

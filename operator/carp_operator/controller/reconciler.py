@@ -6,7 +6,8 @@ to the planners of groups and Services, which do no IO, and carries out their pl
 each write goes straight into the cache, so the next round does not have to wait for the watch.
 
 An object that cannot be written blocks no other object. The changes of a failed round are planned
-again after a backoff, and newer changes do not wait for that.
+again after a backoff, and newer changes do not wait for that. ``refusals.py`` tracks the writes
+that fail for good, so that the users who wait for them are told.
 
 The order of the writes matters:
 
@@ -34,6 +35,7 @@ from carp_common.json_types import Json
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import NO_KEYS
 from carp_operator.api.reasons import EventReason
+from carp_operator.api.refused_writes import WriteTarget, Written
 from carp_operator.groups.events import Event
 from carp_operator.groups.keys import keys_for
 from carp_operator.groups.planner import CarpNodeWrite, Plan, Planner
@@ -58,6 +60,7 @@ from carp_operator.services.backoff import StatusWrite
 from carp_operator.services.planner import GroupWrite, ServicePlan, ServicePlanner
 
 from .cache import Cache, Kind
+from .refusals import Refusals, refusal_events
 
 _PARALLEL_WRITES = 4
 """The number of requests that run at the same time.
@@ -89,6 +92,8 @@ That leaves the API server's capacity to the writes that give Services their add
 """
 _EVENTS_NAMESPACE = "default"
 """The API server accepts Events about cluster-scoped objects only in this namespace."""
+_EVENTS = WriteTarget(Written.EVENT, "")
+"""All Events count as one write, which is refused if the last one was."""
 _INVALID_ENTRY = re.compile(r"is invalid: \[?spec\.groups\[(\d+)\]")
 _TOO_LARGE = re.compile(
     r"spec\.groups: Too many|request is too large|Request entity too large|message larger than max"
@@ -100,6 +105,7 @@ They come from the schema, etcd, the API server and its etcd client, in that ord
 
 _log = logging.getLogger(__name__)
 _T = TypeVar("_T")
+_S = TypeVar("_S", bound=StatusWrite)
 
 
 class Reconciler:
@@ -128,8 +134,10 @@ class Reconciler:
         self._woken = asyncio.Event()
         self._backoff = Backoff(*_RETRY_S)
         self._normal_events: asyncio.Queue[Event] = asyncio.Queue()
-        """The Normal Events about Services, which a background task writes."""
+        """The Events that many Services may get at once, which a background task writes."""
         self._services_timer: asyncio.TimerHandle | None = None
+        self._refusals = Refusals(cache)
+        self._refused_event: Event | None = None
         self._failed: list[Changes] = []
         self._retry_at = 0.0
         """When the changes in ``_failed`` are planned again (monotonic)."""
@@ -146,6 +154,7 @@ class Reconciler:
         """Reconcile until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._write_normal_events())
+            tasks.create_task(self._retry_refused_event())
             await self._loop()
 
     async def _write_normal_events(self) -> None:
@@ -153,6 +162,13 @@ class Reconciler:
             await self._write_event(await self._normal_events.get())
             if self._normal_events.qsize() > _EVENT_BACKLOG:
                 await asyncio.sleep(_EVENT_PAUSE_S)
+
+    async def _retry_refused_event(self) -> None:
+        """Send the last refused Event again, to find out when the refusal has ended."""
+        while True:
+            await asyncio.sleep(_RETRY_S[1])
+            if self._refused_event:
+                await self._send_event(self._refused_event)
 
     async def _loop(self) -> None:
         again_in_s: float | None = 0.0
@@ -181,18 +197,28 @@ class Reconciler:
 
     async def _reconcile(self) -> float | None:
         """Run one round. Return the seconds after which the planner wants to run again."""
-        if self._failed and time.monotonic() >= self._retry_at:
+        is_retry = bool(self._failed) and time.monotonic() >= self._retry_at
+        if is_retry:
             for failed_changes in self._failed:
                 self._cache.give_back(failed_changes)
             self._failed = []
+        refused_before = set(self._cache.world.refused)
+        self._refusals.begin_round(is_retry=is_retry)
+        again_in_s = await self._plan_and_write()
+        self._refusals.end_round()
+        if self._cache.world.refused.keys() != refused_before:
+            self.wake()  # Conditions depend on them.
+        return again_in_s
+
+    async def _plan_and_write(self) -> float | None:
         changes = self._cache.take_changes()
         if not self._services or not changes.concern_services:
             return await self._reconcile_groups(changes)
 
         # The groups of Services are written first, so that this round can bring them to the nodes.
         plan = self._services.plan(self._cache.world, time.time())
-        errors = await _write_each(plan.groups, self._write_group)
-        errors += await _write_each(plan.empty_groups, self._delete_group)
+        errors = await self._write_all(plan.groups, self._write_group, _group_target)
+        errors += await self._write_all(plan.empty_groups, self._delete_group, _group_target)
         newer = self._cache.take_changes()
         changes.add(newer)
         # Our own writes above also cause changes that concern Services. This does not loop forever,
@@ -222,24 +248,50 @@ class Reconciler:
         # An Event comes before the condition that records it. Otherwise it would be lost if the
         # operator died between the two writes.
         errors = await _write_each(warnings, self._write_event)
-        errors += await _write_each(
-            plan.services, lambda write: self._write_service(write, service_status_patch(write))
-        )
-        errors += await _write_each(
-            plan.spread, lambda write: self._write_service(write, spread_status_patch(write))
-        )
-        errors += await _write_each(
-            plan.egress, lambda write: self._write_service(write, egress_status_patch(write))
-        )
+        errors += await self._write_services(plan.services, service_status_patch)
+        errors += await self._write_services(plan.spread, spread_status_patch)
+        errors += await self._write_services(plan.egress, egress_status_patch)
         errors += await _write_each(outage_events, self._write_event)
-        errors += await _write_each(
-            plan.unserved, lambda write: self._write_service(write, unserved_status_patch(write))
-        )
+        errors += await self._write_services(plan.unserved, unserved_status_patch)
         # There can be a Normal Event for each Service, so the next round does not wait for them.
         for event in normal_events:
             self._normal_events.put_nowait(event)
-        errors += await _write_each(plan.pools, self._write_pool_status)
+        errors += await self._write_all(
+            plan.pools,
+            self._write_pool_status,
+            lambda item: WriteTarget(Written.POOL_STATUS, item[0]),
+        )
         return errors
+
+    async def _write_services(
+        self, writes: Iterable[_S], patch: Callable[[_S], Json]
+    ) -> list[ApiError]:
+        return await self._write_all(
+            writes,
+            lambda write: self._write_service(write, patch(write)),
+            lambda write: WriteTarget(Written.SERVICE_STATUS, write.service.key),
+        )
+
+    async def _write_all(
+        self,
+        items: Iterable[_T],
+        write: Callable[[_T], Awaitable[None]],
+        target_of: Callable[[_T], WriteTarget],
+    ) -> list[ApiError]:
+        """Write the items as ``_write_each`` does, and record those that are refused."""
+
+        async def write_and_record(item: _T) -> None:
+            target = target_of(item)
+            is_known = target in self._refusals
+            try:
+                await self._refusals.write(target, item, write)
+            except ApiError as error:
+                if error.is_refusal and not is_known:
+                    for event in refusal_events(self._cache.world, target, str(error)):
+                        self._normal_events.put_nowait(event)
+                raise
+
+        return await _write_each(items, write_and_record)
 
     def _plan_services_again(self) -> None:
         self._cache.give_back(Changes(services=True))
@@ -261,9 +313,11 @@ class Reconciler:
 
     def _retry_later(self, changes: Changes, error: ApiError) -> None:
         """Plan these changes again after a backoff. Newer changes do not wait for that."""
-        delay_s = self._backoff.next_s()
+        # A retry that is due already is not postponed, or frequent failures would starve it.
+        if not self._failed:
+            self._retry_at = time.monotonic() + self._backoff.next_s()
         self._failed.append(changes)
-        self._retry_at = time.monotonic() + delay_s
+        delay_s = max(0.0, self._retry_at - time.monotonic())
         _log.warning("not everything could be written, trying again in %.1f s: %s", delay_s, error)
 
     async def _apply(self, plan: Plan) -> list[ApiError]:
@@ -272,24 +326,31 @@ class Reconciler:
         If the key ring of a group cannot be written, the group stays unchanged on all nodes. So no
         CarpNode refers to a key that is not stored.
         """
-        groups_without_ring: set[str] = set()
+        groups_without_ring = {group.name for group, _ in plan.rings}
 
         async def write_ring(item: tuple[CarpGroup, KeyRing]) -> None:
-            try:
-                await self._write_ring(item)
-            except ApiError:
-                groups_without_ring.add(item[0].name)
-                raise
+            await self._write_ring(item)
+            groups_without_ring.discard(item[0].name)
 
-        errors = await _write_each(plan.rings, write_ring)
+        errors = await self._write_all(
+            plan.rings, write_ring, lambda item: WriteTarget(Written.KEY, item[0].name)
+        )
         writes: Iterable[CarpNodeWrite | None] = plan.carp_nodes
         if groups_without_ring:
             writes = [
                 self._without_changes_of(groups_without_ring, write) for write in plan.carp_nodes
             ]
-        errors += await _write_each(filter(None, writes), self._write_carp_node)
+        errors += await self._write_all(
+            filter(None, writes),
+            self._write_carp_node,
+            lambda write: WriteTarget(Written.CARP_NODE, write.name),
+        )
         errors += await _write_each(plan.events, self._write_event)
-        errors += await _write_each(plan.statuses, self._write_status)
+        errors += await self._write_all(
+            plan.statuses,
+            self._write_status,
+            lambda item: WriteTarget(Written.GROUP_STATUS, item[0]),
+        )
         return errors
 
     def _without_changes_of(self, names: set[str], write: CarpNodeWrite) -> CarpNodeWrite | None:
@@ -377,26 +438,29 @@ class Reconciler:
         keys = keys_for(self._cache.world, write.name, write.groups)
         sealed = await asyncio.to_thread(seal, write.name, keys, cached.keys if cached else NO_KEYS)
         body = carp_node_body(write, sealed)
-        applied = await self._store_entries(write.name, body, cached.spec_groups if cached else {})
-        self._cache.put_answer(Kind.CARP_NODE, body, applied)
+        current = cached.spec_groups if cached else {}
+        applied, errors = await self._store_entries(write.name, body, current)
+        self._cache.put_answer(Kind.CARP_NODE, body, applied, errors)
 
     async def _store_entries(
         self, node: str, body: Json, current: Mapping[str, GroupEntry]
-    ) -> Json:
+    ) -> tuple[Json, dict[str, str]]:
         """Write a CarpNode with as many of its group entries as the API server accepts.
 
         The API server rejects the whole object if one entry is invalid, and one group must not
         block the others. So we retry with that entry as it is in ``current``, and then without it.
         If the object is too large, we retry with fewer new groups.
+
+        Returns the stored object, and the server's reason for each entry that was left out.
         """
+        errors: dict[str, str] = {}
         entries = list(body["spec"]["groups"])
         fallbacks = dict(current)
         while True:
             attempt = body | {"spec": body["spec"] | {"groups": entries}}
             try:
-                return await self._write(
-                    Kind.CARP_NODE, self._api.store_spec, paths.carp_node(node), attempt
-                )
+                path = paths.carp_node(node)
+                stored = await self._write(Kind.CARP_NODE, self._api.store_spec, path, attempt)
             except ApiError as error:
                 # We use only the first match, because the rest of the message quotes a user's
                 # values.
@@ -405,6 +469,7 @@ class Reconciler:
                 if invalid and int(invalid[1]) < len(entries):
                     index = int(invalid[1])
                     name = entries.pop(index)["name"]
+                    errors.setdefault(name, str(error))
                     _log.error(
                         "the entry of group %s cannot be written for node %s: %s", name, node, error
                     )
@@ -415,6 +480,7 @@ class Reconciler:
                     # The groups that already run are kept.
                     waiting = set(new_names[len(new_names) // 2 :])
                     entries = [entry for entry in entries if entry["name"] not in waiting]
+                    errors |= dict.fromkeys(waiting, str(error))
                     _log.error(
                         "the CarpNode %s is full, so %d new groups wait: %s",
                         node,
@@ -423,6 +489,8 @@ class Reconciler:
                     )
                 else:
                     raise
+            else:
+                return stored, errors
 
     async def _write_status(self, item: tuple[str, Json]) -> None:
         name, status = item
@@ -435,8 +503,6 @@ class Reconciler:
             self.wake()  # A Service may be waiting for its group to run.
 
     async def _write_event(self, event: Event) -> None:
-        namespace = event.namespace or _EVENTS_NAMESPACE
-        body = event_body(event, namespace, self._identity, time.time())
         log = _log.warning if event.warning else _log.info
         log(
             "%s: %s: %s",
@@ -445,11 +511,22 @@ class Reconciler:
             event.note,
             extra={"fields": {"group": event.group, "reason": str(event.reason)}},
         )
+        await self._send_event(event)
+
+    async def _send_event(self, event: Event) -> None:
+        namespace = event.namespace or _EVENTS_NAMESPACE
+        body = event_body(event, namespace, self._identity, time.time())
+        refusal = ""
         try:
             await self._write("Event", self._api.create, paths.events(namespace), body)
         except ApiError as error:
             if not error.is_conflict:  # A conflict means that the Event exists already.
                 _log.warning("an Event was not written: %s", error)
+            # A namespace that is being deleted refuses all new objects, which is no fault.
+            if error.is_refusal and "being terminated" not in str(error):
+                refusal = str(error)
+        self._refused_event = event if refusal else None
+        self._cache.set_refused(_EVENTS, refusal)
 
     async def _write(
         self, kind: str, method: Callable[[str, Json], Json], path: str, body: Json
@@ -482,6 +559,10 @@ def _unless_deleted() -> Iterator[None]:
     except ApiError as error:
         if not error.is_missing:
             raise
+
+
+def _group_target(group: GroupWrite | CarpGroup) -> WriteTarget:
+    return WriteTarget(Written.GROUP, group.name)
 
 
 def _may_wait(event: Event) -> bool:

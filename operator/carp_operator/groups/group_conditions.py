@@ -4,9 +4,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from carp_common.group_entry import GroupEntry
-from carp_operator.api.conditions import Condition, find_condition
+from carp_operator.api.conditions import Condition, find_condition, storable_text
 from carp_operator.api.outages import Outage
 from carp_operator.api.reasons import ConditionType, Reason
+from carp_operator.api.refused_writes import WriteTarget, Written, refusal_message
 from carp_protocol.settings.config import Exec, HostPorts, Mode
 
 from .member_status import StatusInput
@@ -64,6 +65,8 @@ def programmed_condition(inputs: StatusInput) -> Condition:
     if inputs.altered:
         return Condition(kind, False, Reason.NOT_STORED, _why_not_stored(inputs.altered))
     outdated = _outdated_members(inputs)
+    if refusal := _refused_write(inputs, outdated):
+        return Condition(kind, False, Reason.NOT_STORED, refusal)
     if error := _why_refused(inputs, outdated):
         return Condition(kind, False, Reason.REFUSED, error)
     if outdated:
@@ -91,12 +94,24 @@ def programmed_condition(inputs: StatusInput) -> Condition:
     return Condition(kind, True, Reason.PROGRAMMED, message)
 
 
+def _refused_write(inputs: StatusInput, outdated: list[str]) -> str:
+    """Return why the API server refuses a write that the group waits for, or an empty string."""
+    if not inputs.refused:
+        return ""
+    targets = [WriteTarget(Written.KEY, inputs.group.name)]
+    targets += [WriteTarget(Written.CARP_NODE, node) for node in sorted(outdated)]
+    refused = (target for target in targets if target in inputs.refused)
+    return next((refusal_message(target, inputs.refused[target]) for target in refused), "")
+
+
 def _why_not_stored(altered: Mapping[str, AlteredWrite]) -> str:
-    if unstored := sorted(node for node, entry in altered.items() if not entry.stored):
+    error = next((storable_text(one.error, 300) for one in altered.values() if one.error), "")
+    if unstored := sorted(node for node, one in altered.items() if one.error or not one.stored):
+        cause = f" ({error})" if error else ""
         return (
-            f"the API server did not store the group for {_join_nodes(unstored)}, and the log of "
-            "the operator says why; if the CarpNode is full, divide the groups with "
-            "nodeSelector, and otherwise apply the CustomResourceDefinitions of this release"
+            f"the API server did not store the group for {_join_nodes(unstored)}{cause}; if the "
+            "CarpNode is full, divide the groups with nodeSelector, and otherwise apply the "
+            "CustomResourceDefinitions of this release"
         )
     fields = sorted({field for entry in altered.values() for field in entry.fields})
     return (

@@ -5,7 +5,7 @@
 
 import functools
 from collections.abc import Container, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv6Address
 from typing import Any
 
@@ -15,6 +15,7 @@ from carp_operator.api.group_status import REPORTED_FIELDS
 from carp_operator.api.names import ENDPOINT_CHECK
 from carp_operator.api.node import CarpNode, GroupReport, Node
 from carp_operator.api.reasons import MemberReason, Reason
+from carp_operator.api.refused_writes import WriteTarget
 from carp_protocol.settings.config import Fence
 
 from .decision import Decision
@@ -59,6 +60,8 @@ class StatusInput:
     carp_nodes: Mapping[str, CarpNode]
     altered: Mapping[str, AlteredWrite]
     """By node: entries of the group that the API server did not store as they were sent."""
+    refused: Mapping[WriteTarget, str] = field(default_factory=dict)
+    """All writes that the API server refuses, each with the server's reason."""
     silent_agents: Container[str] = ()
     """The nodes that have long ignored a change of their CarpNode."""
     api_addresses: Container[IPv4Address | IPv6Address] = ()

@@ -355,6 +355,7 @@ class Planner:
                 for node, altered in world.altered_entries.items()
                 if name in altered
             },
+            refused=world.refused,
             silent_agents=self.history.silent_agents.nodes,
             api_addresses=world.control_plane.published,
         )

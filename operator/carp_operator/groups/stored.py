@@ -18,6 +18,8 @@ class AlteredWrite:
     again: bool = False
     """True once it is time to retry the write, because the CustomResourceDefinition may have been
     updated meanwhile."""
+    error: str = ""
+    """The API server's reason, if it has refused this part instead of altering it silently."""
 
     def explains(self, wanted: object, held: object) -> bool:
         """Return whether this alteration explains why ``held`` differs from ``wanted``.

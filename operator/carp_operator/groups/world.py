@@ -13,6 +13,7 @@ from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import CarpNode, Interface, Node
 from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import Reason
+from carp_operator.api.refused_writes import WriteTarget
 from carp_operator.api.service import Service
 
 from .node_ports import NodePortUsage
@@ -122,6 +123,8 @@ class World:
     control_plane: ControlPlane = field(default_factory=ControlPlane)
     node_ports: NodePortUsage = field(default_factory=NodePortUsage)
     """Derived from ``services``, once for all groups."""
+    refused: dict[WriteTarget, str] = field(default_factory=dict)
+    """The writes that the API server refuses for good, each with the server's reason."""
 
     def entry(self, group: CarpGroup, node: str) -> GroupEntry | None:
         """Return the group's entry in the CarpNode of this node, or None if there is none.

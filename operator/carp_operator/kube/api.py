@@ -86,6 +86,11 @@ _UNKNOWN_FIELD = "field not declared in schema"
 
 The HTTP status is 500, as for many other failures, so only the text identifies this error.
 """
+_REFUSED = (400, 403, 413, 422)
+_REFUSED_TEXT = re.compile(
+    "denied the request|failed calling webhook|request is too large|message larger than max"
+)
+"""A webhook chooses its own HTTP status. One that is down gives 500, as the limits of etcd do."""
 _DRY_RUN = {"dryRun": "All"}
 _CONTENT_TYPES = {
     "apply": "application/apply-patch+yaml",
@@ -121,6 +126,11 @@ class ApiError(OperatorError):
     @property
     def is_invalid(self) -> bool:
         return self.status == 422
+
+    @property
+    def is_refusal(self) -> bool:
+        """Whether a retry of this write is useless until somebody changes the cluster."""
+        return self.status in _REFUSED or bool(self.status and _REFUSED_TEXT.search(str(self)))
 
     @property
     def is_timeout(self) -> bool:

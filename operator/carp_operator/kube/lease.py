@@ -12,11 +12,13 @@ import random
 import time
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import Any, TypeVar
 
 from carp_common.json_types import Json
 from carp_common.times import write_time
-from carp_operator.api.names import LEASE_NAME, MARKS_PODS_ANNOTATION
+from carp_operator.api.names import LEASE_NAME, MARKS_PODS_ANNOTATION, REFUSED_WRITES_ANNOTATION
+from carp_operator.api.refused_writes import WriteTarget, write_annotation
 
 from . import paths
 from .api import Api, ApiError
@@ -36,12 +38,20 @@ class Lease:
     """The operator's Lease. Call ``acquire``, then ``hold`` until that returns, then ``release``.
 
     With ``marks_pods``, an annotation tells ``kubectl carp`` that the leader runs with
-    ``--mark-pods``, and so sets the pods of unreachable hosts to not ready.
+    ``--mark-pods``, and so sets the pods of unreachable hosts to not ready. Another annotation
+    lists the writes in ``refused``.
     """
 
     def __init__(
-        self, api: Api, namespace: str, identity: str, *, marks_pods: bool = False
+        self,
+        api: Api,
+        namespace: str,
+        identity: str,
+        *,
+        marks_pods: bool = False,
+        refused: Callable[[], Mapping[WriteTarget, str]] = dict,
     ) -> None:
+        self._refused = refused
         self._api = api
         self._namespace = namespace
         self._path = paths.lease(namespace, LEASE_NAME)
@@ -111,8 +121,9 @@ class Lease:
     async def _attempt(self) -> bool:
         """Try once to take or renew the Lease. Return whether this replica holds it now."""
         self._retry_after_s = 0.0
+        refused = write_annotation(self._identity, self._refused())
         try:
-            is_leader = await self._run(self._take_or_renew)
+            is_leader = await self._run(partial(self._take_or_renew, refused))
             self.problem = ""
             self._is_held_by_other = not is_leader
             message = "" if is_leader else "standby: another replica is the leader"
@@ -127,7 +138,7 @@ class Lease:
         self._last_message = message
         return is_leader
 
-    def _take_or_renew(self) -> bool:
+    def _take_or_renew(self, refused: str) -> bool:
         try:
             current = self._api.get(self._path)
         except ApiError as error:
@@ -149,7 +160,11 @@ class Lease:
         spec = current.get("spec") or {}
         if not self._is_free(spec, current["metadata"]["resourceVersion"]):
             return False
-        current["metadata"].setdefault("annotations", {}).update(self._annotations)
+        annotations = current["metadata"].setdefault("annotations", {})
+        annotations.update(self._annotations)
+        annotations.pop(REFUSED_WRITES_ANNOTATION, None)
+        if refused:
+            annotations[REFUSED_WRITES_ANNOTATION] = refused
         self._api.replace(self._path, current | {"spec": self._spec(spec)})
         return True
 

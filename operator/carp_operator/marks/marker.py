@@ -33,7 +33,7 @@ from carp_operator.kube import paths
 from carp_operator.kube.api import Api, ApiError
 from carp_operator.kube.async_api import AsyncApi, open_async_api
 from carp_operator.kube.bodies import event_body
-from carp_operator.marks.pods import choose_pods, pods_marked_event
+from carp_operator.marks.pods import choose_pods, marks_refused_event, pods_marked_event
 from carp_operator.marks.silent_hosts import MarkDecision, SilenceTracker
 from carp_operator.metrics import Metrics
 
@@ -104,6 +104,7 @@ class _Marker:
         self._write_slots = asyncio.Semaphore(_PARALLEL_WRITES)
         self._silences = SilenceTracker()
         self._active_hosts: set[str] = set()
+        self._refused_since: dict[str, str] = {}
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as tasks:
@@ -176,8 +177,20 @@ class _Marker:
         if True in outcomes:
             await self._write_event(decision, len(choice.needed))
         for outcome in outcomes:
+            if isinstance(outcome, ApiError) and outcome.is_refusal:
+                await self._report_refusal(decision, outcome)
             if isinstance(outcome, BaseException):
                 raise outcome
+
+    async def _report_refusal(self, decision: MarkDecision, error: ApiError) -> None:
+        """Say in one Event for each silence that the API server refuses the marks."""
+        if self._refused_since.get(decision.host) == decision.since:
+            return
+        self._refused_since[decision.host] = decision.since
+        event = marks_refused_event(decision, self._watch.uid_of(decision.host), str(error))
+        body = event_body(event, "default", socket.gethostname(), time.time())
+        with contextlib.suppress(ApiError):  # The caller logs the refusal.
+            await self._api.create(paths.events("default"), body)
 
     async def _pods_on(self, host: str) -> list[Pod]:
         return [

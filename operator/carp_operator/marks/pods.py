@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 from carp_operator.api.pod import Endpoint, Pod, ServicePort
 from carp_operator.api.reasons import EventReason
+from carp_operator.api.refused_writes import refusal_message
 from carp_operator.groups.events import Event
 
 from .silent_hosts import MarkDecision
@@ -95,4 +96,18 @@ def pods_marked_event(verdict: MarkDecision, node_uid: str, marked: int, needed:
         note=note,
         when=verdict.since,
         warning=True,
+    )
+
+
+def marks_refused_event(decision: MarkDecision, node_uid: str, error: str) -> Event:
+    """Build the Event that says why the API server refuses to mark the pods of a host."""
+    return Event(
+        kind="Node",
+        group=decision.host,
+        uid=node_uid,
+        reason=EventReason.WRITE_REFUSED,
+        action="Mark",
+        note=refusal_message(f"status of pods on {decision.host}", error),
+        warning=True,
+        when=decision.since,
     )

@@ -5,7 +5,7 @@ assignment. ``addresses`` decides in which order the Services try which addresse
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum, auto
 
 from carp_operator.api.group import format_time, read_addresses
@@ -129,6 +129,12 @@ class AddressAllocator:
     def is_free(self, address: Address) -> bool:
         """Return whether any Service could get the address, whatever its ports are."""
         return not self.is_taken(address) and address not in self._external
+
+    def blocked_by_external_ips(self) -> Iterator[tuple[Address, Service]]:
+        """Yield each address that would be free without the externalIPs of a Service."""
+        for address, services in self._external.items():
+            if not self.is_taken(address):
+                yield address, services[0]
 
     # ---- rules -----------------------------------------------------------------------------------
 

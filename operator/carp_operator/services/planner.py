@@ -17,7 +17,7 @@ address that a user reads there is being served.
 __all__ = ["GroupWrite", "ServicePlan", "ServicePlanner", "ServiceWrite"]
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -25,6 +25,7 @@ from carp_common.json_types import Json
 from carp_operator.api.group import CarpGroup, format_time
 from carp_operator.api.names import LOAD_BALANCER_CLASS, SERVICES_ANNOTATION
 from carp_operator.api.reasons import ServiceReason
+from carp_operator.api.refused_writes import WriteTarget, Written, refusal_message
 from carp_operator.api.service import Service
 from carp_operator.egress.planner import EgressPlanner, EgressWrite
 from carp_operator.groups.events import Event
@@ -177,7 +178,8 @@ class ServicePlanner:
         # 5. Update the Services. Each is written at most once per plan, because a second write
         # would carry an outdated resourceVersion.
         running = _running_groups(generated.values())
-        refused = _refused_addresses(layout, stored, feasibility, services)
+        refused = _unwritten_addresses(layout, running, world.refused)
+        refused |= _refused_addresses(layout, stored, feasibility, services)
         writes = [
             write
             for service, assignment in managed
@@ -318,10 +320,13 @@ def _endpoint_port(services: Sequence[Service], checked: set[int]) -> int:
 
     In one namespace any port will do, because the Services have the same pods. Across namespaces, a
     port that is already ``checked`` stays, so that no edit moves the address from another's pods.
+    Otherwise only the namespace of the oldest Service counts, and not its guests.
     """
     ports = {service.endpoint_port for service in services} - {0}
     if len({service.namespace for service in services}) > 1:
-        ports = (ports & checked) or ports
+        oldest = min(services, key=lambda service: (service.created, service.uid))
+        own = {one.endpoint_port for one in services if one.namespace == oldest.namespace}
+        ports = (ports & checked) or (ports & own)
     return min(ports, default=0)
 
 
@@ -364,6 +369,19 @@ def _running_groups(groups: Iterable[CarpGroup]) -> dict[Address, CarpGroup]:
         for address in group.addresses
         if str(address) in group.status.addresses
     }
+
+
+def _unwritten_addresses(
+    layout: Layout, running: Container[Address], refused: Mapping[WriteTarget, str]
+) -> dict[Address, AddressProblem]:
+    """Return the addresses that wait because the API server refuses their group or its status."""
+    problems: dict[Address, AddressProblem] = {}
+    for address, name in layout.targets.items() if refused else ():
+        for target in WriteTarget(Written.GROUP_STATUS, name), WriteTarget(Written.GROUP, name):
+            if target in refused and address not in running:
+                message = refusal_message(target, refused[target])
+                problems[address] = AddressProblem(ServiceReason.WRITE_REFUSED, message)
+    return problems
 
 
 def _refused_addresses(

@@ -10,6 +10,7 @@ the group's annotation. That annotation includes the UID of the group, so a grou
 UID must come from a backup.
 """
 
+import hashlib
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
@@ -21,6 +22,7 @@ from carp_operator.api.service import Service
 
 Address = IPv4Address | IPv6Address
 
+_LONGEST_RECORDED_KEY = 128
 _RESERVATION_S = 3600.0
 """How long a restored group reserves an address for a Service that does not exist."""
 _RESTORE_TIMEOUT_S = 120.0
@@ -34,8 +36,8 @@ class AddressRecord:
     address: Address
     service: str
     share: str = ""
-    """The Service's sharing key when it got the address. If the key differs now, a user has edited
-    it."""
+    """The Service's sharing key when it got the address, or the digest of a long one. If the key
+    differs now, a user has edited it."""
     kept_until: float = 0.0
     """The Unix time until which the address is reserved. It is nonzero only in a record from a
     backup, until the Service has the address again."""
@@ -95,7 +97,7 @@ class AddressRecords:
         """Return whether the Service's sharing key was edited after it got its address."""
         records = self.of(service)
         return any(
-            records[address].share != service.share
+            records[address].share != _short_key(service.share)
             for address in service.addresses
             if address in records
         )
@@ -133,7 +135,7 @@ class AddressRecords:
                 kept_until = before[address].kept_until if address in before else 0.0
                 ports = _port_names(service) if address in across_namespaces else frozenset()
                 records[address, service.key] = AddressRecord(
-                    address, service.key, service.share, kept_until, ports
+                    address, service.key, _short_key(service.share), kept_until, ports
                 )
         by_address: dict[Address, list[AddressRecord]] = {}
         for record in sorted(records.values(), key=lambda record: record.service):
@@ -147,6 +149,16 @@ def _shared_across_namespaces(given: Iterable[tuple[Service, list[Address]]]) ->
         for address in addresses:
             namespaces.setdefault(address, set()).add(service.namespace)
     return {address for address, names in namespaces.items() if len(names) > 1}
+
+
+def _short_key(key: str) -> str:
+    """Return a sharing key, or the digest of a long one.
+
+    The annotations of a group hold 256 kB, so one long key could keep all other Services out of it.
+    """
+    if len(key) <= _LONGEST_RECORDED_KEY:
+        return key
+    return f"sha256:{hashlib.sha256(key.encode(errors='surrogatepass')).hexdigest()}"
 
 
 def _port_names(service: Service) -> frozenset[str]:
@@ -191,7 +203,7 @@ def _read_records(group: CarpGroup) -> Iterator[AddressRecord]:
                 yield AddressRecord(
                     address,
                     str(entry["service"]),
-                    str(entry.get("share", "")),
+                    _short_key(str(entry.get("share", ""))),
                     kept_until or 0.0,
                     frozenset(entry.get("ports", "").split()),
                 )

@@ -116,9 +116,9 @@ class AddressSearch:
             f"{_pool_names(with_family)} is full: none of its {size} IPv{version} addresses is "
             "free; add addresses to it, or delete a Service"
         )
-        return AddressProblem(
-            ServiceReason.POOL_EXHAUSTED, message + self._mention_reservation(with_family)
-        )
+        message += self._mention_reservation(with_family)
+        message += self._mention_external_ips(with_family, version)
+        return AddressProblem(ServiceReason.POOL_EXHAUSTED, message)
 
     def _explain_unusable(self, pools: Sequence[CarpPool], version: int) -> AddressProblem:
         """Explain why these pools have no usable address of this IP version.
@@ -152,6 +152,13 @@ class AddressSearch:
                     f". {address} is kept for Service {kept.service} of a backup until "
                     f"{format_time(kept.kept_until)}"
                 )
+        return ""
+
+    def _mention_external_ips(self, pools: Sequence[CarpPool], version: int) -> str:
+        """Return a suffix for a message if only the externalIPs of a Service block an address."""
+        for address, service in self._allocator.blocked_by_external_ips():
+            if address.version == version and any(address in pool for pool in pools):
+                return f". Service {service.key} blocks {address} with its externalIPs"
         return ""
 
 

@@ -57,6 +57,7 @@ def command(session: Session, group: str, output: str) -> int:
     (described,) = status.groups
     findings = (
         *status.group_findings[name],
+        *status.write_findings,
         *status.operator_findings,
         *(
             replace(finding, sentence=f"{node}: {finding.sentence}")

@@ -60,6 +60,8 @@ def status_document(verdict: ClusterStatus, snapshot: Snapshot) -> Json:
             find_protections(snapshot, has_operator=not verdict.operator_findings)
         ),
     }
+    if verdict.write_findings:
+        document["apiServer"] = {"findings": _findings(verdict.write_findings)}
     if control_plane := snapshot.control_plane:
         static_pods = {"staticPods": dict(control_plane.static_pods)}
         document["controlPlane"] = control_plane.endpoint._asdict() | static_pods

@@ -139,7 +139,8 @@ def _down_since(group: GroupSnapshot) -> str:
 
 def _messages(status: ClusterStatus) -> Iterator[tuple[str, str, str]]:
     """Yield (label, message, style) for all findings except those about nodes."""
-    for name, findings in {**status.pod_findings, "operator": status.operator_findings}.items():
+    programs = {"API server": status.write_findings, "operator": status.operator_findings}
+    for name, findings in {**status.pod_findings, **programs}.items():
         for finding in findings:
             yield name, finding.sentence, LEVEL_STYLES[finding.level]
     for group in status.groups:
@@ -262,6 +263,7 @@ def differences(before: ClusterStatus, now: ClusterStatus) -> list[str]:
     ):
         for name in sorted(earlier.keys() | later.keys()):
             lines += _finding_changes(f"{kind} {name}", earlier.get(name, ()), later.get(name, ()))
+    lines += _finding_changes("API server", before.write_findings, now.write_findings)
     return lines + _finding_changes("operator", before.operator_findings, now.operator_findings)
 
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import math
 import time
 from collections.abc import Callable
 from functools import partial
@@ -10,10 +11,13 @@ from typing import cast
 import pytest
 
 from carp_common.json_types import Json
+from carp_operator.api.reasons import EventReason
 from carp_operator.controller import reconciler as reconciler_module
 from carp_operator.controller.cache import Cache, Kind
 from carp_operator.controller.reconciler import Reconciler
+from carp_operator.groups.events import Event
 from carp_operator.groups.planner import Planner
+from carp_operator.groups.world import Changes
 from carp_operator.kube.api import Api, ApiError
 from carp_operator.metrics import Metrics
 from carp_operator.services.planner import ServicePlanner
@@ -29,6 +33,7 @@ class PickyApi:
 
     def __init__(self) -> None:
         self.refused: set[str] = set()
+        self.status = 500
         self.written: dict[str, Json] = {}
         self.objects: dict[str, Json] = {}
         """What is there, by path."""
@@ -38,7 +43,7 @@ class PickyApi:
     def store(self, path: str, body: Json) -> Json:
         self.attempts.append(path)
         if path in self.refused:
-            raise ApiError(500, "InternalError", f"{path} cannot be written")
+            raise ApiError(self.status, "InternalError", f"{path} cannot be written")
         self._version += 1
         known = self.objects.get(path.removesuffix("/status"), {"metadata": {"uid": path, "generation": 1}})
         metadata = known["metadata"] | body["metadata"] | {"resourceVersion": str(self._version)}
@@ -296,7 +301,112 @@ async def test_a_full_carp_node_holds_up_only_its_new_groups(said):
     for _ in range(2):
         await reconciler._reconcile()
     assert names_in(api, "a") == {"web", "db"}
-    assert "if the CarpNode is full" in str(cache.world.groups["mail"].status.raw)
+    assert f"({said}); if the CarpNode is full" in str(cache.world.groups["mail"].status.raw)
+    assert b'carp_operator_refused_writes{kind="CarpNode"} 3.0' in Metrics().text(cache.world)
     cache.drop(Kind.GROUP, {"metadata": {"name": "db", "uid": "group-db"}})
     await reconciler._reconcile()
     assert names_in(api, "a") == {"web", "mail"}
+
+
+OURS = "/apis/kubecarp.io/v1alpha1"
+
+
+async def service_with_refused(path, status=403):
+    """A Service waits for its first address, while the API server refuses one path."""
+    api = BusyApi()
+    api.conflicts.add("/api/v1/namespaces/default/services/web/status")
+    api.status = status
+    api.refused.add(path)
+    cache, reconciler = small_world(api, ServicePlanner())
+    cache.put(Kind.NAMESPACE, {"metadata": {"name": "default"}})
+    pool = {"metadata": {"name": "lan"}, "spec": {"addresses": ["10.77.0.200"]}}
+    api.objects[f"{OURS}/carppools/lan"] = pool
+    cache.put(Kind.POOL, pool)
+    put_service(api, cache, "web", 80)
+    await rounds(reconciler)
+    return api, cache, reconciler
+
+
+async def rounds(reconciler, *, retry=False):
+    """Run the loop's rounds. Only with ``retry`` is the backoff over in the first one."""
+    for number in range(4):
+        reconciler._retry_at = 0.0 if retry and not number else math.inf
+        await reconciler._reconcile()
+
+
+def told(cache, reconciler):
+    """The messages of the Service's condition, of the groups' conditions, and of the queued Events."""
+    return {
+        "Service": cache.world.services["default/web"].condition.get("message", ""),
+        "group": str([group.status.raw for group in cache.world.groups.values()]),
+        "Event": str([event.note for event in reconciler._normal_events._queue]),
+    }
+
+
+@pytest.mark.parametrize(
+    "path, target, place",
+    [
+        (f"{OURS}/carpgroups/lan-1", "CarpGroup lan-1", "Service"),
+        (f"{OURS}/carpgroups/lan-1/status", "status of CarpGroup lan-1", "Service"),
+        ("/api/v1/namespaces/kubecarp-system/secrets/kubecarp-key-lan-1", "key of CarpGroup lan-1", "group"),
+        (f"{OURS}/carpnodes/b", "CarpNode b", "group"),
+        ("/api/v1/namespaces/default/services/web/status", "status of Service default/web", "Event"),
+        (f"{OURS}/carppools/lan/status", "status of CarpPool lan", "Event"),
+    ],
+)
+async def test_whoever_waits_for_a_refused_write_is_told_until_it_succeeds(path, target, place):
+    api, cache, reconciler = await service_with_refused(path)
+    await rounds(reconciler, retry=True)
+    assert list(map(str, cache.world.refused)) == [target]
+    assert f"refuses to write the {target}: {path} cannot be written" in told(cache, reconciler)[place]
+    assert told(cache, reconciler)["Event"].count("refuses") == target.startswith("status")
+    is_waiting = b'carp_operator_services_waiting{reason="WriteRefused"} 1.0' in Metrics().text(cache.world)
+    assert is_waiting == (place == "Service" or "Service" in target)
+    api.refused.clear()
+    await rounds(reconciler, retry=True)
+    assert not cache.world.refused
+    assert told(cache, reconciler)["Service"] == "10.77.0.200"
+    assert "refuses" not in told(cache, reconciler)["group"]
+
+
+@pytest.mark.parametrize("status", [409, 429, 504])
+async def test_conflicts_and_timeouts_stay_silent(status):
+    _, cache, reconciler = await service_with_refused(f"{OURS}/carpgroups/lan-1", status)
+    assert (cache.world.refused, told(cache, reconciler)["Service"]) == ({}, "")
+
+
+async def test_a_refused_write_waits_for_its_retry_and_is_forgotten_when_nobody_needs_it():
+    path = f"{OURS}/carpgroups/lan-1"
+    api, cache, reconciler = await service_with_refused(path)
+    cache.give_back(Changes(services=True))
+    await rounds(reconciler)
+    assert api.attempts.count(path) == 1
+    cache.drop(Kind.SERVICE, {"metadata": {"name": "web", "namespace": "default", "uid": "web"}})
+    await rounds(reconciler, retry=True)
+    assert not cache.world.refused
+
+
+async def test_further_failures_do_not_postpone_a_retry():
+    _, _, reconciler = await service_with_refused(f"{OURS}/carpgroups/lan-1")
+    reconciler._retry_at = 5.0
+    reconciler._retry_later(Changes(), ApiError(403, "Forbidden", "no"))
+    assert reconciler._retry_at == 5.0
+
+
+@pytest.mark.parametrize("error, is_refused", [("exceeded quota", True), ("it is being terminated", False)])
+async def test_the_last_refused_event_is_tried_again(monkeypatch, error, is_refused):
+    monkeypatch.setattr(reconciler_module, "_RETRY_S", (0.01, 0.01))
+    api = PickyApi()
+    cache, reconciler = small_world(api)
+
+    def refuse(path, body):
+        raise ApiError(403, "Forbidden", error)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(api, "create", refuse)
+        await reconciler._write_event(Event(uid="1", reason=EventReason.ACCEPTED, action="Accept", note="text"))
+    assert bool(cache.world.refused) == is_refused
+    loop = asyncio.create_task(reconciler.run())
+    await until(lambda: not cache.world.refused)
+    loop.cancel()
+    assert any("/events/" in path for path in api.written) == is_refused

@@ -8,6 +8,8 @@ from typing import Any
 
 import pytest
 
+from carp_operator.api.refused_writes import WriteTarget
+from carp_operator.cli.snapshot import read_operator
 from carp_operator.kube import lease as lease_module
 from carp_operator.kube.api import Json
 from carp_operator.kube.lease import Lease
@@ -107,3 +109,13 @@ async def test_a_replica_that_stops_does_not_release_the_lease_of_another(api: S
     api.held["spec"]["holderIdentity"] = "two"
     await lease.release()
     assert api.held["spec"]["holderIdentity"] == "two"
+
+
+async def test_the_lease_lists_the_refused_writes_while_there_are_any(api):
+    refused = {WriteTarget("CarpGroup", "lan-1"): "no label"}
+    lease = Lease(api, "kubecarp", "one", refused=lambda: refused)
+    await lease.acquire()
+    assert read_operator(api.held).refused == refused
+    refused.clear()
+    await lease.acquire()
+    assert api.held["metadata"]["annotations"] == {}

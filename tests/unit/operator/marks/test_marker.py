@@ -75,3 +75,20 @@ async def test_a_pod_stays_ready_if_its_kubelet_has_written_it_since_it_was_read
         "stale": "False",
         "fresh": "True",
     }
+
+
+async def test_refused_marks_get_one_event(monkeypatch):
+    monkeypatch.setattr(marker, "open_async_api", contextlib.nullcontext)
+    monkeypatch.setattr(marker, "QuorumWatch", Watch)
+    monkeypatch.setattr(marker, "_RETRY_S", 0.01)
+    api, attempts = Api(), []
+
+    async def refuse(path, body):
+        attempts.append(path)
+        raise ApiError(403, "Forbidden", "no label")
+
+    api.merge_strategic = refuse
+    async with marker.marking(api, Metrics(), enabled=True):
+        await until(lambda: len(attempts) > 6)
+    (event,) = api.events
+    assert (event["reason"], "status of pods on b: no label" in event["note"]) == ("WriteRefused", True)

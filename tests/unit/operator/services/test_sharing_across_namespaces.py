@@ -1,8 +1,12 @@
 """Services of different namespaces share an address if their pool allows it, and none takes it from another."""
 
+import re
+
 import pytest
 
+from carp_operator.api.names import ENDPOINT_CHECK, SERVICES_ANNOTATION
 from carp_operator.controller.cache import Kind
+from carp_operator.services.records import AddressRecords
 from lab.fakes.service_world import ServiceWorld
 
 ADDRESS = "10.77.0.125"
@@ -120,15 +124,70 @@ def test_a_local_service_learns_why_it_cannot_join():
     assert "Local and the pods of different namespaces" in world.said("git")[1]
 
 
-@pytest.mark.parametrize("first, second", [("ingress", "git"), ("git", "ingress")])
-def test_the_address_stays_with_the_pods_of_the_service_that_was_local_first(first, second):
-    world = migrated()
-    for name, port in (first, 32000), (second, 31000):
-        put(world, name, **local(port))
-        assert users(world) == {first, second}
+def checked_ports(world):
+    users(world)
     (group,) = world.objects[Kind.GROUP].values()
-    assert [check["httpGet"]["port"] for check in group["spec"]["healthChecks"]] == [32000]
+    return [
+        check["httpGet"]["port"] for check in group["spec"].get("healthChecks", ()) if check["name"] == ENDPOINT_CHECK
+    ]
+
+
+@pytest.mark.parametrize("first, second", [("ingress", "git"), ("git", "ingress")])
+def test_the_address_follows_the_pods_of_the_older_service_and_not_those_of_its_guest(first, second):
+    ports = {"ingress": 32000, "git": 31000}
+    world = migrated()
+    put(world, first, **local(ports[first]))
+    assert checked_ports(world) == ([32000] if first == "ingress" else [])
+    assert world.said("git")[0] == "SharingConflict"
+    put(world, second, **local(ports[second]))
+    assert (checked_ports(world), users(world)) == ([32000], {first, second})
     assert world.said(second)[0] == "Assigned"
+
+
+def test_the_address_stays_with_the_pods_of_a_guest_that_it_already_follows():
+    world = migrated()
+    world.delete(Kind.SERVICE, "ingress")
+    put(world, "git", **local(31000))
+    assert checked_ports(world) == [31000]
+    put(world, "ingress", **local(32000))
+    world.objects[Kind.SERVICE]["ingress"]["metadata"]["creationTimestamp"] = "2001-01-01T00:00:00Z"
+    world.write_status(Kind.SERVICE, "ingress", {"loadBalancer": {"ingress": [{"ip": ADDRESS}]}})
+    assert (checked_ports(world), users(world)) == ([31000], {"ingress", "git"})
+
+
+def test_a_long_sharing_key_works_and_does_not_fill_the_group():
+    world = ServiceWorld()
+    world.pool("lan", RANGE)
+    key = {"kubecarp.io/share": "\u00e4" * 45_000}
+    for name, port in ("https", 443), ("http", 80):
+        world.service(name, annotations=key, ports=[{"port": port}])
+    world.service("other", annotations={"kubecarp.io/share": "\u00e4" * 45_000 + "x"}, ports=[{"port": 22}])
+    world.rest()
+    assert world.addresses("http") == world.addresses("https") != world.addresses("other") != []
+    assert len(str([group["metadata"] for group in world.objects[Kind.GROUP].values()])) < 3000
+
+
+def test_a_long_key_in_the_record_of_an_earlier_release_is_no_edit():
+    world = ServiceWorld()
+    world.pool("lan", RANGE)
+    key = "k" * 200
+    world.service("web", annotations={"kubecarp.io/share": key})
+    world.rest()
+    (group,) = world.objects[Kind.GROUP].values()
+    annotations = group["metadata"]["annotations"]
+    annotations[SERVICES_ANNOTATION], count = re.subn("sha256:[0-9a-f]+", key, annotations[SERVICES_ANNOTATION])
+    world.begin()
+    records = AddressRecords(world.cache.world.groups.values())
+    assert (count, records.has_new_share(world.cache.world.services["default/web"])) == (1, False)
+
+
+def test_a_full_pool_names_the_service_that_blocks_it_with_external_ips():
+    world = ServiceWorld()
+    world.pool("lan", ADDRESS)
+    put(world, "git", {}, type="ClusterIP", externalIPs=["10.77.0.9", ADDRESS])
+    world.service("web")
+    world.rest()
+    assert world.said("web")[1].endswith(f"Service git/git blocks {ADDRESS} with its externalIPs")
 
 
 def test_a_service_prefers_a_partner_in_its_own_namespace():

@@ -1,0 +1,69 @@
+"""Describes the writes that the API server refuses for good, as for a policy or a quota.
+
+The refused object may be the only place where a condition could tell the user. So the operator also
+lists these writes in an annotation of its Lease, where ``kubectl carp status`` reads them.
+"""
+
+import json
+from collections.abc import Mapping
+from enum import StrEnum
+from itertools import chain, groupby, islice, zip_longest
+from typing import NamedTuple
+
+from .conditions import storable_text
+
+_LISTED = 10
+"""The Lease is written every 5 s, so it lists only this many writes."""
+_MESSAGE_BYTES = 400
+
+
+class Written(StrEnum):
+    """What the operator writes. The values appear in messages and in a metric."""
+
+    GROUP = "CarpGroup"
+    KEY = "key of CarpGroup"
+    CARP_NODE = "CarpNode"
+    GROUP_STATUS = "status of CarpGroup"
+    SERVICE_STATUS = "status of Service"
+    POOL_STATUS = "status of CarpPool"
+    NODE_LABELS = "labels of Node"
+    EVENT = "Event"
+
+
+class WriteTarget(NamedTuple):
+    """One object, or a part of it. The name of a Service is namespace/name."""
+
+    kind: str
+    name: str
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.name}".strip()
+
+
+def refusal_message(target: object, error: str) -> str:
+    """Return the message for a refused write. ``error`` is the API server's reason."""
+    return (
+        f"the API server refuses to write the {target}: {storable_text(error, _MESSAGE_BYTES)}; "
+        "let that policy, quota or webhook admit kubecarp, which tries again by itself"
+    )
+
+
+def write_annotation(holder: str, refused: Mapping[WriteTarget, str]) -> str:
+    """Return the annotation for the Lease of ``holder``. It is empty if nothing is refused."""
+    if not refused:
+        return ""
+    # Each kind comes once before any comes twice, so that many Services hide no other cause.
+    kinds = [list(targets) for _, targets in groupby(sorted(refused), lambda one: one.kind)]
+    listed = islice(filter(None, chain(*zip_longest(*kinds))), _LISTED)
+    writes = [[*target, storable_text(refused[target], _MESSAGE_BYTES)] for target in listed]
+    return json.dumps({"holder": holder, "writes": writes})
+
+
+def read_annotation(holder: str, text: str) -> dict[WriteTarget, str]:
+    """Parse the annotation. It is ignored if a former holder of the Lease has left it behind."""
+    try:
+        stored = json.loads(text)
+        writes = stored["writes"] if stored["holder"] == holder else ()
+        return {WriteTarget(str(kind), str(name)): str(error) for kind, name, error in writes}
+    except (ValueError, KeyError, TypeError, RecursionError):
+        return {}

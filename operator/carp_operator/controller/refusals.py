@@ -1,0 +1,95 @@
+"""Tracks which writes of the reconciler the API server refuses for good.
+
+The result is ``World.refused``, from which the planners build conditions. A write stays refused
+until it succeeds, or until a retry shows that it is no longer needed.
+"""
+
+from collections.abc import Awaitable, Callable, Mapping
+from typing import NamedTuple, TypeVar
+
+from carp_operator.api.group import CarpGroup
+from carp_operator.api.pool import CarpPool
+from carp_operator.api.reasons import EventReason
+from carp_operator.api.refused_writes import WriteTarget, Written, refusal_message
+from carp_operator.api.service import Service
+from carp_operator.groups.events import Event
+from carp_operator.groups.world import World
+from carp_operator.kube.api import ApiError
+
+from .cache import Cache
+
+_T = TypeVar("_T")
+
+
+class _Refusal(NamedTuple):
+    item: object
+    error: ApiError
+
+
+class Refusals:
+    """Call ``write`` for each write, between ``begin_round`` and ``end_round``."""
+
+    def __init__(self, cache: Cache) -> None:
+        self._cache = cache
+        self._refusals: dict[WriteTarget, _Refusal] = {}
+        self._untried: set[WriteTarget] = set()
+        """In a retry, the refused writes that have not been planned again yet."""
+        self._is_retry = False
+
+    def begin_round(self, *, is_retry: bool) -> None:
+        """Start a round. A retry plans all failed writes again."""
+        self._is_retry = is_retry
+        self._untried = set(self._refusals) if is_retry else set()
+
+    def end_round(self) -> None:
+        for target in self._untried:
+            self._forget(target)
+
+    def __contains__(self, target: WriteTarget) -> bool:
+        return target in self._refusals
+
+    async def write(
+        self, target: WriteTarget, item: _T, write: Callable[[_T], Awaitable[None]]
+    ) -> None:
+        """Write ``item``, and record the result. Raises ApiError."""
+        self._untried.discard(target)
+        known = self._refusals.get(target)
+        if known and known.item == item and not self._is_retry:
+            # Each change of any Service plans this write again, and it would get the same answer.
+            raise known.error.with_traceback(None)
+        try:
+            await write(item)
+        except ApiError as error:
+            if error.is_refusal:
+                self._refusals[target] = _Refusal(item, error)
+                self._cache.set_refused(target, str(error))
+            raise
+        self._forget(target)
+
+    def _forget(self, target: WriteTarget) -> None:
+        if self._refusals.pop(target, None):
+            self._cache.set_refused(target, "")
+
+
+def refusal_events(world: World, target: WriteTarget, error: str) -> list[Event]:
+    """Return an Event for an object whose status is refused, because it can get no condition."""
+    owners: dict[str, Mapping[str, CarpGroup | Service | CarpPool]] = {
+        Written.GROUP_STATUS: world.groups,
+        Written.SERVICE_STATUS: world.services,
+        Written.POOL_STATUS: world.pools,
+    }
+    owner = owners.get(target.kind, {}).get(target.name)
+    if owner is None:
+        return []
+    namespace, _, name = target.name.rpartition("/")
+    event = Event(
+        kind=target.kind.removeprefix("status of "),
+        namespace=namespace,
+        group=name,
+        uid=owner.uid,
+        reason=EventReason.WRITE_REFUSED,
+        action="Write",
+        note=refusal_message(target, error),
+        warning=True,
+    )
+    return [event]
