@@ -198,6 +198,7 @@ bench-detour: $(VENV)/.all programs ## the detour with 1000 Services and 10 000 
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.detour_probes
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.detour_slots
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.detour_egress
+	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.proxy_sync
 
 bench-costs: $(VENV)/.all programs cluster-programs ## what idling and traffic cost, beside the last release and peers (an hour)
 	@$(PROVIDE)
@@ -212,7 +213,7 @@ soak: $(VENV)/.all programs ## whether anything grows in an hour of failovers
 # What the commands above need
 
 programs:
-	@tests/setup.sh programs openssl ip unshare tc ping tcpdump nft ps mkfs.ext4 systemd ucarp keepalived radvd conntrackd conntrack iptables /usr/lib/cni/portmap
+	@tests/setup.sh programs openssl ip unshare tc ping tcpdump nft ps mkfs.ext4 /usr/lib/systemd/systemd ucarp keepalived radvd conntrackd conntrack iptables /usr/lib/cni/portmap
 
 cluster-programs:
 	@tests/setup.sh programs prometheus lua5.1 buildah mmdebstrap rpmbuild catatonit containerd runc /usr/lib/cni/bridge iptables ipset

@@ -22,14 +22,15 @@ can_install() { [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; }
 install_packages() {
     say "installing Debian packages: $*"
     export DEBIAN_FRONTEND=noninteractive
-    # RUNLEVEL: the programs are wanted, not the services that some packages would start.
-    export RUNLEVEL=1
+    # The programs are wanted, not the services that some packages would start. Debian 13 ignores RUNLEVEL.
+    export RUNLEVEL=1 SYSTEMD_OFFLINE=1
     apt-get update -qq && apt-get install -qq -y --no-install-recommends -o DPkg::Lock::Timeout=120 "$@" >/dev/null
 }
 
 package_of() {
     case $1 in
         /usr/lib/cni/*) echo containernetworking-plugins ;;
+        /usr/lib/systemd/*) echo systemd ;;
         cc) echo gcc libc6-dev linux-libc-dev ;;
         ip | tc) echo iproute2 ;;
         unshare) echo util-linux ;;
@@ -49,7 +50,9 @@ package_of() {
 install_prometheus() {
     folder=$(mktemp -d)
     say "installing prometheus and promtool out of Debian's package"
-    (cd "$folder" && apt-get update -qq && apt-get download -qq prometheus >/dev/null && dpkg -x prometheus_*.deb .) &&
+    # Since Debian 13, promtool has a package of its own.
+    (cd "$folder" && apt-get update -qq && apt-get download -qq prometheus >/dev/null && dpkg -x prometheus_*.deb . &&
+        { [ -e usr/bin/promtool ] || { apt-get download -qq promtool >/dev/null && dpkg -x promtool_*.deb .; }; }) &&
         install "$folder/usr/bin/prometheus" "$folder/usr/bin/promtool" /usr/local/bin
     status=$?
     rm -rf "$folder"

@@ -12,7 +12,7 @@ from lab.hosts.sidecar import KEY, VIP4
 from lab.hosts.systemd import NAME, UNIT, Systemd
 from lab.machines.debian_programs import unpacked
 
-pytestmark = pytest.mark.needs("netns", "machines", "systemd", "ping")
+pytestmark = pytest.mark.needs("netns", "machines", "/usr/lib/systemd/systemd", "ping")
 
 (LIFT,) = code_blocks("docs/how-to/hosts.md", "Give scripts more rights")
 LIFT = LIFT.replace("/usr/share/kubecarp", str(UNIT.parent))

@@ -11,7 +11,7 @@ from lab.hosts.sidecar import VIP4, Sidecar, group
 from lab.hosts.systemd import NAME, Systemd
 from lab.traffic.prober import Prober
 
-pytestmark = pytest.mark.needs("netns", "machines", "systemd")
+pytestmark = pytest.mark.needs("netns", "machines", "/usr/lib/systemd/systemd")
 
 
 @pytest.mark.timing

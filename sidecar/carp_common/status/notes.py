@@ -91,7 +91,10 @@ def _network(group: GroupStatus) -> Iterator[Note]:
 
 def _service(group: GroupStatus) -> Iterator[Note]:
     if failure := group.get("hook_failure"):
-        remedy = "repair it, then restart the sidecar or wait for the next change of state"
+        remedy = (
+            "repair it, or end it with `exit 0` if its exit code is harmless; "
+            "then restart the sidecar or wait for the next change of state"
+        )
         yield Note(Level.FAULT, "hook failed", f"{failure}; {remedy}")
     for check in group["health_checks"]:
         may_fail = check["name"] in (PRIMARY_CHECK, ENDPOINT_CHECK) and group["state"] != "MASTER"

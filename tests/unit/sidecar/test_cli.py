@@ -596,7 +596,8 @@ def test_a_fault_changes_the_exit_code_of_status_only_with_check(served, run):
     assert code == 1
     assert out.splitlines()[-1] == (
         "intranet: the hook for MASTER failed: exit code 1; "
-        "repair it, then restart the sidecar or wait for the next change of state"
+        "repair it, or end it with `exit 0` if its exit code is harmless; "
+        "then restart the sidecar or wait for the next change of state"
     )
 
 
