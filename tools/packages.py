@@ -38,7 +38,7 @@ DOCUMENTATION = "usr/share/doc/kubecarp"
 MAINTAINER_SCRIPTS = ("preinst", "postinst", "prerm", "postrm")
 SYSTEMS = os.environ.get("SYSTEMS", f"manylinux2014_{os.uname().machine}").split()
 """The platforms of the plugin, which has compiled libraries. Each adds a minute to the build."""
-PYTHONS = ("311", "312", "313", "314")
+PYTHONS = ("311", "312", "313", "314", "315")
 ASYNC_CLIENT_PACKAGES = (
     "aiohttp",
     "aiohttp-retry",
