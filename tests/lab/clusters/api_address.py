@@ -58,7 +58,7 @@ class CarpGroupCluster(StackedCluster):
 
     def reset_script(self):
         leave, join = code_blocks(OPERATING, "Reset or replace a node")
-        return leave.partition("\n")[2], join
+        return leave.replace("drain --move cp-1", "maintenance cp-1 on"), join
 
 
 class ApiCalls(Repeating):
