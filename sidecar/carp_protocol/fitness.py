@@ -24,7 +24,7 @@ FAILING_DEMOTION = 128
 """Failing health checks whose demotions add up to this make the member FAILING.
 
 It is also the default demotion of a check. A smaller sum only expresses which host the user
-prefers.
+prefers, unless a failing check is ``critical``.
 """
 
 

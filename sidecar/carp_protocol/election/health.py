@@ -141,7 +141,8 @@ def health_fitness(
     sums = dict.fromkeys(HealthStatus, 0)
     for check, status in standings:
         amount = demotions[check.name]
-        sums[status] += FAILING_DEMOTION if amount is None else amount
+        is_decisive = amount is None or (check.critical and amount > 0)
+        sums[status] += FAILING_DEMOTION if is_decisive else amount or 0
     return fitness_of_checks(
         sums[HealthStatus.FAILING], sums[HealthStatus.RECOVERING], sums[HealthStatus.TIMING_OUT]
     )

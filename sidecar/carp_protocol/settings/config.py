@@ -248,6 +248,8 @@ class HealthCheck:
     """
     restart_grace_s: float = 0.0
     """How long a passing check ignores refused connections, so that its server can restart."""
+    critical: bool = False
+    """Whether the member cannot serve while the check fails, however small ``demotion`` is."""
 
 
 def default_failure_threshold(action: Action) -> int:

@@ -56,7 +56,7 @@ KEEPALIVED_NAMES = {
     "interval": 'adverts have advertisement_interval; write period = "2s" in a health check',
     "fall": "write failure_threshold = 2 in a health check",
     "rise": "write success_threshold = 2 in a health check",
-    "weight": "write demotion = 60 in a health check",
+    "weight": "write demotion = 60 in a health check, together with critical = true",
 }
 """What to do instead of each keyword of keepalived.
 

@@ -197,6 +197,12 @@ HEALTH_CHECK = Table(
         "How much a failing check demotes. Maintenance counts 200, a cordoned node 100.",
         filled_in=True,
     ),
+    Setting(
+        "critical",
+        Flag(),
+        "Whether the host cannot serve while the check fails, even with a demotion below 128.",
+        Scope.FILE,
+    ),
 )
 ACTIONS = {
     row.key: row.kind

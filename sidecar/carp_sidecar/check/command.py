@@ -19,6 +19,7 @@ from carp_protocol.errors import ConfigError, Problem
 from carp_protocol.settings.config import SidecarConfig
 from carp_protocol.settings.notes import setting_notes
 from carp_sidecar.check.addresses import address_notes, read_links
+from carp_sidecar.check.imported_weights import imported_weight_notes
 from carp_sidecar.check.programs import program_problems, script_notes
 from carp_sidecar.check.service import start_problems, unit_notes
 from carp_sidecar.check.unit import installed_unit
@@ -79,7 +80,8 @@ def _load_and_check(path: str) -> SidecarConfig:
         unit = None
         sandbox = _sandbox_for_other_file(path)
     key_files: list[str] = []
-    config = load(path, on_key_file=key_files.append)
+    texts: list[str] = []
+    config = load(path, on_key_file=key_files.append, on_text=texts.append)
     problems_at_start = list(start_problems(config, dict.fromkeys([path, *key_files]), sandbox))
     # These problems are errors only for the file that the installed unit reads. Any other file may
     # be meant for a container, or for `carp-sidecar run` in a terminal.
@@ -88,6 +90,7 @@ def _load_and_check(path: str) -> SidecarConfig:
     notes = [
         *config.notices,
         *setting_notes(config),
+        *imported_weight_notes(texts[0]),
         *problems_at_start,
         *program_problems(config, sandbox),
         *script_notes(config, sandbox),

@@ -68,13 +68,18 @@ _CONVERTED_KEY_WARNING = (
 )
 
 
-def load(path: str, *, on_key_file: Callable[[str], None] = lambda _: None) -> SidecarConfig:
+def load(
+    path: str,
+    *,
+    on_key_file: Callable[[str], None] = lambda _: None,
+    on_text: Callable[[str], None] = lambda _: None,
+) -> SidecarConfig:
     """Load a configuration that a user has written. Raises ConfigError with all its problems.
 
     The file is JSON if its name ends in .json, and TOML otherwise. ``on_key_file`` is called with
-    the path of each key file.
+    the path of each key file, and ``on_text`` with the text, because a pipe can be read only once.
     """
-    document, permission_errors, text_warnings = _read_document(path)
+    document, permission_errors, text_warnings = _read_document(path, on_text)
     converted: dict[str, bytes] = {}
     folder = Path(path).parent
 
@@ -118,7 +123,9 @@ def load_from_agent(
     )
 
 
-def _read_document(path: str) -> tuple[dict[str, Any], list[Problem], list[Problem]]:
+def _read_document(
+    path: str, on_text: Callable[[str], None] = lambda _: None
+) -> tuple[dict[str, Any], list[Problem], list[Problem]]:
     """Read and parse the file, and return the document with a list of errors and one of warnings.
 
     It is an error if the file contains keys and everybody can read it. The warnings are about lines
@@ -128,6 +135,7 @@ def _read_document(path: str) -> tuple[dict[str, Any], list[Problem], list[Probl
     text_warnings: list[Problem] = []
     try:
         text = to_text(data)
+        on_text(text)
         _check_nesting(text)
         text_warnings = [
             Problem(path, f"line {number} {message}") for number, message in odd_characters(text)

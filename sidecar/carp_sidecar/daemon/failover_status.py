@@ -71,7 +71,7 @@ def _health_faults(backup: Subscriber, config: GroupConfig) -> Iterator[tuple[st
     elif rank.level != Fitness.ABLE.level:
         state = "is recovering, or misses some clients"
     elif rank.demotion > config.demotion and config.health_checks:
-        # A check with a small demotion, such as a weight of keepalived, leaves the level alone.
+        # A check with a small demotion leaves the level alone, unless it is critical.
         state = f"is demoted by {rank.demotion}"
     else:
         return

@@ -45,6 +45,7 @@ IRRELEVANT = {
     "health_checks.link": _ONLY_RESULT,
     "health_checks.ping": _ONLY_RESULT,
     "health_checks.restart_grace": _ONLY_RESULT,
+    "health_checks.critical": "It gives a small demotion the fitness of the default one, which the traits cover.",
     "host_ports": _ONLY_PORTS,
     "node_ports": _ONLY_PORTS,
     "node_port_ranges": _ONLY_PORTS,

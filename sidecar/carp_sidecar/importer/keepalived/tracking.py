@@ -8,8 +8,13 @@ preempts. In kubecarp, a failed check gives the host a penalty, called a demotio
 compared before priorities, so the address always moves. The file of one host does not show whether
 both rules give the same result. So we warn the user with ``leave()``, and state the priority that
 another host would need.
+
+A weight becomes a demotion of the same size, so hosts whose checks fail keep their order. But a
+small demotion alone is only a preference, which maintenance outweighs. Users of keepalived write
+small weights for checks that are vital, so such a check is also marked as ``critical``.
 """
 
+from carp_protocol.fitness import FAILING_DEMOTION
 from carp_sidecar.importer.keepalived.instance import OWNER_PRIORITY, Instance, Track
 
 
@@ -47,7 +52,10 @@ def apply_tracks(instance: Instance, shared: list[Track], *, allows_weights: boo
         if not is_shared or instance.is_first_member:
             # Without a weight, a failed check takes the host out of the election.
             demotion = priority_loss or "Exclude"
-            instance.health_checks.append(track.check | {"demotion": demotion})
+            check = track.check | {"demotion": demotion}
+            if 0 < priority_loss < FAILING_DEMOTION:
+                check["critical"] = True
+            instance.health_checks.append(check)
 
 
 def _is_effective(instance: Instance, track: Track, *, allows_weights: bool) -> bool:

@@ -157,3 +157,28 @@ def test_a_keepalived_conf_leads_to_import(check, tmp_path, start):
 
 def test_a_valid_file_may_mention_keepalived(check):
     assert check(f'{GROUP}version = """\nvrrp_instance VI_1 {{\n"""\n', code=0) == ""
+
+
+IMPORTED = "# Made from /etc/keepalived/keepalived.conf by carp-sidecar import.\n"
+TCP_CHECK = CHECK + "tcp_socket = { port = 80 }\n"
+
+
+def test_a_small_weight_of_an_older_import_gets_a_note(check):
+    said = check(f"{IMPORTED}{TCP_CHECK}demotion = 127\n", code=0)
+    assert said.startswith("group[0].health_checks[0].demotion: was imported from a small weight")
+    assert "add critical = true" in said
+
+
+@pytest.mark.parametrize(
+    "header, lines",
+    [
+        ("", "demotion = 2"),
+        (IMPORTED, ""),
+        (IMPORTED, "demotion = 128"),
+        (IMPORTED, 'demotion = "Exclude"'),
+        (IMPORTED, "demotion = 2\ncritical = true"),
+        (IMPORTED, "demotion = 2\ncritical = false"),
+    ],
+)
+def test_a_demotion_that_is_large_or_deliberate_gets_no_note(check, header, lines):
+    assert check(f"{header}{TCP_CHECK}{lines}\n", code=0) == ""

@@ -121,7 +121,7 @@ def test_defaults_of_keepalived_are_written_out() -> None:
         ),
         (
             "track_interface { eth1 weight -99 }",
-            {"health_checks": [{"name": "link-eth1", "link": {"interface": "eth1"}, "demotion": 99}]},
+            {"health_checks": [{"name": "link-eth1", "link": {"interface": "eth1"}, "demotion": 99, "critical": True}]},
         ),
     ],
 )
@@ -153,7 +153,7 @@ def test_a_script_becomes_a_health_check(script: str, action: dict[str, Any]) ->
     text = f"vrrp_script check {{\nscript {script}\ninterval 2\nweight -99\n}}\n{INSTANCE}track_script {{ check }}\n}}"
     [group], left = translate(text)
     assert not left
-    settings = {"period": "2s", "timeout": "2s", "failure_threshold": 1, "demotion": 99}
+    settings = {"period": "2s", "timeout": "2s", "failure_threshold": 1, "demotion": 99, "critical": True}
     assert group["health_checks"] == [{"name": "check", **action, **settings}]
 
 
@@ -289,6 +289,7 @@ def test_a_server_keeps_its_checks():
         "success_threshold": 2,
         "failure_threshold": 5,
         "demotion": 35,
+        "critical": True,
     }
     assert spooler.pop("exec") == {"command": ["pgrep", "-x", "cupsd"]}
     assert spooler == {
@@ -297,6 +298,7 @@ def test_a_server_keeps_its_checks():
         "success_threshold": 2,
         "failure_threshold": 5,
         "demotion": 45,
+        "critical": True,
     }
 
 

@@ -1,0 +1,32 @@
+"""Finds the health checks that ``import`` of 0.9.0 or earlier made from small weights.
+
+They lack ``critical``, so maintenance can move the addresses to a host on which they fail. In a
+file that a person wrote, a small demotion is a preference and gets no note. Only the comment that
+``import`` puts at the top tells the two apart. This module does no IO.
+"""
+
+import re
+import tomllib
+from collections.abc import Iterator
+
+from carp_protocol.errors import Problem
+from carp_protocol.fitness import FAILING_DEMOTION
+
+_MADE_BY_IMPORT = re.compile(r"^# Made from .* by carp-sidecar import\.", re.MULTILINE)
+_MESSAGE = (
+    "was imported from a small weight, so `demote` and `handover` can move the addresses to a host "
+    "on which this check fails; add critical = true to the check on all hosts, "
+    "or critical = false if it only expresses a preference"
+)
+
+
+def imported_weight_notes(text: str) -> Iterator[Problem]:
+    """Yield a note for each such check in the text of a valid configuration."""
+    if not _MADE_BY_IMPORT.search(text):
+        return
+    for group_index, group in enumerate(tomllib.loads(text).get("group", ())):
+        for index, check in enumerate(group.get("health_checks", ())):
+            demotion = check.get("demotion")
+            is_small = isinstance(demotion, int) and demotion < FAILING_DEMOTION
+            if is_small and "critical" not in check:
+                yield Problem(f"group[{group_index}].health_checks[{index}].demotion", _MESSAGE)
