@@ -3,9 +3,20 @@
 import subprocess
 from pathlib import Path
 
-RELEASES = ("211f64c", "09c477a", "0f87029", "e3a27670", "5f5ab707", "0afa4a69", "7fb5c9c3", "b5287486", "7470a5b5")
+RELEASES = (
+    "211f64c",
+    "09c477a",
+    "0f87029",
+    "e3a27670",
+    "5f5ab707",
+    "0afa4a69",
+    "7fb5c9c3",
+    "b5287486",
+    "7470a5b5",
+    "a372eb57",
+)
 """The commits that count as released, the oldest first."""
-LAST_VERSION = "0.8.0"
+LAST_VERSION = "0.9.0"
 """The version of the last one."""
 
 
