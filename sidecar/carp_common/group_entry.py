@@ -67,6 +67,7 @@ class GroupEntry(TypedDict, total=False):
     advskew: int
     demotion: int
     peers: EntryPeers
+    loneUnicast: bool
     authentication: EntryAuthentication
     healthChecks: list[EntryCheck]
     handover: EntryHandover

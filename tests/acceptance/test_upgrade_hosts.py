@@ -190,3 +190,52 @@ def test_the_command_line_works_with_the_running_sidecar_of_a_release(lab, relea
     ):
         done = master.cli(*line.split())
         assert (done.returncode, done.stderr) == (0, ""), line
+
+
+def unicast_members(lab):
+    """Three hosts with the settings of a static pod that uses unicast. Host a is the best."""
+    members = []
+    for host in lab.members():
+        peers = [f"10.77.0.{other.number}" for other in lab.members() if other is not host]
+        settings = f'advskew = {16 * host.number}\npeers = {{ mode = "Unicast", addresses = {peers} }}\n'
+        members.append(Installation(lab, host, WEB + settings))
+    return members
+
+
+def test_a_unicast_group_of_0_9_0_keeps_its_mac_and_its_master(lab, tmp_path):
+    tree = unpack("a372eb57", tmp_path)
+    a, b, c = members = unicast_members(lab)
+    for member in members:
+        member.run(tree)
+    wait_until(lambda: all(member.group()["virtual_mac"] for member in members), 30, "all have the virtual MAC")
+    wait_settled(members)
+    before = a.facts()
+    virtual_mac = before[0][1]
+    master = wait_single_master(members)
+    backups = [member for member in members if member is not master]
+
+    def restart(member, version):
+        assert member.stop() == 0
+        member.run(version)
+        wait_settled(members)
+        assert [one.facts() for one in members] == [before] * 3
+
+    with Prober(lab.client, VIP4) as prober:
+        prober.wait_answering()
+        for backup in backups:
+            restart(backup, TODAY)
+        assert wait_single_master(members) is master
+        restart(master, TODAY)
+        c.stop()
+        (c.directory / "state.json").unlink()  # It joins as a new member.
+        wait_settled([a, b, c.run(TODAY)])
+        assert c.facts() == before
+        assert prober.stop().macs == {virtual_mac}
+
+    for member in members:
+        member.stop()
+    wait_settled([c.run(TODAY)])  # As after a power cut, it has nobody to ask.
+    assert c.facts() == before
+    wait_settled([a.run(TODAY), b.run(TODAY), c])
+    for member in members:
+        restart(member, tree)

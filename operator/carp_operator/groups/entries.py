@@ -85,8 +85,11 @@ def entries_for(
     config = node_ports.complete(replace(group.config, vhid=vhid))
     document: GroupEntry = camel(group_to_document(config))
     document["authentication"] = authentication
-    common = _common_digest(document)
     peers = _peers_of(group, members, nodes, before) if group.peer_mode is PeerMode.UNICAST else {}
+    if peers and not any(peers.values()) and not _runs_with_multicast(before):
+        # Without peers, the sidecar uses multicast, and would take the virtual MAC for good.
+        document["loneUnicast"] = True
+    common = _common_digest(document)
     entries = {}
     for name, member in members.items():
         entry: GroupEntry = {**document, "advskew": member.advskew}
@@ -102,6 +105,14 @@ def entries_for(
             digest = _common_digest(entry)
         entries[name] = _with_version(entry, digest)
     return entries
+
+
+def _runs_with_multicast(entries: Mapping[str, GroupEntry]) -> bool:
+    """Return whether a member has already chosen its MAC as one of a multicast group.
+
+    Its entry stays as it is, because an agent of 0.9.0 would report ``loneUnicast`` as unknown.
+    """
+    return any(not (entry.get("peers") or entry.get("loneUnicast")) for entry in entries.values())
 
 
 def _endpoint_host(group: CarpGroup, interface: Interface | None, node: Node | None) -> str | None:

@@ -346,6 +346,8 @@ class GroupConfig:
 
     Use ``silence_limit_s``, which applies the default.
     """
+    lone_unicast: bool = False
+    """Whether the group is meant to use unicast, but has no other member to list in ``peers``."""
     version: str = ""
     """A label that the writer of the configuration chooses. The status repeats it."""
     is_from_operator: bool = field(default=False, compare=False, repr=False)
@@ -382,6 +384,11 @@ class GroupConfig:
         """How long a successor resets no client that sends. With ``Never``, it is the default."""
         limit_s = self.silence_limit_s
         return _DEFAULT_RESET_AFTER_S if math.isinf(limit_s) else limit_s
+
+    @property
+    def is_unicast(self) -> bool:
+        """Whether the group uses unicast, or will as soon as it has a second member."""
+        return self.peers.mode is PeerMode.UNICAST or self.lone_unicast
 
     @property
     def priority(self) -> int:

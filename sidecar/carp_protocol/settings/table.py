@@ -535,6 +535,14 @@ GROUP = Table(
         caveats=(caveats.NEVER_MASTER,),
     ),
     Setting(
+        "lone_unicast",
+        Flag(),
+        "Choose the MAC as with Unicast, although there is no other member to list yet. In "
+        "Kubernetes, the operator sets it.",
+        Scope.CARP_NODE,
+        dispensable=True,
+    ),
+    Setting(
         "version",
         Text(63),
         "Any text, which the status repeats. The operator changes it whenever the entry changes.",

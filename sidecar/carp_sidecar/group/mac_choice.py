@@ -10,6 +10,10 @@ later, because keepalived stops advertising while it receives packets with its o
 ``host/vhid_users.py``). But if another host already serves the group's address, as in a rolling
 restart, the group starts at once and uses the same kind of MAC as the master.
 
+Unicast groups do not hear each other, so two with the same VHID would both take its MAC, and draw
+each other's clients. A unicast group therefore never begins to use the virtual MAC. It only keeps
+it: a member uses it if it has done so before, or if the group's address answers from it.
+
 Anybody can forge the advert of a foreign router. To keep an attacker from switching the MAC back
 and forth, a group that has fallen back does not return to the virtual MAC when those adverts end.
 This rule also keeps the virtual MAC free for a router that is rebooting.
@@ -37,6 +41,13 @@ UNVERIFIED = (
     "if there is no such router, set the group's MAC address to Virtual"
 )
 """The fallback reason of a group that had to start before it could rule out a foreign router."""
+UNICAST = (
+    "a group with unicast cannot hear whether another group has its VHID; "
+    "if no other group in the network has, you can set the group's MAC address to Virtual"
+)
+"""The fallback reason of a unicast group that does not have the virtual MAC yet."""
+_ANSWER_TIMEOUT_S = 0.1
+"""How long a new member of a unicast group waits to learn which MAC its master uses."""
 _ADDRESS_TIMEOUT_S = 5.0
 """How long we wait for an IPv4 address, which the network test needs.
 
@@ -107,6 +118,8 @@ class MacChoice:
         self._is_address_served = False
         self._is_mac_free = False
         """Whether this host has listened long enough, or seen the master use the virtual MAC."""
+        self._has_had_virtual_mac = False
+        """Whether this member or its master is known to have used the virtual MAC."""
 
     def apply(self, config: GroupConfig) -> GroupConfig:
         """Return ``config`` with ``"Auto"`` replaced by the chosen MAC, once the choice is made."""
@@ -118,6 +131,18 @@ class MacChoice:
 
     def evaluate(self, config: GroupConfig, users: VhidUsers, now: float) -> MacResult:
         """Return the choice that the evidence supports now."""
+        result = self._evaluate_network(config, users, now)
+        self._has_had_virtual_mac |= self.current == _VIRTUAL
+        is_possible = result == _VIRTUAL or result.fallback_reason == UNVERIFIED
+        if self._has_had_virtual_mac or not (is_possible and config.is_unicast):
+            return result
+        awaits_answer = now < self._router_wait_ends_at and not self._is_address_served
+        if awaits_answer and self.current == _PENDING:
+            return _PENDING
+        return MacResult.fallback(UNICAST)
+
+    def _evaluate_network(self, config: GroupConfig, users: VhidUsers, now: float) -> MacResult:
+        """Return the choice that follows from the network test and the adverts of routers."""
         vhid = config.vhid
         if (
             self._foreign_router
@@ -195,12 +220,16 @@ class MacChoice:
             interface.prober.ask_address(str(config.addresses[0]))
             period_ends_at = users.listened_at(config.vhid)
             self._router_wait_ends_at = min(period_ends_at, self._loop.time() + LISTEN_S)
+            if config.is_unicast:
+                answered_by = self._loop.time() + _ANSWER_TIMEOUT_S
+                self._router_wait_ends_at = max(self._router_wait_ends_at, answered_by)
             self._loop.call_at(self._router_wait_ends_at + _TIMER_MARGIN_S, self._changed)
 
     def address_answered(self, *, from_virtual_mac: bool) -> None:
         """Record that another host has answered for an address of the group."""
         self._is_address_served = True
         self._is_mac_free |= from_virtual_mac
+        self._has_had_virtual_mac |= from_virtual_mac
         self._changed()
 
     # ---- whether the network carries virtual MACs ------------------------------------------------
@@ -222,6 +251,7 @@ class MacChoice:
         ``has_worked`` means that an earlier run has used the virtual MAC here. We trust that,
         because after a power cut there may be no member to test with.
         """
+        self._has_had_virtual_mac |= has_worked
         if self._has_started_test or self._test_result != _PENDING:
             return
         source = advert_source(links, link.index, 4, {str(address) for address in config.addresses})

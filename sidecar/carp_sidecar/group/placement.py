@@ -34,7 +34,7 @@ from carp_sidecar.group.desired import (
     without_addresses,
 )
 from carp_sidecar.group.device import Device
-from carp_sidecar.group.mac_choice import UNVERIFIED, MacChoice, MacDecision, MacResult
+from carp_sidecar.group.mac_choice import UNICAST, UNVERIFIED, MacChoice, MacDecision, MacResult
 from carp_sidecar.group.own_address_guard import OwnAddressGuard
 from carp_sidecar.group.route_watch import RouteWatch
 from carp_sidecar.group.sender import Sender
@@ -432,7 +432,8 @@ class Placement:
         # Adopt the macvlan of an earlier run, so that it is deleted if we decide against it.
         if leftover and not self._device.is_busy:
             self._device.use(leftover, link, self.reconcile)
-        if link.running and not interface.vhid_users.has_listened(group.config.vhid, group.now()):
+        has_listened = interface.vhid_users.has_listened(group.config.vhid, group.now())
+        if link.running and (group.config.is_unicast or not has_listened):
             interface.watch(self._sender.member, tuple(map(str, group.config.addresses)))
             self.mac_choice.listen(group.config, interface)
         store = group.services.store
@@ -460,7 +461,10 @@ class Placement:
             return
         result = choice.evaluate(group.config, interface.vhid_users, group.now())
         # Even if the network allows the virtual MAC, this host may be unable to use it.
-        if result.decision is MacDecision.VIRTUAL or result.fallback_reason == UNVERIFIED:
+        if result.decision is MacDecision.VIRTUAL or result.fallback_reason in (
+            UNVERIFIED,
+            UNICAST,
+        ):
             error = self._virtual_mac_error(group.wanted)
             if error:
                 result = MacResult.fallback(error)

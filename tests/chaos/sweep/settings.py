@@ -35,6 +35,7 @@ _ONLY_PORTS = "It closes ports that no client of the sweep uses."
 IRRELEVANT = {
     "interface_pattern": "It is another way to name the interface.",
     "advskew": "It is another way to write the priority.",
+    "lone_unicast": "It only chooses between the two MACs, which the traits cover.",
     "version": "Only the status reads it.",
     "rules": "The master adds and removes them together with its routes.",
     "authentication.key_file": _ONLY_KEYS,

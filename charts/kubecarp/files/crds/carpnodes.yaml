@@ -463,6 +463,10 @@ spec:
                         continue if it returns in that time. Never waits for 3s, and then resets only the clients that send.
                         To reset the others too, the members need TCP port 9112 between them.
                       pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$|^Never$
+                    loneUnicast:
+                      type: boolean
+                      description: Choose the MAC as with Unicast, although there is no other member to list yet. In Kubernetes,
+                        the operator sets it.
                     version:
                       type: string
                       maxLength: 63

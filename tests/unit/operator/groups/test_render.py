@@ -165,6 +165,19 @@ def test_a_lone_member_has_no_unicast_peers() -> None:
     as_read(alone["a"], "Strict")
 
 
+def test_a_lone_member_knows_that_its_group_uses_unicast_unless_it_ran_without_that() -> None:
+    one = group("web", peers={"mode": "Unicast"})
+
+    def alone(before):
+        return entries_for(one, 7, {"a": MEMBERS["a"]}, RING, NODES, before)
+
+    assert as_read(alone({})["a"], "Strict").is_unicast
+    assert alone(alone({})) == alone(entries(one)) == alone({})
+    assert not any("loneUnicast" in entry for entry in entries(one).values())
+    of_earlier_release = entries_for(group("web"), 7, {"a": MEMBERS["a"]}, RING, NODES)
+    assert alone(of_earlier_release) == of_earlier_release
+
+
 def test_a_peer_stays_listed_while_it_reports_no_address() -> None:
     one = group("web", "fd77::100", peers={"mode": "Unicast"})
     before = entries(one)
