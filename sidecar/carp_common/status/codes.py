@@ -14,6 +14,8 @@ class Code(StrEnum):
     INTERFACE_MAC = "InterfaceMac"
     RECOVERING = "Recovering"
     MASTER_CANNOT_SERVE = "MasterCannotServe"
+    UNLISTED_MEMBER = "UnlistedMember"
+    """A member of a unicast group is missing from a list of peers."""
     NO_PEER = "NoPeer"
     """The client list lacks another member, which reports the cause itself."""
     NOT_RUNNING = "NotRunning"

@@ -97,6 +97,11 @@ def decode_untrusted(data: bytes, *, source: str = "", destination: str = "") ->
     return Header(vhid, advskew, advbase, demotion, counter, digest)
 
 
+def has_counter_0(data: bytes) -> bool:
+    """Return whether the counter of a packet is 0, without decoding or verifying it."""
+    return data[8:_DIGEST_AT] == bytes(8)
+
+
 def signed_part(data: bytes) -> bytes:
     """Return what the digest of Strict mode covers: the packet with checksum and digest zeroed."""
     return data[:_CHECKSUM_AT] + b"\0\0" + data[8:_DIGEST_AT] + _NO_DIGEST + data[HEADER_LENGTH:]

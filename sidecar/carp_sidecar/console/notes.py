@@ -27,6 +27,7 @@ _HARMLESS_WARNINGS: dict[str, str] = {
     Code.RECOVERING: "recovering",
 }
 _SEE_BELOW = "see below"
+_UNLISTED = "member not listed"
 
 
 class Level(IntEnum):
@@ -48,7 +49,8 @@ class Note(NamedTuple):
 def notes_of(group: GroupStatus) -> list[Note]:
     """Return the notes about a group, the most urgent first."""
     notes = [*_network(group), *_service(group), *_election(group), *_warnings(group)]
-    return sorted(notes, key=lambda note: note.level)
+    # An unlisted member causes other faults, so it comes before them.
+    return sorted(notes, key=lambda note: (note.level, note.summary != _UNLISTED))
 
 
 def has_fault(status: SidecarStatus) -> bool:
@@ -117,7 +119,9 @@ def _warnings(group: GroupStatus) -> Iterator[Note]:
     messages = group["warnings"]
     codes = group.get("warning_codes", [])[: len(messages)]
     for message, code in zip_longest(messages, codes):
-        if summary := _HARMLESS_WARNINGS.get(code_of(message, code)):
+        if code == Code.UNLISTED_MEMBER:
+            yield Note(Level.FAULT, _UNLISTED, message)
+        elif summary := _HARMLESS_WARNINGS.get(code_of(message, code)):
             yield Note(Level.INFO, summary, message)
         else:
             yield Note(Level.WARNING, _SEE_BELOW, message)

@@ -29,6 +29,7 @@ hooks              runs the user's programs
 own_source         makes a master connect to its Services from the own address of its node
 own_address_guard  keeps the group from taking over the regular address of one of its members
 mismatches         explains why the adverts of another member are rejected
+peer_list          finds the members of a unicast group that are missing from a list of peers
 reports            turns what happens into events, and counts it in ``statistics``
 state              holds the state that these parts share
 

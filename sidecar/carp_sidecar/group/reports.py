@@ -56,7 +56,8 @@ class EventReporter:
                 )
             case AddressConflict():
                 group.statistics.conflict(effect.owner, group.now())
-                self._emit("address-conflict", mac=effect.owner)
+                is_unicast = bool(group.config.peers.addresses)
+                self._emit("address-conflict", mac=effect.owner, unicast=is_unicast)
             case ReportProblem():
                 group.log(logging.ERROR if effect.severe else logging.WARNING, effect.sentence)
             case DemotionChanged():

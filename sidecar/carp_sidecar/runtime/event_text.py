@@ -57,6 +57,12 @@ def describe_change(change: Mapping[str, Any]) -> str:
             return f"{change['source']} is master too; {outcome}"
         case "race":
             return f"{change['source']} was master for a moment, too; this member stays master"
+        case "address-conflict" if change.get("unicast"):
+            return (
+                f"{change['mac']} answers for an address of the group but sends no adverts here; "
+                "if it is a member, add this host to its peers.addresses, "
+                "and otherwise take the address from it"
+            )
         case "address-conflict":
             return (
                 f"{change['mac']} answers for an address of the group but sends no adverts; "

@@ -1,0 +1,235 @@
+"""Finds the members of a unicast group that are missing from a list of peers.
+
+Such a member hears no adverts, so it becomes a second master. Its own packets still arrive, but an
+unlisted source address proves nothing. The packet may be a replay, or its sender may be listed
+under another of its addresses.
+
+So the receiver sends two *list checks*, each with its own nonce: one to the addresses in its list,
+and one directly to that source. A member that returns only the direct nonce is alive, has the key,
+and is not reached by the list. Further checks tell that member so, and both hosts show a fault
+until the list is corrected. The election never sees these packets.
+
+Compatible mode has no such packets. There, and beside an earlier version, the status can only
+name the list as a likely cause.
+"""
+
+import logging
+import secrets
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from functools import lru_cache
+from ipaddress import ip_address
+
+from carp_protocol.errors import BadPacket
+from carp_protocol.packets.header import has_counter_0
+from carp_protocol.packets.list_check import ListCheck, Step
+from carp_protocol.packets.messages import Origin
+from carp_protocol.packets.strict import Extension
+from carp_protocol.rate_limit import KeyedTokenBucket
+from carp_sidecar.group.sender import Sender
+from carp_sidecar.group.state import GroupState
+
+_ROUND_S = 1.0
+"""The shortest time between two rounds of checks of one member."""
+_ROUNDS = 3
+"""This many rounds in a row decide, so that neither a lost packet nor a reload is a fault."""
+_REST_S = 60.0
+"""How long a member is left alone after the list has reached it, or it has not replied."""
+_TOLD_S = 5.0
+"""How long this host shows that another member does not list it, after that one last said so."""
+_MAX_MEMBERS = 256
+_SHOWN_MEMBERS = 3
+
+
+@dataclass(slots=True)
+class _Suspect:
+    """A member whose packets come from an unlisted address."""
+
+    source: str
+    due_at: float
+    """When the next round begins, or when a resting suspect is forgotten."""
+    is_resting: bool = False
+    list_nonce: int | None = None
+    direct_nonce: int | None = None
+    direct_replies: int = 0
+    unanswered_rounds: int = 0
+
+    @property
+    def is_unlisted(self) -> bool:
+        return not self.is_resting and self.direct_replies >= _ROUNDS
+
+    def rest(self, now: float) -> None:
+        self.is_resting = True
+        self.due_at = now + _REST_S
+
+
+class PeerListChecker:
+    """Checks the list of peers of one group, and answers the checks of the other members."""
+
+    def __init__(self, group: GroupState, sender: Sender) -> None:
+        self._group = group
+        self._sender = sender
+        self._suspects: dict[int, _Suspect] = {}
+        """By sender ID, which only a host with the key can choose."""
+        self._unlisted_by: dict[int, tuple[str, float]] = {}
+        """By sender ID, the members that do not list this host: their address, and until when."""
+        self._seen_as = ""
+        """The address from which the packets of this host arrive at those members."""
+        self._reply_limit = KeyedTokenBucket(rate_per_s=4, burst=8)
+        self._logged: list[str] = []
+
+    # ---- for the status --------------------------------------------------------------------------
+
+    def faults(self, now: float) -> Iterator[str]:
+        """Yield a message for each direction in which a list is proven to lack a member."""
+        if unlisted := [one.source for one in self._suspects.values() if one.is_unlisted]:
+            yield (
+                f"peers.addresses of this host lacks {_names(unlisted)}, which can cause a second "
+                f"master; {self._remedy('add each member there, and reload')}"
+            )
+        if others := [source for source, until in self._unlisted_by.values() if now < until]:
+            remedy = self._remedy(f"add {self._seen_as} there, and reload")
+            yield (
+                f"this host is missing from peers.addresses on {_names(others)}, so it can become "
+                f"a second master; {remedy}"
+            )
+
+    def hints(self, now: float) -> Iterator[str]:
+        """Yield a message for each symptom that a wrong list would explain, if none is proven."""
+        group = self._group
+        if not group.config.peers.addresses or any(self.faults(now)):
+            return
+        rival = group.engine.rival
+        has_rival = rival is not None and now < group.engine.overlap_ends_at
+        if rival and has_rival and not group.engine.strict and not self._is_listed(rival.source):
+            yield f"the second master {rival.source} is not in peers.addresses; add it, and reload"
+        if (owner := group.statistics.other_owner) and owner.is_recent(now):
+            yield (
+                f"if {owner.host} is a member, its adverts do not arrive here; check that it has "
+                f"{self._sender.source} in peers.addresses, and that no firewall drops them"
+            )
+
+    def _remedy(self, for_file: str) -> str:
+        if self._group.config.is_from_operator:
+            return "the operator writes these lists, so check that it runs and reaches all nodes"
+        return for_file
+
+    # ---- from the network ------------------------------------------------------------------------
+
+    def signed_packet_received(self, payload: bytes, origin: Origin) -> None:
+        """Begin to check the sender of a packet of the election, if its address is not listed."""
+        if not self._group.config.peers.addresses or self._is_listed(origin.source):
+            return
+        if origin.own_address or any(
+            one.source == origin.source for one in self._suspects.values()
+        ):
+            return
+        extension = self._peek(payload)
+        if extension is None or ip_address(origin.source).is_unspecified:
+            return
+        # A replay from another address must not interrupt a check.
+        previous = self._suspects.get(extension.sender_id)
+        if previous.is_resting if previous else len(self._suspects) < _MAX_MEMBERS:
+            self._suspects[extension.sender_id] = _Suspect(origin.source, self._group.now())
+
+    def receive_check(self, payload: bytes, origin: Origin) -> bool:
+        """Handle a packet if it is a list check, and return whether it is one."""
+        strict = self._group.engine.strict
+        extension = self._peek(payload) if has_counter_0(payload) else None
+        if not (strict and extension and extension.list_check):
+            return False
+        if extension.peer_id != strict.sender_id:
+            return True
+        if extension.list_check.step is Step.REPLY:
+            self._receive_reply(extension.sender_id, extension.list_check.nonce)
+        else:
+            self._receive_request(extension.sender_id, extension.list_check, origin.source)
+        return True
+
+    def _receive_request(self, sender_id: int, check: ListCheck, source: str) -> None:
+        now = self._group.now()
+        if not self._reply_limit.take(sender_id, now):
+            return
+        self._send(sender_id, check._replace(step=Step.REPLY), [source])
+        if check.step is Step.UNLISTED:
+            self._unlisted_by[sender_id] = source, now + _TOLD_S
+            self._seen_as = str(check.address)
+
+    def _receive_reply(self, sender_id: int, nonce: int) -> None:
+        suspect = self._suspects.get(sender_id)
+        if suspect is None or suspect.is_resting:
+            return
+        if nonce == suspect.list_nonce:
+            suspect.rest(self._group.now())
+        elif nonce == suspect.direct_nonce:
+            suspect.direct_nonce = None
+            suspect.direct_replies += 1
+            suspect.unanswered_rounds = 0
+
+    # ---- from the clock --------------------------------------------------------------------------
+
+    def tick(self) -> None:
+        """Send the checks that are due, and forget what is over."""
+        if not (self._suspects or self._unlisted_by):
+            return
+        now = self._group.now()
+        for sender_id, (_, until) in list(self._unlisted_by.items()):
+            if now >= until:
+                del self._unlisted_by[sender_id]
+        for sender_id, suspect in list(self._suspects.items()):
+            is_due = now >= suspect.due_at
+            is_obsolete = not self._group.config.peers.addresses or self._is_listed(suspect.source)
+            if is_obsolete or (is_due and suspect.is_resting):
+                del self._suspects[sender_id]
+            elif is_due and suspect.unanswered_rounds >= _ROUNDS:
+                suspect.rest(now)
+            elif is_due:
+                self._begin_round(sender_id, suspect, now)
+        self._log_new_faults(now)
+
+    def _begin_round(self, sender_id: int, suspect: _Suspect, now: float) -> None:
+        suspect.due_at = now + _ROUND_S
+        suspect.unanswered_rounds += 1
+        suspect.list_nonce = secrets.randbits(64)
+        suspect.direct_nonce = secrets.randbits(64)
+        address = ip_address(suspect.source)
+        by_list = ListCheck(Step.REQUEST, suspect.list_nonce, address)
+        self._send(sender_id, by_list, self._group.config.peers.addresses)
+        step = Step.UNLISTED if suspect.is_unlisted else Step.REQUEST
+        self._send(sender_id, ListCheck(step, suspect.direct_nonce, address), [suspect.source])
+
+    # ---- internals -------------------------------------------------------------------------------
+
+    def _is_listed(self, source: str) -> bool:
+        return source in _as_sources(self._group.config.peers.addresses)
+
+    def _peek(self, payload: bytes) -> Extension | None:
+        strict = self._group.engine.strict
+        try:
+            return strict.peek_untrusted(payload) if strict else None
+        except BadPacket:
+            return None
+
+    def _send(self, peer_id: int, check: ListCheck, addresses: Iterable[str]) -> None:
+        engine = self._group.engine
+        if engine.strict:
+            self._sender.send_to(engine.strict.list_check(engine.rank, peer_id, check), addresses)
+
+    def _log_new_faults(self, now: float) -> None:
+        faults = list(self.faults(now))
+        for fault in faults:
+            if fault not in self._logged:
+                self._group.log(logging.WARNING, fault)
+        self._logged = faults
+
+
+@lru_cache(256)
+def _as_sources(addresses: tuple[str, ...]) -> frozenset[str]:
+    """Return configured addresses in the spelling of a packet's source."""
+    return frozenset(str(ip_address(address.partition("%")[0])) for address in addresses)
+
+
+def _names(sources: list[str]) -> str:
+    shown = ", ".join(sorted(sources)[:_SHOWN_MEMBERS])
+    more = len(sources) - _SHOWN_MEMBERS
+    return f"{shown} and {more} more" if more > 0 else shown

@@ -1,0 +1,170 @@
+"""A member of a unicast group that is missing from the lists of the others."""
+
+import pytest
+
+from carp_common.frames import PROTOCOL_CARP, ipv4_frame, mac_to_bytes
+from carp_sidecar.console.notes import has_fault, notes_of
+from carp_sidecar.group.peer_list import PeerListChecker
+from lab.hosts.sidecar import VIP6, group
+from lab.traffic.attacker import IPV4_HEADER
+from virtual.observe import logged, unicast_adverts, use_groups_of_operator, warns
+from virtual.world import World
+
+GONE = "10.77.0.33"
+"""The address that the others still list for host c."""
+
+
+def unicast(host, *addresses, **fields):
+    return group(advskew=10 * host.number, peers={"mode": "Unicast", "addresses": list(addresses)}, **fields)
+
+
+def start_with_unlisted_member(world, **fields):
+    a, b, c = world.add_hosts(3)
+    a.configure(unicast(a, b.address, GONE, **fields))
+    b.configure(unicast(b, a.address, GONE, **fields))
+    c.configure(unicast(c, a.address, b.address, **fields))
+    return world.start_in_order(a, b, c)
+
+
+def faults(host):
+    status = host.group()
+    coded = zip(status["warnings"], status["warning_codes"], strict=True)
+    return [message for message, code in coded if code == "UnlistedMember"]
+
+
+def send_from(world, source, host, packet):
+    port = world.client().port
+    ends = mac_to_bytes(host.port().mac), mac_to_bytes(port.mac)
+    port.send(ipv4_frame(ends, source, host.address, PROTOCOL_CARP, packet))
+
+
+@pytest.mark.parametrize("mac", ["Virtual", "Interface"])
+def test_both_sides_name_the_member_until_it_is_listed(world, mac):
+    a, b, c = hosts = start_with_unlisted_member(world, mac_address=mac)
+    world.run(6)
+    lacks = (
+        "peers.addresses of this host lacks 10.77.0.3, which can cause a second master; "
+        "add each member there, and reload"
+    )
+    is_missing = (
+        "this host is missing from peers.addresses on 10.77.0.1, 10.77.0.2, so it can become a second master; "
+        "add 10.77.0.3 there, and reload"
+    )
+    for _ in range(8):
+        assert [notes_of(host.group())[0].message for host in hosts] == [lacks, lacks, is_missing]
+        assert all(has_fault(host.status()) for host in hosts)
+        world.run(10)
+    assert logged(a, lacks) == logged(c, is_missing) == [("warning", "web")]
+    assert logged(c, "if it is a member, add this host to its peers.addresses")
+    assert not logged(c, "find that host")
+
+    a.reload(unicast(a, b.address, c.address, mac_address=mac))
+    b.reload(unicast(b, a.address, c.address, mac_address=mac))
+    world.run(6)
+    assert (len(world.masters()), [faults(host) for host in hosts]) == (1, [[], [], []])
+
+
+def test_a_known_member_that_returns_with_another_address_is_named(world):
+    a, b = world.add_hosts(2)
+    world.start_in_order(a.configure(unicast(a, b.address)), b.configure(unicast(b, a.address)))
+    b.stop()
+    b.kernel.remove_address(b.address)
+    b.kernel.add_address("eth0", f"{GONE}/24")
+    b.start()
+    world.run(8)
+    assert (warns(a, f"lacks {GONE}"), warns(b, f"add {GONE} there"), a.state) == (True, True, "MASTER")
+    b.cut_power()
+    world.run(6)
+    assert faults(a) == []
+
+
+def test_a_backup_that_lacks_a_member_is_named_before_it_takes_over(world):
+    a, b, c = world.add_hosts(3)
+    lists = {a: ["fd77::2", "fd77::3"], b: ["fd77::1"], c: ["fd77::1", "fd77::2"]}
+    world.start_in_order(*(host.configure(unicast(host, *lists[host], addresses=[VIP6])) for host in (a, b, c)))
+    world.run(6)
+    assert (world.masters(), faults(a)) == ("a", [])
+    assert warns(b, "lacks fd77::3,")
+    assert warns(c, "missing from peers.addresses on fd77::2,")
+
+
+def test_a_member_that_is_listed_under_another_of_its_addresses_is_no_fault(world):
+    a, b = hosts = world.add_hosts(2)
+    a.kernel.add_address("eth0", f"{GONE}/24")
+    world.start_in_order(a.configure(unicast(a, b.address)), b.configure(unicast(b, GONE)))
+    began = world.now
+    assert world.watch(30) == ["a"]
+    assert (b.group()["master"]["source"], unicast_adverts(b, began)) == (a.address, [])
+    assert [logged(host, "peers.addresses") for host in hosts] == [[], []]
+
+
+def test_the_checks_change_no_election(tmp_path, monkeypatch):
+    def play(name):
+        (tmp_path / name).mkdir()
+        with World(tmp_path / name) as world:
+            a, b, _ = hosts = start_with_unlisted_member(world)
+            world.run(10)
+            was_named = bool(faults(a))
+            a.cut_power()
+            world.run(10)
+            return was_named, [host.takeovers() for host in hosts], world.masters(), b.group()["peers"][0]["source"]
+
+    was_named, *with_checks = play("with")
+    monkeypatch.setattr(PeerListChecker, "tick", lambda _: None)
+    assert was_named
+    assert play("without") == (False, *with_checks)
+
+
+@pytest.mark.parametrize("is_alive", [True, False], ids=["alive", "dead"])
+def test_replays_from_an_unlisted_address_cause_no_move_and_no_fault(world, is_alive):
+    a, b = world.add_hosts(2)
+    world.start_in_order(a.configure(unicast(a, b.address)), b.configure(unicast(b, a.address)))
+    recorded = [frame[IPV4_HEADER:] for frame in unicast_adverts(a, world.now - 2)]
+    a.request("handover", group="web")
+    world.run(1)
+    if not is_alive:
+        a.cut_power()
+    b.stop()  # It forgets the counters.
+    b.start()
+    world.run(3)
+    master = world.masters()
+    began = world.now
+    for packet in recorded * 5:
+        send_from(world, "10.77.0.200", b, packet)
+        world.run(0.2)
+    assert world.now - began > 8
+    assert (world.client().servers(began), logged(b, "peers.addresses")) == ([master], [])
+
+
+def test_an_election_that_does_not_know_list_checks_ignores_them(world, monkeypatch):
+    """Versions up to 0.9.0 pass these packets to the election."""
+    monkeypatch.setattr(PeerListChecker, "receive_check", lambda *_: False)
+    a, b, c = start_with_unlisted_member(world, mac_address="Interface")
+    world.run(10)
+    status = c.group()
+    assert status["adverts"]["received"] >= 6  # Three rounds from each of the others.
+    assert (status["adverts"]["rejected"], status["peers"], world.masters()) == ({}, [], "ac")
+    assert (a.takeovers(), b.takeovers()) == (["nobody-there"], [])
+    assert warns(c, "check that it has 10.77.0.3 in peers.addresses")
+
+
+def test_a_node_is_not_told_to_edit_the_list_of_its_operator(world, monkeypatch):
+    use_groups_of_operator(monkeypatch)
+    hosts = start_with_unlisted_member(world)
+    world.run(6)
+    assert all(warns(host, "the operator writes these lists") for host in hosts)
+
+
+def test_compatible_members_name_the_list_as_the_likely_cause(world):
+    authentication = {"mode": "Compatible", "key": "password"}
+    fields = {"authentication": authentication, "advertisement_interval": "1s", "mac_address": "Interface"}
+    a, c = world.add_hosts(2)
+    for host, peer in ((a, GONE), (c, a.address)):
+        host.configure(unicast(host, peer, **fields))
+        (host.directory / "sidecar.toml").chmod(0o600)
+    world.start_in_order(a, c)
+    world.run(40)
+    assert warns(a, f"the second master {c.address} is not in peers.addresses")
+    assert warns(c, f"check that it has {c.address} in peers.addresses")
+    assert has_fault(a.status())
+    assert has_fault(c.status())
