@@ -47,6 +47,11 @@ GROUPS = {
 }
 """Beside the example of a release, these groups use the fields that were renamed."""
 GROUPS = {release: GROUPS.get(release, GROUPS["09c477a"]) for release in RELEASES}
+# This is the last release in which a new group with unicast gets the virtual MAC, which it has to keep.
+GROUPS["a372eb57"] = [
+    carp_group("checked", "10.77.0.101", peers={"mode": "Unicast"}),
+    carp_group("interface", "10.77.0.102", macAddress="Interface"),
+]
 SERVICES = [
     web_service("spread", annotations={"kubecarp.io/spread": "Nodes"}, externalTrafficPolicy="Local"),
     web_service("plain"),

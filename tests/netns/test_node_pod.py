@@ -12,6 +12,7 @@ from carp_common.detour_view import VIEW_FILE
 from carp_common.outdated import DEMOTION
 from carp_common.status.codes import Code
 from carp_common.times import write_time
+from carp_operator.groups.node_warnings import warnings_of
 from carp_protocol.fitness import Fitness
 from lab.hosts.sidecar import STEADY, VIP4, Sidecar, group
 from netns.node_pod import GROUP, NodePod
@@ -99,6 +100,19 @@ def test_a_host_with_another_key_that_takes_the_address(pod, lab):
     pod.wait_group(lambda report: report.authentication_failed and report.conflicting_mac, "the host is reported")
     stranger.stop()
     pod.wait_healthy(timeout_s=120)
+
+
+@pytest.mark.slow
+def test_a_member_that_is_missing_from_the_unicast_list(pod, lab):
+    pod.configure(peers={"mode": "Unicast", "addresses": ["10.77.0.33"]})
+    peers = {"mode": "Unicast", "addresses": [pod.host.address()]}
+    member = Sidecar(lab, lab["c"], [group(advskew=200, peers=peers, **STEADY)])
+    member.write_key(*pod.api.keys.values())
+    member.start()
+    node = pod.wait_node(lambda node: Code.UNLISTED_MEMBER in node.groups[GROUP].warning_codes, "it is reported")
+    assert any(one.is_risk and "lacks 10.77.0.3," in one.message for one in warnings_of(node, ()))
+    member.stop()
+    pod.wait_group(lambda report: Code.UNLISTED_MEMBER not in report.warning_codes, "the warning ends")
 
 
 # ---- from the agent to the sidecar and the detour ------------------------------------------------------------------

@@ -56,7 +56,7 @@ def test_a_lone_member_that_will_use_unicast_keeps_the_mac_of_its_nic(world):
 
 
 def test_the_virtual_mac_survives_restarts_and_a_power_cut_of_all_members(world):
-    a, b, c = hosts = world.add_hosts(3)
+    _, b, c = hosts = world.add_hosts(3)
     start_with_virtual_mac(world, hosts, hosts)
     began = world.now
     for host in (c, b):
