@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from carp_protocol.effects import State
 from carp_protocol.packets.auth import CompatibleDigest, StrictDigest
 from carp_protocol.packets.header import HEADER_LENGTH, Header, checksum, signed_part
+from carp_protocol.packets.list_check import ListCheck
 from carp_protocol.packets.messages import Kind
 from carp_protocol.packets.strict import Extension
 from carp_protocol.rank import Claim
@@ -26,7 +27,19 @@ HEADERS = st.builds(Header, st.just(1), BYTE, BYTE, BYTE, U64)
 PROVISIONAL = st.none() | st.integers(0, 4095)
 CLAIMS = st.none() | st.builds(Claim, st.integers(-(2**31), 2**31 - 1), st.booleans())
 EXTENSIONS = st.builds(
-    Extension, st.sampled_from(Kind), U32, IDS, U32, U32, U64, U64, IDS, U64, PROVISIONAL, claim=CLAIMS
+    Extension,
+    st.sampled_from(Kind),
+    U32,
+    IDS,
+    U32,
+    U32,
+    U64,
+    U64,
+    IDS,
+    U64,
+    PROVISIONAL,
+    claim=CLAIMS,
+    list_check=st.none() | st.builds(ListCheck, nonce=U64),
 )
 
 

@@ -433,7 +433,8 @@ class Placement:
         if leftover and not self._device.is_busy:
             self._device.use(leftover, link, self.reconcile)
         has_listened = interface.vhid_users.has_listened(group.config.vhid, group.now())
-        if link.running and (group.config.is_unicast or not has_listened):
+        follows_master = group.config.is_unicast and not link.is_tunnel
+        if link.running and (follows_master or not has_listened):
             interface.watch(self._sender.member, tuple(map(str, group.config.addresses)))
             self.mac_choice.listen(group.config, interface)
         store = group.services.store

@@ -6,12 +6,14 @@ import inspect
 import io
 import pickle
 import re
+from ipaddress import ip_address
 from pathlib import Path
 
 import pytest
 
 from carp_compat.old_imports import OLD_MEMBERS
 from carp_protocol.election.engine import Engine
+from carp_protocol.packets.list_check import ListCheck, Step
 from carp_protocol.settings.config import Mode
 from simulation.members import Member
 
@@ -19,6 +21,7 @@ SOURCES = Path(__file__).parents[3] / "sidecar"
 QUERIES = ("status", "hold_ends_at", "would_yield")
 OLD_QUERIES = ("decision", "damping_pause_s", "has_open_offer", "provisional_s")
 QUERIES_OF_PARTS = ("items", "values", "fitness_of", "describe", "lower", "peer_at", "_replace")
+QUERIES_OF_PARTS += ("list_check", "peek_untrusted")
 
 
 def snapshot(engine):
@@ -71,6 +74,14 @@ def test_a_query_changes_nothing(mode, pause_s):
         if isinstance(attribute, property):
             getattr(engine, name)
     engine.next_timer()
+    assert snapshot(engine) == before
+
+
+def test_signing_and_reading_a_list_check_changes_nothing():
+    engine = Member.make(mode=Mode.STRICT).become_master().engine
+    before = snapshot(engine)
+    check = ListCheck(Step.REQUEST, 7, ip_address("10.77.0.3"))
+    assert engine.strict.peek_untrusted(engine.strict.list_check(engine.rank, 2, check)).list_check == check
     assert snapshot(engine) == before
 
 

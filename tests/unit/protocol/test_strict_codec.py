@@ -16,6 +16,7 @@ from carp_protocol.errors import BadPacket
 from carp_protocol.packets.auth import StrictDigest
 from carp_protocol.packets.counter import Identity
 from carp_protocol.packets.header import HEADER_LENGTH, checksum, decode_untrusted, signed_part
+from carp_protocol.packets.list_check import ListCheck
 from carp_protocol.packets.messages import Kind, Message, Trust
 from carp_protocol.packets.strict import Extension, StrictCodec
 from carp_protocol.rank import Claim, Rank
@@ -78,12 +79,19 @@ CLAIMS = st.none() | st.builds(Claim, st.integers(-(2**31), 2**31 - 1), st.boole
         U64,
         PROVISIONAL,
         claim=CLAIMS,
+        list_check=st.none() | st.builds(ListCheck, nonce=U64),
         knows_noise=st.booleans(),
     )
 )
 def test_extensions_come_back_as_they_were(extension: Extension) -> None:
     assert Extension.decode_untrusted(extension.encode()) == extension
     assert Extension.decode_untrusted(extension.encode() + b"later") == extension
+
+
+@pytest.mark.parametrize("value", [b"\0\1", b"\0\1" + bytes(10), b"\0\x09" + bytes(12)])
+def test_a_list_check_of_another_length_or_step_is_ignored(value: bytes) -> None:
+    extension = Extension(Kind.NOTICE, 200, 1, 1)
+    assert Extension.decode_untrusted(extension.encode() + bytes([8, len(value)]) + value + bytes(2)) == extension
 
 
 @pytest.mark.parametrize("interval_ms", [0, 9, 60_001, 2**32 - 1])
