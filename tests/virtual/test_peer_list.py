@@ -23,7 +23,10 @@ def start_with_unlisted_member(world, **fields):
     a.configure(unicast(a, b.address, GONE, **fields))
     b.configure(unicast(b, a.address, GONE, **fields))
     c.configure(unicast(c, a.address, b.address, **fields))
-    return world.start_in_order(a, b, c)
+    world.start_in_order(a, b)  # From now on, the switch floods none of their adverts.
+    c.start()
+    world.run(2)
+    return a, b, c
 
 
 def faults(host):
@@ -55,7 +58,7 @@ def test_both_sides_name_the_member_until_it_is_listed(world, mac):
         assert all(has_fault(host.status()) for host in hosts)
         world.run(10)
     assert logged(a, lacks) == logged(c, is_missing) == [("warning", "web")]
-    assert logged(c, "if it is a member, add this host to its peers.addresses")
+    assert logged(c, "if it is a member, check peers.addresses on both hosts")
     assert not logged(c, "find that host")
 
     a.reload(unicast(a, b.address, c.address, mac_address=mac))
@@ -142,10 +145,10 @@ def test_an_election_that_does_not_know_list_checks_ignores_them(world, monkeypa
     a, b, c = start_with_unlisted_member(world, mac_address="Interface")
     world.run(10)
     status = c.group()
-    assert status["adverts"]["received"] >= 6  # Three rounds from each of the others.
+    assert status["adverts"]["received"] == 6  # Three rounds from each of the others.
     assert (status["adverts"]["rejected"], status["peers"], world.masters()) == ({}, [], "ac")
     assert (a.takeovers(), b.takeovers()) == (["nobody-there"], [])
-    assert warns(c, "check that it has 10.77.0.3 in peers.addresses")
+    assert warns(c, "this host (10.77.0.3) have each other in peers.addresses")
 
 
 def test_a_node_is_not_told_to_edit_the_list_of_its_operator(world, monkeypatch):
@@ -165,6 +168,6 @@ def test_compatible_members_name_the_list_as_the_likely_cause(world):
     world.start_in_order(a, c)
     world.run(40)
     assert warns(a, f"the second master {c.address} is not in peers.addresses")
-    assert warns(c, f"check that it has {c.address} in peers.addresses")
+    assert warns(c, f"this host ({c.address}) have each other in peers.addresses")
     assert has_fault(a.status())
     assert has_fault(c.status())

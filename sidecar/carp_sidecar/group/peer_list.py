@@ -105,8 +105,8 @@ class PeerListChecker:
             yield f"the second master {rival.source} is not in peers.addresses; add it, and reload"
         if (owner := group.statistics.other_owner) and owner.is_recent(now):
             yield (
-                f"if {owner.host} is a member, its adverts do not arrive here; check that it has "
-                f"{self._sender.source} in peers.addresses, and that no firewall drops them"
+                f"if {owner.host} is a member, check that it and this host ({self._sender.source}) "
+                "have each other in peers.addresses, and that no firewall drops their adverts"
             )
 
     def _remedy(self, for_file: str) -> str:

@@ -60,7 +60,7 @@ def describe_change(change: Mapping[str, Any]) -> str:
         case "address-conflict" if change.get("unicast"):
             return (
                 f"{change['mac']} answers for an address of the group but sends no adverts here; "
-                "if it is a member, add this host to its peers.addresses, "
+                "if it is a member, check peers.addresses on both hosts, "
                 "and otherwise take the address from it"
             )
         case "address-conflict":
