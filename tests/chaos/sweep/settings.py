@@ -35,6 +35,7 @@ _ONLY_PORTS = "It closes ports that no client of the sweep uses."
 IRRELEVANT = {
     "interface_pattern": "It is another way to name the interface.",
     "advskew": "It is another way to write the priority.",
+    "lone_unicast": "It only chooses between the two MACs, which the traits cover.",
     "version": "Only the status reads it.",
     "rules": "The master adds and removes them together with its routes.",
     "authentication.key_file": _ONLY_KEYS,
@@ -45,6 +46,7 @@ IRRELEVANT = {
     "health_checks.link": _ONLY_RESULT,
     "health_checks.ping": _ONLY_RESULT,
     "health_checks.restart_grace": _ONLY_RESULT,
+    "health_checks.critical": "It gives a small demotion the fitness of the default one, which the traits cover.",
     "host_ports": _ONLY_PORTS,
     "node_ports": _ONLY_PORTS,
     "node_port_ranges": _ONLY_PORTS,
