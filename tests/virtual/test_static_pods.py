@@ -115,6 +115,15 @@ def test_a_lone_neighbor_with_the_same_vhid_stays_ready(plane):
     assert plane.unready() == set()
 
 
+def test_a_node_that_the_others_do_not_list_is_named_by_its_address_and_stays_ready(plane):
+    a, b, c = plane.hosts
+    for host, peers in (a, [b]), (b, [a]), (c, [a, b]):
+        plane.configure(host, peers={"mode": "Unicast", "addresses": [peer.address for peer in peers]})
+    plane.start()
+    code, text = plane.run("status", "--check")
+    assert (code, f"add {c.address} " in text, plane.unready()) == (1, True, set())
+
+
 def test_failing_checks_are_shown_and_make_no_pod_unready(plane):
     a, b, c = plane.start()
     for host, successor, findings in (

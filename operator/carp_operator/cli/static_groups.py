@@ -242,7 +242,7 @@ def _master_faults(group: GroupSnapshot, known: _Answers) -> Iterator[Finding]:
     if len(masters) > 1:
         message = (
             f"{listed(sorted(masters))} are masters at the same time; give all nodes the same key "
-            "and configuration, and allow IP protocol 112 between them"
+            "and configuration, with unicast a full list of peers, and allow IP protocol 112"
         )
         yield Finding(Level.DOWN, Note.SPLIT_BRAIN, message)
     if not group.master:
@@ -283,7 +283,9 @@ def _host_faults(known: _Answers) -> Iterator[Finding]:
     for note, nodes in reporters.items():
         level = Level.LOOK if note.level is notes.Level.FAULT else Level.NOTE
         code = _CODES.get(note.summary, Note.WARNING)
-        yield Finding(level, code, f"on {listed(nodes)}: {known.with_names(note.message)}")
+        # The remedy for an unlisted member needs its address.
+        message = note.message if note.summary == notes.UNLISTED else known.with_names(note.message)
+        yield Finding(level, code, f"on {listed(nodes)}: {message}")
 
 
 def _member_faults(group: GroupSnapshot, known: _Answers) -> Iterator[Finding]:

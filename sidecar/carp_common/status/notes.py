@@ -16,7 +16,8 @@ from carp_common.times import format_duration
 CHECK_FAILS = "check fails"
 ANOTHER_KEY = "another key"
 ADDRESS_CONFLICT = "address conflict"
-"""The summaries for which ``kubectl carp`` has a reason code."""
+UNLISTED = "member not listed"
+"""The summaries that ``kubectl carp`` recognizes."""
 
 _START_S = 10.0
 _ELECTION_INTERVALS = 4
@@ -32,7 +33,6 @@ _HARMLESS_WARNINGS: dict[str, str] = {
     Code.RECOVERING: "recovering",
 }
 _SEE_BELOW = "see below"
-_UNLISTED = "member not listed"
 
 
 class Level(IntEnum):
@@ -55,7 +55,7 @@ def notes_of(group: GroupStatus) -> list[Note]:
     """Return the notes about a group, the most urgent first."""
     notes = [*_network(group), *_service(group), *_election(group), *_warnings(group)]
     # An unlisted member causes other faults, so it comes before them.
-    return sorted(notes, key=lambda note: (note.level, note.summary != _UNLISTED))
+    return sorted(notes, key=lambda note: (note.level, note.summary != UNLISTED))
 
 
 def has_fault(status: SidecarStatus) -> bool:
@@ -125,7 +125,7 @@ def _warnings(group: GroupStatus) -> Iterator[Note]:
     codes = group.get("warning_codes", [])[: len(messages)]
     for message, code in zip_longest(messages, codes):
         if code == Code.UNLISTED_MEMBER:
-            yield Note(Level.FAULT, _UNLISTED, message)
+            yield Note(Level.FAULT, UNLISTED, message)
         elif summary := _HARMLESS_WARNINGS.get(code_of(message, code)):
             yield Note(Level.INFO, summary, message)
         else:

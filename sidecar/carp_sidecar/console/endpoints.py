@@ -15,6 +15,7 @@ from functools import partial
 from typing import Any, Protocol, TypeVar
 
 from carp_common.logs import log_event
+from carp_common.status.codes import Code
 from carp_common.status.sidecar import GroupStatus, SidecarStatus
 from carp_common.webserver import HttpResponse, listen_when_possible
 from carp_protocol.errors import ConfigError, Problem
@@ -244,6 +245,8 @@ def _why_left_out(group: GroupStatus) -> str:
     """
     if group["interface_state"] == "missing":
         return group["warnings"][0]
+    if Code.UNLISTED_MEMBER in group.get("warning_codes", ()):
+        return ""  # The mistake may be in the list of another host.
     # Both sides reject each other's adverts. The side that is left out has never met a member, and
     # has found its address in use. A neighbor that only has the same VHID causes no such conflict.
     is_alone = group["mode"] == "Strict" and not group["peers"]
