@@ -72,3 +72,12 @@ def test_a_critical_check_does_not_count_while_enough_other_checks_pass(world):
     fail(a, "other")
     world.run(3)
     assert (a.group()["fitness"], a.group()["demotion"]["total"]) == ("failing", 4)
+
+
+@pytest.mark.parametrize("weight", [-60, 0])
+def test_a_lighter_weight_stays_a_preference_that_maintenance_outweighs(world, weight):
+    a, b = start_pair(world, api=weight, marker=20)
+    fail(b, "marker")
+    world.run(3)
+    a.request("demote", group="web")
+    assert world.watch(5)[-1] == "b"

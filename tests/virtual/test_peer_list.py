@@ -95,10 +95,24 @@ def test_a_member_that_is_listed_under_another_of_its_addresses_is_no_fault(worl
     a, b = hosts = world.add_hosts(2)
     a.kernel.add_address("eth0", f"{GONE}/24")
     world.start_in_order(a.configure(unicast(a, b.address)), b.configure(unicast(b, GONE)))
+    world.run(2)  # The one round of checks.
     began = world.now
     assert world.watch(30) == ["a"]
     assert (b.group()["master"]["source"], unicast_adverts(b, began)) == (a.address, [])
     assert [logged(host, "peers.addresses") for host in hosts] == [[], []]
+
+
+def test_a_proven_fault_costs_the_other_members_few_packets_and_ends_with_the_interface(world, monkeypatch):
+    a, b, c = start_with_unlisted_member(world)
+    world.run(6)
+    sent, send = [], PeerListChecker._send
+    monkeypatch.setattr(PeerListChecker, "_send", lambda *call: sent.extend(call[-1]) or send(*call))
+    world.run(20)
+    assert faults(b)
+    assert (c.address in sent, GONE in sent) == (True, False)
+    a.kernel.remove_link("eth0")
+    world.run(3)
+    assert (faults(a), a.group()["interface_state"]) == ([], "missing")
 
 
 def test_the_checks_change_no_election(tmp_path, monkeypatch):

@@ -169,6 +169,23 @@ def test_a_pod_that_gives_no_status_is_no_fault_while_the_others_hear_it(plane, 
     assert (master, findings) == ("a", {"Note NotAsked"})
 
 
+@pytest.mark.parametrize("has_client_list", [False])
+def test_without_the_client_list_only_kubernetes_confirms_a_silent_pod(plane):
+    plane.start()
+    plane.errors = dict.fromkeys("bc", "error dialing backend")
+    assert plane.shown()[2] == {"Note NotAsked"}
+    plane.api.put(static_pod("b", ready=False))
+    assert plane.shown()[2] == {"Note NotAsked", "Attention MemberNotReady"}
+
+
+@pytest.mark.parametrize("nodes, level", [("a", "Note"), ("ab", "Attention")])
+def test_a_single_static_pod_lacks_a_backup_unless_the_control_plane_has_one_node(plane, nodes, level):
+    plane.api = control_plane(VIP4, dict.fromkeys(nodes, ""), "a")
+    plane.world.start_in_order(plane.hosts[0])
+    plane.world.run(SETTLED_S)
+    assert plane.shown()[2] - {"Note NoStaticPod"} == {f"{level} NoBackup"}
+
+
 def test_the_master_reports_a_failing_backup_that_gives_no_status(plane):
     _, b, _ = plane.start()
     plane.errors["b"] = "unable to upgrade connection"

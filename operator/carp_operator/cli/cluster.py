@@ -125,7 +125,9 @@ class Cluster:
             groups = sorted(self.groups().values(), key=lambda group: group.name)
         except NotInstalled:
             with contextlib.suppress(OperatorError):
-                if self.static_pods():
+                # If the operator is there, somebody has deleted the definitions, which is an error.
+                operators = self._list_if_allowed(paths.deployments(), labels=_OPERATOR_SELECTOR)
+                if self.static_pods() and not operators:
                     nodes = self.nodes()
                     found = self._control_plane((), nodes or {})
                     return Snapshot(groups=(), nodes=nodes, control_plane=found, has_chart=False)

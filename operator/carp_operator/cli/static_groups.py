@@ -174,9 +174,8 @@ def _why_not_ready(entry: GroupStatus) -> str:
 
 def _silent_member(node: str, master: str, known: _Answers) -> MemberSnapshot:
     """Describe a member whose pod gave no status, from what others know of it."""
-    if known.entries:
-        works = node == master or _has_all_backups(master, known)
-        error = "" if works else f"its pod gave no status ({known.errors[node]}); {_CHECK_NODE}"
+    if _misses_a_backup(master, known):
+        error = f"its pod gave no status ({known.errors[node]}); {_CHECK_NODE}"
     elif node in known.control_plane.unready:
         pod = known.control_plane.static_pods[node]
         error = f"its pod is not ready, and `kubectl -n kube-system logs {pod}` says why"
@@ -185,13 +184,14 @@ def _silent_member(node: str, master: str, known: _Answers) -> MemberSnapshot:
     return MemberSnapshot(node=node, ready=not error, priority=255, message=error)
 
 
-def _has_all_backups(master: str, known: _Answers) -> bool:
-    """Whether the master is connected to as many healthy backups as there are other pods."""
+def _misses_a_backup(master: str, known: _Answers) -> bool:
+    """Whether the master knows that it has fewer healthy backups than there are other pods."""
     entry = known.entries.get(master)
-    if entry is None or "failover" not in entry or "client_list" not in entry:
+    if entry is None or "failover" not in entry or not entry["failover"]["known"]:
         return False
+    backups = entry["client_list"]["backups"] if "client_list" in entry else ()
     others = len(known.entries) + len(known.errors) - 1
-    return len(entry["client_list"]["backups"]) >= others and not entry["failover"]["faults"]
+    return len(backups) < others or bool(entry["failover"]["faults"])
 
 
 def _masters(known: _Answers) -> list[str]:
@@ -296,29 +296,32 @@ def _member_faults(group: GroupSnapshot, known: _Answers) -> Iterator[Finding]:
         if not member.ready and not is_resting:
             message = f"{member.node} cannot take over: {member.message}"
             yield Finding(Level.LOOK, Reason.MEMBER_NOT_READY, message)
-    if not _has_backup(group, known):
-        message = (
-            "no other node could take over and serve; repair one, or add the static pod to one"
-        )
-        yield Finding(Level.LOOK, Reason.NO_BACKUP, message)
+    if not _may_have_backup(group, known):
+        # A control plane of one node has no failover by design.
+        is_single = group.member_count == 1 and len(_control_plane_nodes(known)) <= 1
+        message = "no other node could take over and serve; repair one, or add one"
+        yield Finding(Level.NOTE if is_single else Level.LOOK, Reason.NO_BACKUP, message)
 
 
-def _has_backup(group: GroupSnapshot, known: _Answers) -> bool:
+def _may_have_backup(group: GroupSnapshot, known: _Answers) -> bool:
     if not known.entries:
-        return group.ready_count > 1
+        return True  # Hosts with systemd may be members too.
     successor = group.member(group.successor)
-    if successor is None:
-        return bool(group.successor)  # It is a host outside the cluster.
-    return not successor.fitness.is_unable
+    if successor is not None and not successor.fitness.is_unable:
+        return True
+    is_outside_cluster = bool(group.successor) and successor is None
+    unseen = (one for one in group.members if one.node in known.errors and one.node != group.master)
+    return is_outside_cluster or any(member.ready for member in unseen)
+
+
+def _control_plane_nodes(known: _Answers) -> list[str]:
+    return sorted(name for name, node in known.nodes.items() if CONTROL_PLANE_LABEL in node.labels)
 
 
 def _missing_pods(known: _Answers) -> Iterator[Finding]:
     """Note the nodes of the control plane without a static pod. They may use systemd instead."""
-    missing = [
-        name
-        for name, node in sorted(known.nodes.items())
-        if CONTROL_PLANE_LABEL in node.labels and name not in known.control_plane.static_pods
-    ]
+    pods = known.control_plane.static_pods
+    missing = [name for name in _control_plane_nodes(known) if name not in pods]
     if missing:
         message = f"no static pod runs on {listed(missing)}; `kubectl carp static-pod` writes it"
         yield Finding(Level.NOTE, Note.NO_STATIC_POD, message)

@@ -1,8 +1,9 @@
-"""Finds the health checks that ``import`` of 0.9.0 or earlier made from small weights.
+"""Finds the health checks that ``import`` made from small weights, and that lack ``critical``.
 
-They lack ``critical``, so maintenance can move the addresses to a host on which they fail. In a
-file that a person wrote, a small demotion is a preference and gets no note. Only the comment that
-``import`` puts at the top tells the two apart. This module does no IO.
+Maintenance can move the addresses to a host on which they fail. Up to 0.9.0 that holds for every
+small weight, and later for all but the heaviest. In a file that a person wrote, a small demotion is
+a preference and gets no note. Only the comment that ``import`` puts at the top tells the two apart.
+This module does no IO.
 """
 
 import re

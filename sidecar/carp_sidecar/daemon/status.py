@@ -342,9 +342,10 @@ def _warnings(runner: GroupRunner, held: frozenset[str], now: float) -> list[_Wa
         runner.direct_path.warning,
         *_carrier_warnings(runner),
     )
-    warnings = [_Warning(fault, Code.UNLISTED_MEMBER) for fault in runner.peer_list.faults(now)]
+    # Readers take the first warning of a group without an interface for the reason.
+    warnings = [_Warning(problem) for problem in problems if problem]
+    warnings += (_Warning(fault, Code.UNLISTED_MEMBER) for fault in runner.peer_list.faults(now))
     warnings += map(_Warning, runner.peer_list.hints(now))
-    warnings += [_Warning(problem) for problem in problems if problem]
     if engine.state is State.MASTER and len(held) < len(runner.config.addresses):
         missing = sorted({str(address) for address in runner.config.addresses} - held)
         warnings.append(_Warning(f"master, but the kernel does not hold {', '.join(missing)}"))

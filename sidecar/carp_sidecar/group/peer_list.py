@@ -31,6 +31,10 @@ from carp_sidecar.group.state import GroupState
 
 _ROUND_S = 1.0
 """The shortest time between two rounds of checks of one member."""
+_FIRST_ROUND_S = 2.0
+"""The wait for the first round. A new member is usually listed by then."""
+_ROUNDS_PER_LIST_CHECK = 30
+"""Once a fault is proven, only one in this many rounds goes to the whole list."""
 _ROUNDS = 3
 """This many rounds in a row decide, so that neither a lost packet nor a reload is a fault."""
 _REST_S = 60.0
@@ -130,7 +134,8 @@ class PeerListChecker:
         # A replay from another address must not interrupt a check.
         previous = self._suspects.get(extension.sender_id)
         if previous.is_resting if previous else len(self._suspects) < _MAX_MEMBERS:
-            self._suspects[extension.sender_id] = _Suspect(origin.source, self._group.now())
+            due_at = self._group.now() + _FIRST_ROUND_S
+            self._suspects[extension.sender_id] = _Suspect(origin.source, due_at)
 
     def receive_check(self, payload: bytes, origin: Origin) -> bool:
         """Handle a packet if it is a list check, and return whether it is one."""
@@ -187,6 +192,11 @@ class PeerListChecker:
                 self._begin_round(sender_id, suspect, now)
         self._log_new_faults(now)
 
+    def forget(self) -> None:
+        """Drop all findings, because the group has no interface on which to confirm them."""
+        self._suspects.clear()
+        self._unlisted_by.clear()
+
     def _begin_round(self, sender_id: int, suspect: _Suspect, now: float) -> None:
         suspect.due_at = now + _ROUND_S
         suspect.unanswered_rounds += 1
@@ -194,7 +204,8 @@ class PeerListChecker:
         suspect.direct_nonce = secrets.randbits(64)
         address = ip_address(suspect.source)
         by_list = ListCheck(Step.REQUEST, suspect.list_nonce, address)
-        self._send(sender_id, by_list, self._group.config.peers.addresses)
+        if not suspect.is_unlisted or suspect.direct_replies % _ROUNDS_PER_LIST_CHECK == 0:
+            self._send(sender_id, by_list, self._group.config.peers.addresses)
         step = Step.UNLISTED if suspect.is_unlisted else Step.REQUEST
         self._send(sender_id, ListCheck(step, suspect.direct_nonce, address), [suspect.source])
 
@@ -230,6 +241,7 @@ def _as_sources(addresses: tuple[str, ...]) -> frozenset[str]:
 
 
 def _names(sources: list[str]) -> str:
-    shown = ", ".join(sorted(sources)[:_SHOWN_MEMBERS])
-    more = len(sources) - _SHOWN_MEMBERS
+    distinct = sorted(set(sources))
+    shown = ", ".join(distinct[:_SHOWN_MEMBERS])
+    more = len(distinct) - _SHOWN_MEMBERS
     return f"{shown} and {more} more" if more > 0 else shown

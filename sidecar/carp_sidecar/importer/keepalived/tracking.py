@@ -11,7 +11,8 @@ another host would need.
 
 A weight becomes a demotion of the same size, so hosts whose checks fail keep their order. But a
 small demotion alone is only a preference, which maintenance outweighs. Users of keepalived write
-small weights for checks that are vital, so such a check is also marked as ``critical``.
+small weights for checks that are vital, so the heaviest check is also marked as ``critical``. A
+lighter one may well be a preference, and ``carp-sidecar check`` asks the user about it.
 """
 
 from carp_protocol.fitness import FAILING_DEMOTION
@@ -42,6 +43,7 @@ def apply_tracks(instance: Instance, shared: list[Track], *, allows_weights: boo
             "Give each host another priority"
         )
         instance.leave("priority", message)
+    heaviest = max((abs(track.weight) or FAILING_DEMOTION for track in tracks), default=0)
     for track in tracks:
         priority_loss = abs(track.weight)
         is_shared = track in shared
@@ -53,7 +55,7 @@ def apply_tracks(instance: Instance, shared: list[Track], *, allows_weights: boo
             # Without a weight, a failed check takes the host out of the election.
             demotion = priority_loss or "Exclude"
             check = track.check | {"demotion": demotion}
-            if 0 < priority_loss < FAILING_DEMOTION:
+            if priority_loss == heaviest < FAILING_DEMOTION:
                 check["critical"] = True
             instance.health_checks.append(check)
 

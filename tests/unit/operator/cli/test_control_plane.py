@@ -12,7 +12,7 @@ from carp_operator.cli.session import Session
 from carp_operator.cli.static_answers import StaticPods
 from lab.hosts.namespace import wait_until
 from unit.operator.cli import samples
-from unit.operator.fake_cluster import FakeClock, group, members, run
+from unit.operator.fake_cluster import FakeClock, group, members, run, silent_operator
 
 ADDRESS = "10.0.0.10"
 
@@ -152,8 +152,15 @@ def test_no_pod_is_asked_about_a_carpgroup_or_without_static_pods(monkeypatch):
     assert calls == []
 
 
-def test_a_cluster_with_neither_chart_nor_static_pods_is_still_an_error():
-    api = cluster()
+def test_one_static_pod_that_was_not_asked_may_have_backups_with_systemd(monkeypatch):
+    exec_gives(monkeypatch, FORBIDDEN)
+    assert words(cluster("cp-1"), "status", "--check")[0] == 0
+
+
+@pytest.mark.parametrize("has_operator", [False, True])
+def test_missing_definitions_are_an_error_without_static_pods_or_beside_an_operator(has_operator):
+    api = cluster("cp-1") if has_operator else cluster()
+    api.put_all(silent_operator() * has_operator)
     api.installed = False
     for command in "status", "doctor":
         code, text = words(api, command)

@@ -289,7 +289,6 @@ def test_a_server_keeps_its_checks():
         "success_threshold": 2,
         "failure_threshold": 5,
         "demotion": 35,
-        "critical": True,
     }
     assert spooler.pop("exec") == {"command": ["pgrep", "-x", "cupsd"]}
     assert spooler == {
