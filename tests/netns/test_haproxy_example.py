@@ -27,11 +27,14 @@ pytestmark = [pytest.mark.needs("netns"), pytest.mark.usefixtures("real_root"), 
 EXAMPLE = Path(__file__).parents[2] / "examples/kubeadm/haproxy.cfg"
 ADDRESS = ("10.0.0.10", 8443)
 API_SERVER = """
-import http.server, ssl, sys
+import http.server, signal, ssl, sys, time
+sick = []
+signal.signal(signal.SIGUSR1, lambda *_: sick.append(True))
 class Answer(http.server.BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     def do_GET(self):
-        self.send_response(200)
+        time.sleep(2 if sick else 0)
+        self.send_response(500 if sick else 401)
         self.send_header("Content-Length", "4")
         self.end_headers()
         self.wfile.write(sys.argv[3].encode())
@@ -94,7 +97,7 @@ def servers(lab):
 
 
 def test_the_address_stays_while_api_servers_fail_and_moves_when_haproxy_stops(nodes):
-    """No etcd runs here, so a check of it would fail."""
+    """The servers answer 401, as hardened ones do. No etcd runs here, so a check of it would fail."""
     log = nodes.directory / "servers.log"
     certificate = [*map(str, Authority(nodes.directory).issue("server", "server"))]
     haproxy = command(unpacked("haproxy"), "usr/sbin/haproxy", "-db", "-n", "200", "-f", EXAMPLE)
@@ -114,15 +117,17 @@ def test_the_address_stays_while_api_servers_fail_and_moves_when_haproxy_stops(n
     others = hosts.keys() - {master.host.name}
     connections = [connect(nodes) for _ in range(6)]
     elsewhere = [connection for connection in connections if server_of(connection) in others]
+    for connection in set(connections) - set(elsewhere):
+        connection.close()  # HAProxy now prefers the server that is about to fail.
 
-    for fault, noticed_s in (signal.SIGSTOP, 15), (signal.SIGKILL, 0):
+    for fault, noticed_s in (signal.SIGUSR1, 15), (signal.SIGSTOP, 0), (signal.SIGKILL, 0):
         api[master.host.name].send_signal(fault)
         time.sleep(noticed_s)
         assert servers(nodes) == others
     time.sleep(5)
     assert {server_of(connection) for connection in elsewhere} == others
     assert master.group()["transitions"] == transitions
-    for connection in connections:
+    for connection in elsewhere:
         connection.close()
 
     proxies[master.host.name].kill()
