@@ -115,6 +115,15 @@ def test_a_lone_neighbor_with_the_same_vhid_stays_ready(plane):
     assert plane.unready() == set()
 
 
+def test_a_node_that_the_others_do_not_list_is_named_by_its_address_and_stays_ready(plane):
+    a, b, c = plane.hosts
+    for host, peers in (a, [b]), (b, [a]), (c, [a, b]):
+        plane.configure(host, peers={"mode": "Unicast", "addresses": [peer.address for peer in peers]})
+    plane.start()
+    code, text = plane.run("status", "--check")
+    assert (code, f"add {c.address} " in text, plane.unready()) == (1, True, set())
+
+
 def test_failing_checks_are_shown_and_make_no_pod_unready(plane):
     a, b, c = plane.start()
     for host, successor, findings in (
@@ -158,6 +167,23 @@ def test_a_pod_that_gives_no_status_is_no_fault_while_the_others_hear_it(plane, 
     plane.errors[name] = "error dialing backend"
     master, _, findings = plane.shown()
     assert (master, findings) == ("a", {"Note NotAsked"})
+
+
+@pytest.mark.parametrize("has_client_list", [False])
+def test_without_the_client_list_only_kubernetes_confirms_a_silent_pod(plane):
+    plane.start()
+    plane.errors = dict.fromkeys("bc", "error dialing backend")
+    assert plane.shown()[2] == {"Note NotAsked"}
+    plane.api.put(static_pod("b", ready=False))
+    assert plane.shown()[2] == {"Note NotAsked", "Attention MemberNotReady"}
+
+
+@pytest.mark.parametrize("nodes, level", [("a", "Note"), ("ab", "Attention")])
+def test_a_single_static_pod_lacks_a_backup_unless_the_control_plane_has_one_node(plane, nodes, level):
+    plane.api = control_plane(VIP4, dict.fromkeys(nodes, ""), "a")
+    plane.world.start_in_order(plane.hosts[0])
+    plane.world.run(SETTLED_S)
+    assert plane.shown()[2] - {"Note NoStaticPod"} == {f"{level} NoBackup"}
 
 
 def test_the_master_reports_a_failing_backup_that_gives_no_status(plane):

@@ -16,7 +16,8 @@ from carp_common.times import format_duration
 CHECK_FAILS = "check fails"
 ANOTHER_KEY = "another key"
 ADDRESS_CONFLICT = "address conflict"
-"""The summaries for which ``kubectl carp`` has a reason code."""
+UNLISTED = "member not listed"
+"""The summaries that ``kubectl carp`` recognizes."""
 
 _START_S = 10.0
 _ELECTION_INTERVALS = 4
@@ -53,7 +54,8 @@ class Note(NamedTuple):
 def notes_of(group: GroupStatus) -> list[Note]:
     """Return the notes about a group, the most urgent first."""
     notes = [*_network(group), *_service(group), *_election(group), *_warnings(group)]
-    return sorted(notes, key=lambda note: note.level)
+    # An unlisted member causes other faults, so it comes before them.
+    return sorted(notes, key=lambda note: (note.level, note.summary != UNLISTED))
 
 
 def has_fault(status: SidecarStatus) -> bool:
@@ -125,7 +127,9 @@ def _warnings(group: GroupStatus) -> Iterator[Note]:
     messages = group["warnings"]
     codes = group.get("warning_codes", [])[: len(messages)]
     for message, code in zip_longest(messages, codes):
-        if summary := _HARMLESS_WARNINGS.get(code_of(message, code)):
+        if code == Code.UNLISTED_MEMBER:
+            yield Note(Level.FAULT, UNLISTED, message)
+        elif summary := _HARMLESS_WARNINGS.get(code_of(message, code)):
             yield Note(Level.INFO, summary, message)
         else:
             yield Note(Level.WARNING, _SEE_BELOW, message)

@@ -197,6 +197,12 @@ HEALTH_CHECK = Table(
         "How much a failing check demotes. Maintenance counts 200, a cordoned node 100.",
         filled_in=True,
     ),
+    Setting(
+        "critical",
+        Flag(),
+        "Whether the host cannot serve while the check fails, even with a demotion below 128.",
+        Scope.FILE,
+    ),
 )
 ACTIONS = {
     row.key: row.kind
@@ -527,6 +533,14 @@ GROUP = Table(
         Scope.FILE,
         dispensable=True,
         caveats=(caveats.NEVER_MASTER,),
+    ),
+    Setting(
+        "lone_unicast",
+        Flag(),
+        "Choose the MAC as with Unicast, although there is no other member to list yet. In "
+        "Kubernetes, the operator sets it.",
+        Scope.CARP_NODE,
+        dispensable=True,
     ),
     Setting(
         "version",
