@@ -171,3 +171,14 @@ def test_compatible_members_name_the_list_as_the_likely_cause(world):
     assert warns(c, f"this host ({c.address}) have each other in peers.addresses")
     assert has_fault(a.status())
     assert has_fault(c.status())
+
+
+def test_two_masters_do_not_pull_the_clients_back_and_forth(world):
+    client = world.client()
+    _, _, c = start_with_unlisted_member(world, mac_address="Interface")
+    world.run(6)  # Each has announced its takeover.
+    since = world.now
+    world.run(40)
+    assert client.servers(since) == ["c"]
+    c.cut_power()
+    assert world.until(lambda: client.server == "a", 10) < 6

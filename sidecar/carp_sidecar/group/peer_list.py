@@ -9,6 +9,9 @@ and one directly to that source. A member that returns only the direct nonce is 
 and is not reached by the list. Further checks tell that member so, and both hosts show a fault
 until the list is corrected. The election never sees these packets.
 
+Each of the two masters sees an address conflict. If both defended the addresses, clients would
+change their server with every announcement. So the host that checks such a member does not.
+
 Compatible mode has no such packets. There, and beside an earlier version, the status can only
 name the list as a likely cause.
 """
@@ -20,6 +23,8 @@ from dataclasses import dataclass
 from functools import lru_cache
 from ipaddress import ip_address
 
+from carp_protocol.effects import State
+from carp_protocol.election.ownership import AddressState
 from carp_protocol.errors import BadPacket
 from carp_protocol.packets.header import has_counter_0
 from carp_protocol.packets.list_check import ListCheck, Step
@@ -131,6 +136,7 @@ class PeerListChecker:
         previous = self._suspects.get(extension.sender_id)
         if previous.is_resting if previous else len(self._suspects) < _MAX_MEMBERS:
             self._suspects[extension.sender_id] = _Suspect(origin.source, self._group.now())
+            self._review_defense()
 
     def receive_check(self, payload: bytes, origin: Origin) -> bool:
         """Handle a packet if it is a list check, and return whether it is one."""
@@ -185,7 +191,20 @@ class PeerListChecker:
                 suspect.rest(now)
             elif is_due:
                 self._begin_round(sender_id, suspect, now)
+        self._review_defense()
         self._log_new_faults(now)
+
+    def _review_defense(self) -> None:
+        """Defend the addresses unless a member is being checked. Make up for that afterwards."""
+        group = self._group
+        defends = all(suspect.is_resting for suspect in self._suspects.values())
+        has_resumed = defends and not group.ownership.defends_addresses
+        group.ownership.defends_addresses = defends
+        is_serving = (
+            group.engine.state is State.MASTER and group.ownership.state is AddressState.HELD
+        )
+        if has_resumed and is_serving and group.statistics.other_owner:
+            self._sender.announce_all()
 
     def _begin_round(self, sender_id: int, suspect: _Suspect, now: float) -> None:
         suspect.due_at = now + _ROUND_S
