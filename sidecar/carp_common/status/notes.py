@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from carp_common.outdated import ENDPOINT_CHECK
 from carp_common.status.codes import Code, code_of
-from carp_common.status.sidecar import PRIMARY_CHECK, GroupStatus, SidecarStatus
+from carp_common.status.sidecar import PRIMARY_CHECK, CheckStatus, GroupStatus, SidecarStatus
 from carp_common.times import format_duration
 
 CHECK_FAILS = "check fails"
@@ -31,6 +31,8 @@ _HARMLESS_WARNINGS: dict[str, str] = {
     Code.INTERFACE_MAC: "MAC of the interface",
     Code.RECOVERING: "recovering",
 }
+_BY_COMMAND = {"manual", "resigned"}
+"""The names of the demotions that ``undemote`` lifts."""
 _SEE_BELOW = "see below"
 _UNLISTED = "member not listed"
 
@@ -96,13 +98,18 @@ def _service(group: GroupStatus) -> Iterator[Note]:
         remedy = "repair it, then restart the sidecar or wait for the next change of state"
         yield Note(Level.FAULT, "hook failed", f"{failure}; {remedy}")
     for check in group["health_checks"]:
-        may_fail = check["name"] in (PRIMARY_CHECK, ENDPOINT_CHECK) and group["state"] != "MASTER"
-        if check["passing"] is False and not may_fail:
+        if _is_at_fault(check, group):
             message = f"health check {check['name']} fails: {check['message']}"
             yield Note(Level.FAULT, CHECK_FAILS, message)
     for fault in group["failover"]["faults"] if "failover" in group else ():
         level = Level.FAULT if fault["lasting"] else Level.WARNING
         yield Note(level, _BACKUP_FAULTS.get(fault["reason"], _SEE_BELOW), fault["message"])
+
+
+def _is_at_fault(check: CheckStatus, group: GroupStatus) -> bool:
+    """Return whether a health check fails although it should pass on this host."""
+    may_fail = check["name"] in (PRIMARY_CHECK, ENDPOINT_CHECK) and group["state"] != "MASTER"
+    return check["passing"] is False and not may_fail
 
 
 def _election(group: GroupStatus) -> Iterator[Note]:
@@ -111,13 +118,29 @@ def _election(group: GroupStatus) -> Iterator[Note]:
         state = "out of the election" if demotion["excluded"] else f"demoted by {demotion['total']}"
         names = ", ".join(reason["name"] for reason in demotion["reasons"])
         message = f"{state} ({names})" if names else state
-        yield Note(Level.WARNING, message, message)
+        if causes := _unreported_exclusions(group):
+            remedy = "; run `carp-sidecar undemote`" if causes & _BY_COMMAND else ""
+            yield Note(Level.FAULT, message, f"{message}, so this host cannot take over{remedy}")
+        else:
+            yield Note(Level.WARNING, message, message)
     if flapping_s := group.get("flapping_s"):
         remaining = format_duration(flapping_s)
         message = f"the master has returned twice, so a failover is slow for {remaining}"
         yield Note(Level.INFO, "slow failover", message)
     if why := group.get("preemption_suspended"):
         yield Note(Level.INFO, "preemption is suspended", f"preemption is suspended because {why}")
+
+
+def _unreported_exclusions(group: GroupStatus) -> set[str]:
+    """Return the names of the demotions that exclude this host, and have no fault of their own.
+
+    A backup cannot know whether it is the only one, and its master may know nothing of it. So each
+    exclusion is a fault, except that of a replica, which joins the election when it is promoted.
+    """
+    failing = (check["name"] for check in group["health_checks"] if _is_at_fault(check, group))
+    skipped = {f"health/{name}" for name in (*failing, PRIMARY_CHECK)}
+    reasons = group["demotion"]["reasons"]
+    return {reason["name"] for reason in reasons if reason["amount"] is None} - skipped
 
 
 def _warnings(group: GroupStatus) -> Iterator[Note]:
