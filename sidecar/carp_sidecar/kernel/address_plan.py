@@ -15,6 +15,7 @@ from ipaddress import (
     IPv6Network,
 )
 
+from carp_common.kernel.priorities import reply_mark
 from carp_protocol.election.timing import timing_of
 from carp_protocol.settings.config import GroupConfig, HostPorts, NodePorts
 from carp_protocol.settings.routes import Route
@@ -33,7 +34,7 @@ from carp_sidecar.kernel.requests import (
     encode_link_down,
     encode_link_up,
 )
-from carp_sidecar.kernel.route_requests import NO_ROUTES, RoutePlan, plan_routes, reply_table
+from carp_sidecar.kernel.route_requests import NO_ROUTES, RoutePlan, plan_routes
 
 _LINK_LOCAL = Route(to=IPv6Network("fe80::/64"), metric=1024)
 """The route for replies from a link-local virtual IP.
@@ -150,7 +151,7 @@ def _fenced_group(group: GroupConfig, parent: Link, device: str) -> FencedGroup:
         addresses,
         lease_ms,
         is_closed,
-        reply_mark=reply_table(group, parent),
+        reply_mark=reply_mark(parent.index, group.vhid) if group.network else 0,
         closed_ports=group.node_port_ranges if closes_node_ports else (),
         service_ports=group.service_ports,
         may_be_gateway=not group.is_from_operator,

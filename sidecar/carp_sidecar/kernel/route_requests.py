@@ -8,7 +8,7 @@ The routes in a group's ``network`` setting are only for replies to its clients,
 routing table of that group. Policy rules send a reply to this table if the main table has only a
 default route for it. The rules recognise a reply by its source address. But the reply of a
 Kubernetes Service still has the address of its pod when it is routed. So nftables (see
-``fencing/reply_rules.py``) gives such a reply the number of the table as its firewall mark.
+``fencing/reply_rules.py``) gives such a reply a firewall mark that selects the table.
 """
 
 import errno
@@ -25,7 +25,7 @@ from pyroute2.netlink.rtnl import RTM_DELROUTE, RTM_DELRULE, RTM_NEWROUTE, RTM_N
 from pyroute2.netlink.rtnl.fibmsg import FR_ACT_TO_TBL, fibmsg
 from pyroute2.netlink.rtnl.rtmsg import rtmsg
 
-from carp_common.kernel.priorities import reply_mark
+from carp_common.kernel.priorities import reply_mark, reply_table_number
 from carp_protocol.settings.config import GroupConfig
 from carp_protocol.settings.routes import MAIN_TABLE, RULE_PRIORITY, Route, Rule
 from carp_sidecar.kernel.links import Link, Links
@@ -141,11 +141,8 @@ def plan_routes(
 
 
 def reply_table(group: GroupConfig, parent: Link) -> int:
-    """Return the number of the routing table for the group's replies, or 0 if it needs none.
-
-    The number is also the firewall mark of the replies.
-    """
-    return reply_mark(parent.index, group.vhid) if group.network else 0
+    """Return the number of the routing table for the group's replies, or 0 if it needs none."""
+    return reply_table_number(parent.index, group.vhid) if group.network else 0
 
 
 def _reply_routes(group: GroupConfig, parent: Link) -> Iterator[Route]:
@@ -163,7 +160,7 @@ def _reply_rules(group: GroupConfig, parent: Link) -> Iterator[tuple[int, Rule]]
     """Yield the rules that select the reply table, each with its IP version."""
     if table := reply_table(group, parent):
         for version in sorted({address.version for address in group.addresses}):
-            yield version, Rule(table=table, mark=table)
+            yield version, Rule(table=table, mark=reply_mark(parent.index, group.vhid))
         for address in group.addresses:
             if (
                 not address.is_link_local
