@@ -64,7 +64,11 @@ def one_sync_s(plane, port):
 
 def table(document):
     rows = [[size, *(f"{1000 * seconds:.0f}" for seconds in row)] for size, row in document["medians_s"].items()]
-    head = [f"elements (kube-proxy {document['version']})", "a sync with one full set, ms", "with one in each family, ms"]
+    head = [
+        f"elements (kube-proxy {document['version']})",
+        "a sync with one full set, ms",
+        "with one in each family, ms",
+    ]
     return results.markdown(head, rows)
 
 

@@ -69,14 +69,17 @@ def evaluate_groups(
         if selected and stored.name not in selected:
             continue
         group = _exclude_dead_members(stored, snapshot.nodes or {}, silent, resets=resets)
-        master = _newer_master(group, snapshot, now)
+        # If the operator has died with the master, nobody will correct the status soon.
+        lag_s = 0.0 if group.master in silent else _STATUS_LAG_S
+        master = _newer_master(group, snapshot, now, lag_s)
         findings[group.name] = tuple(
             _excuse_update(finding, group, restarting, drained)
             for finding in _group_findings(group, master, drained, now)
         )
         if master:
-            # The status names the successor of the previous master, so we show none.
-            group = replace(group, master=master.node, since=master.since, successor="")
+            # The status names the successor of the previous master.
+            successor = group.best({master.node, group.master})
+            group = replace(group, master=master.node, since=master.since, successor=successor)
         groups.append(group)
     groups.sort(key=lambda group: (-worst(findings[group.name]), group.name))
     return groups, findings
@@ -231,8 +234,10 @@ def _condition_findings(group: GroupSnapshot) -> Iterable[Finding]:
         yield Finding(Level.LOOK, degraded.reason, degraded.message)
 
 
-def _newer_master(group: GroupSnapshot, snapshot: Snapshot, now: float) -> _Master | None:
-    """Return the master that the nodes report, if the group's status lags behind."""
+def _newer_master(
+    group: GroupSnapshot, snapshot: Snapshot, now: float, lag_s: float
+) -> _Master | None:
+    """Return the master that the nodes report, if the group's status is ``lag_s`` behind."""
     if snapshot.nodes is None or not group.looked_at:
         return None
     reports = {
@@ -243,9 +248,9 @@ def _newer_master(group: GroupSnapshot, snapshot: Snapshot, now: float) -> _Mast
     master = find_masters(reports, snapshot.nodes, snapshot.carp_nodes, now).node
     since = reports[master].since if master else ""
     changed = parse_time(since)
-    if not master or master == group.master or changed is None or now - changed < _STATUS_LAG_S:
+    if not master or master == group.master or changed is None:
         return None
-    return _Master(master, since)
+    return _Master(master, since) if max(0.0, now - changed) >= lag_s else None
 
 
 def _newer_master_message(group: GroupSnapshot, newer_master: _Master, now: float) -> str:

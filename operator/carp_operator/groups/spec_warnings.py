@@ -42,9 +42,9 @@ def api_address_warning(name: str) -> str:
     """
     return (
         "it has the address of the control plane, which returns after a power cut of all nodes "
-        "only if the kubelet of a member can do without it. To check, run `grep server: "
-        "/etc/kubernetes/kubelet.conf` on the members. To correct that, also after a power cut, "
-        "write the node's own address there and restart the kubelet "
+        "only if the kubelet of a member can do without it. On the members, `grep server: "
+        "/etc/kubernetes/kubelet.conf` should print their own address. If not, also after a power "
+        "cut, write it there and restart the kubelet "
         "(docs/how-to/api-address.md). Then end this warning with "
         f"`kubectl annotate carp {name} {API_ADDRESS_ANNOTATION}=true`"
     )

@@ -42,9 +42,10 @@ which node would take over, and what is wrong. Groups that need attention come f
 says what to do. Nodes are listed only if there is something to report about them.
 
 The information comes from the API server. If the nodes and the operator's status disagree about the
-master, the nodes' reports are shown, and the output says so. In a cluster with Services, the last
-line says which connections are protected when a node dies or an address moves. The static pods of a
-control plane are asked with `kubectl exec`, and their group appears as static/NAME.
+master for 10 s, or that master is silent, the nodes' reports are shown, and the output says so. In
+a cluster with Services, the last line says which connections are protected when a node dies or an
+address moves. The static pods of a control plane are asked with `kubectl exec`, and their group
+appears as static/NAME.
 
 \b
 columns:

@@ -6,7 +6,7 @@ import re
 import pytest
 
 from carp_operator.kube import paths
-from unit.operator.fake_cluster import NODES, FakeApi, ago, carp_node, group, member, members, node, run
+from unit.operator.fake_cluster import NODES, FakeApi, ago, carp_node, group, member, members, node, report, run
 
 
 def avoiding(name, **states):
@@ -93,3 +93,12 @@ def test_all_commands_say_before_a_move_that_it_would_reset_connections():
     assert f"note: node-b: {warning}" in run(api, "drain", "--simulate", "node-a")[2]
     assert f"note: node-b: {warning}" in run(api, "handover", "web", "--no-wait")[2]
     assert f"node-b (note): {warning}" in " ".join(run(api, "doctor")[1].split())
+
+
+def test_the_new_master_and_its_successor_show_at_once_if_the_operator_has_died_with_the_old_one():
+    new = avoiding("node-b", node_a="Dead")
+    new["status"]["groups"] = [report("web", "Master", since=1)]
+    old = carp_node("node-a", report("web", "Master"))
+    api = FakeApi(*map(node, NODES), group("web", *members()), old, new, avoiding("node-c", node_a="Dead"))
+    (shown,) = json.loads(run(api, "status", "-o", "json")[1])["groups"]
+    assert (shown["master"]["node"], shown["successor"]) == ("node-b", "node-c")

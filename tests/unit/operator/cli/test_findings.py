@@ -108,7 +108,11 @@ def test_a_master_that_the_status_has_missed_for_ten_seconds_is_shown(master, be
 
     assert after(9).groups[0].master == master
     (shown,) = after(10).groups
-    assert (shown.master, shown.since, shown.successor) == ("node-b", ago(10), "")
+    assert (shown.master, shown.since, shown.successor) == (
+        "node-b",
+        ago(10),
+        "node-c" if "still" in before else "node-a",
+    )
     assert lines(after(10))[1] == (
         f"web LOOK OperatorLate: node-b reports that it has the addresses, for 10s, and the status {before}: "
         "the operator does not keep up; does it run?"

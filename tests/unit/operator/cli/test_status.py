@@ -203,7 +203,7 @@ def test_status_uses_the_reports_of_the_nodes_when_the_operator_is_late() -> Non
         carp_node("node-b", report("intranet", "Master", since=100)),
     )
     shown = lines(api)
-    assert cells(shown[3])[3:6] == ["node-b", "1m40s", "-"]
+    assert cells(shown[3])[3:6] == ["node-b", "1m40s", "node-c"]
     assert (
         "node-b reports that it has the addresses, for 1m40s, "
         "and the status still says node-a: the operator does not keep up" in "\n".join(shown)
