@@ -28,7 +28,8 @@ service, so a Strict member with a hook first waits for its carrier to settle:
 
     the member has lost its carrier                   it preempts after the carrier is back
     once, for a *blink* that connections survive      at once
-    for longer, or again within 4 s                   4 s later, much like keepalived
+    once, for longer                                  4 s later, much like keepalived
+    again within 4 s, or during the minute below      60 s later
 
 A longer ``preemption.delay`` applies instead. The wait never keeps a member from replacing a master
 that is dead, leaves or is demoted. A member cannot know whether more losses will follow, so a bad
@@ -68,6 +69,7 @@ _CHECK_WAIT_S = 0.2
 _ASKED_CHECK_WAIT_S = 1.0
 """How long it waits after a backup has asked it to go first."""
 _SETTLE_S = 4.0
+_FLAPPING_SETTLE_S = 60.0
 FLAP_WINDOW_S = 60.0
 _FLAPPING = (
     "the master returns for the second time within a minute; for the rest of that minute there is "
@@ -451,9 +453,11 @@ class _Carrier:
         """Record whether the member lacks a carrier now. A blink lasts up to ``blink_s``."""
         if is_lost and self._lost_at is None:
             self._lost_at = now
-            self.is_flapping = now - self.back_at < _SETTLE_S
+            self.is_flapping = now - self.back_at < max(self.wait_s, _SETTLE_S)
         elif not is_lost and self._lost_at is not None:
-            is_single_blink = not self.is_flapping and now - self._lost_at <= blink_s
-            self.wait_s = 0.0 if is_single_blink else _SETTLE_S
+            if self.is_flapping:
+                self.wait_s = _FLAPPING_SETTLE_S
+            else:
+                self.wait_s = _SETTLE_S if now - self._lost_at > blink_s else 0.0
             self._lost_at = None
             self.back_at = now

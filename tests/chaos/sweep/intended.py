@@ -32,16 +32,6 @@ _LOST_NAT = Costs(lost_older=8, broken_flows=6)
 
 INTENDED = (
     Difference(
-        "A host with a hook preempts 4 s after its carrier has stopped flapping, much like keepalived. "
-        "0.9.0 made the same move a minute later, when the sweep no longer watches.",
-        ("0.9.0",),
-        [
-            Price(("flap",), Costs(outage_s=0.1, lost_newer=28, hook_calls=2), ("hook", "preemption")),
-            Price(("ten-flaps",), Costs(outage_s=0.1, lost_newer=58, hook_calls=2), ("hook", "preemption")),
-            Price(("flap", "ten-flaps"), _LOST_NAT, ("gateway", "hook", "preemption")),
-        ],
-    ),
-    Difference(
         "A master with a hook obeys its preemption delay as in 0.7.0, so a blink moves the address twice.",
         ("0.8.0",),
         [
@@ -59,8 +49,6 @@ INTENDED = (
         "and the silent clients of its stopped server learn later of that.",
         ("0.7.0", "0.8.0"),
         [
-            Price(("flap",), Costs(lost_newer=19), ("hook", "preemption")),
-            Price(("ten-flaps",), Costs(lost_newer=32), ("hook", "preemption")),
             Price(("flap", "ten-flaps"), Costs(silent_hang_s=math.inf), ("hook", "preemption", "sync")),
             Price(("flap", "ten-flaps"), Costs(silent_hang_s=3), ("hook", "preemption")),
             Price(("flap", "ten-flaps"), _LOST_NAT, ("gateway", "hook", "preemption")),
