@@ -8,12 +8,12 @@ from carp_sidecar.importer.keepalived.command import convert
 from virtual.host import Refused
 
 
-def imported(priority, weights):
+def imported(priority, weights, more=""):
     """The group of an instance that tracks the script ``/NAME`` for each of the weights."""
     text = "".join(
         f"vrrp_script {name} {{\nscript /{name}\ninterval 1\nweight {weight}\n}}\n" for name, weight in weights.items()
     )
-    text += f"vrrp_instance web {{\ninterface eth0\nvirtual_router_id 51\npriority {priority}\n"
+    text += f"vrrp_instance web {{\ninterface eth0\nvirtual_router_id 51\npriority {priority}\n{more}"
     text += "virtual_ipaddress {\n10.77.0.100\n}\ntrack_script {\n" + "\n".join(weights) + "\n}\n}\n"
     toml, _ = convert("keepalived.conf", text, host="a", read_files=lambda _: [])
     (group,) = tomllib.loads(toml)["group"]
@@ -81,3 +81,8 @@ def test_a_lighter_weight_stays_a_preference_that_maintenance_outweighs(world, w
     world.run(3)
     a.request("demote", group="web")
     assert world.watch(5)[-1] == "b"
+
+
+def test_a_tracked_interface_leaves_the_only_script_critical():
+    checks = imported(100, {"api": 2}, "track_interface {\neth1\n}\n")["health_checks"]
+    assert {check["demotion"]: check.get("critical") for check in checks} == {2: True, "Exclude": None}

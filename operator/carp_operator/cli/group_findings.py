@@ -153,7 +153,7 @@ def _correct_member(
 def _group_findings(
     group: GroupSnapshot, newer_master: _Master | None, drained: Collection[str], now: float
 ) -> Iterable[Finding]:
-    if newer_master:
+    if newer_master and now - (parse_time(newer_master.since) or 0.0) >= _STATUS_LAG_S:
         yield Finding(
             Level.LOOK, Note.OPERATOR_LATE, _newer_master_message(group, newer_master, now)
         )

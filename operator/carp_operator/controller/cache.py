@@ -9,6 +9,7 @@ This module does no IO, and does not depend on kopf, the operator framework.
 """
 
 import logging
+import re
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
@@ -29,6 +30,8 @@ from carp_operator.groups.node_warnings import warnings_of
 from carp_operator.groups.stored import AlteredWrite, compare
 from carp_operator.groups.world import Changes, KeyRing, World
 from carp_operator.kube.bodies import read_ring, read_secret
+
+_NUMBERS = re.compile(r"[\w-]*\d[\w-]*")
 
 _log = logging.getLogger(__name__)
 
@@ -235,14 +238,15 @@ class Cache(VersionedCache):
 
     def set_refused(self, target: WriteTarget, error: str) -> None:
         """Record why the API server refuses a write. An empty ``error`` ends that."""
-        # Some reasons differ each time, and a new one must not cause another round of writes.
-        if (target in self.world.refused) != bool(error):
-            if target.kind in (Written.GROUP, Written.GROUP_STATUS):
-                self._changes.services = True
-            elif target.kind == Written.KEY:
-                self._changes.reports.add(target.name)
-            elif target.kind == Written.CARP_NODE:
-                self._changes.reports |= self.world.groups.keys()
+        # A reason may have another port or ID each time, which must not rewrite every condition.
+        if _NUMBERS.sub("#", error) == _NUMBERS.sub("#", self.world.refused.get(target, "")):
+            return
+        if target.kind in (Written.GROUP, Written.GROUP_STATUS):
+            self._changes.services = True
+        elif target.kind == Written.KEY:
+            self._changes.reports.add(target.name)
+        elif target.kind == Written.CARP_NODE:
+            self._changes.reports |= self.world.groups.keys()
         if error:
             self.world.refused[target] = error
         else:

@@ -93,7 +93,8 @@ class NodeLabels:
             except ApiError as error:
                 if not error.is_missing:
                     errors.append(error)
-                if error.is_refusal:
+                # Switching the option off may take the right away before the labels are gone.
+                if error.is_refusal and self._enabled:
                     refused[WriteTarget(Written.NODE_LABELS, name)] = str(error)
             else:
                 self._cache.put(Kind.NODE, node)

@@ -18,6 +18,9 @@ from carp_operator.kube.api import ApiError
 
 from .cache import Cache
 
+_PLANNED_FOR_SERVICES = (Written.GROUP, Written.SERVICE_STATUS, Written.POOL_STATUS)
+_SERVER_ERROR = 500
+
 _T = TypeVar("_T")
 
 
@@ -54,8 +57,10 @@ class Refusals:
         """Write ``item``, and record the result. Raises ApiError."""
         self._untried.discard(target)
         known = self._refusals.get(target)
-        if known and known.item == item and not self._is_retry:
-            # Each change of any Service plans this write again, and it would get the same answer.
+        # Each change of any Service plans these writes again, and they would get the same answer.
+        # A webhook that is down (500) may be back at any moment.
+        may_wait = target.kind in _PLANNED_FOR_SERVICES and not self._is_retry
+        if may_wait and known and known.item == item and known.error.status < _SERVER_ERROR:
             raise known.error.with_traceback(None)
         try:
             await write(item)

@@ -22,7 +22,8 @@ from carp_operator.api.service import Service
 
 Address = IPv4Address | IPv6Address
 
-_LONGEST_RECORDED_KEY = 128
+_LONGEST_RECORDED_KEY = 512
+"""In bytes of JSON. It is above any real key, because 0.9.0 takes a digest for an edited key."""
 _RESERVATION_S = 3600.0
 """How long a restored group reserves an address for a Service that does not exist."""
 _RESTORE_TIMEOUT_S = 120.0
@@ -156,7 +157,7 @@ def _short_key(key: str) -> str:
 
     The annotations of a group hold 256 kB, so one long key could keep all other Services out of it.
     """
-    if len(key) <= _LONGEST_RECORDED_KEY:
+    if len(json.dumps(key)) <= _LONGEST_RECORDED_KEY:
         return key
     return f"sha256:{hashlib.sha256(key.encode(errors='surrogatepass')).hexdigest()}"
 

@@ -214,7 +214,8 @@ class PeerListChecker:
         is_serving = (
             group.engine.state is State.MASTER and group.ownership.state is AddressState.HELD
         )
-        if has_resumed and is_serving and group.statistics.other_owner:
+        owner = group.statistics.other_owner
+        if has_resumed and is_serving and owner and owner.is_recent(group.now()):
             self._sender.announce_all()
 
     def _begin_round(self, sender_id: int, suspect: _Suspect, now: float) -> None:

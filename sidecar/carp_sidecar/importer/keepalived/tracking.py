@@ -43,7 +43,9 @@ def apply_tracks(instance: Instance, shared: list[Track], *, allows_weights: boo
             "Give each host another priority"
         )
         instance.leave("priority", message)
-    heaviest = max((abs(track.weight) or FAILING_DEMOTION for track in tracks), default=0)
+    # A track without a weight is the heaviest, but one of an interface says nothing of the service.
+    of_service = (track for track in tracks if track.weight or "link" not in track.check)
+    heaviest = max((abs(track.weight) or FAILING_DEMOTION for track in of_service), default=0)
     for track in tracks:
         priority_loss = abs(track.weight)
         is_shared = track in shared

@@ -102,3 +102,4 @@ def test_the_new_master_and_its_successor_show_at_once_if_the_operator_has_died_
     api = FakeApi(*map(node, NODES), group("web", *members()), old, new, avoiding("node-c", node_a="Dead"))
     (shown,) = json.loads(run(api, "status", "-o", "json")[1])["groups"]
     assert (shown["master"]["node"], shown["successor"]) == ("node-b", "node-c")
+    assert [finding["word"] for finding in shown["findings"]] == ["Avoided"]

@@ -12,8 +12,10 @@ import pytest
 
 from carp_common.json_types import Json
 from carp_operator.api.reasons import EventReason
+from carp_operator.api.refused_writes import WriteTarget
 from carp_operator.controller import reconciler as reconciler_module
 from carp_operator.controller.cache import Cache, Kind
+from carp_operator.controller.node_labels import NodeLabels
 from carp_operator.controller.reconciler import Reconciler
 from carp_operator.groups.events import Event
 from carp_operator.groups.planner import Planner
@@ -410,3 +412,39 @@ async def test_the_last_refused_event_is_tried_again(monkeypatch, error, is_refu
     await until(lambda: not cache.world.refused)
     loop.cancel()
     assert any("/events/" in path for path in api.written) == is_refused
+
+
+def test_a_reason_that_differs_only_in_a_port_or_an_id_changes_no_condition():
+    cache, target = Cache(), WriteTarget("CarpGroup", "lan-1")
+    for error, is_new in ("from :4001, id a1-b", True), ("from :4002, id c-2d", False), ("exceeded quota", True):
+        cache.set_refused(target, error)
+        assert (cache.take_changes().services, cache.world.refused[target] == error) == (is_new, is_new)
+
+
+async def test_a_write_that_a_missing_webhook_has_failed_does_not_wait_for_the_backoff():
+    path = f"{OURS}/carpgroups/lan-1"
+    api, cache, reconciler = await service_with_refused(path)
+    (refusal,) = reconciler._refusals._refusals.values()
+    refusal.error.status = 500
+    api.refused.clear()
+    cache.give_back(Changes(services=True))
+    await rounds(reconciler)
+    assert path in api.written
+
+
+@pytest.mark.parametrize("enabled", [True, False])
+async def test_refused_labels_count_only_while_the_option_is_on(enabled):
+    api, cache = PickyApi(), Cache()
+    body = node("a", "10.77.0.1", labels={"address.kubecarp.io/10.77.0.100": "true"})
+    body["metadata"] |= {"uid": "a", "resourceVersion": "1"}
+    cache.put(Kind.NODE, body)
+    api.objects["/api/v1/nodes/a"] = body
+    api.merge = api.store
+    api.status = 403
+    api.refused.add("/api/v1/nodes/a")
+    labels = NodeLabels(api, cache, enabled=enabled)
+    assert await labels._update_labels()
+    assert list(map(str, cache.world.refused)) == ["labels of Node a"] * enabled
+    api.refused.clear()
+    assert not await labels._update_labels()
+    assert not cache.world.refused

@@ -170,7 +170,7 @@ def test_a_long_sharing_key_works_and_does_not_fill_the_group():
 def test_a_long_key_in_the_record_of_an_earlier_release_is_no_edit():
     world = ServiceWorld()
     world.pool("lan", RANGE)
-    key = "k" * 200
+    key = "k" * 600
     world.service("web", annotations={"kubecarp.io/share": key})
     world.rest()
     (group,) = world.objects[Kind.GROUP].values()
