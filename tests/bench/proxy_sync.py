@@ -16,8 +16,8 @@ from lab.kube.control_plane import ControlPlane
 from lab.kube.services import SERVICE, service
 from tools.programs import find, version
 
-SIZES = sorted({0, 400, 1000, 2000, 4000, 8000, MAX_CLOSING})
-SYNCS = 7
+SIZES = sorted({0, 400, 3000, 4000, 5000, 6000, MAX_CLOSING})
+SYNCS = 5
 _OPTIONS = [
     "--proxy-mode=nftables",
     "--hostname-override=node",

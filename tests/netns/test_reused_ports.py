@@ -1,11 +1,12 @@
 """Closed connections and stray segments harm no other connection, with real detours and kernels."""
 
+import resource
 import socket
 import time
 
 import pytest
 
-from carp_detour.forward.closed_rules import CLOSED_S, MAX_CLOSING
+from carp_detour.forward.closed_rules import CLOSED_S
 from lab.hosts import reused_ports
 from lab.hosts.detour_nodes import ADDRESSES, ask, behind_a_small_mtu
 from lab.hosts.fixed_master import scale, show, spread, wait_slots, with_fixed_master
@@ -148,10 +149,35 @@ def test_ports_can_be_reused_at_100_connections_a_second_for_each_node(lab, node
 
     client.call(make_requests)
     assert len(ports) / (time.monotonic() - began) > 0.98 * rate, "the machine is too busy for this rate"
-    assert nodes.rules("b").count("expires") < MAX_CLOSING, "kube-proxy reads every element in each sync"
+    assert nodes.rules("b").count("expires") < 400, "kube-proxy reads every element in each sync"
     scale(nodes, "ac")
     time.sleep(CLOSING_S)
     reused = [nodes.enter_context(connect_through_nat(client, VIP4, port)) for port in ports[::100]]
+    scale(nodes, "abc")
+    assert not failures(reused)
+
+
+@pytest.mark.acceptance
+def test_ports_can_be_reused_after_800_connections_have_ended_at_once_on_each_node(lab, nodes):
+    client = lab.client.namespace
+    client.sysctl("net.ipv4.tcp_max_tw_buckets", 0)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    ports = range(20_000, 22_400)
+
+    def connect_all():
+        connections = []
+        for first in range(0, len(ports), 100):
+            batch = ports[first:][:100]
+            connections += client.call(
+                lambda batch=batch: [connect_through_nat(client, VIP4, port, 15) for port in batch]
+            )
+            assert not failures(connections[first:])
+        return [nodes.enter_context(connection) for connection in connections]
+
+    close(connect_all())
+    scale(nodes, "ac")
+    time.sleep(CLOSING_S)
+    reused = connect_all()
     scale(nodes, "abc")
     assert not failures(reused)
 

@@ -6,7 +6,7 @@ import time
 
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netfilter import Netfilter
-from carp_detour.forward.closed_rules import MAX_CLOSING
+from carp_detour.forward.closed_rules import CLOSING, MAX_CLOSING
 from carp_detour.forward.ring_rules import TABLES
 from lab.hosts.detour_nodes import ADDRESSES, ask
 from lab.hosts.fixed_master import scale
@@ -45,7 +45,7 @@ def fill_set(lasts_s):
         for size, table in TABLES.items():
             keys = ((number.to_bytes(size) + bytes(4)) * 2 for number in range(MAX_CLOSING))
             elements = [nft.element(key, lasts_ms=1000 * lasts_s) for key in keys]
-            netfilter.commit(list(table.elements("closing", elements)))
+            netfilter.commit(list(table.elements(CLOSING, elements)))
 
 
 def check_all_endings(nodes):
