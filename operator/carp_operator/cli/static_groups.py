@@ -271,7 +271,7 @@ def _host_faults(known: _Answers) -> Iterator[Finding]:
             continue
         own = entry.copy()
         if not known.errors:
-            own.pop("failover", None)  # The backups have told us more than their master knows.
+            own.pop("failover", None)  # The backups report more than their master knows.
         if len(_masters(known)) > 1:  # That has a finding of its own, which explains these two.
             own["masters_seen"] = 1
             own["other_owner"] = None
