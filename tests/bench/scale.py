@@ -14,15 +14,16 @@ import time
 from itertools import product
 from pathlib import Path
 
-from bench import api_load, results, scale_control, scale_groups, scale_marks
+from bench import api_load, results, scale_control, scale_events, scale_groups, scale_marks
 from bench.scale_cluster import ScaleCluster
+from bench.scale_events import DEFAULT_EVENTS, EVENTS, PATIENCE_S
 from bench.scale_groups import say
 from bench.scale_layout import SIZES
 from bench.scale_node import ALARM_NODES, RealNode
 from lab import released
 from lab.kube.cluster import ROOT
 
-PARTS = ("control", "node", "alarms")
+PARTS = ("control", "events", "node", "alarms")
 CHECKOUT = "checkout"
 LAST = "last"
 
@@ -33,11 +34,26 @@ def parse_arguments():
         "--parts",
         nargs="+",
         choices=PARTS,
-        default=["control", "node"],
-        help="control: the API server and the operator; node: the programs of one node, and a death; "
-        "alarms: false and true alarms about kube-proxy (default: control node)",
+        default=["control", "events", "node"],
+        help="control: the API server and the operator; events: what they pay for the events of --events; "
+        "node: the programs of one node, and a death; alarms: false and true alarms about kube-proxy "
+        "(default: control events node)",
     )
-    parser.add_argument("--sizes", nargs="+", choices=SIZES, default=["small", "large"], help="default: small large")
+    parser.add_argument(
+        "--sizes",
+        nargs="+",
+        choices=SIZES,
+        default=["small", "large", "slow"],
+        help="slow has 50 nodes and an API server with a third of a core, and slow-selected also a nodeSelector for "
+        "ten nodes. These two run only the part events (default: small large slow)",
+    )
+    parser.add_argument(
+        "--events",
+        nargs="+",
+        choices=EVENTS,
+        default=DEFAULT_EVENTS,
+        help=f"not-ready needs death (default: {' '.join(DEFAULT_EVENTS)})",
+    )
     parser.add_argument(
         "--releases",
         nargs="+",
@@ -66,10 +82,11 @@ def main():
             commit = released.RELEASES[-1] if release == LAST else release
             tree = ROOT if release == CHECKOUT else released.unpack(commit, Path(folder))
             column = f"{size}, {released.LAST_VERSION if release == LAST else release}"
-            say(f"{column}: {' and '.join(options.parts)}")
+            say(column)
             began = time.monotonic()
             for part, figures in measure(tree, SIZES[size], options):
-                document.setdefault(column, {})[part] = figures | {"load": os.getloadavg()[1]}
+                parts = document.setdefault(column, {})
+                parts[part] = parts.get(part, {}) | figures | {"load": os.getloadavg()[1]}
                 results.save("scale-pool", document, table)
             say(f"{column} took {time.monotonic() - began:.0f} s")
     print(table(document))
@@ -78,6 +95,11 @@ def main():
 
 def measure(tree, size, options):
     """Yield each part with its figures. The two parts with a real node share one cluster."""
+    if "events" in options.parts:
+        with contextlib.ExitStack() as stack:
+            yield "events", scale_events.measure(ScaleCluster(stack, tree, size, has_real_node=False), options.events)
+    if size.cores:
+        return
     if "control" in options.parts:
         with contextlib.ExitStack() as stack:
             yield "control", scale_control.measure(ScaleCluster(stack, tree, size, has_real_node=False), options.idle_s)
@@ -99,6 +121,22 @@ def event(costs):
         f"{costs['reports']:.0f} reports, {costs['operator_writes']:.0f} writes of the operator, "
         f"{costs['api_server_s']:.1f} s of the API server in {costs['s']:.0f} s"
     )
+
+
+def event_rows(name):
+    """The rows of one event of the part ``events``. Their cells are empty if that event has not run."""
+
+    def row(show):
+        return lambda figures: show(figures[name]) if name in figures else ""
+
+    shows = {
+        "the new master is named after": lambda f: f"{f['named_after_s']:.1f} s" if "named_after_s" in f else "",
+        "costs": lambda f: event(f) if f["has_ended"] else f"{event(f)}, not over after {PATIENCE_S:.0f} s",
+        "failed reports, and lost Leases": lambda f: f"{f['failed_reports']:.0f}, {f['lost_leases']:.0f}",
+        "writes of Services": lambda f: f"{f['service_writes']:.0f}",
+        "addresses that move": lambda f: str(f.get("moved_addresses", "")),
+    }
+    return {f"{EVENTS[name]}: {title}": row(show) for title, show in shows.items()}
 
 
 def container(name):
@@ -140,6 +178,7 @@ ROWS = {
         "a restart of one pod, with the heartbeats meanwhile": lambda f: event(f["restart"]),
         "a move of one address, with the heartbeats meanwhile": lambda f: event(f["move"]),
     },
+    "events": {title: show for name in EVENTS for title, show in event_rows(name).items()},
     "node": {
         "new clients go to a dead node for": lambda f: seconds(f["deaths_s"]),
         "the detour's processor time for those deaths": lambda f: seconds(f["deaths_detour_s"]),

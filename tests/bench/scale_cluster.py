@@ -16,7 +16,8 @@ from pathlib import Path
 import yaml
 
 from bench.scale_groups import condition, say
-from bench.scale_layout import NEW_POD_S, POOL, Layout, node_address, node_name
+from bench.scale_layout import NEW_POD_S, SELECTED, Layout, node_address, node_name, pool
+from bench.scale_stubs import first_orders
 from carp_agent import files
 from lab.hosts.namespace import LabError, wait_until
 from lab.hosts.sidecar import MALLOC
@@ -31,6 +32,8 @@ LONG_S = 900.0
 QUIET_S = 6.0
 """After a slow round, the operator rests for up to five seconds."""
 TOKEN_S = 4 * 3600
+_LIMIT_STEP_S = 0.03
+_LIMIT_BURST_S = 0.05
 _ETCD_BYTES = "etcd_debugging_mvcc_total_put_size_in_bytes"
 
 
@@ -49,6 +52,7 @@ class ScaleCluster:
     def __init__(self, stack, tree, size, *, has_real_node):
         self.tree = tree
         self.size = size
+        self.pool = pool(size)
         self.layout = Layout(size, has_real_node=has_real_node)
         crds = [yaml.safe_load(path.read_text()) for path in tree.glob("charts/kubecarp/files/crds/*.yaml")]
         self.plane = stack.enter_context(contextlib.closing(ControlPlane(crds)))
@@ -57,10 +61,10 @@ class ScaleCluster:
         self._create_objects()
         self.operator = self._start_operator()
         wait_until(lambda: len(self.api.list(CARP_NODE)) == size.nodes, LONG_S, "each node has a CarpNode", 1)
-        self._orders = {"nodes": size.nodes, "has_real_node": has_real_node, "public_key": PUBLIC_KEY}
         pods = self.layout.nodes_by_address()
-        self.order(pods=pods, on_real_node=list(pods) if has_real_node else [])
-        self.order(stopped=[], moved=[], watches=False, has_client_lists=False)
+        self.orders = first_orders(size.members, pods) | {"number": 0}
+        self.order(nodes=size.nodes, has_real_node=has_real_node, public_key=PUBLIC_KEY)
+        self.order(on_real_node=list(pods) if has_real_node else [], watches=False, is_setting_up=False, successors=[])
         argv = [sys.executable, "-m", "bench.scale_agents", str(self._folder), LOCAL_SERVER]
         paths = {"PYTHONPATH": f"{tree}/sidecar:{tree}/operator:{ROOT}/tests"}
         self._agents = self.plane.namespace.start(argv, self._folder / "log", paths)
@@ -73,7 +77,7 @@ class ScaleCluster:
             self.api.apply(body)
         for node in range(self.size.nodes):
             name = node_name(node)
-            self.plane.add_node(name, node_address(node))
+            self.plane.add_node(name, node_address(node), labels=SELECTED if node < self.size.selected else {})
             self.plane.add_pod(name, NAMESPACE, name, AGENT_ACCOUNT)
             self.plane.credentials(self.account(node), AGENT_ACCOUNT, NAMESPACE, name, TOKEN_S)
 
@@ -97,15 +101,27 @@ class ScaleCluster:
         return self._folder / node_name(node)
 
     def order(self, **changes):
-        """Change what the stubs tell their agents. ``scale_agents.py`` reads these fields."""
-        self._orders |= changes
-        files.replace(str(self._folder / "orders.json"), json.dumps(self._orders).encode())
+        """Change what the stubs tell their agents. ``scale_agents.py`` and ``scale_stubs.py`` read these fields."""
+        self.orders |= changes | {"number": self.orders["number"] + 1}
+        files.replace(str(self._folder / "orders.json"), json.dumps(self.orders).encode())
+
+    @contextlib.contextmanager
+    def ordering_later(self, delay_s, **changes):
+        """Give these orders after a delay. The block does not end earlier."""
+        timer = threading.Timer(delay_s, self.order, kwargs=changes)
+        timer.start()
+        yield
+        timer.join()
 
     def counts(self):
         """The reports of the stubs so far, and the bytes of their watches by resource."""
         if self._agents.poll() is not None:
             raise LabError(f"the agents have ended:\n{(self._folder / 'log').read_text()[-3000:]}")
         return Counter(json.loads(files.read(str(self._folder / "counts.json")) or "{}"))
+
+    def named_masters(self):
+        """The master in the status of each group that has changed, and when the agents' watch first showed it."""
+        return json.loads(files.read(str(self._folder / "masters.json")) or "{}")
 
     def end_agents(self):
         """Free the processor of the stubs. Their last reports stay valid, because nothing changes their CarpNodes."""
@@ -117,7 +133,8 @@ class ScaleCluster:
         self.settle()
         # The operator writes each CarpNode several times. Reports of the earlier versions would only cost time.
         self._agents.send_signal(signal.SIGSTOP)
-        self.api.create(POOL)
+        self.order(is_setting_up=True)
+        self.api.create(self.pool)
         wait_until(self._has_all_groups, LONG_S, "the CarpNodes have their groups", 2)
         self._agents.send_signal(signal.SIGCONT)
         say("the CarpNodes have their groups")
@@ -132,14 +149,52 @@ class ScaleCluster:
         self.settle()
 
     def _has_all_groups(self):
-        entries = self.api.get(CARP_NODE, node_name(self.size.nodes - 1))["spec"]["groups"]
+        entries = self.api.get(CARP_NODE, node_name(self.size.members - 1))["spec"]["groups"]
         return sum(len(entry["addresses"]) for entry in entries) == self.size.addresses
 
     def wait_reported(self):
         """Wait until the stubs have followed their orders, and the operator has followed their reports."""
         self.settle()
-        wait_until(lambda: not self.counts()["unwritten"], LONG_S, "all agents have reported", 0.5)
+        wait_until(lambda: not self.has_unwritten_reports(), LONG_S, "all agents have reported", 0.5)
         self.settle()
+
+    def end_set_up(self):
+        """Start the watches of the agents, and let all agents write at once, as real ones do."""
+        self.order(watches=True)
+        self.wait_reported()
+        self.order(is_setting_up=False)
+
+    def has_unwritten_reports(self):
+        counts = self.counts()
+        return counts["order"] != self.orders["number"] or counts["unwritten"]
+
+    def lost_leases(self):
+        """How often the operator has lost its Lease."""
+        return self.operator.log().count("the lease could not be renewed")
+
+    @contextlib.contextmanager
+    def limiting_the_api_server(self):
+        """Suspend the API server whenever it has used more than ``size.cores``, for the duration of the block."""
+        pid = self.plane.pid("kube-apiserver")
+        ended = threading.Event()
+
+        def limit():
+            credit_s, used_s, now = 0.0, processor_s(pid), time.monotonic()
+            while self.size.cores and not ended.wait(_LIMIT_STEP_S):
+                used_before_s, before = used_s, now
+                used_s, now = processor_s(pid), time.monotonic()
+                credit_s += self.size.cores * (now - before) - (used_s - used_before_s)
+                credit_s = min(credit_s, _LIMIT_BURST_S)
+                os.kill(pid, signal.SIGCONT if credit_s > 0 else signal.SIGSTOP)
+            os.kill(pid, signal.SIGCONT)
+
+        with ThreadPoolExecutor(1) as thread:
+            limiting = thread.submit(limit)
+            try:
+                yield
+            finally:
+                ended.set()
+            limiting.result()
 
     def settle(self):
         """Wait until the operator has nothing more to write."""

@@ -7,7 +7,7 @@ import time
 from collections import Counter
 
 from bench.scale_cluster import LONG_S, memory_mb, processor_s
-from bench.scale_groups import GROUP, say
+from bench.scale_groups import GROUP, say, writes
 from bench.scale_layout import node_name
 from lab.hosts.namespace import wait_until
 from lab.kube.groups import CARP_NODE
@@ -24,22 +24,20 @@ def measure(cluster, idle_s=None):
     reports = cluster.counts()["reports"]
     cluster.order(has_client_lists=True)
     wait_until(lambda: cluster.counts()["reports"] >= reports + cluster.size.nodes, LONG_S, "all nodes report", 1)
-    cluster.settle()
-    cluster.order(watches=True)
-    cluster.settle()
+    cluster.end_set_up()
     figures = _objects(cluster)
     idle_s = idle_s or max(SHORTEST_IDLE_S, figures["period_s"])
     say(f"nothing happens for {idle_s:.0f} s")
-    with _costs(cluster, figures, "idle"):
+    with costs(cluster, figures, "idle"):
         time.sleep(idle_s)
     say("a pod of kubecarp restarts")
-    with _costs(cluster, figures, "restart"):
+    with costs(cluster, figures, "restart"):
         _restart_a_backup(cluster)
     say("an address moves")
-    with _costs(cluster, figures, "move"):
+    with costs(cluster, figures, "move"):
         _move_an_address(cluster)
     say("pods are replaced")
-    with _costs(cluster, figures, "busy"), cluster.replacing_pods():
+    with costs(cluster, figures, "busy"), cluster.replacing_pods():
         time.sleep(BUSY_S)
     figures["operator_mb"] = memory_mb(cluster.operator.pid)
     figures["operator_peak_mb"] = memory_mb(cluster.operator.pid, "VmHWM")
@@ -64,7 +62,7 @@ def _objects(cluster):
 
 
 @contextlib.contextmanager
-def _costs(cluster, figures, name):
+def costs(cluster, figures, name):
     """Add what the block costs to ``figures``. That includes the heartbeats during the block."""
 
     def totals():
@@ -80,6 +78,8 @@ def _costs(cluster, figures, name):
             reports=counts["reports"],
             failed_reports=counts["failed"],
             operator_writes=cluster.operator.writes(),
+            service_writes=writes(cluster.operator).get("Service", 0),
+            lost_leases=cluster.lost_leases(),
         )
 
     before = totals()
@@ -95,7 +95,7 @@ def _restart_a_backup(cluster):
         before = cluster.operator.writes()
         cluster.order(stopped=stopped)
         wait_until(lambda before=before: cluster.operator.writes() > before, LONG_S, "the operator reacts", 0.5)
-        cluster.settle()
+        cluster.wait_reported()
 
 
 def _move_an_address(cluster):

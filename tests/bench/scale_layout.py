@@ -13,6 +13,7 @@ PREFIX_LENGTH = 16
 POD_NETWORK = "10.128.0.0/12"
 PODS_OF_A_SERVICE = 5
 POD_PORT = 8080
+SELECTED = {"ingress": "true"}
 NEW_POD_S = 2.0
 """A pod is replaced this often, in a cluster of any size."""
 
@@ -26,15 +27,32 @@ class Size(NamedTuple):
     local: int
     connections: int
     """The conntrack entries of the real node."""
+    cores: float = 0.0
+    """The share of a core that the API server gets in the part ``events``, or 0 for no limit."""
+    selected: int = 0
+    """The number of nodes that ``group.nodeSelector`` of the pool selects, or 0 for all."""
+
+    @property
+    def members(self):
+        return self.selected or self.nodes
 
 
 SIZES = {
     "small": Size(10, 100, 30, 5, 20_000),
     "medium": Size(30, 300, 90, 15, 60_000),
     "large": Size(100, 1000, 300, 50, 200_000),
+    # For the API server, 50 nodes on a third of a core are about as much as 100 nodes on one core.
+    "slow": Size(50, 150, 150, 25, 0, cores=1 / 3),
+    "slow-selected": Size(50, 150, 150, 25, 0, cores=1 / 3, selected=10),
 }
-POOL = carp_pool("lan", "10.88.128.0/22", spread="TCP", group={"nodePorts": "Closed"})
-"""The pool of the README, with more addresses."""
+
+
+def pool(size):
+    """The pool of the README, with more addresses."""
+    group = {"nodePorts": "Closed"}
+    if size.selected:
+        group["nodeSelector"] = {"matchLabels": SELECTED}
+    return carp_pool("lan", "10.88.128.0/22", spread="TCP", group=group)
 
 
 def node_name(node):
@@ -69,7 +87,9 @@ class Layout:
         """The Service to which the client connects. It has the policy Cluster, and pods on the nodes 0, 1 and 2."""
         self.pods = []
         for number in range(size.services):
-            nodes = self._chance.sample(range(1, size.nodes), PODS_OF_A_SERVICE)
+            nodes = self._chance.sample(
+                range(1, size.members if number < size.local else size.nodes), PODS_OF_A_SERVICE
+            )
             if number == self.watched_service:
                 nodes = [0, 1, 2]
             elif has_real_node and number < size.local:
