@@ -44,6 +44,12 @@ class CarpNode:
             return []
         return [cast(GroupEntry, group) for group in groups if isinstance(group, dict)]
 
+    @property
+    def omit_master_of(self) -> frozenset[str]:
+        """The groups whose master this node leaves to other backups to report."""
+        names = self.spec.get("omitMasterOf")
+        return frozenset(map(str, names)) if isinstance(names, list) else frozenset()
+
 
 @dataclass(frozen=True, slots=True)
 class WatchEvent:

@@ -13,8 +13,8 @@ With the README's pool, the period is about a minute on 30 nodes, and 7 minutes 
 import random
 from dataclasses import dataclass
 
-SMALL_CLUSTER_NODES = 10
-"""A cluster of up to this many nodes is cheap enough to need no budget."""
+from carp_common.large_clusters import SMALL_CLUSTER_NODES
+
 _BUDGET_BYTES_PER_S = 25_000
 _SHORTEST_PERIOD_S = 20
 _LONGEST_PERIOD_S = 900

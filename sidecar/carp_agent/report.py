@@ -76,6 +76,8 @@ class StatusInput:
     """The groups that were parked in the sidecar's last status, which no report may have shown."""
     logged_warnings: Sequence[WarningStatus] = ()
     """The warnings that the agent itself has logged."""
+    omit_master_of: Collection[str] = ()
+    """The groups in which other backups report the master, so that a move changes nothing here."""
 
 
 def build_untrusted(given: StatusInput, previous: Mapping[str, Any]) -> Entry:
@@ -243,6 +245,8 @@ def _group(group: GroupStatus, previous: Mapping[str, Any], inputs: StatusInput)
         values["address_conflict"] = {"mac": other["host"], "at": other["since"]}
     if state == "Master":
         values |= _only_of_master(group["addresses"], inputs)
+    elif state == "Backup" and group["name"] in inputs.omit_master_of:
+        values |= {"master": None, "masters_seen": None}
     return values
 
 

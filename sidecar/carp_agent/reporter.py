@@ -206,6 +206,7 @@ class Reporter:
             forwarding_faults=self.forwarding_faults or {},
             parked=self._parked,
             logged_warnings=self.logged_warnings,
+            omit_master_of=node.omit_master_of,
         )
         # In a roll call, the operator asks for a fresh report, and we answer by echoing its number.
         # The last status of a sidecar that hangs may say Master. So we answer a roll call only when

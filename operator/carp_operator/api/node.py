@@ -122,6 +122,8 @@ class CarpNode:
     roll_call: int = 0
     spec_groups: Mapping[str, GroupEntry] = field(default_factory=dict)
     """The entries of the spec, by the name of their group."""
+    omit_master_of: frozenset[str] = frozenset()
+    """The groups of which this node is no witness (``groups/witnesses.py``)."""
     keys: SealedKeys = NO_KEYS
     public_key: str = ""
     """The key with which group keys are encrypted for this node. Empty until the agent reports
@@ -269,6 +271,7 @@ def read_carp_node(body: Mapping[str, Any], before: CarpNode | None = None) -> C
             owner_uid=owners[0].get("uid", ""),
             roll_call=int(spec.get("rollCall") or 0),
             spec_groups={entry["name"]: entry for entry in spec.get("groups") or ()},
+            omit_master_of=frozenset(spec.get("omitMasterOf") or ()),
             keys=SealedKeys(keys.get("version", ""), keys.get("sealed", "")),
             public_key=str((status.get("agent") or {}).get("publicKey", "")),
             links_down=frozenset(

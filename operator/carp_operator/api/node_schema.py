@@ -91,6 +91,12 @@ _SPEC = record(
         "groups": atomic_list(
             "The groups of which this node is a member.", _entry(), most=MAX_GROUPS_OF_A_NODE
         ),
+        "omitMasterOf": atomic_list(
+            "The groups for which this node, as a backup, does not report who is master. In a "
+            "group of more than ten members, only a few do.",
+            _NAME,
+            most=MAX_GROUPS_OF_A_NODE,
+        ),
         "keys": record(
             "The keys of these groups, encrypted for this node alone (HPKE, RFC 9180).",
             {

@@ -242,6 +242,8 @@ class Cache(VersionedCache):
         name = sent["metadata"]["name"]
         if kind is Kind.CARP_NODE:
             self._note_altered_entries(name, sent, answer)
+            if "omitMasterOf" in sent["spec"]:
+                self.world.drops_omissions = "omitMasterOf" not in (answer.get("spec") or {})
         elif kind is Kind.GROUP:
             self._note_altered_status(name, sent, answer)
         self.put(kind, answer)
@@ -295,6 +297,9 @@ class Cache(VersionedCache):
 
     def _retry_altered_writes(self) -> None:
         """Schedule the altered writes again, because the CRDs may have been upgraded since."""
+        if self.world.drops_omissions:
+            self.world.drops_omissions = False
+            self._changes.written.update(self.world.carp_nodes)
         for node, altered in self.world.altered_entries.items():
             if altered:
                 self.world.altered_entries[node] = {
@@ -577,6 +582,7 @@ def _rewrite_fields(node: CarpNode) -> tuple[object, ...]:
         node.spec_groups,
         node.owner_uid,
         node.roll_call,
+        node.omit_master_of,
         node.keys,
         node.public_key,
         node.has_first_agent,

@@ -301,7 +301,10 @@ class Reconciler:
         kept = {name: entry.copy() for name, entry in current.items() if name in names}
         groups = planned | kept
         is_unchanged = (
-            cached is not None and groups == current and write.roll_call == cached.roll_call
+            cached is not None
+            and groups == current
+            and write.roll_call == cached.roll_call
+            and not (write.omit_master_of ^ cached.omit_master_of) - names
         )
         if is_unchanged:
             return None

@@ -14,6 +14,7 @@ master among themselves, so the operator only configures them and summarizes the
 - A *version* of a group is a revision of its spec. The operator *refuses* one that cannot run. A
   group is *unreadable* if its spec cannot be parsed.
 - A *doubt* is a sign that the report of a node may be outdated (``doubts.py``).
+- A *witness* is a member whose report names the master (``witnesses.py``).
 - A node is *working* if it is ready and its sidecar, the CARP daemon, runs.
 - The groups of a *sync group* fail over together, and the oldest accepted one is their *leader*.
 - A *spread* address is served by several nodes. An *outage* is a reason why clients get no answer.

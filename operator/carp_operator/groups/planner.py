@@ -43,6 +43,7 @@ from .networks import find_interface, networks_of, placement_of, placement_of_en
 from .planner_cache import CachedGroup, PlannerCache, lacks_status
 from .spec_warnings import spec_warnings
 from .status import build_status, outages_of
+from .witnesses import members_that_omit
 from .world import Changes, KeyRing, Refusal, World
 
 _AFTER_EVERY_ADVSKEW = 256
@@ -59,6 +60,8 @@ class CarpNodeWrite:
     groups: tuple[GroupEntry, ...]
     roll_call: int = 0
     """A counter that the operator raises to make the node send a fresh report."""
+    omit_master_of: frozenset[str] = frozenset()
+    """The groups of which the node is no witness."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -159,9 +162,10 @@ class Planner:
         for name, decision in cache.refused_in_sync(undecided).items():
             self._store_decision(name, follow_leaders(decision, cache.leaders()))
 
-        # 4. Derive statuses and Events from the reports.
+        # 4. Derive statuses and Events from the reports, and choose who reports the master.
         for name in sorted(undecided | stale_statuses):
             self._update_status(world, name, draft)
+            self._choose_witnesses(world, name, draft)
         avoided = find_avoided(world.nodes, world.carp_nodes)
         draft.events.extend(avoidance_events(world.nodes, self.history.avoided, avoided))
         self.history.avoided = avoided
@@ -391,6 +395,13 @@ class Planner:
         if delays_s:
             draft.plan_again_in(min(delays_s))
 
+    def _choose_witnesses(self, world: World, name: str, draft: _Draft) -> None:
+        cached = self._cache.groups[name]
+        omitting = members_that_omit(world, name, cached.entries, self._cache.working)
+        for node in omitting ^ cached.omitting:
+            draft.dirty_entries[node].add(name)
+        cached.omitting = omitting
+
     # ---- step 5: the CarpNodes to write ----------------------------------------------------------
 
     def _carp_node_writes(
@@ -430,12 +441,16 @@ class Planner:
                 # A node that has become ready again must prove that its report is fresh.
                 # See ``CarpNode.has_reported_since_ready``.
                 roll_call = max(roll_call, world.nodes[node].ready_since_ms)
+            omit_master_of = frozenset(
+                name for name in desired if node in self._cache.groups[name].omitting
+            )
             # The keys are compared last, because that needs a pass over all entries of the node.
             is_up_to_date = (
                 current is not None
                 and not differing
                 and current.owner_uid == owner_uid
                 and current.roll_call == roll_call
+                and (current.omit_master_of == omit_master_of or world.drops_omissions)
                 and current.keys.version == keys_for(world, node, desired.values()).version
             )
             if is_up_to_date:
@@ -449,6 +464,7 @@ class Planner:
                 owner_uid=owner_uid,
                 groups=tuple(desired[name] for name in sorted(desired)),
                 roll_call=roll_call,
+                omit_master_of=omit_master_of,
             )
             writes.append((best_advskew, node, write))
         return tuple(write for _, _, write in sorted(writes, key=lambda item: item[:2]))

@@ -37,6 +37,8 @@ class CachedGroup:
     entries: dict[str, GroupEntry] = field(default_factory=dict)
     """The desired entry of each member: the entry from ``decision``, plus any requested
     handover."""
+    omitting: frozenset[str] = frozenset()
+    """The members that should omit the master from their reports."""
     status: Mapping[str, Any] | None = None
     """The desired status."""
     unconfirmed: bool = False

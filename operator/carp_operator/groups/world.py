@@ -122,6 +122,8 @@ class World:
     control_plane: ControlPlane = field(default_factory=ControlPlane)
     node_ports: NodePortUsage = field(default_factory=NodePortUsage)
     """Derived from ``services``, once for all groups."""
+    drops_omissions: bool = False
+    """True if the API server did not store ``spec.omitMasterOf``, because its CRD is older."""
 
     def entry(self, group: CarpGroup, node: str) -> GroupEntry | None:
         """Return the group's entry in the CarpNode of this node, or None if there is none.

@@ -57,6 +57,8 @@ def carp_node_body(write: CarpNodeWrite, keys: SealedKeys = NO_KEYS) -> Json:
     spec: Json = {"groups": list(write.groups)}
     if write.roll_call:
         spec["rollCall"] = write.roll_call
+    if write.omit_master_of:
+        spec["omitMasterOf"] = sorted(write.omit_master_of)
     if keys.version:
         spec["keys"] = keys._asdict()
     metadata = {"name": write.name, "labels": MANAGED_BY, "ownerReferences": [owner]}

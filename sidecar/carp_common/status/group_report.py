@@ -108,7 +108,8 @@ GROUP_REPORT = Record(
         keep_empty=True,
     ),
     master=Record(
-        "The current master, as this member sees it.",
+        "The current master, as this member sees it. A backup omits it for the groups in "
+        "spec.omitMasterOf.",
         source=Text("The source address of the master's adverts.", longest=64, keep_empty=True),
         local=Flag("Whether this node is the master.", keep_empty=True),
     ),

@@ -301,3 +301,11 @@ def test_messages_are_left_out_when_their_room_is_used_up(monkeypatch, room, kep
         health_checks=[{"name": name, "passing": False, "message": "é"} for name in "ab"],
     )
     assert str(build(status_document(group))).count("é") == kept
+
+
+@pytest.mark.parametrize(
+    "state, omitted, is_named", [("BACKUP", "intranet", False), ("BACKUP", "other", True), ("MASTER", "intranet", True)]
+)
+def test_only_a_backup_that_is_no_witness_omits_the_master(state, omitted, is_named):
+    entry = only(build(status_document(group_status(state=state)), omit_master_of={omitted}))
+    assert ("master" in entry, "mastersSeen" in entry) == (is_named, is_named)

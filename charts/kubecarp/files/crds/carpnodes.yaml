@@ -489,6 +489,13 @@ spec:
                           type: string
                           format: date-time
                           description: When the handover was requested. An old request is ignored.
+              omitMasterOf:
+                type: array
+                maxItems: 1024
+                description: The groups for which this node, as a backup, does not report who is master. In a group of more
+                  than ten members, only a few do.
+                x-kubernetes-list-type: atomic
+                items: *id001
               keys:
                 type: object
                 description: The keys of these groups, encrypted for this node alone (HPKE, RFC 9180).
@@ -1058,7 +1065,7 @@ spec:
                             description: Whether the address is configured in the kernel.
                     master:
                       type: object
-                      description: The current master, as this member sees it.
+                      description: The current master, as this member sees it. A backup omits it for the groups in spec.omitMasterOf.
                       properties:
                         source:
                           type: string
