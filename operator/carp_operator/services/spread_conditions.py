@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from carp_common.debouncer import Debouncer
+from carp_common.large_clusters import LONGEST_TURN_S, SMALL_CLUSTER_NODES
 from carp_operator.api.conditions import storable_text
 from carp_operator.api.group import CarpGroup, format_time
 from carp_operator.api.names import (
@@ -30,6 +31,10 @@ from .spread_requests import SpreadRequests
 _DEBOUNCE_S = 10.0
 """How long a failure has to last before the condition shows it. In a handover, the reports of the
 two masters arrive seconds apart."""
+_RESTART_S = 60.0
+"""How long the restart of a pod may take without changing the messages in a large cluster."""
+_LONGEST_DELAY_S = 900.0
+"""After this time, a message is replaced even if its successor keeps changing."""
 _USER_ERRORS = (SpreadReason.INVALID_REQUEST, SpreadReason.SHARED_ADDRESS)
 """The reasons that are reported without delay, because they follow from a user's edit."""
 
@@ -43,7 +48,7 @@ class SpreadWrite:
 
 
 class SpreadConditions:
-    """Plans the conditions, and delays failures that may be only a handover in progress."""
+    """Plans the conditions, and delays changes that may be only a handover or a restart."""
 
     def __init__(self) -> None:
         self._delayed = Debouncer()
@@ -73,9 +78,12 @@ class SpreadConditions:
             condition = _condition(spread, before, now)
             if condition.items() <= before.items():
                 continue
-            is_certain = not _may_be_transient(spread, before)
-            if is_certain or self._delayed.has_lasted(service.key, _DEBOUNCE_S, now):
-                self._delayed.forget(service.key)
+            waits_s = _waits_s(spread, before, len(world.nodes))
+            keys = {(service.key, change): wait_s for change, wait_s in waits_s.items()}
+            have_lasted = [self._delayed.has_lasted(*wait, now) for wait in keys.items()]
+            if any(have_lasted) or not keys:
+                for key in keys:
+                    self._delayed.forget(key)
                 writes.append(SpreadWrite(service, condition))
         return writes
 
@@ -146,6 +154,22 @@ def _evaluate_address(
     else:
         status = evaluate_spread(str(address), group.name, group.status.raw, world.carp_nodes)
     return as_optional(status) if value == SPREAD_TCP else status
+
+
+def _waits_s(spread: SpreadStatus, before: Mapping[str, Any], nodes: int) -> dict[str, float]:
+    """Return how long each aspect of a change has to last. The first that has lasted is enough.
+
+    The messages count and name the nodes. So each restart or pause of one node would rewrite every
+    Service twice, and all nodes watch the Services. In a large cluster, a new message therefore has
+    to outlast a restart, and the turns in which the masters report its end.
+    """
+    has_same_reason = before.get("reason") == spread.reason and spread.reason not in _USER_ERRORS
+    if has_same_reason and nodes > SMALL_CLUSTER_NODES:
+        return {
+            f"the message {spread.message}": _RESTART_S + nodes * LONGEST_TURN_S,
+            "any other message": _LONGEST_DELAY_S,
+        }
+    return {"a failure": _DEBOUNCE_S} if _may_be_transient(spread, before) else {}
 
 
 def _may_be_transient(spread: SpreadStatus, before: Mapping[str, Any]) -> bool:

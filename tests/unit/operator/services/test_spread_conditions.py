@@ -163,6 +163,8 @@ def test_nodes_without_a_pod_count_even_if_the_status_has_no_room_for_them(clust
         cluster.add_node(f"n{number}", f"10.77.0.{number}")
         cluster.agents[f"n{number}"].seen["lan-1"] = NO_POD
     cluster.rest()
+    cluster.now += 300  # In a large cluster, a new message waits.
+    cluster.rest()
     assert (
         said(cluster)[1]
         == "3 nodes serve the address; no share is needed for n10 and 69 more: the Service has no ready pod there"
@@ -343,3 +345,39 @@ def test_the_shares_of_a_master_whose_report_may_be_outdated_are_not_shown_as_go
         "Outdated",
         "the master is a, and its report may be outdated, because the node is not ready",
     )
+
+
+@pytest.fixture
+def large(cluster):
+    """Eight more nodes, which are members but have no share."""
+    for number in range(4, 12):
+        cluster.add_node(f"n{number}", f"10.77.0.{number}")
+    cluster.rest()
+    cluster.now += 82
+    cluster.rest()
+    assert "7 more" in said(cluster)[1]
+    return cluster
+
+
+def test_in_a_large_cluster_a_new_message_has_to_outlast_a_restart(large):
+    large.agents["a"].detour = detour(a=256, b=256, c="Filtered")
+    large.rest()
+    for wait_s, serving in ((81, "3 nodes"), (1, "2 nodes")):
+        large.now += wait_s
+        large.rest()
+        assert said(large)[1].startswith(serving)
+
+
+def test_a_message_that_keeps_changing_is_written_after_a_quarter_of_an_hour(large):
+    for minute in range(16):
+        assert "minute" not in said(large)[1]
+        large.agents["a"].detour = detour(note=f"minute {minute}", **EVEN)
+        large.rest()
+        large.now += 60
+    assert said(large)[1].endswith("minute 14")
+
+
+def test_in_a_large_cluster_a_new_reason_waits_no_longer_than_in_a_small_one(large):
+    large.agents["a"].detour = detour(problem="no route", **EVEN)
+    wait(large)
+    assert said(large) == ("DetourProblem", "no route")
