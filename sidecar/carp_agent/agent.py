@@ -46,7 +46,7 @@ from carp_agent.endpoints import Endpoints, Stats
 from carp_agent.errors import AgentError, ApiError, BadResponse, SidecarGone, SidecarRefused
 from carp_agent.handovers import HandoverRequest, Handovers
 from carp_agent.kube.api_probe import ApiProbe
-from carp_agent.kube.kubeapi import ApiHealth, Connection, Server
+from carp_agent.kube.kubeapi import REQUEST_TIMEOUT_S, ApiHealth, Connection, Server
 from carp_agent.kube.watcher import Watcher
 from carp_agent.node_checks.conntrack_table import ConntrackTable
 from carp_agent.node_checks.forwarding import with_demotions
@@ -97,7 +97,10 @@ class Options:
     daemon_set: str = ""
     """The DaemonSet of this pod as NAMESPACE/NAME, if known."""
     detour_always_probe: bool = False
-    """Whether the detour pings the nodes even if no Service has an address from kubecarp."""
+    """Whether the detour pings the nodes even if no Service has an address from kubecarp.
+
+    The chart sets this for ``detour.markPods``, so a dead node is then reported without delay.
+    """
     kube_proxy_port: int = 0
     """The port of kube-proxy's health endpoint, or 0 if the agent should not look for it."""
     report_pause_factor: float = 5.0
@@ -163,6 +166,7 @@ class Agent:
         self._step_back = StepBack(self._api_probe)
         self._rollout = Rollout(options.gone_after_s)
         self._reporter = Reporter()
+        self._reporter.pacer.marks_pods = options.detour_always_probe
         self._forwarding = ForwardingMonitor(
             settings.node,
             self._view_file,
@@ -558,7 +562,7 @@ class Agent:
         latency_s = now - self._report_began
         pause_s = retry_after_s if error else self._options.report_pause_factor * latency_s
         self._next_report_at = now + pause_s
-        self._reporter.ended(report, error, now)
+        self._reporter.ended(report, error, now, has_timed_out=latency_s >= REQUEST_TIMEOUT_S)
         self.stats.reports["failed" if error else "ok"] += 1
         if error is None:
             self._last_warning = ""

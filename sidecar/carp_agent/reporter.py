@@ -3,7 +3,8 @@
 The status shows the operator what the sidecar is doing. ``report.py`` builds its content. We write
 the status whenever it differs from the stored one, and retry until that works. An agent that is
 cut off cannot say so. Therefore each report announces when the next one is due, and an unchanged
-status is written again as a heartbeat. ``heartbeat.py`` decides how often.
+status is written again as a heartbeat. ``heartbeat.py`` decides how often. In a large cluster,
+``pacing.py`` keeps the nodes from all writing at the same moment.
 
 One JSON patch replaces the whole status. So stale fields disappear, and there is no conflict with
 the operator, which writes the spec. A ``test`` operation on the UID keeps a report from reaching a
@@ -22,6 +23,7 @@ from carp_agent.errors import ApiError
 from carp_agent.gateways import Gateways
 from carp_agent.heartbeat import Heartbeat
 from carp_agent.kube.kubeapi import Connection
+from carp_agent.pacing import Pacer, round_of_turns_s
 from carp_agent.report import StatusInput, build_untrusted, reported_faults, unreadable_status
 from carp_agent.rollout import RetryTimer, Rollout
 from carp_agent.view_file import ViewStatus
@@ -87,6 +89,8 @@ class Reporter:
         self._accepted: Report | None = None
         """The last report that the API server has accepted."""
         self._retry = RetryTimer(*_RETRY_S)
+        self.pacer = Pacer()
+        self._paced_until = 0.0
         self.document: SidecarStatus | None = None
         """The sidecar's own status. None before the first one, and while ``absent`` is set."""
         self.groups = frozenset[str]()
@@ -224,9 +228,24 @@ class Reporter:
             self._latest["kubeProxyNeedsIpv6"] = True
         if self.detour:
             self._latest["detour"] = self.detour
+        self._paced_until = self._pace(node, now)
         if now < self.due:
             return None
         return self._with_heartbeat(node, time, now)
+
+    def _pace(self, node: CarpNode, now: float) -> float:
+        """Return the earliest time for the next report that spares the API server."""
+        # A rollout waits for the first report of a pod, and a pod that stops has little time left.
+        if not self.has_reported or self.absent:
+            return 0.0
+        return self.pacer.report_at(
+            self._latest,
+            self._written or {},
+            now,
+            node=node.name,
+            round_s=round_of_turns_s(self.node_count, self._size_bytes),
+            heartbeat_at=self._heartbeat_at,
+        )
 
     def _with_heartbeat(self, node: CarpNode, time: str, now: float) -> Report:
         accepted = self._accepted
@@ -241,12 +260,16 @@ class Reporter:
         heartbeat = {"time": time, "periodSeconds": self._heartbeat.period_s}
         return Report(node.name, node.uid, self._latest | {"heartbeat": heartbeat})
 
-    def ended(self, report: Report, error: ApiError | None, now: float) -> None:
+    def ended(
+        self, report: Report, error: ApiError | None, now: float, *, has_timed_out: bool = False
+    ) -> None:
         """Record the result of writing ``report``."""
         if error is not None:
             self._retry.failed(now, longest_s=_UNREACHABLE_S if error.unreachable else None)
+            self.pacer.failed(now, has_timed_out=has_timed_out)
         elif report.uid == self._uid:
             self._retry.reset()
+            self.pacer.succeeded(now)
             self._written = _without_heartbeat(report.status)
             if report is not self._accepted:
                 self._heartbeat_at = now + self._wait_after_s(report, now)
@@ -277,8 +300,9 @@ class Reporter:
 
     @property
     def due(self) -> float:
-        """The time of the next retry or heartbeat. It is in the past if a report is due."""
-        return max(self._heartbeat_at, self._retry.due) if self.settled else self._retry.due
+        """The time of the next retry, turn or heartbeat. It is in the past if a report is due."""
+        earliest = max(self._retry.due, self._paced_until)
+        return max(self._heartbeat_at, earliest) if self.settled else earliest
 
 
 def _without_heartbeat(status: Mapping[str, Any]) -> dict[str, Any]:

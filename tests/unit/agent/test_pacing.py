@@ -1,0 +1,118 @@
+"""Which changes a node of a large cluster reports at once, and which in its turn."""
+
+from collections import Counter
+
+import pytest
+
+from carp_agent.pacing import Pacer, round_of_turns_s
+
+ROUND_S = 100
+BACKUP = {"name": "web", "state": "Backup"}
+CALM = {"rollCall": 0, "groups": [BACKUP], "detour": {"active": True}}
+
+
+def with_group(**fields):
+    return CALM | {"groups": [BACKUP | fields]}
+
+
+def with_detour(**fields):
+    return CALM | {"detour": CALM["detour"] | fields}
+
+
+def avoiding(state):
+    return with_detour(avoidedHosts=[{"name": "b", "state": state}])
+
+
+def spread(*slots, address="192.0.2.1", **fields):
+    nodes = [{"name": f"n{number}", "slots": count} for number, count in enumerate(slots)]
+    return with_detour(spread=[{"addresses": [address], "nodes": nodes, **fields}])
+
+
+def report_at(pacer, latest, written=CALM, now=1000.0, heartbeat_at=5000.0):
+    return pacer.report_at(latest, written, now, node="a", round_s=ROUND_S, heartbeat_at=heartbeat_at)
+
+
+@pytest.mark.parametrize(
+    "written, latest, timeouts_without_a_turn",
+    [
+        (CALM, with_group(state="Master"), 9),
+        (with_group(state="Master", since="1"), with_group(state="Master", since="2"), 9),
+        (with_group(master={"source": "b"}), with_group(master={"source": "c"}), 9),
+        (CALM, CALM | {"rollCall": 1}, 9),
+        (CALM, CALM | {"sidecar": {"running": True}}, 9),
+        (avoiding("Silent"), avoiding("Dead"), 2),
+        (avoiding("Dead"), avoiding("Returning"), 2),
+        (CALM, CALM | {"observedGeneration": 2}, 1),
+        (CALM, with_group(fitness="Failing"), 1),
+        (CALM, with_detour(olderConnections=3), 1),
+        (spread(1, 1), spread(1, 1, address="192.0.2.2"), 1),
+        (spread(1, 0), spread(1, 1), 1),
+        (spread(1, 1), spread(1, 1, problem="no route"), 1),
+        (CALM | {"groups": "edited by hand"}, CALM, 1),
+        (spread(1, 1, 1), spread(1, 2, 0), 0),
+        (CALM, avoiding("Silent"), 0),
+        (CALM, with_detour(unknownHosts=["b"], translatedServices=3, skippedServices=[{"name": "web"}]), 0),
+        (CALM, with_group(clientList={"state": "Working"}), 0),
+        (CALM, CALM | {"outdatedView": "it lags"}, 0),
+    ],
+)
+def test_the_kind_of_news_decides_after_how_many_timeouts_it_waits(written, latest, timeouts_without_a_turn):
+    pacer = Pacer()
+    pacer.marks_pods = True
+    attempts = 0
+    while attempts < 9 and report_at(pacer, latest, written) <= 1000:
+        attempts += 1
+        pacer.failed(1000, has_timed_out=True)
+    assert attempts == timeouts_without_a_turn
+
+
+def test_own_news_do_not_wait_after_another_error_or_after_a_write_that_arrived_late():
+    pacer, own = Pacer(), with_group(fitness="Failing")
+    pacer.failed(1000, has_timed_out=True)
+    pacer.failed(1000, has_timed_out=False)
+    assert report_at(pacer, own) == 0
+    pacer.failed(1000, has_timed_out=True)
+    report_at(pacer, own, own)
+    assert report_at(pacer, CALM, own) == 0
+
+
+def test_a_node_has_one_turn_in_each_round_and_keeps_it_until_it_has_written():
+    pacer = Pacer()
+    turn_at = report_at(pacer, avoiding("Silent"))
+    assert 1005 <= turn_at < 1005 + ROUND_S
+    assert report_at(pacer, avoiding("Dead"), now=turn_at + 7) == turn_at
+    pacer.succeeded(turn_at + 8)
+    assert report_at(pacer, CALM, avoiding("Dead"), now=turn_at + 20) == pytest.approx(turn_at + ROUND_S)
+
+
+@pytest.mark.parametrize("written", [avoiding("Silent"), CALM | {"outdatedView": "it lags"}])
+@pytest.mark.parametrize("age_s, waits", [(4, False), (6, True)])
+def test_a_fault_that_ends_soon_after_its_report_is_withdrawn_at_once(written, age_s, waits):
+    pacer = Pacer()
+    pacer.succeeded(1000 - age_s)
+    assert (report_at(pacer, CALM, written) > 1000) == waits
+
+
+@pytest.mark.parametrize("failed_at, waits", [(990, False), (1000, True)])
+def test_a_heartbeat_keeps_its_time_unless_it_has_failed(failed_at, waits):
+    pacer = Pacer()
+    pacer.failed(failed_at, has_timed_out=False)
+    assert (report_at(pacer, CALM, heartbeat_at=1000) > 1000) == waits
+
+
+@pytest.mark.parametrize("nodes, size_bytes, round_s", [(10, 10**6, 0), (50, 77_000, 55), (100, 10**6, 200)])
+def test_the_round_grows_with_the_cluster(nodes, size_bytes, round_s):
+    assert round_of_turns_s(nodes, size_bytes) == pytest.approx(round_s)
+
+
+def test_turns_that_began_in_a_short_round_are_spread_over_a_longer_one():
+    """CarpNodes are small until the first pool is created."""
+
+    def turn_at(node):
+        pacer = Pacer()
+        pacer.report_at(avoiding("Silent"), CALM, 0, node=node, round_s=1, heartbeat_at=5000)
+        pacer.succeeded(2)
+        return pacer.report_at(avoiding("Silent"), CALM, 1000, node=node, round_s=ROUND_S, heartbeat_at=5000)
+
+    by_ten_seconds = Counter(turn_at(f"node-{number}") // 10 for number in range(100))
+    assert max(by_ten_seconds.values()) < 20
