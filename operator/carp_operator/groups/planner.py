@@ -180,7 +180,7 @@ class Planner:
         return Plan(
             rings=tuple(draft.rings),
             carp_nodes=writes,
-            statuses=tuple(draft.statuses),
+            statuses=_new_masters_first(world, draft.statuses),
             events=tuple(draft.events),
             again_in_s=draft.again_in_s,
         )
@@ -468,6 +468,18 @@ class Planner:
             )
             writes.append((best_advskew, node, write))
         return tuple(write for _, _, write in sorted(writes, key=lambda item: item[:2]))
+
+
+def _new_masters_first(
+    world: World, statuses: Iterable[tuple[str, dict[str, Any]]]
+) -> tuple[tuple[str, dict[str, Any]], ...]:
+    """Order the writes of statuses. A node that stops changes all groups, but moves only a few."""
+
+    def keeps_master(write: tuple[str, dict[str, Any]]) -> bool:
+        name, status = write
+        return status.get("master") == world.groups[name].status.raw.get("master")
+
+    return tuple(sorted(statuses, key=keeps_master))
 
 
 def _current_allocation(

@@ -351,3 +351,16 @@ def test_a_member_that_ignores_a_change_is_not_ready_until_it_reports(cluster: C
     assert reasons[silent] == "NotReporting"
     cluster.settle()
     assert cluster.status("web")["readyCount"] == 3
+
+
+def test_the_status_that_names_a_new_master_is_written_first():
+    cluster = Cluster()
+    cluster.settle()
+    for number in range(3):
+        cluster.apply_group(f"g{number}", f"10.77.0.{100 + number}")
+    cluster.settle()
+    cluster.agents[cluster.status("g2")["master"]["node"]].up = False
+    cluster.elect()
+    for agent in cluster.agents.values():
+        agent.report()
+    assert [name for name, _ in cluster.reconcile().statuses] == ["g2", "g0", "g1"]
