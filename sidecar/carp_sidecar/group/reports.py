@@ -79,7 +79,7 @@ class EventReporter:
             self._group.statistics.master_changes.append((master.source, master.seen_at))
             if self._master_heard_limit.take(self._group.now()):
                 services = self._group.services
-                services.idle_queue.call(
+                self._group.follow_up(
                     partial(services.master_heard, self._group.config.name, master.source)
                 )
             if self._master_event_limit.take(self._group.now()):
@@ -146,4 +146,4 @@ class EventReporter:
             "interface": self._interface_name(),
             **fields,
         }
-        group.services.idle_queue.call(group.breaker.around(group.services.report, config, change))
+        group.follow_up(group.breaker.around(group.services.report, config, change))

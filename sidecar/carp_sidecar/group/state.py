@@ -53,6 +53,16 @@ class GroupState:
         """Return the time of the event loop."""
         return self.services.loop.time()
 
+    def follow_up(self, function: Callable[[], object]) -> None:
+        """Queue work that no client waits for, behind the takeovers of other groups.
+
+        Clients may well wait for a hook, so nothing of a group with such a program is held up.
+        """
+        if self.config.hook or self.config.prepare or self.config.sync_group:
+            self.services.idle_queue.call(function)
+        else:
+            self.services.rush.afterwards(function)
+
     def log(self, level: int, sentence: str) -> None:
         """Log the message ``sentence`` with the name of the group."""
         log_event(_log, level, sentence, group=self.config.name)

@@ -19,6 +19,7 @@ from carp_sidecar.kernel.netlink import Netlink
 from carp_sidecar.kernel.poll import Poll
 from carp_sidecar.runtime.logs import RejectedPackets
 from carp_sidecar.runtime.measurements import Measurements
+from carp_sidecar.runtime.rush import Rush
 from carp_sidecar.runtime.timers import IdleQueue, Timers
 from carp_sidecar.virtual_mac.servers import ServerInspector
 
@@ -72,3 +73,8 @@ class HostServices:
     pod_checks: PodChecks = field(default_factory=PodChecks)
     poll: Poll = field(default_factory=Poll)
     """What the current round of ticks has read from the kernel. It is outdated at other times."""
+    rush: Rush = field(init=False)
+    """Keeps work out of ``idle_queue`` while groups replace a dead host."""
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "rush", Rush(self.loop, self.idle_queue.call))

@@ -8,6 +8,7 @@ import asyncio
 from bisect import bisect
 from collections.abc import Callable, Collection, Mapping, Sequence
 
+from carp_sidecar.runtime.rush import Rush
 from carp_sidecar.runtime.timers import Timers, Urgency
 
 _BURST_S = (0.0, 0.001, 0.003, 0.007, 0.015, 0.031, 0.063, 1.0, 2.0, 4.0)
@@ -56,14 +57,23 @@ class Announcer:
         """The addresses that the current burst announces."""
         self._burst_start = self._refresh_at = 0.0
         self._step = len(_BURST_S)
+        self._rush: Rush | None = None
+        self._waits_since: float | None = None
+        """Since when the next repetition has been waiting for the end of the rush."""
 
-    def start(self, frames: Mapping[str, Sequence[bytes]], news: Collection[str]) -> None:
+    def start(
+        self, frames: Mapping[str, Sequence[bytes]], news: Collection[str], rush: Rush | None = None
+    ) -> None:
         """Announce the addresses in ``news`` in a burst, and all addresses every minute.
 
         ``news`` contains the addresses that this host has just acquired. ``frames`` maps each
         address to its pre-encoded announcements. If a burst is still running, its addresses join
         the new burst.
+
+        The first announcement always leaves at once. The second waits for the end of ``rush``.
         """
+        self._rush = rush
+        self._waits_since = None
         now = self._loop.time()
         if frames.keys() <= set(news):
             self._refresh_at = now + _BURST_S[-1] + _REFRESH_S
@@ -76,17 +86,29 @@ class Announcer:
 
     def stop(self) -> None:
         """Stop announcing."""
+        self._waits_since = None
         self._timers.set(self, None)
 
     def on_timer(self, _due: float) -> None:
         """Send the next repetition, or give notice of it."""
         now = self._loop.time()
-        if self._before_repetition and self._is_timer_early:
+        rush, self._rush = self._rush, None
+        if rush and rush.is_on:
+            self._waits_since = now
+            rush.afterwards(self._resume)
+        elif self._before_repetition and self._is_timer_early:
             self._is_timer_early = False
             self._timers.set(self, now + _LEAD_S, Urgency.REPETITION)
             self._before_repetition()
         else:
             self._announce(now)
+
+    def _resume(self) -> None:
+        if self._waits_since is not None:
+            now = self._loop.time()
+            self._is_timer_early = now - self._waits_since > _LEAD_S
+            self._waits_since = None
+            self.on_timer(now)
 
     def _announce(self, now: float) -> None:
         refresh = now >= self._refresh_at

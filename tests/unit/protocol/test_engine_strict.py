@@ -315,3 +315,13 @@ def test_a_takeover_that_became_needless_is_called_off() -> None:
     one.engine.set_demotion("web", 0, one.now)
     other.hear(one.packets()[0], 1)
     assert other.engine._schedule._takeover is None
+
+
+def test_a_group_that_has_learned_of_a_death_stops_probing() -> None:
+    _, backup = watched()
+    while not any(isinstance(effect, ProbeMaster) for effect in backup.effects()):
+        backup.advance(0.005)
+    backup.engine.learn_of_death(MasterDead("10.0.0.1", Reason.MASTER_HOST_DEAD, backup.now), backup.now)
+    backup.advance(0.06)
+    assert backup.state() is State.MASTER
+    assert not any(isinstance(effect, ProbeMaster) for effect in backup.effects())

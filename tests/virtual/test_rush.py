@@ -1,0 +1,191 @@
+"""After the death of a host, the takeovers of all groups go before the work that follows each of them."""
+
+import errno
+
+import pytest
+
+from carp_protocol.election.failure_detector import FailureDetector
+from carp_sidecar.runtime.rush import LONGEST_RUSH_S, Rush
+from lab.hosts.sidecar import group
+from virtual.tcp import ClientConnection
+from virtual.world import World
+
+EARLY, LATE = 1, 2
+"""The VHIDs of two groups. The turn of the second comes about 40 ms later."""
+
+
+def address_of(vhid):
+    return f"10.77.0.{100 + vhid}"
+
+
+def groups(advskews, **fields):
+    return [
+        group(f"g{vhid}", vhid, addresses=[address_of(vhid)], advskew=advskew, **fields)
+        for vhid, advskew in enumerate(advskews, 1)
+    ]
+
+
+def start(world, advskews=(16, 96), **fields):
+    a, b = world.add_hosts(2)
+    a.configure(*groups([0] * len(advskews), **fields))
+    b.configure(*groups(advskews, **fields))
+    world.start_in_order(a, b)
+    world.run(2)
+    world.lan.frames.clear()
+    return a, b
+
+
+def announcements(world, host, vhid):
+    address = bytes([10, 77, 0, 100 + vhid])
+    frames = ((at, frame) for at, port, frame in world.lan.frames if port is host.port())
+    requests = ((at, frame) for at, frame in frames if frame[12:14] == b"\x08\x06" and frame[21] == 1)
+    return [at for at, frame in requests if frame[28:32] == frame[38:42] == address]
+
+
+def adverts(world, host, vhid):
+    frames = ((at, frame) for at, port, frame in world.lan.frames if port is host.port())
+    carp = ((at, frame) for at, frame in frames if frame[12:14] == b"\x08\x00" and frame[23] == 112)
+    return [at for at, frame in carp if (frame[35], frame[71]) == (vhid, 1)]
+
+
+def logged_at(host, vhid):
+    return [one["at"] for one in host.events if one.get("group") == f"g{vhid}" and one.get("to") == "MASTER"][-1]
+
+
+@pytest.mark.parametrize("mac_address", ["Virtual", "Interface"])
+def test_repetitions_and_events_wait_for_the_first_announcement_of_the_last_group(world, mac_address):
+    a, b = start(world, mac_address=mac_address)
+    a.cut_power()
+    world.run(0.6)
+    first, second, *_ = announcements(world, b, EARLY)
+    first_advert, second_advert, *_ = adverts(world, b, EARLY)
+    done_at = announcements(world, b, LATE)[0]
+    assert max(first, first_advert) < done_at - 0.02
+    for at in (second, second_advert, logged_at(b, EARLY)):
+        assert done_at <= at < done_at + 0.005
+
+
+def test_a_single_group_repeats_its_packets_on_time(world):
+    a, b = start(world, [16])
+    a.cut_power()
+    world.run(0.6)
+    first, *others = announcements(world, b, EARLY)
+    assert [round(1000 * (at - first)) for at in others] == [1, 3, 7, 15, 31, 63]
+    first, second, *_ = adverts(world, b, EARLY)
+    assert second - first == pytest.approx(0.01, abs=0.001)
+
+
+def test_a_hook_does_not_wait(world):
+    a, b = start(world, hook=["/hook"], detection="Probe")
+    since = world.now
+    a.cut_power()
+    world.run(0.6)
+    assert min(call.began for call in b.calls if call.began > since) < announcements(world, b, LATE)[0] - 0.02
+
+
+def test_a_handover_does_not_wait(world):
+    a, b = start(world)
+    a.stop()
+    world.run(0.3)
+    first, second, *_ = announcements(world, b, EARLY)
+    assert second - first == pytest.approx(0.001)
+
+
+def refuse(host):
+    add = host.kernel._new_address
+    host.kernel._new_address = lambda body: errno.ENOMEM if bytes([10, 77, 0, 100 + LATE]) in body else add(body)
+
+
+def break_down(host):
+    engine = host.daemon._runners[f"g{LATE}"].engine
+
+    def fail_once(_now):
+        del engine.handle_timer
+        raise RuntimeError("a bug")
+
+    engine.handle_timer = fail_once
+
+
+def remove(host):
+    host.configure(*groups([16]))
+    host.begin_request("reload")
+
+
+@pytest.mark.parametrize("fault", [refuse, break_down, remove])
+def test_a_group_that_fails_or_is_removed_holds_the_others_up_for_a_moment_at_most(world, fault):
+    a, b = start(world)
+    a.cut_power()
+    world.until(lambda: announcements(world, b, EARLY))
+    fault(b)
+    world.clock.run(0.2)
+    assert len(world.errors) == (fault is break_down)
+    world.errors.clear()
+    first, second, *_ = announcements(world, b, EARLY)
+    assert not announcements(world, b, LATE)
+    assert max(second, logged_at(b, EARLY)) < first + 0.16
+
+
+def test_a_rush_that_keeps_making_progress_ends_after_half_a_second(world):
+    a, _ = start(world)
+    began, ended = world.now, []
+    rush = Rush(a.loop, lambda function: function())
+    rush.join("first")
+    rush.afterwards(lambda: ended.append(world.now))
+    while not ended:
+        rush.join(world.now)
+        world.run(0.01)
+    assert ended == [pytest.approx(began + LONGEST_RUSH_S)]
+
+
+def test_a_repetition_that_has_waited_long_first_looks_for_the_former_master(world):
+    """An announcement would draw the clients away from a master that is back."""
+    a, b = start(world, (16, 64, 112, 160, 208))
+    a.cut_power()
+    world.run(0.7)
+    assert announcements(world, b, EARLY)[1] == pytest.approx(announcements(world, b, 5)[0] + 0.05, abs=0.005)
+
+
+def test_the_bids_that_will_win_leave_first(world):
+    hosts = world.add_hosts(3)
+    for host, advskews in zip(hosts, ([0] * 4, [32, 32, 32, 16], [16, 16, 16, 32]), strict=True):
+        host.configure(*groups(advskews))
+    a, b, _ = world.start_in_order(*hosts)
+    world.run(2)
+    order = []
+    for name, runner in b.daemon._runners.items():
+        runner.learn_of_death = lambda _dead, name=name: order.append(name)
+    a.cut_power()
+    world.until(lambda: order)
+    assert order[0] == "g4"
+
+
+def pause(folder, pause_s, phase_s):
+    """Return the number of takeovers, and whether each older connection still works."""
+    folder.mkdir()
+    with World(folder, 1, has_client_list=True) as world:
+        hosts = world.add_hosts(3)
+        for place, host in enumerate(hosts):
+            host.configure(*groups([16 * place, 48 * place, 16 * place, 32 * place]))
+        a, b, c = world.start_in_order(*hosts)
+        client = world.client(address_of(EARLY))
+        world.run(2)
+        connections = [ClientConnection(world.clock, client, is_busy=is_busy) for is_busy in (False, True)]
+        world.run(0.4 + phase_s)
+        a.cut()
+        a.freeze(pause_s)
+        world.run(pause_s - 1e-6)
+        a.heal()
+        world.run(4)
+        return len(b.takeovers() + c.takeovers()), all(one.works for one in connections)
+
+
+@pytest.mark.parametrize("pause_s", [0.15, *(pytest.param(one, marks=pytest.mark.slow) for one in (0.06, 0.1, 1))])
+@pytest.mark.parametrize("phase_s", [0.03, pytest.param(0.1, marks=pytest.mark.slow), 0.17])
+def test_a_pause_moves_no_more_groups_than_without_the_rush_and_loses_no_connection(
+    tmp_path, monkeypatch, pause_s, phase_s
+):
+    moved, have_survived = pause(tmp_path / "on", pause_s, phase_s)
+    monkeypatch.setattr(Rush, "join", lambda *_: None)
+    monkeypatch.setattr(FailureDetector, "stop_probing", lambda _: None)
+    assert moved <= pause(tmp_path / "off", pause_s, phase_s)[0]
+    assert have_survived
