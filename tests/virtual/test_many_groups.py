@@ -4,7 +4,9 @@ from collections import Counter
 
 import pytest
 
+from carp_agent.report import StatusInput, build_untrusted
 from lab.hosts.sidecar import group
+from virtual.world import World
 
 SAME_PHASE = (3, 6)
 """VHIDs whose adverts leave at the same point of the interval."""
@@ -57,3 +59,23 @@ def test_the_groups_of_a_host_share_their_polls(world, monkeypatch):
     world.run(3)
     assert sysctls.reads["ipv4/conf/eth0/arp_ignore"]
     assert max(sysctls.reads.values()) <= 5  # Once for each tick.
+
+
+@pytest.mark.parametrize("fault", ["cut_power", "begin_stop"])
+def test_a_move_changes_no_report_of_a_backup_that_omits_the_master(tmp_path, fault):
+    """Otherwise every node of a large cluster would write its CarpNode at once."""
+
+    def report(host):
+        given = StatusInput(host.status(), time="", agent_version="", omit_master_of=host.daemon.group_names())
+        (entry,) = build_untrusted(given, {})["groups"]
+        return entry | {"since": None, "clientList": None}  # The agent keeps the first, and paces the second.
+
+    with World(tmp_path, has_client_list=True) as world:
+        a, b, c = world.start_group(3)
+        world.run(5)
+        before = report(c)
+        getattr(a, fault)()
+        for _ in range(100):
+            world.run(0.05)
+            assert report(c) == before
+        assert world.masters() == b.name
