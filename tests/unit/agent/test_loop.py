@@ -486,7 +486,7 @@ def test_a_warning_is_logged_again_when_its_fault_returns(make, monkeypatch, cau
     for generation, failing.side_effect in enumerate([None, effect, effect, None, effect], 1):
         pod.hear_sidecar(advskew=generation)
         pod.find(replace(NODE, generation=generation))
-        pod.run(2)
+        pod.run(2 if failing.side_effect else 10)  # The recovery has to outlast the random backoff.
         warnings.append(pod.log.warning.call_count)
     assert warnings == [0, 1, 1, 1, 2]
 
