@@ -22,7 +22,7 @@ endif
 .PHONY: help demo check test test-slow test-kubernetes lint format pages site clean
 .PHONY: cluster cluster-down cluster-shell cluster-kill cluster-boot
 .PHONY: test-upstream acceptance coverage fuzz mutate chaos kubernetes release deb rpm pictures lock
-.PHONY: bench bench-clients bench-overload bench-interruptions bench-goals bench-cluster bench-cni bench-apply
+.PHONY: bench bench-clients bench-overload bench-interruptions bench-goals bench-cluster bench-cni bench-api bench-apply
 .PHONY: bench-scale bench-simulation bench-hosts bench-detour bench-costs bench-micro soak programs cluster-programs
 
 help:
@@ -174,6 +174,10 @@ bench-cni: $(VENV)/.all programs cluster-programs ## failed connections beside a
 	@$(PROVIDE) kube-router
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.cni $(CNI_OPTIONS) $(ARGS)
 
+bench-api: $(VENV)/.all programs cluster-programs ## outages at the address of a control plane, beside kube-vip (15 minutes)
+	@$(PROVIDE)
+	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.api_address $(ARGS)
+
 bench-apply: $(VENV)/.all programs ## the time from kubectl apply to the first reply (two minutes)
 	@$(PROVIDE)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.apply
@@ -194,6 +198,7 @@ bench-detour: $(VENV)/.all programs ## the detour with 1000 Services and 10 000 
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.detour_probes
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.detour_slots
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.detour_egress
+	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.proxy_sync
 
 bench-costs: $(VENV)/.all programs cluster-programs ## what idling and traffic cost, beside the last release and peers (an hour)
 	@$(PROVIDE)
@@ -208,7 +213,7 @@ soak: $(VENV)/.all programs ## whether anything grows in an hour of failovers
 # What the commands above need
 
 programs:
-	@tests/setup.sh programs openssl ip unshare tc ping tcpdump nft ps mkfs.ext4 systemd ucarp keepalived radvd conntrackd conntrack iptables /usr/lib/cni/portmap
+	@tests/setup.sh programs openssl ip unshare tc ping tcpdump nft ps mkfs.ext4 /usr/lib/systemd/systemd ucarp keepalived radvd conntrackd conntrack iptables /usr/lib/cni/portmap
 
 cluster-programs:
 	@tests/setup.sh programs prometheus lua5.1 buildah mmdebstrap rpmbuild catatonit containerd runc /usr/lib/cni/bridge iptables ipset

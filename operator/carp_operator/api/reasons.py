@@ -83,8 +83,7 @@ class Reason(StrEnum):
     REFUSED = "Refused"
     """A node has rejected the newest version, and keeps the old one. Remedy: Follow the message."""
     NOT_STORED = "NotStored"
-    """The API server dropped or refused a field. Remedy: Upgrade the CRDs, or give the node fewer
-    groups."""
+    """The API server dropped a field, or refuses a write. Remedy: Follow the message."""
     KEY_ROTATION = "KeyRotation"
     """A key is being replaced, and some node has not followed yet. See
     docs/how-to/troubleshooting.md#not-programmed."""
@@ -222,6 +221,9 @@ class ServiceReason(StrEnum):
     """No node is in the subnet of the address. Remedy: Read the pool's reason."""
     GROUP_REFUSED = "GroupRefused"
     """The CarpGroup with the address cannot run. Remedy: Read the pool's reason."""
+    WRITE_REFUSED = "WriteRefused"
+    """The API server refuses the CarpGroup for the address. See
+    docs/how-to/troubleshooting.md#the-api-server-refuses-a-write."""
     RESTORING = "Restoring"
     """The Service waits up to two minutes for the rest of a backup."""
     SHARING_CONFLICT = "SharingConflict"
@@ -341,6 +343,9 @@ class EventReason(StrEnum):
     WRITE_UNDONE = "WriteUndone"
     """Another controller keeps undoing a write of the operator. Remedy: Let it ignore that
     field."""
+    WRITE_REFUSED = "WriteRefused"
+    """The API server refuses the status of this object, or of pods on this node. See
+    docs/how-to/troubleshooting.md#the-api-server-refuses-a-write."""
 
 
 class Note(StrEnum):
@@ -356,6 +361,9 @@ class Note(StrEnum):
     OPERATOR_SILENT = "OperatorSilent"
     """The operator has not renewed its Lease for 20 s. See
     docs/how-to/troubleshooting.md#not-programmed."""
+    WRITE_REFUSED = "WriteRefused"
+    """The API server refuses a write of kubecarp. See
+    docs/how-to/troubleshooting.md#the-api-server-refuses-a-write."""
     UNINSTALLED = "Uninstalled"
     """The operator and the agents are gone. See docs/how-to/install.md#uninstall."""
     NOT_READY = "NotReady"
@@ -404,6 +412,15 @@ class Note(StrEnum):
     NO_POOL = "NoPool"
     """There is no CarpPool. ``--check`` passes, because another load balancer may serve the
     Service. See docs/how-to/services.md#create-a-pool."""
+    API_ADDRESS = "ApiAddress"
+    """The group has the address of the API, but ``--check`` passes. See
+    docs/how-to/api-address.md#check-the-kubelets."""
+    NOT_ASKED = "NotAsked"
+    """``kubectl exec`` did not reach a static pod, but ``--check`` passes. Remedy: Run
+    ``carp-sidecar status`` in that pod."""
+    NO_STATIC_POD = "NoStaticPod"
+    """A node of the control plane lacks the static pod, but ``--check`` passes. See
+    docs/how-to/control-plane.md#reset-or-replace-a-node."""
     MAINTENANCE = "Maintenance"
     """You have taken the node out of service."""
     CORDONED = "Cordoned"

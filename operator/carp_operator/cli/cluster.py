@@ -10,7 +10,8 @@ that. Every failure is an OperatorError with a message for the user.
 import contextlib
 import re
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
 from functools import cached_property
 from typing import Any, Protocol
 
@@ -25,7 +26,8 @@ from carp_operator.api.reasons import EventReason, ServiceReason
 from carp_operator.api.service import Service, read_service
 from carp_operator.kube import paths
 
-from .node_pods import read_node_pods
+from .logged_refusals import LoggedRefusal, find_logged_refusal
+from .node_pods import is_unready, read_node_pods
 from .snapshot import (
     ControlPlaneSnapshot,
     EventSnapshot,
@@ -57,6 +59,8 @@ _STATIC_POD_SELECTOR = "app.kubernetes.io/name=kubecarp"
 _MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 _LOG_LINES = 20_000
 """How much of a log is fetched. A group writes a few lines for each failover."""
+_LAST_LINES = 200
+"""How much of a log is searched for a refused write."""
 _NAME = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?")
 
 
@@ -64,6 +68,10 @@ class _InvalidName(OperatorError):
     """No object can have this name. It is not sent, because it could change the URL's meaning."""
 
     status = _NOT_FOUND
+
+
+class NotInstalled(OperatorError):
+    """The API server lacks the CustomResourceDefinitions of kubecarp."""
 
 
 class Requests(Protocol):
@@ -117,10 +125,17 @@ class Cluster:
 
     def snapshot(self) -> Snapshot:
         """Read everything that ``kubectl carp status`` shows."""
-        groups = sorted(
-            map(read_group_snapshot, self._list_custom(paths.carp_groups())),
-            key=lambda group: group.name,
-        )
+        try:
+            groups = sorted(self.groups().values(), key=lambda group: group.name)
+        except NotInstalled:
+            with contextlib.suppress(OperatorError):
+                # If the operator is there, somebody has deleted the definitions, which is an error.
+                operators = self._list_if_allowed(paths.deployments(), labels=_OPERATOR_SELECTOR)
+                if self.static_pods() and not operators:
+                    nodes = self.nodes()
+                    found = self._control_plane((), nodes or {})
+                    return Snapshot(groups=(), nodes=nodes, control_plane=found, has_chart=False)
+            raise
         carp_nodes = self.carp_nodes()
         avoids_hosts = any(node.detour.avoided for node in carp_nodes.values())
         operator = self.operator()
@@ -131,7 +146,7 @@ class Cluster:
         now = time.time() + self.ahead_s
         lacks_report = any(one.is_overdue(now) for one in carp_nodes.values())
         pods = self._pods() if incomplete or lacks_members or lacks_sidecar or lacks_report else []
-        return Snapshot(
+        snapshot = Snapshot(
             groups=tuple(groups),
             nodes=nodes,
             carp_nodes=carp_nodes,
@@ -145,6 +160,31 @@ class Cluster:
             control_plane=self._control_plane(groups, nodes or {}),
             has_ingress=self._has_ingress(),
         )
+        return replace(snapshot, logged_refusals=tuple(self._logged_refusals(snapshot, now)))
+
+    def _logged_refusals(self, snapshot: Snapshot, now: float) -> Iterator[LoggedRefusal]:
+        """Read the log of one silent agent, and that of a silent operator.
+
+        A request for the log of a dead node would hang, so only pods on living nodes are asked.
+        """
+        ready = {name for name, node in (snapshot.nodes or {}).items() if node.ready}
+        living = ready - snapshot.silent_hosts().keys()
+        silent = [
+            (f"status of CarpNode {name}", snapshot.node_pods[name].name, "agent")
+            for name, node in sorted(snapshot.carp_nodes.items())
+            if name in living and name in snapshot.node_pods
+            if node.is_overdue(now) or not node.reported
+        ][:1]
+        if snapshot.is_operator_silent(now) or (snapshot.operator is None and snapshot.obstacles):
+            pods = self._list_if_allowed(paths.pods(self.namespace), labels=_OPERATOR_SELECTOR)
+            names = [
+                pod["metadata"]["name"] for pod in pods if pod["spec"].get("nodeName") in living
+            ]
+            silent += [(f"Lease {LEASE_NAME}", name, "operator") for name in names[:1]]
+        for target, pod, container in silent:
+            with contextlib.suppress(OperatorError):  # The user may lack the right.
+                if logged := find_logged_refusal(target, self.log(pod, container, _LAST_LINES)):
+                    yield logged
 
     def _has_ingress(self) -> bool:
         for path in (paths.ingress_classes(), paths.gateway_classes()):
@@ -162,10 +202,7 @@ class Cluster:
         Returns None if there is nothing to report: the address is unknown, or it belongs to a node
         or a CarpGroup and there are no static pods.
         """
-        pods = self._list_if_allowed(paths.pods("kube-system"), labels=_STATIC_POD_SELECTOR)
-        mirrors = [
-            pod for pod in pods if _MIRROR_ANNOTATION in (pod["metadata"].get("annotations") or {})
-        ]
+        mirrors = self.static_pods()
         static_pods = {pod["spec"]["nodeName"]: pod["metadata"]["name"] for pod in mirrors}
         endpoint = read_cluster_info(
             self._get_optional(paths.cluster_info(), _NOT_FOUND, _FORBIDDEN) or {}
@@ -176,7 +213,15 @@ class Cluster:
         group_addresses = {address for group in groups for address in group.addresses}
         if endpoint is None or (endpoint.host in node_hosts | group_addresses and not static_pods):
             return None
-        return ControlPlaneSnapshot(endpoint, static_pods)
+        unready = frozenset(pod["spec"]["nodeName"] for pod in mirrors if is_unready(pod))
+        return ControlPlaneSnapshot(endpoint, static_pods, unready)
+
+    def static_pods(self) -> list[Json]:
+        """Return the mirror pods of kubecarp's static pods, as far as the user may see them."""
+        pods = self._list_if_allowed(paths.pods("kube-system"), labels=_STATIC_POD_SELECTOR)
+        return [
+            pod for pod in pods if _MIRROR_ANNOTATION in (pod["metadata"].get("annotations") or {})
+        ]
 
     def groups(self) -> dict[str, GroupSnapshot]:
         """Return all CarpGroups by name."""
@@ -287,8 +332,12 @@ class Cluster:
         return self._events(f"regarding.kind=CarpGroup,regarding.name={group}")
 
     def marks(self) -> list[EventSnapshot]:
-        """Return the Events about pods that the operator has set to not ready, the oldest first."""
-        return self._events(f"regarding.kind=Node,reason={EventReason.PODS_MARKED}")
+        """Return the Events about the operator's marks on pods, also refused ones, oldest first."""
+        reasons = (EventReason.PODS_MARKED, EventReason.WRITE_REFUSED)
+        events = [
+            one for why in reasons for one in self._events(f"regarding.kind=Node,reason={why}")
+        ]
+        return sorted(events, key=lambda event: event.time)
 
     def _events(self, selector: str, namespace: str = _EVENTS_NAMESPACE) -> list[EventSnapshot]:
         bodies = self._list_if_allowed(paths.events(namespace), fields=selector)
@@ -356,7 +405,7 @@ class Cluster:
         except OperatorError as error:
             if _http_status(error) != _NOT_FOUND:
                 raise
-            raise OperatorError(
+            raise NotInstalled(
                 f"{self._api.server} knows no CarpGroups: "
                 "kubecarp is not installed there; install its chart"
             ) from error
@@ -408,9 +457,9 @@ class Cluster:
         pods, _ = self._api.list(paths.pods(self.namespace), labels=labels)
         return {pod["spec"].get("nodeName", ""): pod["metadata"]["name"] for pod in pods}
 
-    def log(self, pod: str, container: str) -> list[str]:
+    def log(self, pod: str, container: str, lines: int = _LOG_LINES) -> list[str]:
         """Return the last lines of a container's log."""
-        query = {"container": container, "tailLines": str(_LOG_LINES)}
+        query = {"container": container, "tailLines": str(lines)}
         return self._api.text(f"{paths.pods(self.namespace)}/{pod}/log", query).splitlines()
 
     # ---- writes ----------------------------------------------------------------------------------

@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from carp_operator.api.group import parse_time
+from carp_operator.api.names import API_ADDRESS_ANNOTATION
 from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.reasons import (
     ConditionType,
@@ -17,6 +18,7 @@ from carp_operator.api.reasons import (
     Reason,
 )
 from carp_operator.groups.masters import find_masters
+from carp_operator.groups.spec_warnings import api_address_warning
 
 from .findings import Finding, Level, worst
 from .node_findings import RESET_SUFFIX
@@ -67,14 +69,17 @@ def evaluate_groups(
         if selected and stored.name not in selected:
             continue
         group = _exclude_dead_members(stored, snapshot.nodes or {}, silent, resets=resets)
-        master = _newer_master(group, snapshot, now)
+        # If the operator has died with the master, nobody will correct the status soon.
+        lag_s = 0.0 if group.master in silent else _STATUS_LAG_S
+        master = _newer_master(group, snapshot, now, lag_s)
         findings[group.name] = tuple(
             _excuse_update(finding, group, restarting, drained)
             for finding in _group_findings(group, master, drained, now)
         )
         if master:
-            # The status names the successor of the previous master, so we show none.
-            group = replace(group, master=master.node, since=master.since, successor="")
+            # The status names the successor of the previous master.
+            successor = group.best({master.node, group.master})
+            group = replace(group, master=master.node, since=master.since, successor=successor)
         groups.append(group)
     groups.sort(key=lambda group: (-worst(findings[group.name]), group.name))
     return groups, findings
@@ -148,7 +153,7 @@ def _correct_member(
 def _group_findings(
     group: GroupSnapshot, newer_master: _Master | None, drained: Collection[str], now: float
 ) -> Iterable[Finding]:
-    if newer_master:
+    if newer_master and now - (parse_time(newer_master.since) or 0.0) >= _STATUS_LAG_S:
         yield Finding(
             Level.LOOK, Note.OPERATOR_LATE, _newer_master_message(group, newer_master, now)
         )
@@ -204,6 +209,9 @@ def _condition_findings(group: GroupSnapshot) -> Iterable[Finding]:
     if accepted is not None and is_rejected:
         # Clients notice a rejected spec only if no earlier version of the group keeps running.
         yield Finding(Level.DOWN if runs_nowhere else Level.LOOK, accepted.reason, accepted.message)
+    # Only the operator resolves the name of the endpoint. Its warning names the annotation.
+    if accepted is not None and API_ADDRESS_ANNOTATION in accepted.message:
+        yield Finding(Level.NOTE, Note.API_ADDRESS, api_address_warning(group.name))
     # A split brain already explains why the group is not ready, and so does a rejected spec.
     if split is not None and split.status == "True":
         yield Finding(Level.DOWN, Note.SPLIT_BRAIN, split.message)
@@ -226,8 +234,10 @@ def _condition_findings(group: GroupSnapshot) -> Iterable[Finding]:
         yield Finding(Level.LOOK, degraded.reason, degraded.message)
 
 
-def _newer_master(group: GroupSnapshot, snapshot: Snapshot, now: float) -> _Master | None:
-    """Return the master that the nodes report, if the group's status lags behind."""
+def _newer_master(
+    group: GroupSnapshot, snapshot: Snapshot, now: float, lag_s: float
+) -> _Master | None:
+    """Return the master that the nodes report, if the group's status is ``lag_s`` behind."""
     if snapshot.nodes is None or not group.looked_at:
         return None
     reports = {
@@ -238,9 +248,9 @@ def _newer_master(group: GroupSnapshot, snapshot: Snapshot, now: float) -> _Mast
     master = find_masters(reports, snapshot.nodes, snapshot.carp_nodes, now).node
     since = reports[master].since if master else ""
     changed = parse_time(since)
-    if not master or master == group.master or changed is None or now - changed < _STATUS_LAG_S:
+    if not master or master == group.master or changed is None:
         return None
-    return _Master(master, since)
+    return _Master(master, since) if max(0.0, now - changed) >= lag_s else None
 
 
 def _newer_master_message(group: GroupSnapshot, newer_master: _Master, now: float) -> str:

@@ -8,8 +8,14 @@ preempts. In kubecarp, a failed check gives the host a penalty, called a demotio
 compared before priorities, so the address always moves. The file of one host does not show whether
 both rules give the same result. So we warn the user with ``leave()``, and state the priority that
 another host would need.
+
+A weight becomes a demotion of the same size, so hosts whose checks fail keep their order. But a
+small demotion alone is only a preference, which maintenance outweighs. Users of keepalived write
+small weights for checks that are vital, so the heaviest check is also marked as ``critical``. A
+lighter one may well be a preference, and ``carp-sidecar check`` asks the user about it.
 """
 
+from carp_protocol.fitness import FAILING_DEMOTION
 from carp_sidecar.importer.keepalived.instance import OWNER_PRIORITY, Instance, Track
 
 
@@ -37,6 +43,9 @@ def apply_tracks(instance: Instance, shared: list[Track], *, allows_weights: boo
             "Give each host another priority"
         )
         instance.leave("priority", message)
+    # A track without a weight is the heaviest, but one of an interface says nothing of the service.
+    of_service = (track for track in tracks if track.weight or "link" not in track.check)
+    heaviest = max((abs(track.weight) or FAILING_DEMOTION for track in of_service), default=0)
     for track in tracks:
         priority_loss = abs(track.weight)
         is_shared = track in shared
@@ -47,7 +56,10 @@ def apply_tracks(instance: Instance, shared: list[Track], *, allows_weights: boo
         if not is_shared or instance.is_first_member:
             # Without a weight, a failed check takes the host out of the election.
             demotion = priority_loss or "Exclude"
-            instance.health_checks.append(track.check | {"demotion": demotion})
+            check = track.check | {"demotion": demotion}
+            if priority_loss == heaviest < FAILING_DEMOTION:
+                check["critical"] = True
+            instance.health_checks.append(check)
 
 
 def _is_effective(instance: Instance, track: Track, *, allows_weights: bool) -> bool:

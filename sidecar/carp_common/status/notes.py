@@ -10,8 +10,14 @@ from typing import NamedTuple
 
 from carp_common.outdated import ENDPOINT_CHECK
 from carp_common.status.codes import Code, code_of
-from carp_common.status.sidecar import PRIMARY_CHECK, GroupStatus, SidecarStatus
+from carp_common.status.sidecar import PRIMARY_CHECK, CheckStatus, GroupStatus, SidecarStatus
 from carp_common.times import format_duration
+
+CHECK_FAILS = "check fails"
+ANOTHER_KEY = "another key"
+ADDRESS_CONFLICT = "address conflict"
+UNLISTED = "member not listed"
+"""The summaries that ``kubectl carp`` recognizes."""
 
 _START_S = 10.0
 _ELECTION_INTERVALS = 4
@@ -26,6 +32,8 @@ _HARMLESS_WARNINGS: dict[str, str] = {
     Code.INTERFACE_MAC: "MAC of the interface",
     Code.RECOVERING: "recovering",
 }
+_BY_COMMAND = {"manual", "resigned"}
+"""The names of the demotions that ``undemote`` lifts."""
 _SEE_BELOW = "see below"
 
 
@@ -48,7 +56,8 @@ class Note(NamedTuple):
 def notes_of(group: GroupStatus) -> list[Note]:
     """Return the notes about a group, the most urgent first."""
     notes = [*_network(group), *_service(group), *_election(group), *_warnings(group)]
-    return sorted(notes, key=lambda note: note.level)
+    # An unlisted member causes other faults, so it comes before them.
+    return sorted(notes, key=lambda note: (note.level, note.summary != UNLISTED))
 
 
 def has_fault(status: SidecarStatus) -> bool:
@@ -71,7 +80,7 @@ def _network(group: GroupStatus) -> Iterator[Note]:
     if sighting := group.get("wrong_key"):
         # The signature of a Compatible advert covers the addresses too, so a receiver cannot tell
         # whether the key or the addresses differ.
-        other = "another key" if group["mode"] == "Strict" else "another key or other addresses"
+        other = ANOTHER_KEY if group["mode"] == "Strict" else "another key or other addresses"
         yield Note(Level.FAULT, other, f"{sighting['host']} sends adverts with {other}")
     if sighting := group.get("other_owner"):
         # If some host sends adverts with a wrong key, it is probably also the host that has the
@@ -79,23 +88,31 @@ def _network(group: GroupStatus) -> Iterator[Note]:
         # owner of the address only by its MAC, and the sender only by its IP.
         silently = "" if group.get("wrong_key") else ", without sending adverts"
         message = f"{sighting['host']} has an address of the group, too{silently}"
-        yield Note(Level.FAULT, "address conflict", message)
+        yield Note(Level.FAULT, ADDRESS_CONFLICT, message)
     if group.get("fitness") in ("unreachable", "limited"):
         yield Note(Level.FAULT, "unreachable", "not all clients would reach this host")
 
 
 def _service(group: GroupStatus) -> Iterator[Note]:
     if failure := group.get("hook_failure"):
-        remedy = "repair it, then restart the sidecar or wait for the next change of state"
+        remedy = (
+            "repair it, or end it with `exit 0` if its exit code is harmless; "
+            "then restart the sidecar or wait for the next change of state"
+        )
         yield Note(Level.FAULT, "hook failed", f"{failure}; {remedy}")
     for check in group["health_checks"]:
-        may_fail = check["name"] in (PRIMARY_CHECK, ENDPOINT_CHECK) and group["state"] != "MASTER"
-        if check["passing"] is False and not may_fail:
+        if _is_at_fault(check, group):
             message = f"health check {check['name']} fails: {check['message']}"
-            yield Note(Level.FAULT, "check fails", message)
+            yield Note(Level.FAULT, CHECK_FAILS, message)
     for fault in group["failover"]["faults"] if "failover" in group else ():
         level = Level.FAULT if fault["lasting"] else Level.WARNING
         yield Note(level, _BACKUP_FAULTS.get(fault["reason"], _SEE_BELOW), fault["message"])
+
+
+def _is_at_fault(check: CheckStatus, group: GroupStatus) -> bool:
+    """Return whether a health check fails although it should pass on this host."""
+    may_fail = check["name"] in (PRIMARY_CHECK, ENDPOINT_CHECK) and group["state"] != "MASTER"
+    return check["passing"] is False and not may_fail
 
 
 def _election(group: GroupStatus) -> Iterator[Note]:
@@ -104,7 +121,11 @@ def _election(group: GroupStatus) -> Iterator[Note]:
         state = "out of the election" if demotion["excluded"] else f"demoted by {demotion['total']}"
         names = ", ".join(reason["name"] for reason in demotion["reasons"])
         message = f"{state} ({names})" if names else state
-        yield Note(Level.WARNING, message, message)
+        if causes := _unreported_exclusions(group):
+            remedy = "; run `carp-sidecar undemote`" if causes & _BY_COMMAND else ""
+            yield Note(Level.FAULT, message, f"{message}, so this host cannot take over{remedy}")
+        else:
+            yield Note(Level.WARNING, message, message)
     if flapping_s := group.get("flapping_s"):
         remaining = format_duration(flapping_s)
         message = f"the master has returned twice, so a failover is slow for {remaining}"
@@ -113,11 +134,25 @@ def _election(group: GroupStatus) -> Iterator[Note]:
         yield Note(Level.INFO, "preemption is suspended", f"preemption is suspended because {why}")
 
 
+def _unreported_exclusions(group: GroupStatus) -> set[str]:
+    """Return the names of the demotions that exclude this host, and have no fault of their own.
+
+    A backup cannot know whether it is the only one, and its master may know nothing of it. So each
+    exclusion is a fault, except that of a replica, which joins the election when it is promoted.
+    """
+    failing = (check["name"] for check in group["health_checks"] if _is_at_fault(check, group))
+    skipped = {f"health/{name}" for name in (*failing, PRIMARY_CHECK)}
+    reasons = group["demotion"]["reasons"]
+    return {reason["name"] for reason in reasons if reason["amount"] is None} - skipped
+
+
 def _warnings(group: GroupStatus) -> Iterator[Note]:
     messages = group["warnings"]
     codes = group.get("warning_codes", [])[: len(messages)]
     for message, code in zip_longest(messages, codes):
-        if summary := _HARMLESS_WARNINGS.get(code_of(message, code)):
+        if code == Code.UNLISTED_MEMBER:
+            yield Note(Level.FAULT, UNLISTED, message)
+        elif summary := _HARMLESS_WARNINGS.get(code_of(message, code)):
             yield Note(Level.INFO, summary, message)
         else:
             yield Note(Level.WARNING, _SEE_BELOW, message)
