@@ -5,8 +5,9 @@ import errno
 import pytest
 
 from carp_protocol.election.failure_detector import FailureDetector
+from carp_sidecar.clients.master import Master
 from carp_sidecar.runtime.rush import LONGEST_RUSH_S, Rush
-from lab.hosts.sidecar import group
+from lab.hosts.sidecar import VIP4, group
 from virtual.tcp import ClientConnection
 from virtual.world import World
 
@@ -189,3 +190,42 @@ def test_a_pause_moves_no_more_groups_than_without_the_rush_and_loses_no_connect
     monkeypatch.setattr(FailureDetector, "stop_probing", lambda _: None)
     assert moved <= pause(tmp_path / "off", pause_s, phase_s)[0]
     assert have_survived
+
+
+LONG_RUSH = (16, 64, 112, 160, 200, 238)
+"""With these advskews, the rush lasts for longer than a new master waits for its first clients."""
+
+
+def test_a_backup_that_is_cut_off_with_a_neighbor_loses_no_connection_in_a_long_rush(tmp_path):
+    with World(tmp_path, 1, has_client_list=True) as world:
+        a, b = world.add_hosts(2)
+        for host, advskews in ((a, [0] * len(LONG_RUSH)), (b, LONG_RUSH)):
+            host.configure(group("g1", 1, addresses=[VIP4], advskew=advskews[0]), *groups(advskews)[1:])
+        world.start_in_order(a, b)
+        client = world.client()
+        world.run(2)
+        connection = ClientConnection(world.clock, client, is_busy=False)
+        world.add_client_beside(b)
+        client.is_sending = False
+        world.run(4.03)
+        world.partition(b)
+        world.run(6)
+        world.partition()
+        world.run(6)
+        assert world.masters("g1") == "a"
+        assert connection.works
+
+
+def test_the_client_lists_follow_a_takeover_during_the_rush(tmp_path):
+    with World(tmp_path, 1, has_client_list=True) as world:
+        hosts = world.add_hosts(3)
+        for host, advskews in zip(hosts, ([0, 0], [16, 96], [32, 112]), strict=True):
+            host.configure(*groups(advskews))
+        a, b, c = world.start_in_order(*hosts)
+        world.run(2)
+        a.cut_power()
+        world.until(lambda: b.daemon._runners["g1"].engine.state.holds_addresses)
+        world.run(0.01)
+        assert b.daemon._services.rush.is_on and c.daemon._services.rush.is_on
+        assert isinstance(b.daemon._clients._groups["g1"]._phase, Master)
+        assert c.daemon._clients._groups["g1"]._upstream.master == c.daemon._runners["g1"].engine.master.source

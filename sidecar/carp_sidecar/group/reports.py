@@ -79,10 +79,7 @@ class EventReporter:
             self.followed = master.source
             self._group.statistics.master_changes.append((master.source, master.seen_at))
             if self._master_heard_limit.take(self._group.now()):
-                services = self._group.services
-                self._group.follow_up(
-                    partial(services.master_heard, self._group.config.name, master.source)
-                )
+                self._review_client_list(master.source)
             if self._master_event_limit.take(self._group.now()):
                 self._emit("master", source=master.source)
 
@@ -132,6 +129,14 @@ class EventReporter:
             fields["asked_s"] = round(now - engine.asked_since, 4)
         return fields
 
+    def _review_client_list(self, heard: str = "") -> None:
+        """Let the client list follow this member's role.
+
+        That does not wait for a rush, because the election asks the list whether it is cut off.
+        """
+        services = self._group.services
+        services.idle_queue.call(partial(services.master_heard, self._group.config.name, heard))
+
     def _interface_name(self) -> str | None:
         desired = self._group.wanted
         return desired.link.name if desired else self._group.config.interface
@@ -148,3 +153,5 @@ class EventReporter:
             **fields,
         }
         group.follow_up(group.breaker.around(group.services.report, config, change))
+        if group.services.rush.is_on:  # Otherwise the event itself causes the review in time.
+            self._review_client_list()

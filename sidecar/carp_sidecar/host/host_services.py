@@ -64,7 +64,10 @@ class HostServices:
     servers: ServerInspector = field(default_factory=ServerInspector)
     """Finds servers and firewall rules on this host that a virtual MAC would break."""
     master_heard: Callable[[str, str], None] = lambda _name, _source: None
-    """Tells the client list of the named group that it follows the master with this address."""
+    """Tells the client list of the named group to review its role.
+
+    The second argument is the address of a master that the group has begun to follow, or empty.
+    """
     turnout: Callable[[str], Turnout] = lambda _name: Turnout()
     """Asks the client list of the named group whom this host has reached since its takeover."""
     forwarded: ForwardedConnections = field(default_factory=ForwardedConnections)

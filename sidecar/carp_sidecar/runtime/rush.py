@@ -1,8 +1,8 @@
 """Lets the takeovers after the death of a host go before the work that merely follows them.
 
-Logs, client lists and repeated packets cost several times as much as a takeover itself. If the
-master of many groups dies, that work of the first groups would delay the addresses of the last
-ones. So it waits during a *rush*, which lasts while groups replace a dead host.
+Logs, polls and repeated packets take processor time too. If the master of many groups
+dies, that work of the first groups would delay the addresses of the last ones. So it waits during
+a *rush*, which lasts while groups replace a dead host. Hooks and client lists do not wait.
 """
 
 import asyncio
