@@ -10,8 +10,8 @@ CarpNodes. A node has one turn in each round, so common news never exceed a fixe
 happens. The nodes need not agree on anything, because each derives its place in the round from its
 name. A report always has the whole status, so own news take the common news along.
 
-A write that has timed out shows that the server is overloaded, and is repeated in the node's turn
-too. ``News`` has the exceptions.
+Two timeouts in a row show that the server is overloaded, so even own news then wait for the node's
+turn. ``News`` has the exception.
 """
 
 import math
@@ -38,6 +38,8 @@ _CORRECTION_S = 5.0
 Few nodes have had their turn in so short a time. Otherwise they would show a pause of one second
 for a whole round.
 """
+_TOLERATED_TIMEOUTS = 1
+"""One timeout may be a hiccup, and the operator waits for own news for less than a round."""
 _COMMON_IN_DETOUR = ("avoidedHosts", "unknownHosts", "translatedServices", "skippedServices")
 
 
@@ -46,10 +48,11 @@ class News(Enum):
 
     MASTERS = auto()
     """Something from which the operator determines a master. It never waits for a turn."""
-    VOTES = auto()
-    """The dead hosts, whose pods the operator marks. They wait after a second timeout."""
     OWN = auto()
-    """Anything else that may concern only this node. It waits after a timeout."""
+    """Anything else that may concern only this node, and dead hosts whose pods the operator marks.
+
+    It waits after a second timeout.
+    """
     COMMON = auto()
     """Only what all nodes see, or nothing but the heartbeat."""
 
@@ -107,14 +110,13 @@ class Pacer:
             news = self._classify(latest, written, now)
         except PARSE_ERRORS:  # Anyone may have edited the stored status.
             news = News.OWN
-        tolerated_timeouts = {News.MASTERS: math.inf, News.VOTES: 1, News.OWN: 0}
-        return news in tolerated_timeouts and self._timeouts <= tolerated_timeouts[news]
+        return news is News.MASTERS or (news is News.OWN and self._timeouts <= _TOLERATED_TIMEOUTS)
 
     def _classify(self, latest: Status, written: Status, now: float) -> News:
         if _about_masters(latest) != _about_masters(written):
             return News.MASTERS
         if self.marks_pods and _dead_hosts(latest) != _dead_hosts(written):
-            return News.VOTES
+            return News.OWN
         is_recent = now < self._written_at + _CORRECTION_S
         if _own_part(latest) != _own_part(written) or (is_recent and _has_ended(latest, written)):
             return News.OWN

@@ -42,13 +42,13 @@ def report_at(pacer, latest, written=CALM, now=1000.0, heartbeat_at=5000.0):
         (CALM, CALM | {"sidecar": {"running": True}}, 9),
         (avoiding("Silent"), avoiding("Dead"), 2),
         (avoiding("Dead"), avoiding("Returning"), 2),
-        (CALM, CALM | {"observedGeneration": 2}, 1),
-        (CALM, with_group(fitness="Failing"), 1),
-        (CALM, with_detour(olderConnections=3), 1),
-        (spread(1, 1), spread(1, 1, address="192.0.2.2"), 1),
-        (spread(1, 0), spread(1, 1), 1),
-        (spread(1, 1), spread(1, 1, problem="no route"), 1),
-        (CALM | {"groups": "edited by hand"}, CALM, 1),
+        (CALM, CALM | {"observedGeneration": 2}, 2),
+        (CALM, with_group(fitness="Failing"), 2),
+        (CALM, with_detour(olderConnections=3), 2),
+        (spread(1, 1), spread(1, 1, address="192.0.2.2"), 2),
+        (spread(1, 0), spread(1, 1), 2),
+        (spread(1, 1), spread(1, 1, problem="no route"), 2),
+        (CALM | {"groups": "edited by hand"}, CALM, 2),
         (spread(1, 1, 1), spread(1, 2, 0), 0),
         (CALM, avoiding("Silent"), 0),
         (CALM, with_detour(unknownHosts=["b"], translatedServices=3, skippedServices=[{"name": "web"}]), 0),
@@ -68,10 +68,11 @@ def test_the_kind_of_news_decides_after_how_many_timeouts_it_waits(written, late
 
 def test_own_news_do_not_wait_after_another_error_or_after_a_write_that_arrived_late():
     pacer, own = Pacer(), with_group(fitness="Failing")
-    pacer.failed(1000, has_timed_out=True)
-    pacer.failed(1000, has_timed_out=False)
+    for has_timed_out in (True, True, False):
+        pacer.failed(1000, has_timed_out=has_timed_out)
     assert report_at(pacer, own) == 0
-    pacer.failed(1000, has_timed_out=True)
+    for _ in range(2):
+        pacer.failed(1000, has_timed_out=True)
     report_at(pacer, own, own)
     assert report_at(pacer, CALM, own) == 0
 
