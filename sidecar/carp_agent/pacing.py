@@ -22,6 +22,7 @@ from typing import Any
 
 from carp_common.large_clusters import LONGEST_TURN_S, SMALL_CLUSTER_NODES
 from carp_common.status.fields import PARSE_ERRORS
+from carp_common.status.group_report import ClientListState
 
 Status = Mapping[str, Any]
 
@@ -117,6 +118,8 @@ class Pacer:
             return News.MASTERS
         if self.marks_pods and _dead_hosts(latest) != _dead_hosts(written):
             return News.OWN
+        if "outdatedView" in written and "outdatedView" not in latest:
+            return News.OWN  # The operator would go on to blame a fault that has ended.
         is_recent = now < self._written_at + _CORRECTION_S
         if _own_part(latest) != _own_part(written) or (is_recent and _has_ended(latest, written)):
             return News.OWN
@@ -160,9 +163,14 @@ def _own_part(status: Status) -> Status:
     return {
         **status,
         "outdatedView": None,
-        "groups": [{**group, "clientList": None} for group in status.get("groups", ())],
+        "groups": [{**group, "clientList": _list_fails(group)} for group in status.get("groups", ())],
         "detour": own_detour | {"spread": _spread_outcomes(detour)},
     }
+
+
+def _list_fails(group: Status) -> bool:
+    """Return whether the client list fails. Its other states and its reason follow the master."""
+    return bool(group.get("clientList", {}).get("state") == ClientListState.FAILING)
 
 
 def _spread_outcomes(detour: Status) -> dict[str, tuple[object, ...]]:
@@ -181,9 +189,7 @@ def _spread_outcomes(detour: Status) -> dict[str, tuple[object, ...]]:
 
 
 def _has_ended(latest: Status, written: Status) -> bool:
-    """Return whether a host is no longer avoided, or the view is no longer outdated."""
-    if "outdatedView" in written and "outdatedView" not in latest:
-        return True
+    """Return whether a host is no longer avoided."""
     return bool(_avoided(written).keys() - _avoided(latest).keys())
 
 

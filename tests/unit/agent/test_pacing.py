@@ -49,6 +49,9 @@ def report_at(pacer, latest, written=CALM, now=1000.0, heartbeat_at=5000.0):
         (spread(1, 0), spread(1, 1), 2),
         (spread(1, 1), spread(1, 1, problem="no route"), 2),
         (CALM | {"groups": "edited by hand"}, CALM, 2),
+        (CALM | {"outdatedView": "it lags"}, CALM, 2),
+        (CALM, with_group(clientList={"state": "Failing"}), 2),
+        (with_group(clientList={"state": "Failing"}), with_group(clientList={"state": "Working"}), 2),
         (spread(1, 1, 1), spread(1, 2, 0), 0),
         (CALM, avoiding("Silent"), 0),
         (CALM, with_detour(unknownHosts=["b"], translatedServices=3, skippedServices=[{"name": "web"}]), 0),
@@ -86,12 +89,11 @@ def test_a_node_has_one_turn_in_each_round_and_keeps_it_until_it_has_written():
     assert report_at(pacer, CALM, avoiding("Dead"), now=turn_at + 20) == pytest.approx(turn_at + ROUND_S)
 
 
-@pytest.mark.parametrize("written", [avoiding("Silent"), CALM | {"outdatedView": "it lags"}])
 @pytest.mark.parametrize("age_s, waits", [(4, False), (6, True)])
-def test_a_fault_that_ends_soon_after_its_report_is_withdrawn_at_once(written, age_s, waits):
+def test_a_fault_that_ends_soon_after_its_report_is_withdrawn_at_once(age_s, waits):
     pacer = Pacer()
     pacer.succeeded(1000 - age_s)
-    assert (report_at(pacer, CALM, written) > 1000) == waits
+    assert (report_at(pacer, CALM, avoiding("Silent")) > 1000) == waits
 
 
 @pytest.mark.parametrize("failed_at, waits", [(990, False), (1000, True)])
