@@ -52,7 +52,7 @@ class Pod(Inbox):
     def __init__(self, cluster, number, *, is_old):
         super().__init__()
         self.name = node_name(number)
-        self.node_count = 0 if is_old else cluster.size.nodes
+        self.node_count = cluster.size.nodes
         self.wakes_at = 0.0
         self._cluster = cluster
         self._is_old = is_old
@@ -132,6 +132,8 @@ class BusyCluster(ServiceWorld):
                 patch.setattr(agent, part, lambda *_: pod)
             patch.setattr(agent, "Options", partial(agent.Options, detour_always_probe=marks_pods))
             pod.node = Node(number, None, self.orders, Log("error"))
+        if is_old:
+            pod.node.agent._reporter.pacer.report_at = lambda *_, **__: 0.0
         return pod
 
     def create_pool(self):

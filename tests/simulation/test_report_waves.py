@@ -67,6 +67,13 @@ def test_a_death_is_reported_by_a_few_nodes_at_a_time(make):
     assert_calm(cluster)
 
 
+def test_the_model_is_calm_with_old_agents_while_nothing_happens(make):
+    cluster = make(old=range(NODES))
+    cluster.run(120)
+    assert len(cluster.reports) == NODES
+    assert_calm(cluster)
+
+
 def test_the_model_jams_with_agents_that_report_everything_at_once(make):
     cluster = make(old=range(NODES))
     die(cluster, a_master(cluster))
