@@ -156,6 +156,8 @@ class CarpNode:
     kube_proxy_needs_ipv6: bool = False
     next_report_at: float = field(default=math.inf, compare=False)
     """When the agent's next heartbeat is due, in seconds since 1970. Up to 0.7.0 there is none."""
+    reported_at: float | None = field(default=None, compare=False)
+    """When the last report was written, in seconds since 1970. None if that is not known."""
 
     def has_answered(self, roll_call: int) -> bool:
         """Return whether the agent has reported since this roll call was written into the spec."""
@@ -282,22 +284,29 @@ def read_carp_node(body: Mapping[str, Any], before: CarpNode | None = None) -> C
             has_first_agent=status.get("agent") == _FIRST_AGENT,
             reported=bool(status),
             next_report_at=_next_report_at(metadata, status),
+            reported_at=_reported_at(metadata, status),
         )
     except PARSE_ERRORS as error:
         raise BadObject(f"a CarpNode cannot be read: {type(error).__name__}: {error}") from error
 
 
-def _next_report_at(metadata: Mapping[str, Any], status: Mapping[str, Any]) -> float:
+def _reported_at(metadata: Mapping[str, Any], status: Mapping[str, Any]) -> float | None:
     try:
-        heartbeat = status["heartbeat"]
         # These times are the API server's, so they hold even if the node's clock is wrong.
         writes = [
             entry["time"]
             for entry in metadata.get("managedFields") or ()
             if entry.get("subresource") == "status"
         ]
-        written_at = parse_time(max(writes, default=heartbeat["time"])) or math.inf
-        return written_at + int(heartbeat["periodSeconds"])
+        return parse_time(max(writes, default=status["heartbeat"]["time"]))
+    except PARSE_ERRORS:
+        return None
+
+
+def _next_report_at(metadata: Mapping[str, Any], status: Mapping[str, Any]) -> float:
+    written_at = _reported_at(metadata, status) or math.inf
+    try:
+        return written_at + int(status["heartbeat"]["periodSeconds"])
     except PARSE_ERRORS:
         return math.inf
 

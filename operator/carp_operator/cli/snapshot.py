@@ -21,10 +21,12 @@ __all__ = [
     "read_operator",
 ]
 
+import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
+from carp_common.large_clusters import SMALL_CLUSTER_NODES
 from carp_common.status.fields import PARSE_ERRORS
 from carp_common.status.reader import Reader
 from carp_common.status.sidecar import SidecarStatus
@@ -292,9 +294,27 @@ class Snapshot:
         }
         # A node that dies leaves its last report behind, so we ignore the report of a silent node.
         suspects = _merge_silent_states(reports.values())
-        return _merge_silent_states(
+        silent = _merge_silent_states(
             states for name, states in reports.items() if name not in suspects
         )
+        return {host: state for host, state in silent.items() if not self._is_back(host, ready)}
+
+    def _is_back(self, host: str, ready: set[str]) -> bool:
+        """Return whether only a minority calls a host silent, and the host has reported since.
+
+        The nodes of a large cluster withdraw their votes in turn, which can take minutes.
+        """
+        accused = self.carp_nodes.get(host)
+        if len(self.carp_nodes) <= SMALL_CLUSTER_NODES or not (accused and accused.reported_at):
+            return False
+        others = [self.carp_nodes[name] for name in (ready - {host}) & self.carp_nodes.keys()]
+        voted_at = [
+            node.reported_at or math.inf
+            for node in others
+            if node.detour.host_states.get(host) in ("Silent", "Dead")
+        ]
+        is_majority = 2 * len(voted_at) > len(others)
+        return not is_majority and all(at < accused.reported_at for at in voted_at)
 
     def mark_of(self, host: str, since: str) -> EventSnapshot | None:
         """Return the last Event about the host's marked pods that is not older than ``since``."""
