@@ -174,7 +174,7 @@ class Planner:
         # wrote are compared again, because a write may have failed.
         for name in undecided:
             self._mark_entries_dirty(world, name, draft)
-        dirty_nodes = changes.written | changes.nodes | cache.written
+        dirty_nodes = changes.written | changes.nodes | cache.written | set(cache.dismissals)
         writes = self._carp_node_writes(world, dirty_nodes, draft)
         cache.written = {write.name for write in writes}
         return Plan(
@@ -416,6 +416,7 @@ class Planner:
         node with the best rank is written first, so that it starts first and becomes master.
         """
         writes = []
+        dismissals = {}
         affected = dirty_nodes | draft.dirty_entries.keys() | draft.roll_calls.keys()
         # A CarpNode that we cannot read is not written, so that its groups keep running.
         writable = world.nodes.keys() - world.unreadable_nodes
@@ -453,10 +454,10 @@ class Planner:
                 and not differing
                 and current.owner_uid == owner_uid
                 and current.roll_call == roll_call
-                and (current.omit_master_of == omit_master_of or world.drops_omissions)
                 and current.keys.version == keys_for(world, node, desired.values()).version
             )
-            if is_up_to_date:
+            omitted = current.omit_master_of if current else frozenset()
+            if is_up_to_date and (omitted == omit_master_of or world.drops_omissions):
                 continue
             best_advskew = min(
                 (desired[name]["advskew"] for name in differing if name in desired),
@@ -469,8 +470,23 @@ class Planner:
                 roll_call=roll_call,
                 omit_master_of=omit_master_of,
             )
-            writes.append((best_advskew, node, write))
-        return tuple(write for _, _, write in sorted(writes, key=lambda item: item[:2]))
+            if is_up_to_date and omitted < omit_master_of:
+                dismissals[node] = write
+            else:
+                writes.append((best_advskew, node, write))
+        ordered = (write for _, _, write in sorted(writes, key=lambda item: item[:2]))
+        return (*ordered, *self._next_dismissal(dismissals))
+
+    def _next_dismissal(self, writes: dict[str, CarpNodeWrite]) -> list[CarpNodeWrite]:
+        """Return at most one of the writes that only dismiss a witness, and queue the others.
+
+        After an upgrade, nearly all nodes need one, and the statuses would wait for all of them.
+        Each write causes the next plan. One that fails goes to the end of the queue.
+        """
+        queue = [node for node in self._cache.dismissals if node in writes]
+        queue += sorted(writes.keys() - set(queue))
+        self._cache.dismissals = queue[1:]
+        return [writes[node] for node in queue[:1]]
 
 
 def _new_masters_first(

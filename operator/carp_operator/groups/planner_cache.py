@@ -65,6 +65,8 @@ class PlannerCache:
         """The desired entries, by node and then by group."""
         self.written: set[str] = set()
         """The CarpNodes that the last plan wrote. Those writes may have failed."""
+        self.dismissals: list[str] = []
+        """The nodes that wait to be dismissed as witnesses, the longest waiting first."""
         self.working: set[str] = set()
         """The nodes that were ready and ran the CARP daemon at the last plan."""
         self.links_down: dict[str, frozenset[str]] = {}

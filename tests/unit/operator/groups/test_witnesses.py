@@ -3,6 +3,7 @@
 import pytest
 
 from carp_operator.controller.cache import Kind
+from carp_operator.groups import planner
 from lab.fakes.prebuilt import prebuilt
 from lab.fakes.world import Cluster
 
@@ -82,6 +83,32 @@ def test_a_group_that_shrinks_gets_all_members_as_witnesses():
         cluster.delete(Kind.NODE, name)
     cluster.settle()
     assert len(witnesses(cluster)) == 10
+
+
+def before_the_upgrade(monkeypatch):
+    """Return a cluster in which all members are witnesses, and whose operator has just been replaced."""
+    with monkeypatch.context() as patch:
+        patch.setattr(planner, "members_that_omit", lambda *_: frozenset())
+        cluster = running(10)
+        for number in (10, 11):
+            cluster.add_node(f"n{number}", f"10.77.0.{number + 1}")
+        cluster.settle()
+    cluster.restart()
+    return cluster
+
+
+def test_each_plan_after_an_upgrade_dismisses_one_witness(monkeypatch):
+    cluster = before_the_upgrade(monkeypatch)
+    assert [len(written_nodes(cluster)) for _ in range(10)] == [1] * 9 + [0]
+    assert len(witnesses(cluster)) == 3
+
+
+def test_a_dismissal_that_fails_does_not_block_the_others(monkeypatch):
+    cluster = before_the_upgrade(monkeypatch)
+    (broken,) = cluster.reconcile(lost=lambda *_: True).carp_nodes
+    for _ in range(10):
+        cluster.reconcile(lost=lambda _kind, name: name == broken.name)
+    assert len(witnesses(cluster) - {broken.name}) == 3
 
 
 def test_an_older_crd_that_drops_the_field_causes_no_endless_writes(monkeypatch):
