@@ -267,6 +267,8 @@ class Cache(VersionedCache):
             self._note_altered_entries(name, sent, answer, errors or {})
             if "omitMasterOf" in sent["spec"]:
                 self.world.drops_omissions = "omitMasterOf" not in (answer.get("spec") or {})
+            if self.world.drops_omissions:
+                self._log_fields({"spec.omitMasterOf of CarpNode"})
         elif kind is Kind.GROUP:
             self._note_altered_status(name, sent, answer)
         self.put(kind, answer)
@@ -294,10 +296,12 @@ class Cache(VersionedCache):
             self._log_altered("CarpGroup", [difference])
 
     def _log_altered(self, kind: str, altered: Iterable[AlteredWrite]) -> None:
+        self._log_fields(
+            {f"{field} of {kind}" for write in altered if write.stored for field in write.fields}
+        )
+
+    def _log_fields(self, fields: set[str]) -> None:
         """Log each field that the API server has not stored, but only once."""
-        fields = {
-            f"{field} of {kind}" for write in altered if write.stored for field in write.fields
-        }
         for field in sorted(fields - self._logged_fields):
             _log.error(
                 "the API server does not store the field %s as it was sent; "

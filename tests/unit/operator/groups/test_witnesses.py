@@ -111,11 +111,14 @@ def test_a_dismissal_that_fails_does_not_block_the_others(monkeypatch):
     assert len(witnesses(cluster) - {broken.name}) == 3
 
 
-def test_an_older_crd_that_drops_the_field_causes_no_endless_writes(monkeypatch):
+def test_an_older_crd_that_drops_the_field_causes_no_endless_writes(monkeypatch, caplog):
     def without_field(body):
         if "spec" not in body:
             return body
         return body | {"spec": {key: value for key, value in body["spec"].items() if key != "omitMasterOf"}}
+
+    def list_again():
+        cluster.cache.replace_all(Kind.CARP_NODE, list(cluster.objects[Kind.CARP_NODE].values()), cluster._version)
 
     cluster = running(10)
     with monkeypatch.context() as patch:
@@ -124,7 +127,11 @@ def test_an_older_crd_that_drops_the_field_causes_no_endless_writes(monkeypatch)
         cluster.settle()
         assert len(witnesses(cluster)) == 11
         assert not written_nodes(cluster)
-    # The periodic list finds the new CRD.
-    cluster.cache.replace_all(Kind.CARP_NODE, list(cluster.objects[Kind.CARP_NODE].values()), cluster._version)
+        for _ in range(2):
+            list_again()
+            assert [len(written_nodes(cluster)) for _ in range(2)] == [1, 0]
+    (advice,) = (message for message in caplog.messages if "spec.omitMasterOf of CarpNode" in message)
+    assert "apply the CustomResourceDefinitions" in advice
+    list_again()  # The periodic list finds the new CRD.
     cluster.settle()
     assert len(witnesses(cluster)) == 3
