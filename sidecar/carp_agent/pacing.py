@@ -163,7 +163,9 @@ def _own_part(status: Status) -> Status:
     return {
         **status,
         "outdatedView": None,
-        "groups": [{**group, "clientList": _list_fails(group)} for group in status.get("groups", ())],
+        "groups": [
+            {**group, "clientList": _list_fails(group)} for group in status.get("groups", ())
+        ],
         "detour": own_detour | {"spread": _spread_outcomes(detour)},
     }
 

@@ -226,6 +226,7 @@ def test_the_client_lists_follow_a_takeover_during_the_rush(tmp_path):
         a.cut_power()
         world.until(lambda: b.daemon._runners["g1"].engine.state.holds_addresses)
         world.run(0.01)
-        assert b.daemon._services.rush.is_on and c.daemon._services.rush.is_on
+        assert b.daemon._services.rush.is_on
+        assert c.daemon._services.rush.is_on
         assert isinstance(b.daemon._clients._groups["g1"]._phase, Master)
         assert c.daemon._clients._groups["g1"]._upstream.master == c.daemon._runners["g1"].engine.master.source
