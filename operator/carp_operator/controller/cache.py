@@ -182,6 +182,11 @@ class Cache(VersionedCache):
         super().__init__()
         self.world = World(first_vhid=first_vhid, last_vhid=last_vhid)
         self._changes = Changes()
+        self._has_service_edits = False
+        """Whether a Service, a pool or a namespace is among the changes.
+
+        ``Changes.services`` does not tell, because the reports of nodes set it too.
+        """
         self._logged_fields: set[str] = set()
         """The fields about which we have logged that the API server does not store them."""
         self.ring_versions: dict[str, str] = {}
@@ -211,6 +216,7 @@ class Cache(VersionedCache):
             self._update_node_ports()
         changes = self._changes
         self._changes = Changes()
+        self._has_service_edits = False
         return changes
 
     def _update_node_ports(self) -> None:
@@ -230,7 +236,7 @@ class Cache(VersionedCache):
 
     def users_changed(self) -> bool:
         """Whether objects that users edit have changed: groups, Services or pools."""
-        return bool(self._changes.groups or self._changes.services)
+        return bool(self._changes.groups or self._has_service_edits)
 
     def give_back(self, changes: Changes) -> None:
         """Add changes to the record, so that the next plan covers them (again)."""
@@ -361,6 +367,7 @@ class Cache(VersionedCache):
         """Update an object that the planner of Services reads. ``None`` removes it."""
         if objects.get(name) != new:
             self._changes.services = True
+            self._has_service_edits = True
         if new is None:
             objects.pop(name, None)
         else:

@@ -15,7 +15,7 @@ The order of the writes matters:
 - A key ring (the Secret with a group's keys) comes before the CarpNodes that refer to its keys.
 - The CarpNode of the node that should hold a group's addresses comes before the other CarpNodes.
 - CarpNodes come before Events and statuses, because nodes act on them and only people read the
-  rest.
+  rest. But a status with a new master comes before a mere roll call or change of witnesses.
 - An Event comes before the status that records it, so that it is not lost if the operator dies.
 """
 
@@ -340,18 +340,25 @@ class Reconciler:
             writes = [
                 self._without_changes_of(groups_without_ring, write) for write in plan.carp_nodes
             ]
-        errors += await self._write_all(
-            filter(None, writes),
-            self._write_carp_node,
-            lambda write: WriteTarget(Written.CARP_NODE, write.name),
-        )
+        nodes = list(filter(None, writes))
+        errors += await self._write_carp_nodes(one for one in nodes if not one.keeps_groups)
         errors += await _write_each(plan.events, self._write_event)
-        errors += await self._write_all(
-            plan.statuses,
-            self._write_status,
-            lambda item: WriteTarget(Written.GROUP_STATUS, item[0]),
+        errors += await self._write_statuses(one for one in plan.statuses if one[0] in plan.moved)
+        errors += await self._write_carp_nodes(one for one in nodes if one.keeps_groups)
+        errors += await self._write_statuses(
+            one for one in plan.statuses if one[0] not in plan.moved
         )
         return errors
+
+    async def _write_carp_nodes(self, writes: Iterable[CarpNodeWrite]) -> list[ApiError]:
+        return await self._write_all(
+            writes, self._write_carp_node, lambda write: WriteTarget(Written.CARP_NODE, write.name)
+        )
+
+    async def _write_statuses(self, statuses: Iterable[tuple[str, Json]]) -> list[ApiError]:
+        return await self._write_all(
+            statuses, self._write_status, lambda item: WriteTarget(Written.GROUP_STATUS, item[0])
+        )
 
     def _without_changes_of(self, names: set[str], write: CarpNodeWrite) -> CarpNodeWrite | None:
         """Return ``write`` with these groups left as they are, or None if no change remains."""

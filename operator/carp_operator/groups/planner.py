@@ -62,6 +62,8 @@ class CarpNodeWrite:
     """A counter that the operator raises to make the node send a fresh report."""
     omit_master_of: frozenset[str] = frozenset()
     """The groups of which the node is no witness."""
+    keeps_groups: bool = False
+    """True if the write changes only the roll call or the witnesses, and so no election."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -73,6 +75,8 @@ class Plan:
     carp_nodes: tuple[CarpNodeWrite, ...] = ()
     statuses: tuple[tuple[str, dict[str, Any]], ...] = ()
     """Pairs of a group's name and its new status."""
+    moved: frozenset[str] = frozenset()
+    """The groups whose new status has another master. These statuses go first."""
     events: tuple[Event, ...] = ()
     again_in_s: float | None = None
     """The delay after which to plan again even if nothing changes, or None if no timer is
@@ -177,10 +181,12 @@ class Planner:
         dirty_nodes = changes.written | changes.nodes | cache.written | set(cache.dismissals)
         writes = self._carp_node_writes(world, dirty_nodes, draft)
         cache.written = {write.name for write in writes}
+        moved = _moved_groups(world, draft.statuses)
         return Plan(
             rings=tuple(draft.rings),
             carp_nodes=writes,
-            statuses=_new_masters_first(world, draft.statuses),
+            statuses=tuple(sorted(draft.statuses, key=lambda write: write[0] not in moved)),
+            moved=moved,
             events=tuple(draft.events),
             again_in_s=draft.again_in_s,
         )
@@ -449,13 +455,13 @@ class Planner:
                 name for name in desired if node in self._cache.groups[name].omitting
             )
             # The keys are compared last, because that needs a pass over all entries of the node.
-            is_up_to_date = (
+            keeps_groups = (
                 current is not None
                 and not differing
                 and current.owner_uid == owner_uid
-                and current.roll_call == roll_call
                 and current.keys.version == keys_for(world, node, desired.values()).version
             )
+            is_up_to_date = keeps_groups and current is not None and current.roll_call == roll_call
             omitted = current.omit_master_of if current else frozenset()
             if is_up_to_date and (omitted == omit_master_of or world.drops_omissions):
                 continue
@@ -469,6 +475,7 @@ class Planner:
                 groups=tuple(desired[name] for name in sorted(desired)),
                 roll_call=roll_call,
                 omit_master_of=omit_master_of,
+                keeps_groups=keeps_groups,
             )
             if is_up_to_date and omitted < omit_master_of:
                 dismissals[node] = write
@@ -489,16 +496,13 @@ class Planner:
         return [writes[node] for node in queue[:1]]
 
 
-def _new_masters_first(
-    world: World, statuses: Iterable[tuple[str, dict[str, Any]]]
-) -> tuple[tuple[str, dict[str, Any]], ...]:
-    """Order the writes of statuses. A node that stops changes all groups, but moves only a few."""
-
-    def keeps_master(write: tuple[str, dict[str, Any]]) -> bool:
-        name, status = write
-        return status.get("master") == world.groups[name].status.raw.get("master")
-
-    return tuple(sorted(statuses, key=keeps_master))
+def _moved_groups(world: World, statuses: Iterable[tuple[str, dict[str, Any]]]) -> frozenset[str]:
+    """Return the groups with another master. A node that stops changes all, but moves a few."""
+    return frozenset(
+        name
+        for name, status in statuses
+        if status.get("master") != world.groups[name].status.raw.get("master")
+    )
 
 
 def _current_allocation(

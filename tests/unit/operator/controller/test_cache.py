@@ -380,3 +380,15 @@ def test_a_secret_that_becomes_a_key_ring_is_no_longer_foreign(cache: Cache) -> 
     cache.take_changes()
     assert told(cache, Kind.SECRET, a_ring("db", version=2)) == Changes(groups={"db"}, reports={"db"})
     assert "kubecarp-key-db" not in cache.world.secrets
+
+
+def test_only_a_changed_object_of_a_user_lets_the_operator_rest() -> None:
+    cache = Cache()
+    cache.put(Kind.POOL, body("lan", spec={"addresses": ["10.0.0.0/28"]}))
+    assert cache.users_changed()
+    cache.put(Kind.CARP_NODE, a_carp_node())
+    cache.take_changes()
+    cache.put(Kind.CARP_NODE, a_carp_node(version=2, outdatedView="it lags"))
+    cache.give_back(Changes(services=True))
+    assert not cache.users_changed()
+    assert cache.take_changes().services

@@ -5,6 +5,7 @@ import contextlib
 import math
 import time
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from typing import cast
 
@@ -201,6 +202,30 @@ async def test_reports_of_nodes_do_not_wait_after_a_long_round(monkeypatch: pyte
         loop.cancel()
         with contextlib.suppress(asyncio.CancelledError):
             await loop
+
+
+async def test_a_new_master_is_named_before_a_roll_call_and_other_statuses_after_it() -> None:
+    api = PickyApi()
+    cache, reconciler = small_world(api)
+    put_group(api, cache, "first", "10.77.0.100")
+    put_group(api, cache, "second", "10.77.0.101")
+    await reconciler._reconcile()
+
+    def report(name: str, state: str, **status: object) -> None:
+        body = api.written[f"/apis/kubecarp.io/v1alpha1/carpnodes/{name}"]
+        groups = [
+            {"name": entry["name"], "version": entry["version"], "state": its_state, "since": "2026-03-01T12:00:00Z"}
+            for entry, its_state in zip(body["spec"]["groups"], (state, "Backup"), strict=True)
+        ]
+        cache.put(Kind.CARP_NODE, body | {"status": body["status"] | {"groups": groups} | status})
+
+    report("a", "Master")
+    report("b", "Backup", rollCall=0)
+    cache.world.nodes["b"] = replace(cache.world.nodes["b"], ready_since_ms=1000)
+    api.attempts.clear()
+    await reconciler._reconcile()
+    written = [path.split("v1alpha1/")[1] for path in api.attempts if "v1alpha1" in path]
+    assert written == ["carpgroups/first/status", "carpnodes/b", "carpgroups/second/status"]
 
 
 async def test_no_node_is_told_of_a_key_that_was_not_written() -> None:
