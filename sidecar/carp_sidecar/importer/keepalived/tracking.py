@@ -57,7 +57,7 @@ def apply_tracks(instance: Instance, shared: list[Track], *, allows_weights: boo
             # Without a weight, a failed check takes the host out of the election.
             demotion = priority_loss or "Exclude"
             check = track.check | {"demotion": demotion}
-            if priority_loss == heaviest < FAILING_DEMOTION:
+            if priority_loss and priority_loss == heaviest < FAILING_DEMOTION:
                 check["critical"] = True
             instance.health_checks.append(check)
 
