@@ -182,6 +182,11 @@ class Cache(VersionedCache):
         super().__init__()
         self.world = World(first_vhid=first_vhid, last_vhid=last_vhid)
         self._changes = Changes()
+        self._has_service_edits = False
+        """Whether a Service, a pool or a namespace is among the changes.
+
+        ``Changes.services`` does not tell, because the reports of nodes set it too.
+        """
         self._logged_fields: set[str] = set()
         """The fields about which we have logged that the API server does not store them."""
         self.ring_versions: dict[str, str] = {}
@@ -211,6 +216,7 @@ class Cache(VersionedCache):
             self._update_node_ports()
         changes = self._changes
         self._changes = Changes()
+        self._has_service_edits = False
         return changes
 
     def _update_node_ports(self) -> None:
@@ -230,7 +236,7 @@ class Cache(VersionedCache):
 
     def users_changed(self) -> bool:
         """Whether objects that users edit have changed: groups, Services or pools."""
-        return bool(self._changes.groups or self._changes.services)
+        return bool(self._changes.groups or self._has_service_edits)
 
     def give_back(self, changes: Changes) -> None:
         """Add changes to the record, so that the next plan covers them (again)."""
@@ -265,6 +271,10 @@ class Cache(VersionedCache):
         name = sent["metadata"]["name"]
         if kind is Kind.CARP_NODE:
             self._note_altered_entries(name, sent, answer, errors or {})
+            if "omitMasterOf" in sent["spec"]:
+                self.world.drops_omissions = "omitMasterOf" not in (answer.get("spec") or {})
+            if self.world.drops_omissions:
+                self._log_fields({"spec.omitMasterOf of CarpNode"})
         elif kind is Kind.GROUP:
             self._note_altered_status(name, sent, answer)
         self.put(kind, answer)
@@ -292,10 +302,12 @@ class Cache(VersionedCache):
             self._log_altered("CarpGroup", [difference])
 
     def _log_altered(self, kind: str, altered: Iterable[AlteredWrite]) -> None:
+        self._log_fields(
+            {f"{field} of {kind}" for write in altered if write.stored for field in write.fields}
+        )
+
+    def _log_fields(self, fields: set[str]) -> None:
         """Log each field that the API server has not stored, but only once."""
-        fields = {
-            f"{field} of {kind}" for write in altered if write.stored for field in write.fields
-        }
         for field in sorted(fields - self._logged_fields):
             _log.error(
                 "the API server does not store the field %s as it was sent; "
@@ -320,6 +332,9 @@ class Cache(VersionedCache):
 
     def _retry_altered_writes(self) -> None:
         """Schedule the altered writes again, because the CRDs may have been upgraded since."""
+        if self.world.drops_omissions:
+            self.world.drops_omissions = False
+            self._changes.written.update(self.world.carp_nodes)
         for node, altered in self.world.altered_entries.items():
             if altered:
                 self.world.altered_entries[node] = {
@@ -352,6 +367,7 @@ class Cache(VersionedCache):
         """Update an object that the planner of Services reads. ``None`` removes it."""
         if objects.get(name) != new:
             self._changes.services = True
+            self._has_service_edits = True
         if new is None:
             objects.pop(name, None)
         else:
@@ -603,6 +619,7 @@ def _rewrite_fields(node: CarpNode) -> tuple[object, ...]:
         node.spec_groups,
         node.owner_uid,
         node.roll_call,
+        node.omit_master_of,
         node.keys,
         node.public_key,
         node.has_first_agent,

@@ -43,6 +43,7 @@ from .networks import find_interface, networks_of, placement_of, placement_of_en
 from .planner_cache import CachedGroup, PlannerCache, lacks_status
 from .spec_warnings import spec_warnings
 from .status import build_status, outages_of
+from .witnesses import members_that_omit
 from .world import Changes, KeyRing, Refusal, World
 
 _AFTER_EVERY_ADVSKEW = 256
@@ -59,6 +60,10 @@ class CarpNodeWrite:
     groups: tuple[GroupEntry, ...]
     roll_call: int = 0
     """A counter that the operator raises to make the node send a fresh report."""
+    omit_master_of: frozenset[str] = frozenset()
+    """The groups of which the node is no witness."""
+    keeps_groups: bool = False
+    """True if the write changes only the roll call or the witnesses, and so no election."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,6 +75,8 @@ class Plan:
     carp_nodes: tuple[CarpNodeWrite, ...] = ()
     statuses: tuple[tuple[str, dict[str, Any]], ...] = ()
     """Pairs of a group's name and its new status."""
+    moved: frozenset[str] = frozenset()
+    """The groups whose new status has another master. These statuses go first."""
     events: tuple[Event, ...] = ()
     again_in_s: float | None = None
     """The delay after which to plan again even if nothing changes, or None if no timer is
@@ -159,9 +166,10 @@ class Planner:
         for name, decision in cache.refused_in_sync(undecided).items():
             self._store_decision(name, follow_leaders(decision, cache.leaders()))
 
-        # 4. Derive statuses and Events from the reports.
+        # 4. Derive statuses and Events from the reports, and choose who reports the master.
         for name in sorted(undecided | stale_statuses):
             self._update_status(world, name, draft)
+            self._choose_witnesses(world, name, draft)
         avoided = find_avoided(world.nodes, world.carp_nodes)
         draft.events.extend(avoidance_events(world.nodes, self.history.avoided, avoided))
         self.history.avoided = avoided
@@ -170,13 +178,15 @@ class Planner:
         # wrote are compared again, because a write may have failed.
         for name in undecided:
             self._mark_entries_dirty(world, name, draft)
-        dirty_nodes = changes.written | changes.nodes | cache.written
+        dirty_nodes = changes.written | changes.nodes | cache.written | set(cache.dismissals)
         writes = self._carp_node_writes(world, dirty_nodes, draft)
         cache.written = {write.name for write in writes}
+        moved = _moved_groups(world, draft.statuses)
         return Plan(
             rings=tuple(draft.rings),
             carp_nodes=writes,
-            statuses=tuple(draft.statuses),
+            statuses=tuple(sorted(draft.statuses, key=lambda write: write[0] not in moved)),
+            moved=moved,
             events=tuple(draft.events),
             again_in_s=draft.again_in_s,
         )
@@ -394,6 +404,13 @@ class Planner:
         if delays_s:
             draft.plan_again_in(min(delays_s))
 
+    def _choose_witnesses(self, world: World, name: str, draft: _Draft) -> None:
+        cached = self._cache.groups[name]
+        omitting = members_that_omit(world, name, cached.entries, self._cache.working)
+        for node in omitting ^ cached.omitting:
+            draft.dirty_entries[node].add(name)
+        cached.omitting = omitting
+
     # ---- step 5: the CarpNodes to write ----------------------------------------------------------
 
     def _carp_node_writes(
@@ -405,6 +422,7 @@ class Planner:
         node with the best rank is written first, so that it starts first and becomes master.
         """
         writes = []
+        dismissals = {}
         affected = dirty_nodes | draft.dirty_entries.keys() | draft.roll_calls.keys()
         # A CarpNode that we cannot read is not written, so that its groups keep running.
         writable = world.nodes.keys() - world.unreadable_nodes
@@ -433,15 +451,19 @@ class Planner:
                 # A node that has become ready again must prove that its report is fresh.
                 # See ``CarpNode.has_reported_since_ready``.
                 roll_call = max(roll_call, world.nodes[node].ready_since_ms)
+            omit_master_of = frozenset(
+                name for name in desired if node in self._cache.groups[name].omitting
+            )
             # The keys are compared last, because that needs a pass over all entries of the node.
-            is_up_to_date = (
+            keeps_groups = (
                 current is not None
                 and not differing
                 and current.owner_uid == owner_uid
-                and current.roll_call == roll_call
                 and current.keys.version == keys_for(world, node, desired.values()).version
             )
-            if is_up_to_date:
+            is_up_to_date = keeps_groups and current is not None and current.roll_call == roll_call
+            omitted = current.omit_master_of if current else frozenset()
+            if is_up_to_date and (omitted == omit_master_of or world.drops_omissions):
                 continue
             best_advskew = min(
                 (desired[name]["advskew"] for name in differing if name in desired),
@@ -452,9 +474,35 @@ class Planner:
                 owner_uid=owner_uid,
                 groups=tuple(desired[name] for name in sorted(desired)),
                 roll_call=roll_call,
+                omit_master_of=omit_master_of,
+                keeps_groups=keeps_groups,
             )
-            writes.append((best_advskew, node, write))
-        return tuple(write for _, _, write in sorted(writes, key=lambda item: item[:2]))
+            if is_up_to_date and omitted < omit_master_of:
+                dismissals[node] = write
+            else:
+                writes.append((best_advskew, node, write))
+        ordered = (write for _, _, write in sorted(writes, key=lambda item: item[:2]))
+        return (*ordered, *self._next_dismissal(dismissals))
+
+    def _next_dismissal(self, writes: dict[str, CarpNodeWrite]) -> list[CarpNodeWrite]:
+        """Return at most one of the writes that only dismiss a witness, and queue the others.
+
+        After an upgrade, nearly all nodes need one, and the statuses would wait for all of them.
+        Each write causes the next plan. One that fails goes to the end of the queue.
+        """
+        queue = [node for node in self._cache.dismissals if node in writes]
+        queue += sorted(writes.keys() - set(queue))
+        self._cache.dismissals = queue[1:]
+        return [writes[node] for node in queue[:1]]
+
+
+def _moved_groups(world: World, statuses: Iterable[tuple[str, dict[str, Any]]]) -> frozenset[str]:
+    """Return the groups with another master. A node that stops changes all, but moves a few."""
+    return frozenset(
+        name
+        for name, status in statuses
+        if status.get("master") != world.groups[name].status.raw.get("master")
+    )
 
 
 def _current_allocation(

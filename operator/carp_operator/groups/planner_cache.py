@@ -37,6 +37,8 @@ class CachedGroup:
     entries: dict[str, GroupEntry] = field(default_factory=dict)
     """The desired entry of each member: the entry from ``decision``, plus any requested
     handover."""
+    omitting: frozenset[str] = frozenset()
+    """The members that should omit the master from their reports."""
     status: Mapping[str, Any] | None = None
     """The desired status."""
     unconfirmed: bool = False
@@ -63,6 +65,8 @@ class PlannerCache:
         """The desired entries, by node and then by group."""
         self.written: set[str] = set()
         """The CarpNodes that the last plan wrote. Those writes may have failed."""
+        self.dismissals: list[str] = []
+        """The nodes that wait to be dismissed as witnesses, the longest waiting first."""
         self.working: set[str] = set()
         """The nodes that were ready and ran the CARP daemon at the last plan."""
         self.links_down: dict[str, frozenset[str]] = {}

@@ -123,6 +123,8 @@ class World:
     control_plane: ControlPlane = field(default_factory=ControlPlane)
     node_ports: NodePortUsage = field(default_factory=NodePortUsage)
     """Derived from ``services``, once for all groups."""
+    drops_omissions: bool = False
+    """True if the API server did not store ``spec.omitMasterOf``, because its CRD is older."""
     refused: dict[WriteTarget, str] = field(default_factory=dict)
     """The writes that the API server refuses for good, each with the server's reason."""
 

@@ -19,6 +19,7 @@ from carp_sidecar.kernel.netlink import Netlink
 from carp_sidecar.kernel.poll import Poll
 from carp_sidecar.runtime.logs import RejectedPackets
 from carp_sidecar.runtime.measurements import Measurements
+from carp_sidecar.runtime.rush import Rush
 from carp_sidecar.runtime.timers import IdleQueue, Timers
 from carp_sidecar.virtual_mac.servers import ServerInspector
 
@@ -63,7 +64,10 @@ class HostServices:
     servers: ServerInspector = field(default_factory=ServerInspector)
     """Finds servers and firewall rules on this host that a virtual MAC would break."""
     master_heard: Callable[[str, str], None] = lambda _name, _source: None
-    """Tells the client list of the named group that it follows the master with this address."""
+    """Tells the client list of the named group to review its role.
+
+    The second argument is the address of a master that the group has begun to follow, or empty.
+    """
     turnout: Callable[[str], Turnout] = lambda _name: Turnout()
     """Asks the client list of the named group whom this host has reached since its takeover."""
     forwarded: ForwardedConnections = field(default_factory=ForwardedConnections)
@@ -72,3 +76,8 @@ class HostServices:
     pod_checks: PodChecks = field(default_factory=PodChecks)
     poll: Poll = field(default_factory=Poll)
     """What the current round of ticks has read from the kernel. It is outdated at other times."""
+    rush: Rush = field(init=False)
+    """Keeps work out of ``idle_queue`` while groups replace a dead host."""
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "rush", Rush(self.loop, self.idle_queue.call))
