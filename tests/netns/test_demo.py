@@ -80,7 +80,7 @@ def test_an_interrupted_demo_leaves_nothing_behind(left: Path) -> None:
         assert socket.if_nameindex() == interfaces
         demo.terminate()
         _, stderr = demo.communicate(timeout=TIMEOUT_S)
-    assert demo.returncode == 128 + signal.SIGTERM
+    assert demo.returncode == 128 + signal.SIGTERM, stderr
     assert stderr == "kubecarp: The demo was interrupted and has removed everything it had started.\n"
 
 

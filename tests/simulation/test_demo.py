@@ -1,13 +1,14 @@
 """The simulated demo, played in a second by a wall clock that does not wait, and what the demo shows."""
 
 import random
+import signal
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
-from carp_sidecar.demo.command import closing
+from carp_sidecar.demo.command import Interrupts, closing, play
 from carp_sidecar.demo.frame import ROWS, paint, render_frame
 from carp_sidecar.demo.scenes import SCENES, Scene
 from carp_sidecar.demo.simulated.stage import SimulatedStage
@@ -143,3 +144,21 @@ def test_a_dumb_terminal_gets_no_escape_codes():
     )
     assert "RESULT" in shown
     assert "\x1b" not in shown
+
+
+def test_a_signal_ends_the_demo_at_the_next_pause_and_not_in_the_middle_of_an_action(monkeypatch):
+    """An exception inside `subprocess` can lose a child or leave a lock held, and then the cleanup hangs."""
+    handlers = {}
+    monkeypatch.setattr(signal, "signal", handlers.__setitem__)
+    started = []
+
+    class Signalled(SimulatedStage):
+        def start_sidecar(self, name):
+            handlers[signal.SIGTERM](signal.SIGTERM, None)
+            super().start_sidecar(name)
+            started.append(name)
+
+    stage = Signalled(pause=lambda seconds: None)
+    play(stage, Interrupts())
+    assert started == ["a"]
+    assert stage.story.outcomes == []

@@ -36,7 +36,11 @@ class Interrupted(Exception):
 
 
 class Interrupts:
-    """Defers signals while the hosts are being built or removed, so that nothing is left behind."""
+    """Defers signals until the demo pauses, so that nothing is left behind.
+
+    An exception at an arbitrary point, such as inside ``subprocess``, can lose a child process or
+    leave a lock held that the cleanup needs.
+    """
 
     def __init__(self) -> None:
         self.number = 0
@@ -98,14 +102,16 @@ class DisplayThread:
 def play(stage: Stage, interrupts: Interrupts) -> None:
     """Run the steps until one fails or a signal arrives."""
     story = stage.story
+    stage.interruptible = interrupts.allowed
     for number, scene in enumerate(SCENES, 1):
         story.step = number
         story.tell(DEMO_SOURCE, f"step {number} of {len(SCENES)}: {scene.title}")
         try:
-            with interrupts.allowed():
-                outcome = stage.play(scene)
+            outcome = stage.play(scene)
         except Interrupted:
             return
+        if interrupts.number:
+            return  # Ctrl-C also kills the step's commands, which is not a failure of the step.
         story.outcomes.append(outcome)
         if outcome.remark:
             story.tell(DEMO_SOURCE, f"step {number} failed: {outcome.remark}")

@@ -9,6 +9,7 @@ import random
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 
 from carp_sidecar.demo.story import HostStatus, Outcome, Story
@@ -72,6 +73,8 @@ class Stage(ABC):
 
     def __init__(self, story: Story) -> None:
         self.story = story
+        self.interruptible: Callable[[], AbstractContextManager[None]] = nullcontext
+        """Surrounds each pause, which is the only place where a signal may end a step."""
 
     def play(self, scene: Scene) -> Outcome:
         """Run one step, and return its outcome for the client."""
@@ -85,11 +88,15 @@ class Stage(ABC):
         if self.story.outcomes:
             self.start(*scene.restart)
             # A real fault can come at any moment between two adverts.
-            self.sleep(_SETTLE_S + random.random() * INTERVAL_S)  # noqa: S311 - not a secret
+            self._rest(_SETTLE_S + random.random() * INTERVAL_S)  # noqa: S311 - not a secret
         scene.act(self)
         self.wait_masters(scene.masters)
-        self.sleep(_SETTLE_S)
+        self._rest(_SETTLE_S)
         return self.story.outcome_since(began_s)
+
+    def _rest(self, seconds: float) -> None:
+        with self.interruptible():
+            self.sleep(seconds)
 
     def wait_masters(self, names: str, nudge: Callable[[], None] = lambda: None) -> None:
         """Wait until exactly these hosts are master, and the last of them replies to the client.
@@ -112,7 +119,7 @@ class Stage(ABC):
             if self.story.now_s >= nudge_at_s:
                 nudge()
                 nudge_at_s = self.story.now_s + _SETTLE_S
-            self.sleep(POLL_S)
+            self._rest(POLL_S)
 
     def _has_masters(self, names: str) -> bool:
         masters = {host.name for host in self.story.hosts.values() if host.state == "MASTER"}
