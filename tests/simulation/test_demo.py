@@ -158,7 +158,7 @@ def test_a_signal_ends_the_demo_at_the_next_pause_and_not_in_the_middle_of_an_ac
             super().start_sidecar(name)
             started.append(name)
 
-    stage = Signalled(pause=lambda seconds: None)
+    stage = Signalled(pause=lambda _: None)
     play(stage, Interrupts())
     assert started == ["a"]
     assert stage.story.outcomes == []
