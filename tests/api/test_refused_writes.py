@@ -1,4 +1,4 @@
-"""A policy refuses each kind of the operator's writes in turn. Whoever waits is told, and all recovers by itself."""
+"""A policy refuses each kind of the operator's writes in turn. Each refusal is reported, and the write is retried."""
 
 import pytest
 

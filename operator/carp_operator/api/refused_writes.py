@@ -1,7 +1,7 @@
 """Describes the writes that the API server refuses for good, as for a policy or a quota.
 
-The refused object may be the only place where a condition could tell the user. So the operator also
-lists these writes in an annotation of its Lease, where ``kubectl carp status`` reads them.
+The refused object may be the only place for a condition that reports the error. So the operator
+also lists these writes in an annotation of its Lease, where ``kubectl carp status`` reads them.
 """
 
 import json

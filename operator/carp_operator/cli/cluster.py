@@ -129,7 +129,7 @@ class Cluster:
             groups = sorted(self.groups().values(), key=lambda group: group.name)
         except NotInstalled:
             with contextlib.suppress(OperatorError):
-                # If the operator is there, somebody has deleted the definitions, which is an error.
+                # If the operator is there, a user has deleted the definitions, which is an error.
                 operators = self._list_if_allowed(paths.deployments(), labels=_OPERATOR_SELECTOR)
                 if self.static_pods() and not operators:
                     nodes = self.nodes()

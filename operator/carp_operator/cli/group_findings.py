@@ -69,7 +69,7 @@ def evaluate_groups(
         if selected and stored.name not in selected:
             continue
         group = _exclude_dead_members(stored, snapshot.nodes or {}, silent, resets=resets)
-        # If the operator has died with the master, nobody will correct the status soon.
+        # If the operator has died with the master, the status stays outdated for a while.
         lag_s = 0.0 if group.master in silent else _STATUS_LAG_S
         master = _newer_master(group, snapshot, now, lag_s)
         findings[group.name] = tuple(

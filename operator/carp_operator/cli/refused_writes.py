@@ -20,7 +20,7 @@ def refusal_findings(
     """Yield a finding for each refused write, or only for those of the objects in ``names``."""
     for target, error in (snapshot.operator.refused if snapshot.operator else {}).items():
         if names is None or target.name in names:
-            # Nobody waits for an Event.
+            # No user waits for an Event.
             level = Level.NOTE if target.kind == Written.EVENT else Level.LOOK
             yield Finding(level, Note.WRITE_REFUSED, refusal_message(target, error))
     if names is None:

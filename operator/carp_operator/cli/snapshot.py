@@ -219,7 +219,7 @@ class ControlPlaneSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class StaticAnswer:
-    """What a static pod has answered: the status of its sidecar, or else an error."""
+    """The response of a static pod: the status of its sidecar, or else an error."""
 
     status: SidecarStatus | None = None
     error: str = ""

@@ -60,7 +60,11 @@ class _Answers:
 
 
 def static_groups(snapshot: Snapshot) -> list[tuple[GroupSnapshot, tuple[Finding, ...]]]:
-    """Return each group that the static pods run, with its findings."""
+    """Return each group that the static pods run, with its findings.
+
+    Static pods have no CarpGroup, so the names come from their responses. If none is readable, one
+    group with the default name carries the errors.
+    """
     control_plane = snapshot.control_plane
     if control_plane is None or not snapshot.static_answers:
         return []
@@ -89,14 +93,16 @@ def _checked(answer: StaticAnswer) -> StaticAnswer:
     """Turn an answer into an error unless it has the fields of a status."""
     if answer.error:
         return answer
+    unreadable = StaticAnswer(error="this release of the plugin cannot read its status")
+    if answer.status is None:
+        return unreadable
     try:
-        assert answer.status is not None
         notes.has_fault(answer.status)
         for entry in answer.status["groups"]:
             _read_member("", entry)
             _read_settings("", entry)
-    except (*PARSE_ERRORS, AssertionError):
-        return StaticAnswer(error="this release of the plugin cannot read its status")
+    except PARSE_ERRORS:
+        return unreadable
     return answer
 
 

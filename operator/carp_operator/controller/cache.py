@@ -185,7 +185,7 @@ class Cache(VersionedCache):
         self._has_service_edits = False
         """Whether a Service, a pool or a namespace is among the changes.
 
-        ``Changes.services`` does not tell, because the reports of nodes set it too.
+        ``Changes.services`` is not enough, because the reports of nodes set it too.
         """
         self._logged_fields: set[str] = set()
         """The fields about which we have logged that the API server does not store them."""

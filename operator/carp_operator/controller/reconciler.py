@@ -7,7 +7,7 @@ each write goes straight into the cache, so the next round does not have to wait
 
 An object that cannot be written blocks no other object. The changes of a failed round are planned
 again after a backoff, and newer changes do not wait for that. ``refusals.py`` tracks the writes
-that fail for good, so that the users who wait for them are told.
+that fail for good, so that users see why they wait.
 
 The order of the writes matters:
 

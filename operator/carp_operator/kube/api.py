@@ -129,7 +129,7 @@ class ApiError(OperatorError):
 
     @property
     def is_refusal(self) -> bool:
-        """Whether a retry of this write is useless until somebody changes the cluster."""
+        """Whether a retry of this write is useless until a user changes the cluster."""
         return self.status in _REFUSED or bool(self.status and _REFUSED_TEXT.search(str(self)))
 
     @property

@@ -2,7 +2,7 @@
 
 Maintenance can move the addresses to a host on which they fail. Up to 0.9.0 that holds for every
 small weight, and later for all but the heaviest. In a file that a person wrote, a small demotion is
-a preference and gets no note. Only the comment that ``import`` puts at the top tells the two apart.
+a preference and gets no note. Only the comment that ``import`` puts at the top distinguishes them.
 This module does no IO.
 """
 

@@ -6,7 +6,7 @@ under another of its addresses.
 
 So the receiver sends two *list checks*, each with its own nonce: one to the addresses in its list,
 and one directly to that source. A member that returns only the direct nonce is alive, has the key,
-and is not reached by the list. Further checks tell that member so, and both hosts show a fault
+and is not reached by the list. Further checks notify that member, and both hosts show a fault
 until the list is corrected. The election never sees these packets.
 
 Each of the two masters sees an address conflict. If both defended the addresses, clients would
@@ -180,7 +180,11 @@ class PeerListChecker:
     # ---- from the clock --------------------------------------------------------------------------
 
     def tick(self) -> None:
-        """Send the checks that are due, and forget what is over."""
+        """Send the checks that are due, and drop expired findings.
+
+        A suspect rests after ``_ROUNDS`` unanswered rounds, because the group does not defend its
+        addresses while it checks one.
+        """
         if not (self._suspects or self._unlisted_by):
             return
         now = self._group.now()

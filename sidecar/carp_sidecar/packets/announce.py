@@ -92,7 +92,8 @@ class Announcer:
     def on_timer(self, _due: float) -> None:
         """Send the next repetition, or give notice of it."""
         now = self._loop.time()
-        rush, self._rush = self._rush, None
+        rush = self._rush
+        self._rush = None
         if rush and rush.is_on:
             self._waits_since = now
             rush.afterwards(self._resume)
