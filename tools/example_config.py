@@ -48,6 +48,7 @@ _EXAMPLES = _REQUIRED | {
     "node_port_ranges": '["30000-32767"]',
     "service_ports": '["192.0.2.10 TCP 32400"]',
     "reset_after": '"3s"',
+    "drain_for": '"5m"',
     "hook": '["/usr/local/bin/address-moved"]',
     "prepare": '["/usr/local/bin/start-application"]',
     "version": '"1"',

@@ -8,6 +8,7 @@ Optional fields of the sidecar's status are read with ``get()``, because sidecar
 releases lack them.
 """
 
+import math
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from typing import Any
@@ -135,7 +136,7 @@ def _limit_messages(groups: Sequence[Entry]) -> None:
     for group in groups:
         message_fields = [(group, "warnings")]
         message_fields += [
-            (group[part], "reason") for part in ("fence", "clientList") if part in group
+            (group[part], "reason") for part in ("fence", "clientList", "draining") if part in group
         ]
         if checks := group.get("healthChecks"):
             message_fields += [(check, "message") for check in checks]
@@ -243,11 +244,20 @@ def _group(group: GroupStatus, previous: Mapping[str, Any], inputs: StatusInput)
         values["source"] = group["id"]
     if other := group.get("other_owner"):
         values["address_conflict"] = {"mac": other["host"], "at": other["since"]}
+    if draining := group.get("draining"):
+        # The exact number would cost a write for each connection that ends.
+        values["draining"] = draining | {"connections": _round_up(draining["connections"])}
     if state == "Master":
         values |= _only_of_master(group["addresses"], inputs)
     elif state == "Backup" and group["name"] in inputs.omit_master_of:
         values |= {"master": None, "masters_seen": None}
     return values
+
+
+def _round_up(count: int) -> int:
+    """Round up to one significant digit."""
+    unit: int = 10 ** (len(str(count)) - 1)
+    return math.ceil(count / unit) * unit
 
 
 def _without_outdated(demotion: DemotionStatus) -> DemotionStatus:

@@ -352,7 +352,7 @@ def _add_client_commands(commands: _Commands) -> None:
         "hand a group over to another host",
         "Lets another host take over a group. This host answers until the other one does. The\n"
         "command waits for that. If no other host can serve or takes over, the exit code is 1.\n"
-        "Open connections to the programs of this host are reset.",
+        "Open connections to the programs of this host are reset, unless the group has drain_for.",
         output=("table", "json"),
     )
     handover.add_argument(
@@ -365,7 +365,8 @@ def _add_client_commands(commands: _Commands) -> None:
         action="store_true",
         help="hand over even to a host that cannot serve, which then has 30 s to recover",
     )
-    handover.add_argument("--no-wait", action="store_true", help="do not wait for the successor")
+    waiting = handover.add_mutually_exclusive_group()
+    waiting.add_argument("--no-wait", action="store_true", help="do not wait for the successor")
     demote = _add_command(
         commands,
         "demote",
@@ -407,6 +408,12 @@ def _add_client_commands(commands: _Commands) -> None:
     for name in ("handover", "demote", "undemote", "resign"):
         commands.choices[name].add_argument(
             "group", metavar="GROUP", help="a group, or '*' for all"
+        )
+    for options in (waiting, demote):
+        options.add_argument(
+            "--drain",
+            action="store_true",
+            help="wait for the open connections (needs drain_for); exit with 1 if any is reset",
         )
     amount_or_exclude = demote.add_mutually_exclusive_group()
     amount_or_exclude.add_argument(
@@ -561,6 +568,11 @@ def _run_client_command(arguments: argparse.Namespace) -> int:
     from carp_sidecar.console import client
 
     match arguments.command:
+        case "handover" | "demote" if arguments.drain:
+            from carp_sidecar.console.drain_wait import move_and_drain
+
+            move = client.handover if arguments.command == "handover" else client.act
+            return move_and_drain(arguments, move)
         case "status":
             return client.status(arguments)
         case "watch":

@@ -43,6 +43,7 @@ def comparisons(released):
         "hosts": {
             "keepalived": Hosts,
             "kubecarp": partial(Hosts, SOURCES),
+            "with drain_for": partial(Hosts, SOURCES, drain_for="10m"),
             LAST_VERSION: partial(Hosts, released),
         },
         "Services": {

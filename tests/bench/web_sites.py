@@ -137,11 +137,11 @@ def _requests_and_latency(output):
 class Hosts(Site):
     """nginx runs on the master. Without ``sources``, keepalived keeps the address."""
 
-    def __init__(self, sources: Path | None = None, groups=1):
+    def __init__(self, sources: Path | None = None, groups=1, **settings):
         super().__init__()
         self.serve(self.lab["a"].namespace)
         if sources:
-            self.elect(sources, groups)
+            self.elect(sources, groups, **settings)
             return
         for rank, host in enumerate(self.lab.members()):
             peer = Keepalived(host, self.lab.directory, VIP4, priority=100 - rank)

@@ -9,7 +9,7 @@ from ipaddress import IPv4Address, IPv6Address
 
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.names import API_ADDRESS_ANNOTATION
-from carp_protocol.settings.caveats import MORE_THAN_A_HOST
+from carp_protocol.settings.caveats import MORE_THAN_A_HOST, draining_caveat
 from carp_protocol.settings.config import HttpGet, Ping, SidecarConfig, TcpSocket
 from carp_protocol.settings.kinds import Usage
 
@@ -29,6 +29,8 @@ def spec_warnings(
     if nodes is not None:
         yield from _check_priorities(group, nodes)
     yield from _check_hosts(group)
+    if caveat := draining_caveat(group.config):
+        yield f"`drainFor` {caveat.message}; {caveat.advice}"
     has_api_address = any(address in api_addresses for address in group.addresses)
     # The operator rewrites the groups of Services, so a user could not annotate one.
     if has_api_address and not group.api_address_checked and not group.is_ours:

@@ -34,7 +34,7 @@ __all__ = [
 ]
 
 import struct
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from carp_common.kernel.netlink import (
@@ -367,6 +367,11 @@ class Table(NamedTuple):
         for start in range(0, len(elements), _ELEMENTS_PER_MESSAGE):
             chunk = nested(SET_ELEM_LIST_ELEMENTS, *elements[start : start + _ELEMENTS_PER_MESSAGE])
             yield self.request(kind, flags, text(SET_ELEM_LIST_SET, name), chunk)
+
+    def find_elements(self, name: str, keys: Iterable[bytes]) -> bytes:
+        """Get elements of a set. This fails if one is missing, and waits for no transaction."""
+        elements = nested(SET_ELEM_LIST_ELEMENTS, *map(element, keys))
+        return self.request(GETELEMENT, ACK, text(SET_ELEM_LIST_SET, name), elements)
 
     def list_elements(self, name: str) -> bytes:
         """Dump the elements of a set."""

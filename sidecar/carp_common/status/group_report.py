@@ -166,6 +166,13 @@ GROUP_REPORT = Record(
         ),
         reason=Text("Why the list fails or is off.", longest=1024),
     ),
+    draining=Record(
+        "The connections that this node has kept since it was master. Only with drainFor.",
+        state=Text("Serving on the master, Draining, Idle or Off.", longest=16),
+        connections=Number("How many are still open, rounded up to one significant digit."),
+        reset=Number("How many could not be finished."),
+        reason=Text("Why they could not, or why the state is Off.", longest=1024),
+    ),
     forwardingFault=Text(
         "Why this node cannot pass packets on to the pods of the group's Services.", longest=1024
     ),
@@ -231,6 +238,11 @@ class GroupReport:
     client_list: str = ""
     """A ``ClientListState``. Empty if it is not known yet, or if the node's release omits it."""
     client_list_reason: str = ""
+    draining: str = ""
+    """A ``DrainingState``. Empty without ``drainFor``."""
+    draining_connections: int = 0
+    draining_reset: int = 0
+    draining_reason: str = ""
     warnings: tuple[str, ...] = ()
     warning_codes: tuple[str, ...] = ()
     handover_id: str = ""
@@ -291,6 +303,10 @@ _READER = Reader(
     unfenced_code="fence.code",
     client_list="clientList.state",
     client_list_reason="clientList.reason",
+    draining="draining.state",
+    draining_connections="draining.connections",
+    draining_reset="draining.reset",
+    draining_reason="draining.reason",
     handover_id="handover.id",
     handover_refusal=("handover", _refusal),
 )

@@ -10,7 +10,14 @@ from typing import NamedTuple
 
 from carp_common.outdated import ENDPOINT_CHECK
 from carp_common.status.codes import Code, code_of
-from carp_common.status.sidecar import PRIMARY_CHECK, CheckStatus, GroupStatus, SidecarStatus
+from carp_common.status.sidecar import (
+    PRIMARY_CHECK,
+    CheckStatus,
+    DrainingState,
+    DrainingStatus,
+    GroupStatus,
+    SidecarStatus,
+)
 from carp_common.times import format_duration
 
 CHECK_FAILS = "check fails"
@@ -56,6 +63,7 @@ class Note(NamedTuple):
 def notes_of(group: GroupStatus) -> list[Note]:
     """Return the notes about a group, the most urgent first."""
     notes = [*_network(group), *_service(group), *_election(group), *_warnings(group)]
+    notes += _draining(group)
     # An unlisted member causes other faults, so it comes before them.
     return sorted(notes, key=lambda note: (note.level, note.summary != UNLISTED))
 
@@ -64,6 +72,30 @@ def has_fault(status: SidecarStatus) -> bool:
     """Return whether ``status --check`` fails."""
     levels = (note.level for group in status["groups"] for note in notes_of(group))
     return Level.FAULT in levels or bool(status["config"]["problems"])
+
+
+def describe_draining(draining: DrainingStatus) -> str:
+    """Return what has become of a former master's connections, or "" if all have finished."""
+    if draining["state"] == DrainingState.DRAINING:
+        count = draining["connections"]
+        subject = "1 connection still needs" if count == 1 else f"{count} connections still need"
+        return f"{subject} this host"
+    if count := draining["reset"]:
+        subject = "1 connection was" if count == 1 else f"{count} connections were"
+        return f"{subject} reset, because {draining['reason']}"
+    return ""
+
+
+def _draining(group: GroupStatus) -> Iterator[Note]:
+    draining = group.get("draining")
+    if draining and draining["state"] == DrainingState.DRAINING:
+        remaining = format_duration(draining["remaining_s"])
+        yield Note(
+            Level.INFO, "draining", f"{describe_draining(draining)}, for at most {remaining}"
+        )
+    elif draining and draining["state"] == DrainingState.OFF:
+        message = f"a planned move resets the open connections, because {draining['reason']}"
+        yield Note(Level.INFO, "cannot drain", message)
 
 
 def _network(group: GroupStatus) -> Iterator[Note]:

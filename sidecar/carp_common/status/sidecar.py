@@ -6,6 +6,7 @@ malformed values, and uses ``get()`` for a field that an earlier release lacks.
 """
 
 from collections.abc import Sequence
+from enum import StrEnum
 from typing import Literal, NotRequired, TypedDict
 
 InterfaceState = Literal["up", "down", "missing"]
@@ -136,6 +137,30 @@ class ConfirmedClientList(TypedDict, total=False):
     reason: str
 
 
+class DrainingState(StrEnum):
+    """What a member with ``drain_for`` does with its connections."""
+
+    SERVING = "Serving"
+    """It is master, so its connections have not begun to drain."""
+    DRAINING = "Draining"
+    IDLE = "Idle"
+    OFF = "Off"
+    """Another setting leaves ``drain_for`` without effect."""
+
+
+class DrainingStatus(TypedDict):
+    """The connections that this host has kept since it last stepped down."""
+
+    state: str
+    connections: int
+    """How many are still open."""
+    remaining_s: int
+    reset: int
+    """How many could not be finished."""
+    reason: str
+    """Why they could not, or why the state is ``Off``."""
+
+
 class BackupFault(TypedDict):
     """Why a failover would not work. It is not ``lasting`` while a reload may explain it."""
 
@@ -211,6 +236,8 @@ class GroupStatus(TypedDict):
     failover: NotRequired[FailoverStatus]
     hook_failure: NotRequired[str]
     client_list: NotRequired[ClientListStatus]
+    draining: NotRequired[DrainingStatus]
+    """Only a group with ``drain_for`` has this field."""
     confirmed_client_list: NotRequired[ConfirmedClientList]
     """The sidecar does not send this field. The agent adds it to its own copy."""
 

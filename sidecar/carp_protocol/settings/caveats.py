@@ -19,11 +19,14 @@ from carp_protocol.settings.config import (
     Mode,
     NodePorts,
     Ping,
+    SidecarConfig,
 )
 from carp_protocol.settings.kinds import Caveat, Usage
 from carp_protocol.settings.ports import ServicePorts
 
 _SWITCHING_PROTOCOLS = 101
+_SHORTEST_DRAINING_RESET_S = 2.0
+"""Draining has to notice a broken path within ``reset_after``."""
 
 
 def _is_virtual_ip(text: str, group: GroupConfig) -> bool:
@@ -208,3 +211,56 @@ WITHOUT_PASSWORD = Caveat(
     "set a password on all members",
     lambda use: math.isfinite(use.value) and use.group.authentication.key == b"\0",
 )
+
+# ---- connection draining -------------------------------------------------------------------------
+
+WITHOUT_DRAINING = (
+    Caveat(
+        "has no effect with a hook, which may stop the server on the former master",
+        "let the server run on all members and remove the hook, or remove this setting",
+        lambda use: bool(use.group.hook),
+    ),
+    Caveat(
+        "has no effect with routes, rules or a network, which leave with the addresses",
+        "remove this setting",
+        lambda use: bool(use.group.routes or use.group.rules or use.group.network),
+    ),
+    Caveat(
+        "has no effect in a sync group",
+        "remove this setting",
+        lambda use: bool(use.group.sync_group),
+    ),
+    Caveat(
+        "has no effect in Compatible mode",
+        "use Strict mode, or remove this setting",
+        lambda use: _is_compatible(use.group),
+    ),
+    Caveat(
+        "has no effect if clients are never reset, because a fault would leave them hanging",
+        "reset them after a time such as 3s, or remove this setting",
+        lambda use: math.isinf(use.group.silence_limit_s),
+    ),
+    Caveat(
+        f"has no effect if clients are reset after less than {_SHORTEST_DRAINING_RESET_S:g}s",
+        "reset them after a longer time, or remove this setting",
+        lambda use: use.group.silence_limit_s < _SHORTEST_DRAINING_RESET_S,
+    ),
+    Caveat(
+        "has no effect with probe_port = 0, because the members cannot agree on it",
+        "remove one of the two settings",
+        lambda use: not use.sidecar.probe_port,
+    ),
+)
+_ANY_SIDECAR = SidecarConfig()
+
+
+def draining_caveat(group: GroupConfig) -> Caveat | None:
+    """Return why the group's own settings leave its ``drain_for`` without effect, if they do."""
+    use = Usage(group.drain_for_s, group, group, _ANY_SIDECAR)
+    applying = (caveat for caveat in WITHOUT_DRAINING if caveat.applies(use))
+    return next(applying, None) if group.drain_for_s else None
+
+
+def drains(group: GroupConfig) -> bool:
+    """Return whether a former master of this group finishes its connections."""
+    return bool(group.drain_for_s) and draining_caveat(group) is None

@@ -346,6 +346,8 @@ class GroupConfig:
 
     Use ``silence_limit_s``, which applies the default.
     """
+    drain_for_s: float = 0.0
+    """How long a former master finishes its connections, unless ``caveats.drains`` says no."""
     lone_unicast: bool = False
     """Whether the group is meant to use unicast, but has no other member to list in ``peers``."""
     version: str = ""

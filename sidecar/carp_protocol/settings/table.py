@@ -519,6 +519,16 @@ GROUP = Table(
         caveats=(caveats.WITHOUT_PROBE_PORT, caveats.WITHOUT_PASSWORD),
     ),
     Setting(
+        "drain_for",
+        Duration(),
+        "How long a former master keeps serving its open TCP connections after a planned move. "
+        "New connections go to the new master at once. It switches conntrack on, and needs a "
+        "switch that does not filter source addresses. Services do not need it.",
+        left_out="off",
+        dispensable=True,
+        caveats=caveats.WITHOUT_DRAINING,
+    ),
+    Setting(
         "hook",
         _TEXTS,
         "A program to run when the state changes. With it, the default of detection is DeadTime, "

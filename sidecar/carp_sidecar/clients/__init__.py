@@ -18,6 +18,7 @@ master *wakes* it, which means making it send one:
    describes the phases in which members find that out, and ``roll_call`` how a master makes sure
    that it is not the host that is cut off.
 4. A former master closes the sockets that have lost their client (``leftovers``, ``sockets``).
+   With the setting ``drain_for``, it finishes their connections first (``draining``).
 
 This package resets no client itself. The reply to a tickle is treated like any other packet of that
 client, so a connection continues if conntrackd or the detour has preserved it.

@@ -15,7 +15,7 @@ __all__ = ["NO_PASSWORD", "GroupClients", "Host", "Role"]
 import asyncio
 from collections.abc import Callable, Collection, Sequence
 
-from carp_common.status.sidecar import RunningClientList
+from carp_common.status.sidecar import DrainingStatus, RunningClientList
 from carp_protocol.election.hold import Turnout
 from carp_protocol.settings.config import GroupConfig
 from carp_sidecar.clients.audience import Backups, Subscriber
@@ -24,7 +24,7 @@ from carp_sidecar.clients.connection import Channel
 from carp_sidecar.clients.former_master import SUCCESSOR_TIMEOUT_S, FormerMaster
 from carp_sidecar.clients.leftovers import Leftovers
 from carp_sidecar.clients.master import Master
-from carp_sidecar.clients.member import Host, Inspector, Member, Role
+from carp_sidecar.clients.member import Drainer, Host, Inspector, Member, Role
 from carp_sidecar.clients.stream import Kind, Message
 from carp_sidecar.clients.table import Record, client_of, home_at
 from carp_sidecar.clients.upstream import Upstream
@@ -34,6 +34,7 @@ NO_PASSWORD = b"\0"
 
 Anybody knows this key, so it must not give access to the list.
 """
+CreateDrainer = Callable[[Member, Upstream, Callable[[Collection[bytes]], object]], Drainer]
 
 
 class GroupClients:
@@ -53,6 +54,7 @@ class GroupClients:
         leftovers = Leftovers(member, member.grace_s)
         self._phase: Backup | Master | FormerMaster = Backup(member, self._upstream, leftovers)
         self._is_closed = False
+        self._has_drainer = False
         host.quota.tables.add(member.table)
         self.configure(config)
 
@@ -72,6 +74,14 @@ class GroupClients:
         self._member.config = config
         self._member.addresses = self.addresses
         self._member.audience.keep_only(self.keys)
+        self._member.drainer.configure()
+
+    def enable_draining(self, create: CreateDrainer) -> None:
+        """Give the group its drainer, unless it has one."""
+        if not self._has_drainer:
+            self._has_drainer = True
+            self._member.drainer = create(self._member, self._upstream, self.wake)
+            self._member.drainer.configure()
 
     def review(self, heard: str = "") -> None:
         """Switch to the phase that matches this member's current role.
@@ -132,6 +142,7 @@ class GroupClients:
         self._is_closed = True
         if isinstance(self._phase, FormerMaster):
             await asyncio.wait([self._phase.task], timeout=SUCCESSOR_TIMEOUT_S)
+        await member.drainer.close()
         member.tasks.cancel()
         member.lasting_tasks.cancel()
         self._upstream.unsubscribe()
@@ -153,6 +164,10 @@ class GroupClients:
             "evicted": member.table.evicted,
         }
 
+    def draining_status(self) -> DrainingStatus | None:
+        """Return ``draining`` for the group's status, or None if the group has no drainer."""
+        return self._member.drainer.status(is_master=isinstance(self._phase, Master))
+
     def backups(self) -> Backups:
         """Return the backups that are connected to this member."""
         return Backups(list(self._member.audience.subscribers.values()), self._changed_at)
@@ -161,6 +176,7 @@ class GroupClients:
 
     def from_master(self, message: Message) -> None:
         """Handle a message of the master, or of the former master."""
+        self._member.tasks.call(self._member.drainer.receive, message, self._upstream.send)
         if not isinstance(self._phase, FormerMaster):
             self._member.tasks.call(self._phase.from_master, message)
 
@@ -189,6 +205,7 @@ class GroupClients:
             case Kind.ASK:
                 self.review()
                 self._member.audience.successor = subscriber
+        self._member.drainer.receive(message, subscriber.channel.send)
         if isinstance(self._phase, Master):
             self._phase.from_backup(subscriber, message)
 
@@ -206,6 +223,7 @@ class GroupClients:
                 self._follow(role.master or heard or self._upstream.master or role.predecessor)
             if role.is_master:
                 self._member.tasks.cancel()
+                self._member.drainer.take_over()
                 self._upstream.subscribe(role)
                 unreported = self._phase.unreported() if isinstance(self._phase, Backup) else {}
                 self._phase = Master(self._member, self._upstream)
@@ -227,7 +245,9 @@ class GroupClients:
         self._upstream.master = ""
         self._upstream.unsubscribe()
         leftovers = Leftovers(member, member.limit_s)
-        if role.has_handed_over and (member.audience.has_candidate or role.master):
+        is_planned = role.has_handed_over and bool(member.audience.has_candidate or role.master)
+        member.drainer.step_down(role, is_planned=is_planned)
+        if is_planned:
             leaving = FormerMaster(
                 member, leftovers, master.unsettled(), master.awaited_host, master.postponed
             )

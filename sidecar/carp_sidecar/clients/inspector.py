@@ -139,11 +139,12 @@ def _of_nat(addresses: Collection[bytes]) -> Iterator[Record]:
                 continue
             if entry.original.destination in addresses:
                 if entry.status & conntrack.TRANSLATED:
-                    yield _key(entry.original), UNKNOWN
+                    yield key_of(entry.original), UNKNOWN
             elif entry.reply.destination in addresses and entry.original.source not in addresses:
-                yield _key(entry.reply), OUTGOING
+                yield key_of(entry.reply), OUTGOING
 
 
-def _key(arriving: conntrack.Direction) -> bytes:
+def key_of(arriving: conntrack.Direction) -> bytes:
+    """Return the key of a connection, given the direction whose packets go to the virtual IP."""
     ports = _PORTS.pack(arriving.source_port, arriving.destination_port)
     return arriving.source + arriving.destination + ports

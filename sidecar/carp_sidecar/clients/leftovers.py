@@ -24,7 +24,8 @@ class Leftovers:
     async def find_dead(self, *, has_list: bool = False) -> dict[bytes, bytes]:  # noqa: ARG002
         """Return the handles of these sockets by connection key. ``has_list`` has no effect."""
         member = self._member
-        sockets = await member.host.find_sockets(member.host.lacks(member.addresses))
+        lost = [one for one in member.host.lacks(member.addresses) if not member.drainer.keeps(one)]
+        sockets = await member.host.find_sockets(lost)
         keys = await select(list(sockets), lambda key: key not in member.table.outgoing)
         return {key: sockets[key] for key in keys}
 

@@ -5,10 +5,11 @@ from collections.abc import Callable, Collection, Sequence
 from ipaddress import ip_address
 from typing import NamedTuple, Protocol
 
+from carp_common.status.sidecar import DrainingStatus
 from carp_protocol.settings.config import SHORTEST_RESET_AFTER_S, GroupConfig
 from carp_sidecar.clients.audience import Audience
 from carp_sidecar.clients.follower import Endpoint, Subscription
-from carp_sidecar.clients.stream import MAX_RECORDS
+from carp_sidecar.clients.stream import MAX_RECORDS, Message
 from carp_sidecar.clients.table import AWAY, NOWHERE, UNKNOWN, Quota, Record, Table
 from carp_sidecar.clients.tasks import Tasks, in_batches, take_turn
 
@@ -54,6 +55,12 @@ class Role(NamedTuple):
     """When this master last heard the predecessor for which it holds. None if it does not hold."""
     has_third_member: bool = False
     """Whether this member knows at least two others."""
+    own_addresses: tuple[bytes, ...] = ()
+    """With ``drain_for``, this host's own address on the link, for each family that has one."""
+    must_not_drain: str = ""
+    """Why this host must not serve its old connections. Empty if it may."""
+    must_not_begin_draining: str = ""
+    """Why it must not begin to. A server that stops softly fails its check, and still goes on."""
 
 
 class Host(Protocol):
@@ -114,6 +121,33 @@ class Inspector:
         """Make the sockets of this host's own clients notice that it has these addresses now."""
 
 
+class Drainer:
+    """Lets the connections of a former master finish (``draining``). This base class does not."""
+
+    def configure(self) -> None:
+        """Apply the current configuration of the group."""
+
+    def keeps(self, _address: bytes, /) -> bool:
+        """Return whether this former master still serves its connections at a virtual IP."""
+        return False
+
+    def take_over(self) -> None:
+        """Note that this member has become master."""
+
+    def step_down(self, _role: Role, /, *, is_planned: bool) -> None:
+        """Note that this member is no longer master."""
+
+    def receive(self, _message: Message, _reply: Callable[[Message], None], /) -> None:
+        """Handle any message of another member."""
+
+    def status(self, *, is_master: bool) -> DrainingStatus | None:  # noqa: ARG002
+        """Return the field ``draining`` for the status of the group."""
+        return None
+
+    async def close(self) -> None:
+        """Reset the connections that remain."""
+
+
 class Member:
     """The state of one group on this host that outlives a change of its role."""
 
@@ -125,6 +159,7 @@ class Member:
         self.host = host
         self.role = role
         self.inspector = inspector
+        self.drainer = Drainer()
         self.now = asyncio.get_running_loop().time
         self.table = Table(host.quota)
         self.tasks = Tasks(f"the list of clients of group {config.name}")

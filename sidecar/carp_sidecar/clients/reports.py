@@ -240,6 +240,10 @@ class Reports:
         """Write or remove the table if necessary, and return whether it was written."""
         with contextlib.closing(Netfilter()) as kernel:
             self.has_detour = any(kernel.finds(table.find()) for table in _DETOUR_TABLES)
+            for table in self._rules.obsolete:
+                if kernel.finds(table.find()):
+                    kernel.commit(table.remove())
+            self._rules.obsolete = []
             if not addresses:
                 if kernel.finds(self._rules.find_any()):
                     kernel.commit(self._rules.removal())

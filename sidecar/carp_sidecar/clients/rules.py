@@ -48,9 +48,15 @@ class Rules:
     """Encodes the nftables table of one daemon. ``owner`` tells the daemons of a host apart."""
 
     def __init__(self, owner: str) -> None:
-        self._table = nft.Table(
-            nft.INET, f"kubecarp-clients-{hashlib.sha256(owner.encode()).hexdigest()[:8]}"
-        )
+        digest = hashlib.sha256(owner.encode()).hexdigest()[:8]
+        self._table = nft.Table(nft.INET, f"kubecarp-clients-{digest}")
+        self.draining_tables = {
+            size: nft.Table(version.family, f"kubecarp-draining-{digest}")
+            for size, version in ip.VERSIONS.items()
+        }
+        """The tables of ``draining``, by the length of an address."""
+        self.obsolete = list(self.draining_tables.values())
+        """The tables that an earlier run may have left, and that nothing in this one replaces."""
 
     @property
     def name(self) -> str:

@@ -12,11 +12,13 @@ from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from ipaddress import IPv4Address, IPv6Address
+from typing import TYPE_CHECKING
 
 from carp_common.logs import log_event
 from carp_common.status.codes import Code
-from carp_common.status.sidecar import ClientListStatus
+from carp_common.status.sidecar import ClientListStatus, DrainingState, DrainingStatus
 from carp_protocol.election.hold import Turnout
+from carp_protocol.settings.caveats import draining_caveat, drains
 from carp_protocol.settings.config import NEVER_BY_DEFAULT, GroupConfig
 from carp_sidecar.clients import sockets
 from carp_sidecar.clients.audience import Backups
@@ -34,6 +36,9 @@ from carp_sidecar.clients.tasks import Tasks, in_batches
 from carp_sidecar.clients.tickles import send_tickles
 from carp_sidecar.clients.upstream import NO_MASTER
 from carp_sidecar.runtime.timers import in_slices
+
+if TYPE_CHECKING:
+    from carp_sidecar.clients.draining.service import Draining
 
 _log = logging.getLogger("carp_sidecar.clients")
 
@@ -68,17 +73,21 @@ class SilentClients:
         owner: str,
         role_of: Callable[[str], Role],
         lacks: Callable[[Collection[bytes]], list[bytes]],
+        record_routes: Callable[[tuple[bytes, ...]], None] = lambda _: None,
     ) -> None:
         """``role_of`` returns this host's role in the group with the given name.
 
         ``lacks`` takes addresses, and returns those that no interface of this host has. ``owner``
-        tells the daemons of a host apart.
+        tells the daemons of a host apart. ``record_routes`` gets the requests that would remove the
+        routes of connection draining.
         """
         self.port = 0
         self.quota = Quota()
         self.lacks = lacks
         self._loop = asyncio.get_running_loop()
         self._role_of = role_of
+        self._record_routes = record_routes
+        self._draining: Draining | None = None
         self._groups: dict[str, GroupClients] = {}
         self._by_address: dict[bytes, GroupClients] = {}
         self._socket_thread = ThreadPoolExecutor(1, "client-sockets")
@@ -103,8 +112,9 @@ class SilentClients:
 
     @property
     def removal(self) -> list[bytes]:
-        """The nftables messages that remove our table, for the cleanup after a crash."""
-        return self._rules.removal()
+        """The nftables messages that remove our tables, for the cleanup after a crash."""
+        draining = self._rules.draining_tables.values()
+        return self._rules.removal() + [one for table in draining for one in table.remove()]
 
     def configure(self, groups: Sequence[GroupConfig], port: int) -> None:
         """Track the clients of these groups from now on.
@@ -186,6 +196,23 @@ class SilentClients:
             status["reason_code"] = Code.NO_PEER
         return status
 
+    def draining_status(self, config: GroupConfig) -> DrainingStatus | None:
+        """Return the field ``draining`` for the status of a group, or None if it has none."""
+        group = self._groups.get(config.name)
+        status = group.draining_status() if group else None
+        if status and (drains(config) or status["state"] == DrainingState.DRAINING):
+            return status
+        if not config.drain_for_s:
+            return None
+        caveat = draining_caveat(config)
+        return {
+            "state": DrainingState.OFF,
+            "connections": 0,
+            "remaining_s": 0,
+            "reset": 0,
+            "reason": f"the setting {caveat.message}" if caveat else self.status(config)["reason"],
+        }
+
     def backups(self, name: str) -> Backups | None:
         """Return the backups of a group that are connected, or None if none could connect."""
         group = self._groups.get(name)
@@ -215,6 +242,8 @@ class SilentClients:
         for name in list(self._groups):
             self._remove(name)
         await asyncio.gather(self._closing_groups.wait(_CLOSE_LIMIT_S), self._reports.close())
+        if self._draining:
+            await self._draining.close()
         self._server.close()
         self._follower.close()
         self._inspector.close()
@@ -246,6 +275,8 @@ class SilentClients:
                     )
                 group = self._groups[config.name]
                 group.configure(config)
+                if drains(config):
+                    group.enable_draining(self._load_draining().drainer)
                 by_address |= dict.fromkeys(group.addresses, group)
         former_groups = {
             group
@@ -265,6 +296,15 @@ class SilentClients:
                 for group in groups:
                     group.review()
             await asyncio.sleep(_REVIEW_S)
+
+    def _load_draining(self) -> "Draining":
+        """Return the connection draining, which a daemon without ``drain_for`` does not import."""
+        if self._draining is None:
+            from carp_sidecar.clients.draining.service import Draining
+
+            self._rules.obsolete = []
+            self._draining = Draining(self._rules.draining_tables, self._record_routes)
+        return self._draining
 
     async def _move_clients(self, former: GroupClients) -> None:
         """Move the connections of addresses that have left a group to their new group."""

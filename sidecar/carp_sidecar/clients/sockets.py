@@ -44,13 +44,15 @@ _TRANSPARENT = 0x20
 _MAPPED_PREFIX = bytes(10) + b"\xff\xff"
 
 
-def find_sockets(addresses: Collection[bytes]) -> dict[bytes, bytes]:
+def find_sockets(
+    addresses: Collection[bytes], *, with_transparent: bool = False
+) -> dict[bytes, bytes]:
     """Return the handles of the TCP sockets at these local addresses, by connection key.
 
     Raises OSError.
 
-    The sockets of a transparent proxy are left out, because they work on a host that lacks their
-    address.
+    The sockets of a transparent proxy are left out by default, because they work on a host that
+    lacks their address.
     """
     handles: dict[bytes, bytes] = {}
     listed = list(addresses)
@@ -78,7 +80,8 @@ def find_sockets(addresses: Collection[bytes]) -> dict[bytes, bytes]:
                 options = dict(netlink.attributes(response[_RESPONSE.size :])).get(
                     _SOCKET_OPTIONS, b"\0"
                 )
-                if not options[0] & _TRANSPARENT and len(handles) < MAX_CONNECTIONS:
+                is_wanted = with_transparent or not options[0] & _TRANSPARENT
+                if is_wanted and len(handles) < MAX_CONNECTIONS:
                     handles[ends + client_port + port] = handle
     return handles
 

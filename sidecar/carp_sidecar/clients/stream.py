@@ -55,6 +55,10 @@ class Kind(IntEnum):
     """I can answer no other clients than those of ``HELD``."""
     RIVAL = 8
     """I hear the adverts of this other master too, so it is not gone."""
+    DRAIN = 9
+    """Pass the packets of unknown connections to this address, for as long as I repeat this."""
+    DRAINED = 10
+    """Stop passing packets to this address."""
 
     # From a master.
     BEGIN = 16
@@ -75,13 +79,15 @@ class Kind(IntEnum):
     """These connections were opened from a virtual IP, so never list them."""
     FOR_GOOD = 24
     """I do not plan to return, so wake my other clients at once too. This precedes ``LEFT``."""
+    PASSING = 25
+    """I pass packets on. Send those that you do not know back to this address."""
 
     # From both.
     DEAD = 32
     """I am closing the sockets of these connections, so wake their clients."""
 
 
-_WITH_HOME = (Kind.RIVAL, Kind.HOME)
+_WITH_HOME = (Kind.RIVAL, Kind.HOME, Kind.DRAIN, Kind.DRAINED, Kind.PASSING)
 _WITH_RECORDS = (Kind.RESET, Kind.HELD, Kind.RECORDS, Kind.OUTGOING, Kind.DEAD)
 
 

@@ -202,7 +202,7 @@ def _groups_if_known(path: str) -> dict[str, GroupStatus]:
     The status only helps to explain a demotion, so an error must not make the command fail.
     """
     with contextlib.suppress(CommandFailed), Client(path) as client:
-        return _groups(client, "*")
+        return groups_of(client, "*")
     return {}
 
 
@@ -255,7 +255,7 @@ def handover(arguments: Namespace) -> int:
     if arguments.no_wait or arguments.output == "json":
         return _run_command(arguments, request, "handover begun")
     with Client(arguments.socket) as client:
-        before = _groups(client, arguments.group)
+        before = groups_of(client, arguments.group)
         masters = [name for name, group in before.items() if group["state"] == "MASTER"]
         # The response says only that the handover has begun.
         result_of(client.ask(_PREPARE_TIMEOUT_S, **request))
@@ -264,7 +264,7 @@ def handover(arguments: Namespace) -> int:
             # A BSD host takes over at once, whatever its priority. We report the master that
             # remains after a better member has had time to preempt it.
             time.sleep(_PREEMPTION_WAIT_S)
-            after = _groups(client, arguments.group)
+            after = groups_of(client, arguments.group)
     # A reload may have removed a group meanwhile.
     outcomes = {name: after[name] for name in masters if name in after}
     is_still_master = any(group["state"] in {"MASTER", "HANDOVER"} for group in outcomes.values())
@@ -284,7 +284,7 @@ def _member_address(name: str, path: str, group: str) -> str:
     except (OSError, ValueError):
         return name
     with Client(path) as client:
-        groups = _groups(client, group).values()
+        groups = groups_of(client, group).values()
     members = {peer["source"] for entry in groups for peer in entry["peers"]}
     # A master may not have heard the member yet. Then only the address family can decide.
     uses_ipv6 = all(":" in (entry["source"] or "") for entry in groups)
@@ -297,7 +297,7 @@ def _wait_until_settled(
     """Return the groups' status when the handovers of all ``masters`` are over, or on timeout."""
     deadline = time.monotonic() + _HANDOVER_TIMEOUT_S
     while True:
-        after = _groups(client, group)
+        after = groups_of(client, group)
         waiting = [
             name for name in masters if name in after and not _is_settled(before[name], after[name])
         ]
@@ -311,7 +311,8 @@ def _status_of(client: Client, group: str | None = None) -> SidecarStatus:
     return document
 
 
-def _groups(client: Client, group: str) -> dict[str, GroupStatus]:
+def groups_of(client: Client, group: str) -> dict[str, GroupStatus]:
+    """Return the status of one group, or of all for ``*``, by name."""
     document = _status_of(client, None if group == "*" else group)
     return {entry["name"]: entry for entry in document["groups"]}
 

@@ -205,6 +205,13 @@ _FAMILIES = (
         "Connections that were forgotten because the list was full.",
         _single(lambda group: group["client_list"]["evicted"]),
     ),
+    _Family(
+        GaugeMetricFamily,
+        "carp_draining_connections",
+        "Open connections that this former master still serves. "
+        "Absent for a group without drain_for.",
+        lambda group: [((), group["draining"]["connections"])] if "draining" in group else [],
+    ),
 )
 _BY_NAME = {family.name: family for family in _FAMILIES}
 _OLD_FAMILIES = tuple(

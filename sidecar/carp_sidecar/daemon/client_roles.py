@@ -12,15 +12,21 @@ from typing import NamedTuple
 
 from carp_protocol.effects import Reason
 from carp_protocol.election.ownership import AddressState
+from carp_protocol.settings.caveats import drains
 from carp_sidecar.clients.group import Role
+from carp_sidecar.daemon.running_groups import RESIGNED
 from carp_sidecar.group.runner import GroupRunner
 from carp_sidecar.kernel.links import Links
+from carp_sidecar.kernel.source_routes import choose_source
 
 _HANDOVER_REASONS = (Reason.SUCCESSOR_HEARD, Reason.BETTER_MASTER, Reason.EXCLUDED, Reason.CLOSED)
 """The reasons for stepping down that mean that the master has handed over.
 
 After any other reason, such as a lost carrier, this host may be master again in a moment.
 """
+_STOPPED = "the sidecar stopped, or the group was removed"
+_CHECK = "health/"
+"""Begins the name of the demotion by a health check."""
 _RANK = struct.Struct("!BBBQ")
 """The sort key of a backup: its ability to serve, its total penalty, its advskew and its ID."""
 _NEVER_MASTER = 255
@@ -54,14 +60,14 @@ class BackupRank(NamedTuple):
 def role_of(runner: GroupRunner | None, snapshot: Links) -> Role:
     """Return this host's role in a group. ``runner`` is None if the group has been removed."""
     if runner is None:
-        return Role()
+        return Role(must_not_drain=_STOPPED)
     engine = runner.engine
     is_master = engine.state.holds_addresses
     if is_master:
         has_addresses = runner.ownership.state is AddressState.HELD
     else:
         has_addresses = _still_has_addresses(runner, snapshot)
-    return Role(
+    role = Role(
         is_master=is_master,
         has_addresses=has_addresses,
         has_handed_over=engine.reason in _HANDOVER_REASONS and not engine.may_return,
@@ -78,6 +84,44 @@ def role_of(runner: GroupRunner | None, snapshot: Links) -> Role:
         has_third_member=engine.strict is not None and len(engine.strict.peers) > 1,
         silent_since=None if engine.hold.began_at is None else engine.hold.silent_since,
     )
+    if not drains(runner.config):
+        return role
+    return role._replace(
+        own_addresses=_own_addresses(runner, snapshot),
+        must_not_drain=_why_not_drain(runner),
+        must_not_begin_draining=_why_not_begin_draining(runner),
+    )
+
+
+def _own_addresses(runner: GroupRunner, snapshot: Links) -> tuple[bytes, ...]:
+    if runner.link is None:
+        return ()
+    by_family = {address.version: address for address in runner.config.addresses}
+    sources = (choose_source(snapshot, runner.link.index, one) for one in by_family.values())
+    return tuple(source.packed for source in sources if source)
+
+
+def _why_not_drain(runner: GroupRunner) -> str:
+    """Return why this host must not serve at all, as a deposed primary of a database must not."""
+    if runner.engine.closed:
+        return _STOPPED
+    for name, amount in runner.engine.demotions.items():
+        if name == RESIGNED:
+            return "this host resigned"
+        if name.startswith(_CHECK) and amount is None:
+            return f"the health check {name.removeprefix(_CHECK)} excluded this host"
+    return ""
+
+
+def _why_not_begin_draining(runner: GroupRunner) -> str:
+    demotions = runner.engine.demotions
+    if check := next((name for name, _ in demotions.items() if name.startswith(_CHECK)), ""):
+        return f"the health check {check.removeprefix(_CHECK)} failed"
+    if demotions.fitness.is_unable:
+        return demotions.fitness.describe("this host")
+    if runner.plan and runner.plan.routes.add:
+        return "this host has no address of its own in the subnet of the virtual IP"
+    return ""
 
 
 def _has_only_advert_link(runner: GroupRunner) -> bool:

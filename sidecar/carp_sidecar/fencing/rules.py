@@ -194,14 +194,14 @@ class Tables:
         The requests never wait for another program's transaction.
         """
         keys = [encode_mark(number) for number in numbers]
-        return [_find_elements(table, "lease", keys) for table in self._tables]
+        return [table.find_elements("lease", keys) for table in self._tables]
 
     def find_address(self, address: bytes) -> bytes:
         """Return a request that fails unless the tables contain this packed address.
 
         It never waits for a transaction.
         """
-        return _find_elements(self._inet, groups_map(ip.VERSIONS[len(address)]), [address])
+        return self._inet.find_elements(groups_map(ip.VERSIONS[len(address)]), [address])
 
     def renewal(self, length_ms: int) -> bytes:
         """Return the packet that sets a lease to ``length_ms``, or carries a special value.
@@ -360,11 +360,6 @@ def _output(table: nft.Table) -> Iterator[bytes]:
 
 
 # ---- messages ----
-
-
-def _find_elements(table: nft.Table, name: str, keys: Iterable[bytes]) -> bytes:
-    elements = nft.nested(nft.SET_ELEM_LIST_ELEMENTS, *map(nft.element, keys))
-    return table.request(nft.GETELEMENT, nft.ACK, nft.text(nft.SET_ELEM_LIST_SET, name), elements)
 
 
 def _at_ingress(table: nft.Table, chain: str, device: str) -> bytes:

@@ -95,7 +95,8 @@ class Cleanup:
 
     This is a plain class, because importing ``dataclasses`` or ``typing`` would cost 1 MB.
 
-    - ``interface`` is the index of the interface on which the addresses are announced.
+    - ``interface`` is the index of the interface on which the addresses are announced. It is 0
+      for the routes of connection draining, which have only ``drop``.
     - ``advert_interface`` is the index of the interface for adverts, which may be the same.
     - ``bow_outs`` are the last adverts, signed in advance. Each is either the address of a unicast
       peer with a CARP packet, or ``""`` with a complete Ethernet frame. If there are none, another
@@ -386,7 +387,7 @@ def _clean_up(cleanups: list[Cleanup], tables: bytes, hooks: Sequence[int]) -> i
     for process_group in hooks:
         with contextlib.suppress(OSError):  # The hook has exited, or belongs to another user.
             os.killpg(process_group, signal.SIGKILL)
-    return len(cleanups)
+    return sum(bool(cleanup.interface) for cleanup in cleanups)
 
 
 def _open_packets() -> socket.socket:

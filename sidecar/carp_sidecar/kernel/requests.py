@@ -13,7 +13,9 @@ from enum import IntEnum
 from ipaddress import IPv4Address, IPv6Address, IPv6Interface
 
 from carp_common.kernel import netlink
+from carp_common.kernel.ip_rules import LOOPBACK_INDEX
 from carp_common.kernel.netlink import ACK, CREATE, HEADER, REPLACE, attribute, nested
+from carp_common.kernel.route_messages import RT_SCOPE_HOST
 
 LIFETIME_S = 2
 """The lifetime of a virtual IP, so that it expires if the daemon hangs and stops renewing it.
@@ -90,9 +92,11 @@ def _message(kind: int, flags: int, body: bytes) -> bytes:
     return netlink.request(kind, ACK | flags, body)
 
 
-def _address_body(index: int, address: IPv4Address | IPv6Address, prefix: int) -> bytes:
+def _address_body(
+    index: int, address: IPv4Address | IPv6Address, prefix: int, scope: int = 0
+) -> bytes:
     family = socket.AF_INET if address.version == 4 else socket.AF_INET6
-    header = _ADDRESS.pack(family, prefix, 0, 0, index)
+    header = _ADDRESS.pack(family, prefix, 0, scope, index)
     return header + attribute(_IFA_LOCAL, address.packed) + attribute(_IFA_ADDRESS, address.packed)
 
 
@@ -102,6 +106,12 @@ def encode_address_add(
     """Encode a request that adds or renews a /32 or /128 address, which expires after a time."""
     flags = _IFA_F_NOPREFIXROUTE | (_IFA_F_NODAD if address.version == 6 else 0)
     return _add(_address_body(index, address, address.max_prefixlen), flags, lifetime_s)
+
+
+def encode_loopback_add(address: IPv4Address, lifetime_s: int) -> bytes:
+    """Encode a request that adds an address to ``lo``, which is never the source of a route."""
+    body = _address_body(LOOPBACK_INDEX, address, address.max_prefixlen, RT_SCOPE_HOST)
+    return _add(body, _IFA_F_NOPREFIXROUTE, lifetime_s)
 
 
 def _add(address_body: bytes, flags: int, lifetime_s: int) -> bytes:

@@ -14,6 +14,7 @@ from carp_common.egress import Block, Egress
 from chaos.connections.network import ADVERT_INTERFACE, GROUPS, MEMBERS, PORT, TESTED, TWIN, VERSIONS
 from chaos.connections.plan import SETUPS
 from chaos.connections.rules import Move
+from chaos.draining import draining_settings
 from lab.hosts.detour import Detour
 from lab.hosts.namespace import LabError, wait_until
 from lab.hosts.sidecar import AS_IN_A_POD, Sidecar, group, wait_single_master
@@ -66,6 +67,8 @@ class Members:
         tested, twin = (group(one.name, one.vhid, addresses=list(one.addresses.values()), **common) for one in GROUPS)
         for settings in (tested, twin):
             del settings["advertisement_interval"]  # Each release uses its own default.
+        if self._setup.drains:
+            tested |= draining_settings(self._sources[name])
         return [tested, twin | {"reset_after": "Never"}]
 
     @property

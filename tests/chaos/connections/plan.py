@@ -21,6 +21,8 @@ class Setup(NamedTuple):
     """Whether the pods also connect to a server outside, which admits only the virtual IPs."""
     only_pod_on: str = ""
     """The member that has the only pod of the Service. By default, every member has one."""
+    drains: bool = False
+    """Whether the tested group has ``drain_for``. Its twin has not."""
 
 
 SETUPS = {
@@ -39,6 +41,8 @@ SETUPS = {
     "masquerade": Setup(has_pods=False, gateway="masquerade"),
     "port-forward": Setup(has_pods=False, gateway="forward"),
     "firewall": Setup(has_pods=False, gateway="reject"),
+    "draining": Setup(has_pods=False, drains=True),
+    "draining-containers": Setup(drains=True),
 }
 FAULTS = {
     "handover": "the master hands its addresses over, up to three times in a row",

@@ -41,7 +41,7 @@ def play_round(plan, keep, sources=SOURCES, older=None, *, always_keep=False):
     _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
     setup = SETUPS[plan.setup]
-    record = rules.Record(has_hook=setup.has_hook)
+    record = rules.Record(has_hook=setup.has_hook, drains=setup.drains)
     wait = partial(wait_running, record)
     began_s = time.monotonic()
     violations = []

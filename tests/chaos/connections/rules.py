@@ -23,6 +23,9 @@ have no twins. Those that a stand-in accepts may be lost, so they are only count
 
 Brief fault. With a hook, a pause, a cut or a hung sidecar of up to 2 s costs no connection, whenever it was opened.
 
+Draining. With ``drain_for``, planned moves cost no connection of a client outside the group. Whatever fault follows,
+the rules above still apply.
+
 ``elections.py`` has the rules for masters and hooks.
 """
 
@@ -41,6 +44,8 @@ EARLY_S = 0.5
 """The others count an absence from the host's last answer, which may be this much older than the fault."""
 HOOK_INTERVAL_S = 1.0
 """The default interval of a group with a hook. Its last advert may be this much older still."""
+BUSY_S = 0.5
+"""A machine that keeps the programs waiting for longer in a move can make a former master miss the hold."""
 BRIEF_S = 2.0
 """A group with a hook sits out an interruption of this length."""
 MAX_RETURNS = 2
@@ -180,6 +185,7 @@ class Record:
     """The start and the end of each time in which the master and a backup reached the clients, but not each other."""
     faults: list[Fault] = field(default_factory=list)
     has_hook: bool = False
+    drains: bool = False
     calls: list[Call] = field(default_factory=list)
     states: dict[str, dict[str, str]] = field(default_factory=dict)
     """The state of each running member at the end, by group."""
@@ -246,8 +252,23 @@ def _rules_for(connection):
     if connection.is_twin:
         return [("Never", _woken), ("Never", _false_alarm)]
     if connection.is_of_stream:
-        return [("No hang", _hang_in_stream), ("Brief fault", _lost_in_brief_fault)]
-    return [("No hang", _hang), ("No false alarm", _false_alarm), ("No harm", _harm), ("Spread", _lost_with_living_pod)]
+        return [("No hang", _hang_in_stream), ("Brief fault", _lost_in_brief_fault), ("Draining", _lost_in_move)]
+    return [
+        ("No hang", _hang),
+        ("No false alarm", _false_alarm),
+        ("No harm", _harm),
+        ("Spread", _lost_with_living_pod),
+        ("Draining", _lost_in_move),
+    ]
+
+
+def _lost_in_move(record, connection):
+    """A program on the successor loses its connections, and so does any client if the hold ends before a busy host asks."""
+    is_planned = all(fault.name in ("handover", "demotion") for fault in record.faults)
+    is_prompt = all(record.stalled_s(fault.began_s, fault.settled_s + 1) < BUSY_S for fault in record.faults)
+    is_outside = connection.origin == "client" and connection.is_incoming
+    is_promised = record.drains and is_planned and is_prompt and is_outside
+    return "lost in a planned move" if is_promised and not connection.survived else ""
 
 
 def _hang_in_stream(record, connection):
@@ -308,7 +329,8 @@ def _hang(record, connection):
             start_s = min(absence.booted_s, start_s + NOWHERE_S)
         if absence.only_for is None and record.after(start_s, DUE_S) < min(absence.ended_s, connection.reset_s):
             return f"not reset within {DUE_S:g} s after {absence.host} had gone"
-    for step_down in _step_downs(record, connection, others):
+    # A connection that drains outlives the step-down of its host.
+    for step_down in () if record.drains else _step_downs(record, connection, others):
         due_s = record.after(step_down.began_s, DUE_S)
         # A flapping carrier is one fault with several absences.
         is_disturbed = any(step_down.began_s < one.began_s < due_s for one in (*record.faults, *record.absences))

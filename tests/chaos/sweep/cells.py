@@ -31,6 +31,9 @@ TRAITS = {
 VIRTUAL_TRAITS = {"router", "ipv6"}
 OLD_MEMBERS = {"old-master": "a", "old-backup": "b"}
 """With one of these traits, that member runs the last release. They need real kernels."""
+DRAINING = "drain_for"
+"""With this trait, the group drains. It needs real kernels, and a release that lacks the setting plays without it."""
+_DRAINING_SETUPS = ({"three"}, {"interface-mac", "preemption", "check"})
 _MIXED_SETUPS = ({"check"}, {"preemption", "hook", "sync"})
 _BESIDE_A_SETTING = ({"check", "network-check", "router"}, {"interface-mac", "preemption", "check", "hook"})
 """The traits of the two setups that each setting of ``settings.py`` has."""
@@ -118,6 +121,8 @@ def all_cells():
             if SETUPS[setup].gateway or step in _COMMON_STEPS:
                 others = TRAITS.keys() - VIRTUAL_TRAITS - traits
                 cells += [_cell("real", setup, one, step) for one in (traits, others)]
+        if step.fault != "uplink-down":  # It needs a sync group, which does not drain.
+            cells += [_cell("real", "hosts", traits | {DRAINING}, step) for traits in _DRAINING_SETUPS]
     for old, traits in itertools.product(OLD_MEMBERS, _MIXED_SETUPS):
         cells += [_cell("real", "hosts", traits | {old}, step) for step in _MIXED_STEPS]
     return cells

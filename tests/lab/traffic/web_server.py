@@ -28,7 +28,7 @@ PORT = 8080
 TRY_S = 0.3
 SERVES_ON_S = 4
 
-_PROGRAM = f"""
+PROGRAM = f"""
 import http.server, os, signal, socket, socketserver, sys, threading, time
 node, finishing = os.environ["NODE"], threading.Event()
 family = socket.AF_INET6 if socket.has_dualstack_ipv6() else socket.AF_INET
@@ -81,7 +81,7 @@ def web_server(port: int = PORT, grace_s: int = 1) -> Json:
         "name": "web",
         "image": KUBECARP,
         "imagePullPolicy": "Never",
-        "command": ["python", "-c", _PROGRAM, str(port)],
+        "command": ["python", "-c", PROGRAM, str(port)],
         "env": [{"name": "NODE", "valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}}}],
         "readinessProbe": {"httpGet": {"path": "/", "port": port}, "periodSeconds": 2},
     }

@@ -19,6 +19,7 @@ from chaos.sweep.run import decide
 from chaos.sweep.settings import IRRELEVANT
 from chaos.sweep.store import Store
 from chaos.sweep.version import digest
+from lab.hosts.sidecar import SOURCES
 
 CELLS = all_cells()
 DEATH = Cell("virtual", "hosts", frozenset(), Step("death"))
@@ -58,7 +59,7 @@ def settings_of(group):
 
 def test_each_setting_of_a_group_is_in_a_setup_or_irrelevant_for_a_reason():
     written = {cell.traits: cell for cell in CELLS if "imported" not in cell.traits}.values()
-    groups = [group for cell in written for group in groups_of(cell, "a", None, ["hook"], {"check": ["check"]})]
+    groups = [group for cell in written for group in groups_of(cell, "a", SOURCES, ["hook"], {"check": ["check"]})]
     covered = {name for group in groups for name in settings_of(group)}
     assert set(settings_in(GROUP)) - covered == IRRELEVANT.keys(), "see tests/chaos/sweep/settings.py"
     assert all(IRRELEVANT.values())

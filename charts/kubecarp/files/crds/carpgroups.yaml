@@ -568,6 +568,13 @@ spec:
                   others too, the members need TCP port 9112 between them. Default: 3s, or Never with a sync group or with
                   the key routes of sidecar.toml.'
                 pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$|^Never$
+              drainFor:
+                type: string
+                maxLength: 16
+                description: 'How long a former master keeps serving its open TCP connections after a planned move. New connections
+                  go to the new master at once. It switches conntrack on, and needs a switch that does not filter source addresses.
+                  Services do not need it. Default: off.'
+                pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
               interface:
                 type: object
                 description: The network interface that the group uses. By default, each node uses the interface whose subnet

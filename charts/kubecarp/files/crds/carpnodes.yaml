@@ -463,6 +463,13 @@ spec:
                         continue if it returns in that time. Never waits for 3s, and then resets only the clients that send.
                         To reset the others too, the members need TCP port 9112 between them.
                       pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$|^Never$
+                    drainFor:
+                      type: string
+                      maxLength: 32
+                      description: How long a former master keeps serving its open TCP connections after a planned move. New
+                        connections go to the new master at once. It switches conntrack on, and needs a switch that does not
+                        filter source addresses. Services do not need it.
+                      pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                     loneUnicast:
                       type: boolean
                       description: Choose the MAC as with Unicast, although there is no other member to list yet. In Kubernetes,
@@ -1170,6 +1177,30 @@ spec:
                           type: string
                           maxLength: 1024
                           description: Why the list fails or is off.
+                    draining:
+                      type: object
+                      description: The connections that this node has kept since it was master. Only with drainFor.
+                      properties:
+                        state:
+                          type: string
+                          maxLength: 16
+                          description: Serving on the master, Draining, Idle or Off.
+                        connections:
+                          type: integer
+                          format: int64
+                          minimum: 0
+                          maximum: 9007199254740992
+                          description: How many are still open, rounded up to one significant digit.
+                        reset:
+                          type: integer
+                          format: int64
+                          minimum: 0
+                          maximum: 9007199254740992
+                          description: How many could not be finished.
+                        reason:
+                          type: string
+                          maxLength: 1024
+                          description: Why they could not, or why the state is Off.
                     forwardingFault:
                       type: string
                       maxLength: 1024

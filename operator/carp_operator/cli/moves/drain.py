@@ -5,7 +5,8 @@ It does not drain the node. ``--simulate`` shows where each address would go (se
 ``--move`` changes something: it hands over the address of the control plane.
 
 The open connections are counted by the detour, which keeps forwarding them after their address has
-moved. Its report calls them ``older_connections``, because they are older than the move.
+moved. Its report calls them ``older_connections``, because they are older than the move. A
+CarpGroup with ``drainFor`` counts its own in the node's report of that group.
 """
 
 from collections.abc import Iterator
@@ -36,6 +37,7 @@ from carp_operator.cli.text import clean, count, listed, unknown
 from carp_operator.cli.waiting import Deadline
 from carp_operator.groups.avoided_hosts import find_avoided
 
+from . import draining
 from .control_plane import StaticSidecar, drain_note
 from .drain_plan import Drain, Move, simulate
 
@@ -56,8 +58,9 @@ operator is not running, which makes the prediction unreliable. Only --move chan
 
 To drain the node, use `kubectl drain`. A cordoned node hands over its addresses, and its share of
 the clients of each spread address (one that several nodes serve at once). It still carries the
-connections to Services that were open when it was cordoned. --wait returns when these connections
-have ended, or with exit code 1 after --timeout.
+connections that were open when it was cordoned: those to Services, and those to a CarpGroup with
+`drainFor`. --wait returns when these connections have ended. Its exit code is 1 after --timeout, or
+if such a CarpGroup had to reset some.
 
 A drain does not move the address of the control plane. If a static pod of kubecarp on the node
 holds that address, --move hands it over.
@@ -74,9 +77,7 @@ examples:
 @click.command("drain", help=_HELP, short_help="show what would move where if a node were drained")
 @click.argument("node", metavar="NODE", shell_complete=complete_nodes)
 @click.option("--simulate", "simulated", is_flag=True, help="show what would move where")
-@click.option(
-    "--wait", is_flag=True, help="first wait until no open connection to a Service needs the node"
-)
+@click.option("--wait", is_flag=True, help="first wait until no open connection needs the node")
 @click.option(
     "--move",
     is_flag=True,
@@ -115,12 +116,16 @@ def command(
         raise OperatorError(unknown("node", node, sorted(node_names)))
     if move:
         _move_control_plane(session, snapshot, node, min(timeout, _MOVE_TIMEOUT_S))
+    resets: list[str] = []
     if wait:
         _check_can_wait(snapshot, node)
-        _wait_for_connections(session, screen, node, timeout)
+        _wait_for_connections(session, screen, node, timeout, has_detour=_has_detour(snapshot))
         snapshot = session.cluster.snapshot()  # The first one may be minutes old by now.
         status = evaluate(snapshot, session.cluster_time())
-    open_connections = _detour(snapshot.carp_nodes.get(node)).older_connections
+        resets = draining.resets(snapshot.carp_nodes.get(node))
+    open_connections = _open_connections(snapshot.carp_nodes.get(node))
+    for message in resets:
+        click.echo(f"error: {clean(message)}", err=True)
     # Notes go to stderr, so that a script can still parse the JSON or YAML on stdout.
     for finding in status.operator_findings:
         click.echo(f"note: {clean(finding.sentence)}", err=True)
@@ -145,7 +150,7 @@ def command(
         )
     # Any finding about the operator means that it is not running. The statuses are then stale, and
     # the simulation cannot promise that a drain is safe.
-    return FAILED if drain.lost or status.operator_findings else DONE
+    return FAILED if drain.lost or resets or status.operator_findings else DONE
 
 
 def _move_control_plane(session: Session, snapshot: Snapshot, node: str, timeout_s: float) -> None:
@@ -162,6 +167,18 @@ def _move_control_plane(session: Session, snapshot: Snapshot, node: str, timeout
 
 def _detour(node: CarpNode | None) -> DetourReport:
     return node.detour if node else DetourReport()
+
+
+def _has_detour(snapshot: Snapshot) -> bool:
+    return any(carp_node.detour.reported for carp_node in snapshot.carp_nodes.values())
+
+
+def _open_connections(node: CarpNode | None) -> int | None:
+    """Return how many connections still need the node, or None if nothing counts them."""
+    of_services = _detour(node).older_connections
+    if not draining.reports(node):
+        return of_services
+    return (of_services or 0) + draining.connections(node)
 
 
 def _describe_connections(node: str, open_connections: int) -> str:
@@ -181,31 +198,39 @@ def _check_can_wait(snapshot: Snapshot, node: str) -> None:
             f"{node} has stopped answering, so its count of connections is old; "
             "if it is down, it has no connections to wait for"
         )
-    if not any(carp_node.detour.reported for carp_node in snapshot.carp_nodes.values()):
+    if not (_has_detour(snapshot) or draining.reports(snapshot.carp_nodes.get(node))):
         raise OperatorError(f"{node} does not count its connections: {_DETOUR_HINT}")
 
 
-def _wait_for_connections(session: Session, screen: Screen, node: str, timeout_s: float) -> None:
+def _wait_for_connections(
+    session: Session, screen: Screen, node: str, timeout_s: float, *, has_detour: bool
+) -> None:
     """Wait until no open connection needs the node. Raises OperatorError after the timeout."""
     deadline = Deadline(timeout_s, session.clock)
-    waiting_for = None
+    waiting_for = ""
     with screen.progress() as progress:
         for _ in deadline:
-            detour = _detour(deadline.ask(lambda: session.cluster.carp_node(node)))
-            if detour.older_connections is None or detour.reason:
-                reason = detour.reason or listed(detour.problems) or _DETOUR_HINT
-                waiting_for = f"{node} does not count its connections: {reason}"
-            elif detour.has_addresses:
-                waiting_for = (
-                    f"{node} still serves addresses of Services, as master or with a share; "
-                    f"`kubectl cordon {shell_quote(node)}` ends that"
-                )
-            elif detour.older_connections:
-                waiting_for = _describe_connections(node, detour.older_connections)
-            else:
+            carp_node = deadline.ask(lambda: session.cluster.carp_node(node))
+            waiting_for = draining.waiting_for(node, carp_node)
+            if has_detour and not waiting_for:
+                waiting_for = _waiting_for_services(node, _detour(carp_node))
+            if not waiting_for:
                 return
             progress(waiting_for)
     raise OperatorError(f"after {timeout_s:g} s, {waiting_for}")
+
+
+def _waiting_for_services(node: str, detour: DetourReport) -> str:
+    """Return why connections to Services may still need the node, or "" if none does."""
+    if detour.older_connections is None or detour.reason:
+        reason = detour.reason or listed(detour.problems) or _DETOUR_HINT
+        return f"{node} does not count its connections: {reason}"
+    if detour.has_addresses:
+        return (
+            f"{node} still serves addresses of Services, as master or with a share; "
+            f"`kubectl cordon {shell_quote(node)}` ends that"
+        )
+    return _describe_connections(node, detour.older_connections) if detour.older_connections else ""
 
 
 def _render(drain: Drain, control_plane_warning: str | None) -> Iterator[RenderableType]:

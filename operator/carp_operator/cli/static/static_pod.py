@@ -101,6 +101,12 @@ examples:
 )
 @click.option("--no-etcd-check", is_flag=True, help="for nodes without an etcd of their own")
 @click.option(
+    "--drain-for",
+    default="",
+    metavar="DURATION",
+    help="let a former master finish its connections after a planned move, such as 30s",
+)
+@click.option(
     "--image",
     default=DEFAULT_IMAGE,
     metavar="IMAGE",
@@ -121,10 +127,13 @@ def command(
     image: str,
     selinux: bool,
     force: bool,
+    drain_for: str = "",
 ) -> int:
     """Run ``kubectl carp static-pod``, and return the exit code."""
     checks = _health_checks(port, has_etcd=not no_etcd_check)
     document = _make_config(addresses, interface, vhid, list(map(_at_localhost, checks)))
+    if drain_for:
+        document["group"][0]["drain_for"] = drain_for
     # Up to 0.4.0, the same arguments gave checks without a host. An upgrade needs no --force.
     former = tomli_w.dumps(_make_config(addresses, interface, vhid, checks))
     try:

@@ -1,0 +1,169 @@
+"""Starts and ends the connection draining of one group, as its role changes and messages arrive."""
+
+import asyncio
+import logging
+import math
+from collections.abc import Callable, Collection
+from ipaddress import ip_address
+
+from carp_common.logs import log_event
+from carp_common.status.sidecar import DrainingState, DrainingStatus
+from carp_protocol.settings.caveats import drains
+from carp_sidecar.clients.draining.census import Census
+from carp_sidecar.clients.draining.drain import Drain
+from carp_sidecar.clients.draining.kernel import DrainKernel
+from carp_sidecar.clients.draining.passing import Passing
+from carp_sidecar.clients.draining.rules import MAX_FORMER_MASTERS
+from carp_sidecar.clients.draining.state import Passed, Tracked
+from carp_sidecar.clients.member import Drainer, Member, Role
+from carp_sidecar.clients.stream import Kind, Message
+from carp_sidecar.clients.table import server_of
+from carp_sidecar.clients.tasks import select
+from carp_sidecar.clients.upstream import Upstream
+
+_log = logging.getLogger("carp_sidecar.clients")
+
+_ADDRESS_SIZES = (4, 16)
+_CLOSE_LIMIT_S = 2.0
+
+
+class GroupDrainer(Drainer):
+    """Has a ``Drain`` for each address family, and a ``Passing`` for each former master."""
+
+    def __init__(
+        self,
+        member: Member,
+        upstream: Upstream,
+        wake: Callable[[Collection[bytes]], object],
+        kernel: DrainKernel,
+        census: Census,
+    ) -> None:
+        self._member = member
+        self._upstream = upstream
+        self._wake = wake
+        self._kernel = kernel
+        self._census = census
+        self._drains: dict[int, Drain] = {}
+        """Those of the latest move, by the length of their addresses."""
+        self._running: dict[Drain, asyncio.Task[None]] = {}
+        self._passings: dict[bytes, Passing] = {}
+        self._undrained = 0
+        """How many connections of the latest move no drain has taken on."""
+        self._undrained_reason = ""
+
+    def configure(self) -> None:
+        for size in _ADDRESS_SIZES:
+            addresses = self._addresses(size) if drains(self._member.config) else ()
+            self._kernel.set((self, size), Tracked(addresses) if addresses else None)
+
+    def keeps(self, address: bytes) -> bool:
+        return any(address in drain.addresses for drain in self._running)
+
+    def take_over(self) -> None:
+        for task in self._running.values():
+            task.cancel()
+        self._running = {}
+        self._drains = {}
+        self._undrained = 0
+
+    def step_down(self, role: Role, *, is_planned: bool) -> None:
+        member = self._member
+        if not drains(member.config):
+            return
+        reason = role.must_not_drain or role.must_not_begin_draining
+        if reason or not is_planned:
+            self._undrained = len(member.table)
+            self._undrained_reason = reason or "no successor took over in a planned move"
+            return
+        for own in role.own_addresses:
+            if addresses := self._addresses(len(own)):
+                drain = Drain(member, addresses, own, self._send, self._kernel, self._census)
+                self._drains[len(own)] = drain
+                self._running[drain] = member.lasting_tasks.create(self._run(drain))
+        if others := {address for address in member.addresses if not self.keeps(address)}:
+            member.tasks.start(self._count_undrained(member.table.all_keys(), others))
+
+    def receive(self, message: Message, reply: Callable[[Message], None]) -> None:
+        match message.kind:
+            case Kind.DRAIN:
+                self._pass_to(message.home, reply)
+            case Kind.DRAINED if passing := self._passings.pop(message.home, None):
+                passing.end()
+            case Kind.PASSING if drain := self._drains.get(len(message.home)):
+                drain.answered(message.home)
+            case Kind.ASK | Kind.BEGIN | Kind.STANDBY:
+                # A new master is in reach, and its hold is running out.
+                for running in self._running:
+                    running.ask()
+
+    def status(self, *, is_master: bool) -> DrainingStatus:
+        member = self._member
+        state = DrainingState.DRAINING if self._running else DrainingState.IDLE
+        counts = [drain.keys for drain in self._running]
+        # Until the first census, the client list is the best estimate.
+        connections = len(member.table) if None in counts else sum(len(one or ()) for one in counts)
+        ends_at = max((drain.ends_at for drain in self._running), default=0.0)
+        reasons = {drain.reason: None for drain in self._drains.values() if drain.reason}
+        return {
+            "state": DrainingState.SERVING if is_master else state,
+            "connections": connections,
+            "remaining_s": max(0, math.ceil(ends_at - member.now())),
+            "reset": self._undrained + sum(drain.reset for drain in self._drains.values()),
+            "reason": self._undrained_reason if self._undrained else "; ".join(reasons),
+        }
+
+    async def close(self) -> None:
+        if self._running:  # Each ends by itself, because the group is closed.
+            await asyncio.wait(self._running.values(), timeout=_CLOSE_LIMIT_S)
+        for size in _ADDRESS_SIZES:
+            self._kernel.set((self, size), None)
+
+    def _addresses(self, size: int) -> tuple[bytes, ...]:
+        """Return the virtual IPs of one family. A link-local one cannot leave its interface."""
+        of_family = (one for one in sorted(self._member.addresses) if len(one) == size)
+        return tuple(one for one in of_family if not ip_address(one).is_link_local)
+
+    async def _count_undrained(self, keys: list[bytes], addresses: Collection[bytes]) -> None:
+        self._undrained_reason = (
+            "their virtual IP is link-local, or this host has no address of its own in that family"
+        )
+        self._undrained = len(await select(keys, lambda key: server_of(key) in addresses))
+
+    async def _run(self, drain: Drain) -> None:
+        try:
+            await drain.run()
+        finally:
+            self._running.pop(drain, None)
+        if drain.reset:
+            message = f"draining has ended, and {drain.reset} of its connections were reset"
+            log_event(
+                _log,
+                logging.INFO,
+                f"{message}, because {drain.reason}",
+                group=self._member.config.name,
+            )
+
+    def _send(self, message: Message) -> None:
+        """Send a message to the master. Right after a move, only its own channel is open."""
+        if self._upstream.subscription:
+            self._upstream.send(message)
+        elif successor := self._member.audience.successor:
+            successor.channel.send(message)
+
+    def _pass_to(self, former_master: bytes, reply: Callable[[Message], None]) -> None:
+        member = self._member
+        role = member.role()
+        size = len(former_master)
+        own = next((address for address in role.own_addresses if len(address) == size), None)
+        addresses = self._addresses(size)
+        if not (own and addresses and role.is_master and drains(member.config)):
+            return
+        self._passings = {host: one for host, one in self._passings.items() if not one.is_over}
+        if former_master not in self._passings:
+            if sum(len(host) == size for host in self._passings) >= MAX_FORMER_MASTERS:
+                return
+            passing = Passing(member, Passed(addresses, former_master), self._kernel)
+            self._passings[former_master] = passing
+            member.lasting_tasks.start(passing.run(self._wake))
+        self._passings[former_master].renew()
+        reply(Message(Kind.PASSING, home=own))

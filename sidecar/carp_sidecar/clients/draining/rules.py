@@ -1,0 +1,234 @@
+"""Builds the nftables rules of connection draining, and the probe that tests them. It does no IO.
+
+A packet is passed by sending a copy and dropping the original. Its TTL shows whose turn it is:
+
+    33 and more   from a client
+    31, 28, ...   at the first, second, ... former master
+    30, 27, ...   back at the master, because that former master does not know it
+    5             a probe on its last way
+
+The TTL only falls, so no packet can loop, whatever rules the hosts have.
+
+A probe is a TCP segment with the addresses of a real client. It tests the three ways on which a
+switch or a firewall may object to a source address:
+
+1. The former master sends it from the virtual IP, like a reply, but to the MAC of the master.
+2. The master exchanges its addresses, and passes it like a packet of that client.
+3. The former master does not know its connection, and sends it back.
+
+The master then passes it once more, and the former master delivers it like a known packet.
+"""
+
+import hashlib
+import socket
+import struct
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+
+from carp_common.kernel import ip_rules as ip
+from carp_common.kernel import nft_encoding as nft
+from carp_common.kernel import priorities
+from carp_common.kernel.segments import Segment
+from carp_sidecar.clients.draining.state import Desired, Passed, Served
+
+_TTLS = range(32, 8, -3)
+"""The TTL that the master sets for each former master. Each copy lowers it by one."""
+MAX_FORMER_MASTERS = len(_TTLS)
+_LAST_WAY_TTL = 6
+_PROBE_PORTS = 9112, 9
+"""The source and destination port of a probe. No real connection uses the discard port."""
+_PROBE_NOTED_S = 0.5
+_SEQUENCE_AT = 4
+_TAG_BYTES = 4
+_NEWER = 119
+"""The conntrack label of a connection that began after the addresses had left this host."""
+
+_IS_TCP = ip.is_protocol(socket.IPPROTO_TCP)
+_IS_PROBE = _IS_TCP + nft.match(
+    nft.payload(nft.TRANSPORT_HEADER, 0, 4), struct.pack("!HH", *_PROBE_PORTS)
+)
+_MARK = ip.constant(struct.pack("=I", priorities.DRAINING_MARK)) + ip.set_meta(nft.META_MARK)
+
+
+def probe(address: bytes, client: bytes, own: bytes) -> Segment:
+    """Return a probe from the virtual IP ``address``, for the former master at ``own``."""
+    source_port, destination_port = _PROBE_PORTS
+    return Segment(address, source_port, client, destination_port, int.from_bytes(_tag(own)))
+
+
+def find_probe(table: nft.Table, address: bytes) -> bytes:
+    """Return a query that fails unless a probe from this virtual IP has just returned."""
+    return table.find_elements("probed", [address])
+
+
+def find(table: nft.Table, desired: Sequence[Desired]) -> bytes:
+    """Return a query that fails unless the kernel has the table that ``build`` would create."""
+    return table.find_elements("edition", [_edition(desired)])
+
+
+def build(table: nft.Table, desired: Sequence[Desired], copier: ip.Copier) -> Iterator[bytes]:
+    """Yield the messages that write the table of one family.
+
+    They keep its chains, so that no packet slips through between the old rules and the new ones.
+    """
+    version = ip.VERSIONS[len(desired[0].addresses[0])]
+    passed = [one for one in desired if isinstance(one, Passed)]
+    served = [one for one in desired if isinstance(one, Served)]
+    yield table.create()
+    yield table.flush_rules()
+    yield from _fill(table, "edition", nft.MARK, [_edition(desired)])
+    # No packet reaches this rule. Its presence switches conntrack on.
+    yield table.chain("tracking")
+    yield table.rule("tracking", ip.is_new())
+    if passed or served:
+        yield from _select_unknown(table, version)
+    if passed:
+        yield from _pass_on(table, version, passed, copier)
+        yield from _reflect_probes(table, version, passed, copier)
+    if served:
+        yield from _send_back(table, version, served, copier)
+        yield from _deliver_known(table, version, served)
+
+
+def _select_unknown(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
+    """Send the segments and ICMP errors of unknown connections to the chain ``unknown``."""
+    yield table.base_chain("received", nft.PRE_ROUTING, priorities.DRAINING_UNKNOWN)
+    yield table.chain("untracked")
+    yield table.chain("unknown")
+    # nft: ct state invalid,new goto untracked
+    yield table.rule("received", ip.is_new_or_invalid(), nft.goto("untracked"))
+    # nft: iif "lo" accept
+    yield table.rule("untracked", ip.arrives_on(ip.LOOPBACK_INDEX), ip.ACCEPT)
+    # nft: tcp flags ! syn goto unknown
+    is_midway = _IS_TCP + ip.has_tcp_flags(ip.SYN, any_of_them=False)
+    yield table.rule("untracked", is_midway, nft.goto("unknown"))
+    for kind in version.errors:
+        # nft: icmp type ERROR goto unknown
+        yield table.rule("untracked", version.is_icmp(kind), nft.goto("unknown"))
+
+
+def _pass_on(
+    table: nft.Table, version: ip.Version, passed: Sequence[Passed], copier: ip.Copier
+) -> Iterator[bytes]:
+    former_masters: dict[bytes, list[bytes]] = defaultdict(list)
+    for one in passed:
+        for address in one.addresses:
+            former_masters[address].append(one.former_master)
+    for address, hosts in former_masters.items():
+        for ttl, host in zip(_TTLS, hosts, strict=False):
+            is_due = nft.match(version.destination(), address) + version.has_ttl(ttl, ip.GREATER)
+            # nft: ip daddr ADDRESS ip ttl > 32 ip ttl set 32 meta priority set ca7b:0
+            #      dup to HOST drop
+            yield table.rule("unknown", is_due, version.set_ttl(ttl), _send_to(host, copier))
+
+
+def _reflect_probes(
+    table: nft.Table, version: ip.Version, passed: Sequence[Passed], copier: ip.Copier
+) -> Iterator[bytes]:
+    """Return each probe directly to its sender, which the sequence number identifies.
+
+    So the death of one former master does not end the draining of another.
+    """
+    yield table.base_chain("early", nft.PRE_ROUTING, priorities.DRAINING_PROBES)
+    yield table.chain("probes")
+    # nft: tcp sport 9112 tcp dport 9 ip ttl > 8 goto probes
+    yield table.rule(
+        "early", _IS_PROBE, version.has_ttl(_TTLS.stop, ip.GREATER), nft.goto("probes")
+    )
+    sequence = nft.payload(nft.TRANSPORT_HEADER, _SEQUENCE_AT, _TAG_BYTES)
+    for addresses, host in passed:
+        is_from_host = _IS_TCP + nft.match(sequence, _tag(host))
+        for address in addresses:
+            exchange = version.destination() + version.store_source()
+            exchange += ip.constant(address) + version.store_destination()
+            # nft: tcp sequence TAG ip saddr ADDRESS ip saddr set ip daddr ip daddr set ADDRESS
+            #      ip ttl set 32 meta priority set ca7b:0 dup to HOST drop
+            yield table.rule(
+                "probes",
+                is_from_host + nft.match(version.source(), address),
+                exchange + version.set_ttl(_TTLS.start),
+                _send_to(host, copier),
+            )
+            # nft: tcp sequence TAG ip daddr ADDRESS ip ttl set 6 meta priority set ca7b:0
+            #      dup to HOST drop
+            yield table.rule(
+                "probes",
+                is_from_host + nft.match(version.destination(), address),
+                version.set_ttl(_LAST_WAY_TTL),
+                _send_to(host, copier),
+            )
+
+
+def _send_back(
+    table: nft.Table, version: ip.Version, served: Sequence[Served], copier: ip.Copier
+) -> Iterator[bytes]:
+    for one in served:
+        action = _send_to(one.master, copier) if one.master else ip.DROP
+        for address in one.addresses:
+            is_to_address = nft.match(version.destination(), address)
+            # nft: ip daddr ADDRESS ip ttl 9-31 meta priority set ca7b:0 dup to MASTER drop
+            yield table.rule("unknown", is_to_address, _is_passed(version), action)
+
+
+def _deliver_known(
+    table: nft.Table, version: ip.Version, served: Sequence[Served]
+) -> Iterator[bytes]:
+    """Mark the packets of this host's connections, so that ``routes.py`` delivers them locally.
+
+    Not all come from the master. A local container sends the packets of its old connections here,
+    and those of its new ones too, which have to be routed on.
+    """
+    addresses = [address for one in served for address in one.addresses]
+    yield from _fill(table, "served", version.address, addresses)
+    yield table.set("probed", version.address, flags=nft.TIMEOUT | nft.DYNAMIC, size=1 << 16)
+    yield table.base_chain("known", nft.PRE_ROUTING, priorities.REPLY_MARKS)
+    is_returned_probe = _IS_PROBE + version.has_ttl(_LAST_WAY_TTL, ip.LESS)
+    # nft: ip daddr != @served accept
+    yield table.rule("known", version.destination(), nft.lookup("served", inverted=True), ip.ACCEPT)
+    # nft: tcp sport 9112 tcp dport 9 ip ttl < 6 meta mark set 0x40000070 accept
+    yield table.rule("known", is_returned_probe, _MARK, ip.ACCEPT)
+    # For a moment after the move, this host still has the address, and accepts connections.
+    # nft: fib daddr type local accept
+    yield table.rule("known", ip.is_local(), ip.ACCEPT)
+    # nft: ct state new ct label set 119
+    yield table.rule("known", ip.is_new(), ip.add_label(_NEWER))
+    # nft: ct state invalid,new accept
+    yield table.rule("known", ip.is_new_or_invalid(), ip.ACCEPT)
+    # nft: ip ttl 9-31 meta mark set 0x40000070 accept
+    yield table.rule("known", _is_passed(version), _MARK, ip.ACCEPT)
+    # nft: ct label 119 accept
+    yield table.rule("known", ip.has_label(_NEWER), ip.ACCEPT)
+    # nft: ct status confirmed meta l4proto tcp meta mark set 0x40000070
+    yield table.rule("known", ip.is_confirmed(), _IS_TCP, _MARK)
+
+    yield table.base_chain("delivered", nft.LOCAL_IN, priorities.DRAINING_PROBES)
+    note = version.destination() + ip.add_to_set("probed", _PROBE_NOTED_S)
+    # nft: tcp sport 9112 tcp dport 9 ip ttl < 6 update @probed { ip daddr timeout 500ms } drop
+    yield table.rule("delivered", is_returned_probe, note, ip.DROP)
+
+
+def _is_passed(version: ip.Version) -> bytes:
+    # ``nft list`` prints two comparisons as a range, and only this form as the right one.
+    lowest = version.has_ttl(_TTLS.stop + 1, ip.AT_LEAST)
+    return lowest + version.has_ttl(_TTLS.start - 1, ip.AT_MOST)
+
+
+def _send_to(host: bytes, copier: ip.Copier) -> bytes:
+    # With this priority, the firewall rule that the manual gives for tickles accepts the copy.
+    priority = ip.constant(priorities.TICKLE_PRIORITY) + ip.set_meta(ip.META_PRIORITY)
+    return priority + ip.copy_to(host, copier) + ip.DROP
+
+
+def _fill(table: nft.Table, name: str, kind: nft.Type, keys: Sequence[bytes]) -> Iterator[bytes]:
+    yield table.set(name, kind)
+    yield table.flush_set(name)
+    yield from table.elements(name, [nft.element(key) for key in keys])
+
+
+def _tag(host: bytes) -> bytes:
+    return host[-_TAG_BYTES:]
+
+
+def _edition(desired: Sequence[Desired]) -> bytes:
+    """Return a hash that identifies the rules, because a user may restore an older ruleset."""
+    return hashlib.sha256(repr(desired).encode()).digest()[: nft.MARK.size]

@@ -1,0 +1,90 @@
+"""The option ``--drain`` of ``handover`` and ``demote``: waits for this host's open connections."""
+
+import sys
+import time
+from argparse import Namespace
+from collections.abc import Callable, Iterator, Mapping
+
+from carp_common.output import printable
+from carp_common.status.notes import describe_draining
+from carp_common.status.sidecar import DrainingState, DrainingStatus, GroupStatus
+from carp_common.times import format_duration
+from carp_sidecar.console.client import Client, CommandFailed, groups_of
+
+_POLL_S = 0.5
+_MOVE_TIMEOUT_S = 10.0
+
+
+def move_and_drain(arguments: Namespace, move: Callable[[Namespace], int]) -> int:
+    """Run the command ``move``, and wait until no connection needs this host.
+
+    Return 1 if an address stays here, or if a connection had to be reset.
+    """
+    with Client(arguments.socket) as client:
+        names = list(_groups_to_wait_for(groups_of(client, arguments.group)))
+    if code := move(arguments):
+        return code
+    # A script that has asked for JSON parses all of stdout.
+    output = sys.stderr if arguments.output == "json" else sys.stdout
+
+    def say(line: str) -> None:
+        print(printable(line), file=output, flush=True)
+
+    with Client(arguments.socket) as client:
+        results = _wait(lambda: groups_of(client, arguments.group), names, say)
+    for name, draining in results.items():
+        say(f"{name}: {_describe_result(draining)}")
+    if not results:
+        say("no connection needs this host")
+    return int(any(one["state"] != DrainingState.IDLE or one["reset"] for one in results.values()))
+
+
+def _groups_to_wait_for(groups: Mapping[str, GroupStatus]) -> Iterator[str]:
+    """Yield the groups with connections here. Raises CommandFailed if one would reset them."""
+    for name, group in groups.items():
+        draining = group.get("draining")
+        if draining and draining["state"] in (DrainingState.SERVING, DrainingState.DRAINING):
+            yield name
+        elif group["state"] == "MASTER":
+            why = draining["reason"] if draining else "it has no drain_for in the configuration"
+            raise CommandFailed(
+                f"nothing was moved, because group {name} cannot drain: {why}; "
+                "without --drain, the move resets its connections"
+            )
+
+
+def _wait(
+    read: Callable[[], Mapping[str, GroupStatus]], names: list[str], say: Callable[[str], None]
+) -> dict[str, DrainingStatus]:
+    """Return the last status of these groups, once each has finished or has failed to move."""
+    moved_by = time.monotonic() + _MOVE_TIMEOUT_S
+    shown: dict[str, int] = {}
+    # The daemon ends each draining at its limit, and the client notices if the daemon hangs.
+    while True:
+        current = _draining_of(read(), names)
+        states = {draining["state"] for draining in current.values()}
+        is_moving = DrainingState.SERVING in states and time.monotonic() < moved_by
+        if not (is_moving or DrainingState.DRAINING in states):
+            return current
+        for name, draining in current.items():
+            count = draining["connections"]
+            if count and count != shown.get(name):
+                shown[name] = count
+                remaining = format_duration(draining["remaining_s"])
+                say(f"{name}: {describe_draining(draining)}, for at most {remaining}")
+        time.sleep(_POLL_S)
+
+
+def _draining_of(groups: Mapping[str, GroupStatus], names: list[str]) -> dict[str, DrainingStatus]:
+    for name in names:
+        if name not in groups or "draining" not in groups[name]:
+            raise CommandFailed(f"a reload has ended the draining of group {name}")
+    return {name: groups[name]["draining"] for name in names}
+
+
+def _describe_result(draining: DrainingStatus) -> str:
+    if draining["state"] == DrainingState.SERVING:
+        return "this host is master, so its connections still need it; no other host took over"
+    if draining["state"] == DrainingState.OFF:
+        return f"the draining has ended, because {draining['reason']}"
+    return describe_draining(draining) or "all connections have finished"

@@ -1,0 +1,236 @@
+"""When connections cannot drain, their clients are reset as without ``drain_for``, and nothing stays in the kernel.
+
+The limit is an hour in these tests, so a client that is reset was not reset because the time was up.
+"""
+
+import signal
+import time
+from collections import namedtuple
+
+import pytest
+
+from lab.hosts.draining import (
+    ADDRESSES,
+    LOCAL,
+    leftovers,
+    ruleset,
+    running_servers,
+    start,
+    wait_draining,
+    wait_no_leftovers,
+)
+from lab.hosts.namespace import wait_until
+from lab.hosts.sidecar import STEADY, group, hand_over, wait_master
+from lab.released import RELEASES, unpack
+from lab.traffic.silent_clients import LIMIT_S, STRICT_FIREWALL, Clients, ask, wait_copied, wait_outcome
+
+pytestmark = pytest.mark.needs("netns", "nft")
+
+Pair = namedtuple("Pair", "lab a b")
+RESET_AFTER_MS = 3000
+NOTRACK = """table inet raw {
+    chain in { type filter hook prerouting priority raw; notrack; }
+    chain out { type filter hook output priority raw; notrack; }
+}"""
+NO_UNTRACKED_OUTPUT = """table inet wall { chain out { type filter hook output priority 0
+    meta l4proto tcp ct state untracked drop; }; }"""
+
+
+@pytest.fixture
+def clients(lab):
+    lab.client.namespace.run("nft", STRICT_FIREWALL)
+    with running_servers(lab, "ab"), Clients(lab.client.namespace) as opened:
+        yield opened
+
+
+def open_all(clients, backup, addresses=ADDRESSES):
+    opened = [client for address in addresses for client in clients.open(address)]
+    wait_copied(backup, len(opened))
+    return opened
+
+
+def check(lab, **fields):
+    """Return the settings for a health check that fails on a host once the file ``bad-HOST`` exists."""
+    command = ["sh", "-c", f"! test -e {lab.directory}/bad-$(uname -n)"]
+    timing = {"period": "200ms", "timeout": "10s", "failure_threshold": 1}
+    return {"health_checks": [{"name": "primary", "exec": {"command": command}} | timing | fields]}
+
+
+def drop(lab, host, sources):
+    """Let the switch drop the TCP segments with these source addresses that come from the port of a host."""
+    port = f'iifname "{host.port().device}" meta l4proto tcp'
+    rules = "; ".join(f"{port} {'ip6' if ':' in one else 'ip'} saddr {one} drop" for one in sources)
+    lab.switch.run("nft", f"table bridge guard {{ chain on {{ type filter hook forward priority 0; {rules}; }}; }}")
+
+
+def client_addresses(lab):
+    return [lab.client.address(version) for version in (4, 6)]
+
+
+def wait_reset(opened, goal, since):
+    wait_outcome(opened, "reset")
+    took_ms = 1000 * (max(client.ended_at for client in opened) - since)
+    print(f"reset after {took_ms:.0f} ms")
+    goal("the last client is reset", took_ms, limit_ms=RESET_AFTER_MS)
+
+
+BROKEN_PATHS = {
+    "filtered-replies": lambda pair: drop(pair.lab, pair.a.host, ADDRESSES),
+    "filtered-passed": lambda pair: drop(pair.lab, pair.b.host, client_addresses(pair.lab)),
+    "filtered-returns": lambda pair: drop(pair.lab, pair.a.host, client_addresses(pair.lab)),
+    "firewall": lambda pair: pair.a.host.namespace.run("nft", NO_UNTRACKED_OUTPUT),
+    "notrack": lambda pair: pair.a.host.namespace.run("nft", NOTRACK),
+}
+
+
+@pytest.mark.sampled(1)
+@pytest.mark.parametrize("path", BROKEN_PATHS)
+def test_a_path_that_is_broken_from_the_start(lab, clients, goal, path):
+    a, b = start(lab)
+    opened = open_all(clients, b, LOCAL if path == "notrack" else ADDRESSES)
+    BROKEN_PATHS[path](Pair(lab, a, b))
+    began = time.monotonic()
+    hand_over(a, b)
+    wait_reset(opened, goal, began)
+    assert "a switch or a firewall drops packets" in wait_draining(a, "Idle")["reason"]
+    wait_no_leftovers(a.host)
+
+
+def remove_setting(member):
+    member.configure([group(addresses=ADDRESSES, **STEADY)])
+    member.request("reload")
+
+
+ENDS = {
+    "filtered-replies": BROKEN_PATHS["filtered-replies"],
+    "filtered-passed": BROKEN_PATHS["filtered-passed"],
+    "lost-policy-rules": lambda pair: pair.a.host.namespace.run(
+        "sh", "-c", "for family in -4 -6; do while ip $family rule del priority 32000; do :; done; done 2>&1"
+    ),
+    "death": lambda pair: pair.lab.kill(pair.a.host),
+    "stop": lambda pair: pair.a.signal(signal.SIGTERM),
+    "crash": lambda pair: pair.a.crash(),
+    "hang": lambda pair: pair.a.freeze(),
+    "deposed": lambda pair: (pair.lab.directory / "bad-a").touch(),
+    "resigned": lambda pair: pair.a.request("resign", group="web"),
+    "setting-removed": lambda pair: remove_setting(pair.a),
+    "setting-removed-on-master": lambda pair: remove_setting(pair.b),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("end", ENDS)
+def test_a_fault_during_the_draining(lab, clients, goal, end):
+    a, b = start(lab, **check(lab, demotion="Exclude"))
+    opened = open_all(clients, b)
+    hand_over(a, b)
+    time.sleep(3)
+    assert {client.outcome for client in opened} == {"hangs"}, "all still wait for their server"
+    began = time.monotonic()
+    ENDS[end](Pair(lab, a, b))
+    wait_reset(opened, goal, began)
+    if end == "hang":
+        a.thaw()
+    if end != "death":
+        wait_no_leftovers(a.host)
+    wait_until(lambda: "dup to" not in ruleset(b.host), LIMIT_S, "the master passes nothing on")
+
+
+@pytest.mark.slow
+def test_the_limit_resets_the_rest(lab, clients):
+    a, b = start(lab, drain_for="2s")
+    opened = open_all(clients, b)
+    began = time.monotonic()
+    hand_over(a, b)
+    wait_outcome(opened, "reset")
+    assert min(client.ended_at for client in opened) > began + 2
+    wait_draining(a, "Idle", reset=len(opened), reason="the limit of 2s was over")
+    wait_no_leftovers(a.host)
+    assert "ESTABLISHED" not in a.host.namespace.run("conntrack", "-L", "--dst-nat")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("host", "ab")
+def test_the_rules_return_after_a_flush(lab, clients, host):
+    a, b = start(lab, reset_after="1m")
+    old = [clients.connect(address) for address in LOCAL]
+    hand_over(a, b)
+    wait_draining(a, "Draining", connections=2)
+    time.sleep(2)  # The master tickles all clients once.
+    lab[host].namespace.run("nft", "flush ruleset")
+    wait_until(lambda: "dup to" in ruleset(lab[host]), LIMIT_S, "the rules are back")
+    assert list(map(ask, old)) == ["a", "a"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("with_guardian", [False, True], ids=["sidecar", "with its guardian"])
+def test_a_killed_daemon_leaves_nothing(lab, clients, with_guardian):
+    a, b = start(lab)
+    open_all(clients, b)
+    hand_over(a, b)
+    wait_until(lambda: "@served" in ruleset(a.host), LIMIT_S, "the draining has begun")
+    if with_guardian:
+        wait_until(lambda: any("route" in path.name for path in a.state_dir.iterdir()), LIMIT_S, "it is recorded")
+        time.sleep(0.5)
+        a.kill_all()
+        a.configure([group(addresses=ADDRESSES, **STEADY)])
+        a.start()
+        wait_no_leftovers(a.host)
+        assert "draining" not in ruleset(a.host)
+    else:
+        a.kill()
+        assert [line for line in leftovers(a.host) if ":80 " not in line] == []
+        assert "kubecarp" not in ruleset(a.host)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "cause, reason",
+    [("check", "the health check primary failed"), ("resign", "this host resigned"), ("stop", "")],
+)
+def test_a_failed_check_and_a_stop_do_not_drain(lab, clients, goal, cause, reason):
+    a, b = start(lab, **check(lab))
+    opened = open_all(clients, b)
+    began = time.monotonic()
+    {"check": ENDS["deposed"], "resign": ENDS["resigned"], "stop": ENDS["stop"]}[cause](Pair(lab, a, b))
+    wait_reset(opened, goal, began)
+    wait_no_leftovers(a.host)
+    if reason:
+        wait_draining(a, "Idle", reset=len(opened), reason=reason)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("setting", ["hook", "routes", "authentication"])
+def test_a_group_that_cannot_drain_says_so_and_resets_its_clients(lab, clients, setting):
+    (key := lab.directory / "password").touch(mode=0o600)
+    key.write_text("a long password")
+    value = {
+        "hook": ["/bin/true"],
+        "routes": [f"10.99.0.0/24 via {lab.client.address()}"],
+        "authentication": {"mode": "Compatible", "key_file": str(key)},
+    }[setting]
+    a, b = start(lab, reset_after="3s", **{setting: value})
+    opened = open_all(clients, b)
+    assert "drain_for: has no effect" in "".join(a.cli("check", str(a.config_path)).stdout)
+    refused = a.cli("handover", "web", "--drain")
+    assert (refused.returncode, a.state) == (1, "MASTER")
+    assert "nothing was moved, because group web cannot drain: the setting has no effect" in refused.stderr
+    hand_over(a, b)
+    wait_outcome(opened, "reset")
+    wait_no_leftovers(a.host)
+    assert "draining" not in ruleset(a.host)
+
+
+@pytest.mark.acceptance
+def test_a_successor_with_an_older_release_resets_the_clients(lab, clients, goal):
+    a, b = start(lab)
+    b.stop()
+    b.configure([group(addresses=ADDRESSES, advskew=50, **STEADY)])
+    b.start(under=["env", f"PYTHONPATH={unpack(RELEASES[-1], lab.directory) / 'sidecar'}"])
+    wait_master(a, b)
+    opened = open_all(clients, b)
+    began = time.monotonic()
+    hand_over(a, b)
+    wait_reset(opened, goal, began)
+    assert "no master agreed" in wait_draining(a, "Idle")["reason"]
+    wait_no_leftovers(a.host)
