@@ -99,7 +99,7 @@ def default_value(table: Table, setting: Setting) -> object:
 def default_text(table: Table, setting: Setting) -> str:
     """Describe the default in Markdown."""
     if setting.left_out:
-        return setting.left_out
+        return setting.left_out_in_file or setting.left_out
     if table.default(setting) is MISSING:
         return "required"
     value = default_value(table, setting)

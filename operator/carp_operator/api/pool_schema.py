@@ -69,8 +69,9 @@ _SPEC = record(
     "The addresses of the pool, and the Services that may use them. Only `addresses` is required.",
     {
         "addresses": items(
-            "The addresses that Services can get. Do not include addresses that a DHCP server "
-            "hands out.",
+            "The addresses that Services can get, as ranges such as 192.0.2.200-192.0.2.239 or "
+            "192.0.2.200-239, subnets such as 192.0.2.192/28, or single addresses. Do not include "
+            "addresses that a DHCP server hands out.",
             _RANGE,
             most=64,
             minItems=1,

@@ -156,6 +156,8 @@ class Setting:
     _: KW_ONLY
     left_out: str = ""
     """A description of the default, if the default value does not explain itself."""
+    left_out_in_file: str = ""
+    """Replaces ``left_out`` for files, if keys that Kubernetes lacks change the default."""
     filled_in: bool = False
     """Whether the API server stores the default in the object.
 

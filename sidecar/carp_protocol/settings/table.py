@@ -349,7 +349,8 @@ GROUP = Table(
         "Time between two adverts, 10ms to 60s in Strict mode. Compatible: whole seconds, 1s to "
         "254s.",
         Scope.CARP_POOL,
-        left_out="200ms, or 1s in Compatible mode or with a hook in sidecar.toml",
+        left_out="200ms, or 1s in Compatible mode",
+        left_out_in_file="200ms, or 1s in Compatible mode or with a hook",
     ),
     Setting(
         "authentication",
@@ -444,7 +445,8 @@ GROUP = Table(
         "How a backup finds out that a master whose advert is late is dead. Probe: it asks the "
         "master's host and sidecar. DeadTime: it waits until three are missing.",
         Scope.CARP_POOL,
-        left_out="Probe, or DeadTime in Compatible mode or with a hook in sidecar.toml",
+        left_out="Probe, or DeadTime in Compatible mode",
+        left_out_in_file="Probe, or DeadTime in Compatible mode or with a hook",
         dispensable=True,
         old=OldSpelling(
             "suspicion", Flag(), lambda on: "Probe" if on else "DeadTime", key="suspicion"
@@ -514,7 +516,8 @@ GROUP = Table(
         "continue if it returns in that time. Never waits for 3s, and then resets only the clients "
         "that send. To reset the others too, the members need TCP port 9112 between them.",
         Scope.CARP_POOL,
-        left_out="3s, or Never with a sync group or with the key routes of sidecar.toml",
+        left_out="3s, or Never with a sync group",
+        left_out_in_file="3s, or Never with a sync group or with routes",
         dispensable=True,
         caveats=(caveats.WITHOUT_PROBE_PORT, caveats.WITHOUT_PASSWORD),
     ),

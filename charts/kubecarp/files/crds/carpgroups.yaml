@@ -149,7 +149,7 @@ spec:
                 type: string
                 maxLength: 16
                 description: 'Time between two adverts, 10ms to 60s in Strict mode. Compatible: whole seconds, 1s to 254s.
-                  Default: 200ms, or 1s in Compatible mode or with a hook in sidecar.toml.'
+                  Default: 200ms, or 1s in Compatible mode.'
                 pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
               authentication:
                 type: object
@@ -524,7 +524,7 @@ spec:
                 maxLength: 8
                 description: 'How a backup finds out that a master whose advert is late is dead. Probe: it asks the master''s
                   host and sidecar. DeadTime: it waits until three are missing. Default: Probe, or DeadTime in Compatible
-                  mode or with a hook in sidecar.toml.'
+                  mode.'
                 enum:
                 - Probe
                 - DeadTime
@@ -565,8 +565,7 @@ spec:
                 maxLength: 16
                 description: 'How long a host may be away before the TCP connections that depend on it are reset. They continue
                   if it returns in that time. Never waits for 3s, and then resets only the clients that send. To reset the
-                  others too, the members need TCP port 9112 between them. Default: 3s, or Never with a sync group or with
-                  the key routes of sidecar.toml.'
+                  others too, the members need TCP port 9112 between them. Default: 3s, or Never with a sync group.'
                 pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$|^Never$
               interface:
                 type: object

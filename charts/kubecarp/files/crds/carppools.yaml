@@ -60,7 +60,8 @@ spec:
               addresses:
                 type: array
                 maxItems: 64
-                description: The addresses that Services can get. Do not include addresses that a DHCP server hands out.
+                description: The addresses that Services can get, as ranges such as 192.0.2.200-192.0.2.239 or 192.0.2.200-239,
+                  subnets such as 192.0.2.192/28, or single addresses. Do not include addresses that a DHCP server hands out.
                 minItems: 1
                 items:
                   type: string
@@ -206,7 +207,7 @@ spec:
                     type: string
                     maxLength: 16
                     description: 'Time between two adverts, 10ms to 60s in Strict mode. Compatible: whole seconds, 1s to 254s.
-                      Default: 200ms, or 1s in Compatible mode or with a hook in sidecar.toml.'
+                      Default: 200ms, or 1s in Compatible mode.'
                     pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                   macAddress:
                     type: string
@@ -526,7 +527,7 @@ spec:
                     maxLength: 8
                     description: 'How a backup finds out that a master whose advert is late is dead. Probe: it asks the master''s
                       host and sidecar. DeadTime: it waits until three are missing. Default: Probe, or DeadTime in Compatible
-                      mode or with a hook in sidecar.toml.'
+                      mode.'
                     enum:
                     - Probe
                     - DeadTime
@@ -566,7 +567,7 @@ spec:
                     description: 'How long a host may be away before the TCP connections that depend on it are reset. They
                       continue if it returns in that time. Never waits for 3s, and then resets only the clients that send.
                       To reset the others too, the members need TCP port 9112 between them. Default: 3s, or Never with a sync
-                      group or with the key routes of sidecar.toml.'
+                      group.'
                     pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$|^Never$
                   onCordon:
                     type: string
