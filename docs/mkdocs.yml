@@ -4,6 +4,7 @@ site_description: Virtual IP addresses that survive the failure of their host
 docs_dir: ../build/pages
 site_dir: ../build/site
 theme: {name: mkdocs, user_color_mode_toggle: true, highlightjs: false}
+extra_css: [docs/site.css]
 markdown_extensions: [tables, fenced_code, toc]
 validation: {links: {not_found: warn, anchors: warn, absolute_links: warn, unrecognized_links: warn}}
 not_in_nav: /docs/troubleshooting.md
@@ -54,6 +55,7 @@ nav:
   - Reference:
       - docs/reference/glossary.md
       - docs/reference/requirements.md
+      - docs/reference/node-changes.md
       - docs/reference/configuration.md
       - docs/reference/api.md
       - docs/reference/services.md

@@ -18,7 +18,7 @@ def has_client_list():
     "blocks",
     [
         code_blocks("docs/how-to/hosts.md", "Let your server use the address"),
-        code_blocks("docs/reference/mac.md", "What a group changes on its host"),
+        code_blocks("docs/reference/mac.md", "Containers with a macvlan"),
     ],
     ids=["UDP server", "containers"],
 )
