@@ -129,8 +129,8 @@ def test_the_readme_gives_a_service_an_address(kubecarp, paste):
     assert "200 OK" in paste(f"kubectl wait deployment/web --for=condition=Available --timeout=3m\n{REQUEST}")
 
 
-def test_with_the_readme_the_death_of_the_master_ends_no_connection_to_a_living_pod(kubecarp, paste):
-    paste(README_SERVICE)
+def test_with_the_tutorial_the_death_of_the_master_ends_no_connection_to_a_living_pod(kubecarp, paste):
+    paste(CREATE_POOL + CREATE_SERVICE)
     (address,) = assigned(kubecarp.api)
     paste("kubectl wait deployment/web --for=condition=Available --timeout=3m")
     paste("kubectl wait service/web --for=condition=kubecarp.io/Spread --timeout=3m")

@@ -48,7 +48,7 @@ SIZES = {
 
 
 def pool(size):
-    """The pool of the README, with more addresses."""
+    """The pool of the tutorial, with more addresses."""
     group = {"nodePorts": "Closed"}
     if size.selected:
         group["nodeSelector"] = {"matchLabels": SELECTED}
