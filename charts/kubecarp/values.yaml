@@ -9,9 +9,6 @@ nameOverride: ""
 fullnameOverride: ""
 # -- Labels on every object, the pods too
 commonLabels: {}
-# -- `node` keeps the object names (`kubecarp-node`) and default ports (9120 to 9122) of release 0.1a. Default: as installed, else `agent`. Set it
-# where Helm cannot see the cluster, as with `helm template` and Argo CD. A change restarts all sidecars at once
-layout: ""
 
 image:
   # -- One image holds operator, agent, sidecar and kubectl-carp
@@ -155,7 +152,7 @@ sidecar:
   #markPods: false
   # -- After a node has been silent for so long, the connections that depend on it are reset. A duration from `0s`, or `Never`. A pool's `group.resetAfter` overrides it
   #resetAfter: 3s
-  # -- Requests and limits of the detour. A CPU limit would delay its verdicts
+  # -- Requests and limits of the detour. A CPU limit would delay the detection of dead nodes
   #resources:
     #requests: {cpu: 25m, memory: 20Mi}
 
@@ -174,7 +171,7 @@ rbac:
   create: true
   # -- Add CarpGroups to the cluster's own roles: `view` may read them, `edit` and `admin` may change them
   aggregate: true
-  # -- With the layout `node`, let agents read Secrets while pods of release 0.1a may run. With `helm template`, switch it off after the rollout
+  # -- Only with the layout `node`: let agents read Secrets while their old pods may run. With `helm template`, switch it off after the rollout
   #oldAgents: true
 
 admissionPolicy:
@@ -254,3 +251,7 @@ prometheus:
 
 # -- Further objects to install with the release. Not CarpGroups: on the first install their CRD is not there yet
 extraObjects: []
+
+# -- Leave it empty, unless your DaemonSet is called `kubecarp-node` and Helm cannot see the cluster, as with `helm template` and Argo CD. Then `node`
+# keeps the object names and the ports 9120 to 9122. Default: as installed, else `agent`. A change restarts all sidecars at once
+layout: ""
