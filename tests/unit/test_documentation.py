@@ -125,7 +125,11 @@ def test_the_files_that_contributing_names_exist_and_have_what_it_says() -> None
         if "__pycache__" not in path.parts
     ]
     text = (ROOT / "CONTRIBUTING.md").read_text()
-    rows = text.partition("## Which file do I open?")[2].partition("## Add a setting")[0].splitlines()
+    rows = (
+        text.partition("## From `kubectl apply` to the address on the NIC")[2]
+        .partition("## Add a setting")[0]
+        .splitlines()
+    )
     named = 0
     for row in rows:
         package = "carp_sidecar"
