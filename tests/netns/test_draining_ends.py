@@ -5,7 +5,7 @@ The limit is an hour in these tests, so a client that is reset was not reset bec
 
 import signal
 import time
-from collections import namedtuple
+from types import SimpleNamespace
 
 import pytest
 
@@ -26,7 +26,6 @@ from lab.traffic.silent_clients import LIMIT_S, STRICT_FIREWALL, Clients, ask, w
 
 pytestmark = pytest.mark.needs("netns", "nft")
 
-Pair = namedtuple("Pair", "lab a b")
 RESET_AFTER_MS = 3000
 NOTRACK = """table inet raw {
     chain in { type filter hook prerouting priority raw; notrack; }
@@ -88,7 +87,7 @@ BROKEN_PATHS = {
 def test_a_path_that_is_broken_from_the_start(lab, clients, goal, path):
     a, b = start(lab)
     opened = open_all(clients, b, LOCAL if path == "notrack" else ADDRESSES)
-    BROKEN_PATHS[path](Pair(lab, a, b))
+    BROKEN_PATHS[path](SimpleNamespace(lab=lab, a=a, b=b))
     began = time.monotonic()
     hand_over(a, b)
     wait_reset(opened, goal, began)
@@ -127,7 +126,7 @@ def test_a_fault_during_the_draining(lab, clients, goal, end):
     time.sleep(3)
     assert {client.outcome for client in opened} == {"hangs"}, "all still wait for their server"
     began = time.monotonic()
-    ENDS[end](Pair(lab, a, b))
+    ENDS[end](SimpleNamespace(lab=lab, a=a, b=b))
     wait_reset(opened, goal, began)
     if end == "hang":
         a.thaw()
@@ -192,7 +191,9 @@ def test_a_failed_check_and_a_stop_do_not_drain(lab, clients, goal, cause, reaso
     a, b = start(lab, **check(lab))
     opened = open_all(clients, b)
     began = time.monotonic()
-    {"check": ENDS["deposed"], "resign": ENDS["resigned"], "stop": ENDS["stop"]}[cause](Pair(lab, a, b))
+    {"check": ENDS["deposed"], "resign": ENDS["resigned"], "stop": ENDS["stop"]}[cause](
+        SimpleNamespace(lab=lab, a=a, b=b)
+    )
     wait_reset(opened, goal, began)
     wait_no_leftovers(a.host)
     if reason:

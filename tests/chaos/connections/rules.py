@@ -263,7 +263,7 @@ def _rules_for(connection):
 
 
 def _lost_in_move(record, connection):
-    """A program on the successor loses its connections, and so does any client if the hold ends before a busy host asks."""
+    """A program on the successor is exempt, and so is a move in which a busy host may have missed the hold."""
     is_planned = all(fault.name in ("handover", "demotion") for fault in record.faults)
     is_prompt = all(record.stalled_s(fault.began_s, fault.settled_s + 1) < BUSY_S for fault in record.faults)
     is_outside = connection.origin == "client" and connection.is_incoming
