@@ -44,6 +44,7 @@ nav:
           - docs/how-to/health-checks.md
           - docs/how-to/monitoring.md
           - docs/how-to/maintenance.md
+          - docs/how-to/draining.md
           - docs/how-to/upgrade.md
           - docs/how-to/deploy-with-tools.md
           - examples/ansible/README.md

@@ -18,6 +18,7 @@ _EXPLAINED_ELSEWHERE = {
     "peers": "../how-to/networks.md#use-unicast-if-multicast-is-filtered",
     "detection": "../explanation/how-it-works.md#when-the-master-dies",
     "node_ports": "../how-to/firewalls.md#close-the-nodeports",
+    "drain_for": "../how-to/draining.md",
     "reset_after": "../explanation/connections.md#choosing-the-time-or-switching-resets-off",
 }
 

@@ -309,3 +309,12 @@ def test_messages_are_left_out_when_their_room_is_used_up(monkeypatch, room, kep
 def test_only_a_backup_that_is_no_witness_omits_the_master(state, omitted, is_named):
     entry = only(build(status_document(group_status(state=state)), omit_master_of={omitted}))
     assert ("master" in entry, "mastersSeen" in entry) == (is_named, is_named)
+
+
+@pytest.mark.parametrize("count, reported", [(0, 0), (9, 9), (10, 10), (11, 20), (1400, 2000)])
+def test_the_count_of_draining_connections_changes_rarely(count, reported):
+    draining = {"state": "Draining", "connections": count, "remaining_s": 7, "reset": 0, "reason": ""}
+    status = build(status_document(group_status(draining=draining)))
+    report = read_carp_node({"metadata": {"name": "a"}, "status": status}).groups["intranet"]
+    assert (report.draining, report.draining_connections) == ("Draining", reported)
+    assert "remainingS" not in only(status)["draining"]

@@ -182,3 +182,26 @@ def test_render_names_a_setting_without_effect_once(tmp_path, capsys):
     nodes = ["--node", "a=192.0.2.1/24@eth0", "--node", "b=192.0.2.2/24@eth0"]
     assert kubectl_carp(["render", "-f", str(tmp_path / "web.yaml"), *nodes, "-o", str(tmp_path / "out")]) == 0
     assert capsys.readouterr().err.count("web: preemption.delay") == 1
+
+
+@pytest.mark.parametrize(
+    "other, words",
+    [
+        ({"hook": ["/bin/true"]}, "with a hook"),
+        ({"routes": ["default via 192.0.2.254"], "reset_after": "3s"}, "with routes"),
+        ({"rules": ["from 192.0.2.10 table 7"]}, "with routes"),
+        ({"network": {"subnets": ["192.0.2.0/24"]}}, "with routes"),
+        ({"sync_group": "both"}, "in a sync group"),
+        (COMPATIBLE, "in Compatible mode"),
+        ({"reset_after": "Never"}, "are never reset"),
+        ({"reset_after": "1900ms"}, "after less than 2s"),
+    ],
+)
+def test_draining_has_a_note_where_it_does_not_apply(check, other, words):
+    assert words in check({"drain_for": "1m"} | other)["drain_for"]
+    assert "drain_for" not in check(other)
+
+
+def test_draining_needs_the_probe_port(check):
+    assert check({"drain_for": "1m", "reset_after": "2s"}) == {}
+    assert "probe_port = 0" in check({"drain_for": "1m"}, probe_port=0)["drain_for"]

@@ -110,3 +110,12 @@ def test_the_key_may_be_a_link_only_within_the_mounted_folder(node, capsys, monk
     key.symlink_to(target)
     assert write(node, "10.0.0.10") == code
     assert ("leaves /etc/kubecarp" in capsys.readouterr().err) == is_named
+
+
+def test_draining_is_off_unless_a_valid_duration_is_given(node, capsys):
+    write(node, "10.0.0.10")
+    assert "drain_for" not in (node / CONFIG).read_text()
+    assert write(node, "10.0.0.10", "--drain-for=30", "--force") == 2
+    assert "is not a duration" in capsys.readouterr().err
+    assert write(node, "10.0.0.10", "--drain-for=30s", "--force") == 0
+    assert group_of(node).drain_for_s == 30

@@ -42,6 +42,7 @@ FULL: dict[str, Any] = {
     "detection": "DeadTime",
     "fence": "Required",
     "resetAfter": "Never",
+    "drainFor": "5m",
     "nodePorts": "Closed",
     "healthChecks": [
         {

@@ -9,7 +9,7 @@ from carp_protocol.settings.config import GroupConfig
 from carp_sidecar.clients.group import GroupClients, Role
 from carp_sidecar.clients.member import Inspector
 from carp_sidecar.clients.stream import Kind, Message, encode, parse_message_untrusted
-from carp_sidecar.clients.table import CLOSED, UNKNOWN, Quota
+from carp_sidecar.clients.table import CLOSED, UNKNOWN, Quota, server_of
 
 VIP4, VIP6 = ip_address("192.0.2.10"), ip_address("2001:db8::10")
 CONFIG = GroupConfig(name="web", vhid=1, addresses=(VIP4, VIP6))
@@ -160,7 +160,7 @@ class Member(Inspector):
         return [] if self.role.has_addresses else list(addresses)
 
     async def find_sockets(self, addresses):
-        return dict.fromkeys(self.sockets, b"handle") if addresses else {}
+        return {key: b"handle" for key in self.sockets if server_of(key) in addresses}
 
     async def close_sockets(self, chosen):
         self.sockets -= {key for key, _ in chosen}

@@ -1,0 +1,227 @@
+"""When connection draining begins and ends, on a virtual clock. tests/netns/test_draining.py has the packets."""
+
+import asyncio
+from dataclasses import replace
+from functools import partial
+from ipaddress import ip_address
+
+import pytest
+
+from carp_sidecar.clients.draining.census import Connections
+from carp_sidecar.clients.draining.group import GroupDrainer
+from carp_sidecar.clients.draining.rules import MAX_FORMER_MASTERS
+from carp_sidecar.clients.draining.state import Passed, Served, Tracked
+from carp_sidecar.clients.stream import Kind, Message
+from carp_sidecar.clients.table import client_of, server_of
+from unit.sidecar.clients.fake_members import CONFIG, LOCAL6, POD, V4, V6, connection, members, on_virtual_clock
+
+DRAINING = replace(CONFIG, drain_for_s=60)
+
+
+class Kernel:
+    """The kernel and the census of one member. A probe returns if the master passes packets, and the path works."""
+
+    problem = ""
+
+    def __init__(self, member, network):
+        self.desired = {}
+        self.translated = set()
+        self.probes = []
+        self.is_filtered = self.is_shared = False
+        self.commit_s = 0
+        self._member = member
+        self._network = network
+
+    def of_kind(self, kind):
+        return [one for one in self.desired.values() if isinstance(one, kind)]
+
+    def set(self, owner, desired):
+        self.desired[owner] = desired
+
+    async def settle(self):
+        await asyncio.sleep(self.commit_s)
+
+    async def send_probe(self, probe, master):
+        self.probes.append(probe)
+
+    async def has_probe_returned(self, address):
+        passed = [one for member in self._network for one in member.kernel.of_kind(Passed)]
+        is_passed = any(
+            address in one.addresses and one.former_master in self._member.role.own_addresses for one in passed
+        )
+        return is_passed and not self.is_filtered
+
+    async def has_services(self, addresses):
+        return self.is_shared
+
+    async def take(self, addresses, *, is_first):
+        await asyncio.sleep(0.4)
+        sockets, translated = (
+            {key: key for key in keys if server_of(key) in addresses}
+            for keys in (self._member.sockets, self.translated)
+        )
+        return Connections(sockets, translated)
+
+    async def delete(self, entries):
+        self.translated -= set(entries)
+
+
+async def draining_members(count=2, config=DRAINING):
+    network = await members(count)
+    for number, member in enumerate(network, 1):
+        own = ip_address(member.address).packed, ip_address(f"2001:db8::{number}").packed
+        member.role = member.role._replace(own_addresses=own)
+        member.kernel = Kernel(member, network)
+        member.group.configure(config)
+        member.group.enable_draining(partial(GroupDrainer, kernel=member.kernel, census=member.kernel))
+        member.living = {V4, V6, POD}
+    network[0].kernel.translated = {POD}
+    return network
+
+
+async def hand_over(former, successor, *others, wait_s=5):
+    for member in former, *others:
+        member.follow(successor, has_handed_over=member is former)
+    successor.take_over()
+    await asyncio.sleep(wait_s)
+
+
+def status(member, *fields):
+    return tuple(member.group.draining_status()[field] for field in fields)
+
+
+@on_virtual_clock
+async def test_a_former_master_keeps_its_sockets_until_they_end():
+    a, b = await draining_members()
+    assert (len(a.kernel.of_kind(Tracked)), status(a, "state"), status(b, "state")) == (2, ("Serving",), ("Idle",))
+    await hand_over(a, b, wait_s=20)
+    assert a.sockets == {V4, V6, LOCAL6}
+    assert status(a, "state", "connections", "remaining_s") == ("Draining", 4, 40)
+    assert {one.master for one in a.kernel.of_kind(Served)} == set(b.role.own_addresses)
+    a.sockets.clear()
+    a.kernel.translated.clear()
+    await asyncio.sleep(1.2)
+    assert status(a, "state", "reset", "reason") == ("Idle", 0, "")
+    assert a.kernel.of_kind(Served) == b.kernel.of_kind(Passed) == []
+
+
+@on_virtual_clock
+async def test_the_first_status_after_a_move_shows_no_false_zero_and_the_master_is_asked_at_once():
+    a, b = await draining_members()
+    await hand_over(a, b, wait_s=0.01)
+    assert status(a, "state", "connections") == ("Draining", 3)
+    assert len(b.kernel.of_kind(Passed)) == 2
+
+
+@on_virtual_clock
+async def test_a_handshake_that_was_under_way_completes():
+    a, b = await draining_members()
+    a.sockets.clear()
+    a.kernel.translated.clear()
+    await hand_over(a, b, wait_s=0.9)
+    a.sockets.add(V4)
+    await asyncio.sleep(5)
+    assert status(a, "state", "connections") == ("Draining", 1)
+
+
+@on_virtual_clock
+async def test_probes_have_the_addresses_of_the_remote_clients():
+    a, b = await draining_members()
+    await hand_over(a, b, wait_s=1)
+    a.kernel.probes.clear()
+    await asyncio.sleep(2)
+    in_place_of_own_program = b.role.own_addresses[1]
+    assert {probe.destination for probe in a.kernel.probes} == {*map(client_of, (V4, V6, POD)), in_place_of_own_program}
+
+
+@pytest.mark.parametrize("reset_after_s", [2, 3, 30])
+@pytest.mark.parametrize("fault", ["filter", "cut"])
+@on_virtual_clock
+async def test_the_clients_are_woken_within_reset_after_of_a_fault(fault, reset_after_s):
+    a, b = await draining_members(config=replace(DRAINING, reset_after_s=reset_after_s, drain_for_s=600))
+    await hand_over(a, b, wait_s=60)
+    a.kernel.is_filtered = fault == "filter"
+    a.is_cut_off = fault == "cut"
+    b.tickles.clear()
+    await asyncio.sleep(reset_after_s / 2)
+    assert b.woken == set()
+    await asyncio.sleep(reset_after_s / 2)
+    assert (b.woken, b.kernel.of_kind(Passed)) == ({V4, V6, POD}, [])
+    await asyncio.sleep(reset_after_s)
+    assert (a.sockets, a.kernel.translated, status(a, "state", "reset")) == (set(), set(), ("Idle", 4))
+    assert ("a switch or a firewall" if fault == "filter" else "no master agreed") in status(a, "reason")[0]
+
+
+@on_virtual_clock
+async def test_the_master_wakes_no_client_while_its_kernel_still_passes_the_reply():
+    a, b = await draining_members()
+    await hand_over(a, b)
+    b.kernel.commit_s = 5
+    b.tickles.clear()
+    a.role = a.role._replace(must_not_drain="of a test")
+    await asyncio.sleep(4)
+    assert (b.woken, status(a, "reason")) == (set(), ("of a test",))
+    await asyncio.sleep(2)
+    assert b.woken == {V4, V6, POD}
+
+
+@on_virtual_clock
+async def test_the_connections_simply_continue_when_the_addresses_return():
+    a, b = await draining_members()
+    await hand_over(a, b)
+    await hand_over(b, a, wait_s=100)
+    assert (a.sockets, a.kernel.of_kind(Served)) == ({V4, V6, LOCAL6}, [])
+    assert status(a, "state", "reset") == ("Serving", 0)
+
+
+@on_virtual_clock
+async def test_the_next_master_is_asked_as_soon_as_it_answers():
+    a, b, c = await draining_members(3)
+    await hand_over(a, b, c, wait_s=5.1)
+    await hand_over(b, c, a, wait_s=0.01)
+    assert {one.former_master for one in c.kernel.of_kind(Passed)} == {*a.role.own_addresses, *b.role.own_addresses}
+    await asyncio.sleep(1)
+    assert b.kernel.of_kind(Passed) == []
+
+
+@on_virtual_clock
+async def test_a_client_on_the_new_master_counts_as_reset():
+    a, b = await draining_members()
+    a.sockets.add(connection(b.address))
+    await hand_over(a, b)
+    assert (a.sockets, status(a, "state", "reset")) == ({V4, V6, LOCAL6}, ("Draining", 1))
+
+
+@on_virtual_clock
+async def test_the_connections_of_services_are_left_to_the_detour():
+    a, b = await draining_members()
+    a.has_detour = a.kernel.is_shared = True
+    await hand_over(a, b)
+    assert (a.sockets, a.kernel.translated, status(a, "state", "reset")) == (set(), {POD}, ("Idle", 3))
+
+
+@on_virtual_clock
+async def test_a_family_without_an_own_address_is_reset_and_reported():
+    a, b = await draining_members()
+    a.role = a.role._replace(own_addresses=a.role.own_addresses[:1])
+    await hand_over(a, b)
+    assert (a.sockets, status(a, "state", "reset")) == ({V4}, ("Draining", 1))
+
+
+@on_virtual_clock
+async def test_a_master_that_was_interrupted_does_not_drain():
+    a, b = await draining_members()
+    a.follow(b)
+    b.take_over()
+    await asyncio.sleep(10)
+    assert (a.sockets, status(a, "state", "reset")) == (set(), ("Idle", 3))
+
+
+@on_virtual_clock
+async def test_a_master_agrees_only_as_long_as_it_has_a_ttl_for_another_former_master():
+    a, b = await draining_members()
+    replies = []
+    for member in a, b:
+        for host in range(MAX_FORMER_MASTERS + 1):
+            member.group._member.drainer.receive(Message(Kind.DRAIN, home=bytes([10, 0, 0, host])), replies.append)
+    assert replies == [Message(Kind.PASSING, home=a.role.own_addresses[0])] * MAX_FORMER_MASTERS

@@ -1,0 +1,88 @@
+"""``demote --drain`` and ``handover --drain`` wait for the open connections, and say what became of them."""
+
+import json
+from types import SimpleNamespace
+
+import pytest
+
+from carp_sidecar.cli import main
+from carp_sidecar.console import drain_wait
+from unit.fake_daemon import group_status
+from unit.sidecar.served_daemon import MASTER, Served
+
+
+def web(state, **fields):
+    draining = {"state": state, "connections": 0, "remaining_s": 90, "reset": 0, "reason": ""} | fields
+    role = {"state": "MASTER", "master": MASTER} if state in ("Serving", "Off") else {}
+    return group_status("web", draining=draining, **role)
+
+
+@pytest.fixture
+def demote(tmp_path, capsys, monkeypatch):
+    """Runs the command against a daemon whose group has the next of these statuses after each pause."""
+    served = Served(tmp_path / "control.sock")
+
+    def run(first, *later, options=()):
+        now, coming = [0.0], list(later)
+
+        def sleep(seconds):
+            now[0] += seconds
+            if coming:
+                served.daemon.document["groups"] = [coming.pop(0)]
+
+        monkeypatch.setattr(drain_wait, "time", SimpleNamespace(monotonic=lambda: now[0], sleep=sleep))
+        served.daemon.document["groups"] = [first]
+        code = main(["demote", "web", "--drain", "--socket", str(served.path), *options])
+        return code, *capsys.readouterr()
+
+    yield run
+    served.close()
+
+
+def test_each_new_count_is_shown_once(demote):
+    counts = [web("Draining", connections=count) for count in (3, 3, 1, 0)]
+    code, out, _ = demote(web("Serving"), *counts, web("Idle"))
+    assert (code, out.splitlines()[2:]) == (
+        0,
+        [
+            "web: 3 connections still need this host, for at most 1m30s",
+            "web: 1 connection still needs this host, for at most 1m30s",
+            "web: all connections have finished",
+        ],
+    )
+
+
+@pytest.mark.parametrize(
+    "end, words",
+    [
+        (web("Idle", reset=1, reason="of a filter"), "web: 1 connection was reset, because of a filter"),
+        (web("Serving"), "web: this host is master, so its connections still need it"),
+        (web("Off", reason="of a hook"), "web: the draining has ended, because of a hook"),
+        (group_status("web"), "a reload has ended the draining of group web"),
+    ],
+)
+def test_anything_but_finished_connections_fails(demote, end, words):
+    code, out, err = demote(web("Serving"), end)
+    assert code == 1
+    assert words in out + err
+
+
+@pytest.mark.parametrize(
+    "group, why",
+    [(web("Off", reason="of a hook"), "of a hook"), (group_status("web", state="MASTER"), "it has no drain_for")],
+)
+def test_a_master_that_would_reset_its_connections_is_not_demoted(demote, group, why):
+    code, out, err = demote(group)
+    assert (code, out) == (1, "")
+    assert f"nothing was moved, because group web cannot drain: {why}" in err
+
+
+def test_the_resets_of_an_earlier_move_do_not_count(demote):
+    code, out, _ = demote(web("Idle", reset=5))
+    assert (code, out.splitlines()[-1]) == (0, "no connection needs this host")
+
+
+def test_with_json_the_progress_goes_to_stderr(demote):
+    code, out, err = demote(web("Draining", connections=2), web("Idle"), options=["-o", "json"])
+    assert (code, json.loads(out)["ok"]) == (0, True)
+    assert "2 connections still need" in err
