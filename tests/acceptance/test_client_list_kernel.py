@@ -1,4 +1,4 @@
-"""Silent clients are woken, and connections drain, on Debian's own kernel, which is older than that of most test machines."""
+"""Silent clients are woken and connections drain on Debian's kernel, which is older than that of most test machines."""
 
 from pathlib import Path
 

@@ -26,7 +26,8 @@ PAGE = "docs/how-to/draining.md"
 SET_LIMIT, MOVE, _, UPGRADE, MOVE_BACK = code_blocks(PAGE, "Two hosts with HAProxy")
 PATCH, CORDON_AND_WAIT = code_blocks(PAGE, "A CarpGroup with an ingress controller")
 USE_BACKEND = rf"""
-sed -i 's/http-request return.*/default_backend app\nbackend app\n    server local 127.0.0.1:{PORT}/' /etc/haproxy/haproxy.cfg
+cd /etc/haproxy
+sed -i 's/http-request return.*/default_backend app\nbackend app\n    server local 127.0.0.1:{PORT}/' *.cfg
 systemctl restart haproxy
 """
 SPREAD_ADDRESS = "10.77.0.120"
